@@ -1,0 +1,215 @@
+//! Sends log lines to hosted services, with the options and records of Docker's drivers `awslogs`, `gcplogs` and `splunk`.
+//!
+//! A [`Target`] is what the options say, and is read without any IO. A [`Sink`] is a client for one. Buffering and
+//! retries are the caller's.
+#![forbid(unsafe_code)]
+
+pub mod aws;
+pub mod gcp;
+mod signing;
+pub mod splunk;
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use reqwest::{Client, ClientBuilder, Response, StatusCode, Url};
+
+/// The time for one request.
+const TIMEOUT: Duration = Duration::from_secs(30);
+/// Bytes of text in one request. Escaped and with what each record adds, that is below the limits of all three services.
+const BATCH_BYTES: usize = 128 << 10;
+/// CloudWatch refuses a request whose lines are more than a day apart.
+const BATCH_SPAN_NS: u64 = 23 * 3_600 * 1_000_000_000;
+
+/// The container that lines come from.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Source {
+    /// The name of its host.
+    pub host: String,
+    /// Its id.
+    pub id: String,
+    /// Its name.
+    pub name: String,
+    /// The name of its image.
+    pub image: String,
+    /// The id of its image.
+    pub image_id: String,
+    /// Its program, with arguments.
+    pub command: String,
+    /// When it was created, in milliseconds since 1970.
+    pub created_ms: u64,
+    /// The option `tag`, filled in.
+    pub tag: String,
+    /// Labels and variables that were asked for.
+    pub extra: BTreeMap<String, String>,
+}
+
+/// One line of a log.
+#[derive(Debug, Clone)]
+pub struct Line<'a> {
+    /// When it was written, in nanoseconds since 1970.
+    pub time_ns: u64,
+    /// It went to standard error.
+    pub stderr: bool,
+    /// Without its line feed. Never empty: the services refuse that.
+    pub text: Cow<'a, str>,
+}
+
+/// The name of an option, and what is wrong with its value.
+pub type Wrong = (&'static str, String);
+
+/// Why lines were not delivered.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The service is unreachable, busy, or refuses the credentials. A retry may work.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The service will never take these lines.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+/// Where lines go.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Target {
+    /// Amazon CloudWatch Logs.
+    Aws(aws::Target),
+    /// Google Cloud Logging.
+    Gcp(gcp::Target),
+    /// Splunk's HTTP Event Collector.
+    Splunk(splunk::Target),
+}
+
+/// A client for one [`Target`].
+#[derive(Debug)]
+pub struct Sink(Service);
+
+#[derive(Debug)]
+enum Service {
+    Aws(aws::Sink),
+    Gcp(gcp::Sink),
+    Splunk(splunk::Sink),
+}
+
+impl Sink {
+    /// Prepares the client.
+    ///
+    /// # Errors
+    /// When a region, a project or a certificate cannot be found.
+    pub async fn open(target: &Target) -> Result<Self, Error> {
+        Ok(Self(match target.clone() {
+            Target::Aws(target) => Service::Aws(aws::Sink::open(target).await?),
+            Target::Gcp(target) => Service::Gcp(gcp::Sink::open(target).await?),
+            Target::Splunk(target) => Service::Splunk(splunk::Sink::open(target).await?),
+        }))
+    }
+
+    /// Sends one of [`batches`].
+    ///
+    /// # Errors
+    /// With what the service said.
+    pub async fn send(&self, source: &Source, lines: &[Line<'_>]) -> Result<(), Error> {
+        match &self.0 {
+            Service::Aws(sink) => sink.send(source, lines).await,
+            Service::Gcp(sink) => sink.send(source, lines).await,
+            Service::Splunk(sink) => sink.send(source, lines).await,
+        }
+    }
+}
+
+/// Cuts lines into runs that fit one request: small enough, and in the order of their times.
+pub fn batches<'a>(mut lines: &'a [Line<'a>]) -> Vec<&'a [Line<'a>]> {
+    let mut batches = Vec::new();
+    while let [first, ..] = lines {
+        let (mut bytes, latest) = (first.text.len(), first.time_ns.saturating_add(BATCH_SPAN_NS));
+        let fitting = lines.windows(2).take_while(|pair| {
+            bytes += pair[1].text.len();
+            bytes <= BATCH_BYTES && (pair[0].time_ns..latest).contains(&pair[1].time_ns)
+        });
+        let (batch, rest) = lines.split_at(1 + fitting.count());
+        batches.push(batch);
+        lines = rest;
+    }
+    batches
+}
+
+/// A driver's options.
+struct Options<'a>(&'a BTreeMap<String, String>);
+
+impl Options<'_> {
+    fn text(&self, name: &str) -> Option<String> {
+        self.0.get(name).filter(|value| !value.is_empty()).cloned()
+    }
+
+    fn flag(&self, name: &'static str, default: bool) -> Result<bool, Wrong> {
+        match self.text(name).map(|text| text.to_lowercase()).as_deref() {
+            None => Ok(default),
+            Some("1" | "t" | "true") => Ok(true),
+            Some("0" | "f" | "false") => Ok(false),
+            Some(other) => Err((name, format!("{other:?} is neither true nor false"))),
+        }
+    }
+
+    fn url(&self, name: &'static str) -> Result<Option<Url>, Wrong> {
+        let Some(text) = self.text(name) else { return Ok(None) };
+        let url = Url::parse(&text).ok().filter(|url| matches!(url.scheme(), "http" | "https"));
+        url.map(Some).ok_or_else(|| (name, format!("{text:?} is not an http:// or https:// address")))
+    }
+}
+
+fn required(name: &'static str) -> Wrong {
+    (name, "this driver requires it".to_owned())
+}
+
+fn client() -> ClientBuilder {
+    // An error says that a provider is installed already.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+    Client::builder().user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION"))).timeout(TIMEOUT)
+}
+
+/// An error with all its causes.
+fn unavailable(error: impl std::error::Error) -> Error {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    Error::Unavailable(causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}")))
+}
+
+/// Judges an answer. `bad_data` is what the service says when the lines themselves are at fault.
+async fn check(mut response: Response, bad_data: &str) -> Result<(), Error> {
+    let (status, mut body) = (response.status(), Vec::new());
+    while body.len() < 1024
+        && let Ok(Some(piece)) = response.chunk().await
+    {
+        body.extend(piece.iter().take(1024));
+    }
+    let said = format!("{status}: {}", String::from_utf8_lossy(&body).escape_debug());
+    match status {
+        status if status.is_success() => Ok(()),
+        StatusCode::PAYLOAD_TOO_LARGE => Err(Error::Rejected(said)),
+        StatusCode::BAD_REQUEST if said.contains(bad_data) => Err(Error::Rejected(said)),
+        _ => Err(Error::Unavailable(said)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lengths(lines: &[(u64, usize)]) -> Vec<usize> {
+        let line = |&(time_ns, bytes): &(u64, usize)| Line {
+            time_ns,
+            stderr: false,
+            text: "x".repeat(bytes).into(),
+        };
+        let lines: Vec<Line<'_>> = lines.iter().map(line).collect();
+        batches(&lines).iter().map(|batch| batch.len()).collect()
+    }
+
+    #[test]
+    fn a_batch_ends_at_its_size_after_a_day_and_where_the_clock_was_set_back() {
+        assert_eq!(lengths(&[(1, 16 << 10); 20]), [8, 8, 4]);
+        assert_eq!(lengths(&[(1, 1), (2, 1), (2 * BATCH_SPAN_NS, 1)]), [2, 1]);
+        assert_eq!(lengths(&[(5, 1), (4, 1), (6, 1)]), [1, 2]);
+        assert_eq!(lengths(&[(1, 2 * BATCH_BYTES), (2, 1)]), [1, 1]);
+    }
+}
