@@ -1,0 +1,402 @@
+//! Text to instructions: directives, comments, continued lines, flags and heredocs.
+
+use super::Fault;
+
+/// Longest Dockerfile, in bytes.
+pub(crate) const MOST: usize = 4 << 20;
+
+/// What an instruction is called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Keyword {
+    Add,
+    Arg,
+    Cmd,
+    Copy,
+    Entrypoint,
+    Env,
+    Expose,
+    From,
+    Healthcheck,
+    Label,
+    Maintainer,
+    Onbuild,
+    Run,
+    Shell,
+    Stopsignal,
+    User,
+    Volume,
+    Workdir,
+}
+
+const KEYWORDS: [(&str, Keyword); 18] = [
+    ("ADD", Keyword::Add),
+    ("ARG", Keyword::Arg),
+    ("CMD", Keyword::Cmd),
+    ("COPY", Keyword::Copy),
+    ("ENTRYPOINT", Keyword::Entrypoint),
+    ("ENV", Keyword::Env),
+    ("EXPOSE", Keyword::Expose),
+    ("FROM", Keyword::From),
+    ("HEALTHCHECK", Keyword::Healthcheck),
+    ("LABEL", Keyword::Label),
+    ("MAINTAINER", Keyword::Maintainer),
+    ("ONBUILD", Keyword::Onbuild),
+    ("RUN", Keyword::Run),
+    ("SHELL", Keyword::Shell),
+    ("STOPSIGNAL", Keyword::Stopsignal),
+    ("USER", Keyword::User),
+    ("VOLUME", Keyword::Volume),
+    ("WORKDIR", Keyword::Workdir),
+];
+
+impl Keyword {
+    pub(crate) fn name(self) -> &'static str {
+        KEYWORDS.iter().find(|(_, keyword)| *keyword == self).map_or("", |(name, _)| name)
+    }
+}
+
+/// Text that follows an instruction up to a word on a line of its own.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Heredoc {
+    /// The word.
+    pub(crate) name: String,
+    /// Whether variables in it are filled in: the word had no quotes.
+    pub(crate) expand: bool,
+    pub(crate) content: String,
+}
+
+/// One instruction.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Instruction {
+    pub(crate) keyword: Keyword,
+    /// `--name=value`, in order; without a value, `true`.
+    pub(crate) flags: Vec<(String, String)>,
+    /// What follows them.
+    pub(crate) text: String,
+    pub(crate) heredocs: Vec<Heredoc>,
+    /// The line it begins on, from 1.
+    pub(crate) line: usize,
+    /// As it stands in the file, on one line.
+    pub(crate) original: String,
+}
+
+/// A whole file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Dockerfile {
+    /// `# syntax=`
+    pub(crate) syntax: Option<String>,
+    /// What continues lines and takes the meaning from the next character.
+    pub(crate) escape: char,
+    pub(crate) instructions: Vec<Instruction>,
+}
+
+/// Reads a Dockerfile.
+///
+/// # Errors
+/// With the line of the first thing that makes no sense.
+pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
+    if text.len() > MOST {
+        return Err(Fault::new(1, format!("the file has {} bytes, at most {MOST} are read", text.len())));
+    }
+    let text = text.trim_start_matches('\u{feff}');
+    let lines: Vec<&str> = text.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).collect();
+    let (syntax, escape) = directives(&lines)?;
+    let mut reader = Lines { lines: &lines, next: 0, escape };
+    let mut instructions = Vec::new();
+    while let Some((line, logical)) = reader.logical() {
+        let mut instruction = instruction(&logical, line, escape)?;
+        if matches!(instruction.keyword, Keyword::Add | Keyword::Copy | Keyword::Run) {
+            for (name, expand, chomp) in heredoc_words(&instruction.text, escape) {
+                let content = reader.heredoc(&name, chomp).ok_or_else(|| {
+                    Fault::new(line, format!("unterminated heredoc: a line with {name} alone ends it"))
+                })?;
+                instruction.heredocs.push(Heredoc { name, expand, content });
+            }
+        }
+        instructions.push(instruction);
+    }
+    match instructions.is_empty() {
+        true => Err(Fault::new(1, "file with no instructions")),
+        false => Ok(Dockerfile { syntax, escape, instructions }),
+    }
+}
+
+/// `# name=value` in the first lines. The first line that is none ends them.
+fn directives(lines: &[&str]) -> Result<(Option<String>, char), Fault> {
+    let (mut syntax, mut escape) = (None, None);
+    for (index, line) in lines.iter().enumerate() {
+        let Some((name, value)) = line.trim_start().strip_prefix('#').and_then(|rest| rest.split_once('='))
+        else {
+            break;
+        };
+        let (name, value) = (name.trim().to_ascii_lowercase(), value.trim());
+        match name.as_str() {
+            "syntax" => syntax = Some(value.to_owned()),
+            "escape" if escape.is_some() => {
+                return Err(Fault::new(index + 1, "only one escape parser directive can be used"));
+            }
+            "escape" => match value {
+                "\\" => escape = Some('\\'),
+                "`" => escape = Some('`'),
+                _ => {
+                    return Err(Fault::new(
+                        index + 1,
+                        format!("invalid escape token '{value}' does not match ` or \\"),
+                    ));
+                }
+            },
+            "check" => {}
+            _ => break,
+        }
+    }
+    Ok((syntax, escape.unwrap_or('\\')))
+}
+
+struct Lines<'t> {
+    lines: &'t [&'t str],
+    next: usize,
+    escape: char,
+}
+
+impl Lines<'_> {
+    fn take(&mut self) -> Option<&str> {
+        let line = self.lines.get(self.next)?;
+        self.next += 1;
+        Some(line)
+    }
+
+    /// The next line with all that it goes on with, and its number.
+    fn logical(&mut self) -> Option<(usize, String)> {
+        let escape = self.escape;
+        let is_nothing = |line: &str| {
+            let line = line.trim_start();
+            line.is_empty() || line.starts_with('#')
+        };
+        loop {
+            let line = self.take()?;
+            if is_nothing(line) {
+                continue;
+            }
+            let (mut logical, mut more) = continued(line.trim_start(), escape);
+            let number = self.next;
+            while more {
+                let Some(line) = self.take() else { break };
+                if !is_nothing(line) {
+                    let (part, goes_on) = continued(line, escape);
+                    logical.push_str(&part);
+                    more = goes_on;
+                }
+            }
+            if !logical.trim().is_empty() {
+                return Some((number, logical));
+            }
+        }
+    }
+
+    /// Everything up to the line that is `name`; `None` when there is none.
+    fn heredoc(&mut self, name: &str, chomp: bool) -> Option<String> {
+        let mut content = String::new();
+        loop {
+            let line = self.take()?;
+            let line = if chomp { line.trim_start_matches('\t') } else { line };
+            if line == name {
+                return Some(content);
+            }
+            content.push_str(line);
+            content.push('\n');
+        }
+    }
+}
+
+/// A line without the mark that it goes on, and whether it does. Two marks are none.
+fn continued(line: &str, escape: char) -> (String, bool) {
+    match line.trim_end_matches([' ', '\t']).strip_suffix(escape) {
+        Some(rest) if !rest.ends_with(escape) => (rest.to_owned(), true),
+        _ => (line.to_owned(), false),
+    }
+}
+
+pub(crate) fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, Fault> {
+    let logical = logical.trim();
+    let (word, rest) = logical.split_once(char::is_whitespace).unwrap_or((logical, ""));
+    let upper = word.to_ascii_uppercase();
+    let Some((_, keyword)) = KEYWORDS.iter().find(|(name, _)| *name == upper) else {
+        let near = KEYWORDS.iter().map(|(name, _)| (distance(name, &upper), *name)).min();
+        let hint =
+            near.filter(|(distance, _)| *distance <= 2).map(|(_, name)| format!(" (did you mean {name}?)"));
+        return Err(Fault::new(line, format!("unknown instruction: {word}{}", hint.unwrap_or_default())));
+    };
+    let (flags, text) = flags(rest.trim(), escape);
+    if text.is_empty() && !matches!(keyword, Keyword::Cmd | Keyword::Entrypoint) {
+        let fault = match keyword {
+            Keyword::From | Keyword::Maintainer | Keyword::Workdir | Keyword::User | Keyword::Stopsignal => {
+                format!("{upper} requires exactly one argument")
+            }
+            _ => format!("{upper} requires at least one argument"),
+        };
+        return Err(Fault::new(line, fault));
+    }
+    let original = format!("{upper} {}", rest.trim());
+    Ok(Instruction {
+        keyword: *keyword,
+        flags,
+        text,
+        heredocs: Vec::new(),
+        line,
+        original: original.trim().to_owned(),
+    })
+}
+
+/// The flags in front, and what follows them.
+fn flags(text: &str, escape: char) -> (Vec<(String, String)>, String) {
+    let (mut flags, mut rest) = (Vec::new(), text);
+    while let Some(behind) = rest.strip_prefix("--") {
+        if behind.is_empty() || behind.starts_with(char::is_whitespace) {
+            rest = behind.trim_start();
+            break;
+        }
+        let end = end_of_word(rest, escape);
+        let flag = unquoted(rest.get(2..end).unwrap_or_default(), escape);
+        let (name, value) = flag.split_once('=').unwrap_or((&flag, "true"));
+        flags.push((name.to_owned(), value.to_owned()));
+        rest = rest.get(end..).unwrap_or_default().trim_start();
+    }
+    (flags, rest.to_owned())
+}
+
+/// Where the first word ends: at white space that is neither in quotes nor escaped.
+pub(crate) fn end_of_word(text: &str, escape: char) -> usize {
+    let (mut quote, mut is_escaped) = (None, false);
+    for (at, letter) in text.char_indices() {
+        match (quote, letter) {
+            _ if is_escaped => is_escaped = false,
+            (Some('\''), '\'') => quote = None,
+            (Some('\''), _) => {}
+            (_, letter) if letter == escape => is_escaped = true,
+            (Some(open), letter) if letter == open => quote = None,
+            (None, '"' | '\'') => quote = Some(letter),
+            (None, letter) if letter.is_whitespace() => return at,
+            _ => {}
+        }
+    }
+    text.len()
+}
+
+fn unquoted(word: &str, escape: char) -> String {
+    let mut plain = String::new();
+    let mut quote = None;
+    let mut letters = word.chars();
+    while let Some(letter) = letters.next() {
+        match (quote, letter) {
+            (Some(open), letter) if letter == open => quote = None,
+            (None, '"' | '\'') => quote = Some(letter),
+            (None | Some('"'), letter) if letter == escape => plain.extend(letters.next()),
+            _ => plain.push(letter),
+        }
+    }
+    plain
+}
+
+/// The words `<<NAME` of a line: name, whether variables are filled in, and whether tabs in front of lines go.
+fn heredoc_words(text: &str, escape: char) -> Vec<(String, bool, bool)> {
+    let mut found = Vec::new();
+    let mut rest = text;
+    while !rest.is_empty() {
+        let end = end_of_word(rest, escape);
+        let word = rest.get(..end).unwrap_or_default();
+        rest = rest.get(end..).unwrap_or_default().trim_start();
+        let Some(name) = word.trim_start_matches('0').strip_prefix("<<") else { continue };
+        let (name, chomp) = name.strip_prefix('-').map_or((name, false), |name| (name, true));
+        let plain = unquoted(name, escape);
+        if !plain.is_empty() && !name.contains('<') {
+            found.push((plain.clone(), plain == name, chomp));
+        }
+    }
+    found
+}
+
+/// Letters to change, add or take away.
+fn distance(one: &str, other: &str) -> usize {
+    let other: Vec<char> = other.chars().take(20).collect();
+    let mut row: Vec<usize> = (0..=other.len()).collect();
+    for (index, letter) in one.chars().enumerate() {
+        let mut left = index + 1;
+        let mut corner = std::mem::replace(&mut row[0], left);
+        for (place, wanted) in other.iter().enumerate() {
+            let above = row[place + 1];
+            left = (corner + usize::from(letter != *wanted)).min(left + 1).min(above + 1);
+            corner = std::mem::replace(&mut row[place + 1], left);
+        }
+    }
+    row[other.len()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn one(text: &str) -> Instruction {
+        parse(text).unwrap().instructions.remove(0)
+    }
+
+    #[test]
+    fn lines_are_joined_over_comments_and_blank_lines() {
+        let read = one("RUN a && \\  \n# why\n\n  b \\\n\tc\r\n");
+        assert_eq!((read.text.as_str(), read.line), ("a &&   b \tc", 1));
+        assert_eq!(parse("FROM a\nRUN b \\\\\nRUN c").unwrap().instructions.len(), 3, "two marks are none");
+        assert_eq!(one("\u{feff}FROM a\r\n").text, "a");
+    }
+
+    #[test]
+    fn directives_stand_before_everything_else() {
+        let read = parse("# syntax = docker/dockerfile:1\n# Escape=`\nFROM a\nRUN b `\n c\\\n").unwrap();
+        assert_eq!((read.syntax.as_deref(), read.escape), (Some("docker/dockerfile:1"), '`'));
+        assert_eq!(read.instructions[1].text, "b  c\\");
+        assert_eq!(parse("# a comment\n# escape=`\nFROM a").unwrap().escape, '\\');
+        assert!(parse("# escape=x\nFROM a").is_err());
+    }
+
+    #[test]
+    fn flags_come_first_and_may_have_quotes() {
+        let read = one("copy --from=build --link --chown=\"a b\" -- --odd /b");
+        let flags: Vec<_> = read.flags.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+        assert_eq!(flags, [("from", "build"), ("link", "true"), ("chown", "a b")]);
+        assert_eq!(read.text, "--odd /b");
+    }
+
+    #[test]
+    fn heredocs_are_read_to_their_word() {
+        let text = "FROM a\nCOPY <<-one <<'two' /x/\n\ta $b\n\tone\nc\ntwo\nRUN <<EOF cat\nx\nEOF\nRUN echo \"<<EOF\" 1<<<2\n";
+        let read = parse(text).unwrap().instructions;
+        let content: Vec<_> = read[1].heredocs.iter().map(|doc| (doc.content.as_str(), doc.expand)).collect();
+        assert_eq!(content, [("a $b\n", true), ("c\n", false)]);
+        assert_eq!((read[2].heredocs[0].content.as_str(), read[3].line), ("x\n", 10));
+        assert!(read[3].heredocs.is_empty());
+        assert!(parse("FROM a\nRUN <<EOF\nx\n").unwrap_err().reason.contains("EOF"));
+    }
+
+    #[test]
+    fn errors_name_the_line_and_what_was_meant() {
+        let fault = parse("FROM a\n\nRUNN b\n").unwrap_err();
+        assert_eq!((fault.line, fault.reason.as_str()), (3, "unknown instruction: RUNN (did you mean RUN?)"));
+        assert!(parse("FROM\n").unwrap_err().reason.contains("exactly one argument"));
+        assert!(parse("# nothing\n").is_err());
+    }
+
+    #[test]
+    fn no_text_makes_it_panic() {
+        let alphabet = [
+            "FROM", "RUN", "COPY", " ", "\n", "\\", "#", "--", "=", "[", "\"", "'", "é", "<<", "-", "EOF",
+            "$", "{",
+        ];
+        let mut seed: u64 = 1;
+        for _ in 0..20_000 {
+            let mut text = String::new();
+            for _ in 0..14 {
+                seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+                text.push_str(alphabet[usize::try_from(seed >> 33).unwrap_or(0) % alphabet.len()]);
+            }
+            let _ = parse(&text);
+        }
+    }
+}

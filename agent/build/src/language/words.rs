@@ -1,0 +1,335 @@
+//! Variables in words: `$name`, `${name:-else}` and the other forms of Dockerfiles, quotes and escaped characters.
+
+use dockerignore::fits;
+
+/// Variables in variables, as in `${a:-${b:-c}}`.
+const DEPTH: usize = 30;
+/// Bytes that one word may become.
+const MOST: usize = 1 << 20;
+
+/// Who knows the values.
+pub(crate) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// One word: its variables filled in, its quotes taken off.
+///
+/// # Errors
+/// When a quote or a brace is open at the end, or a variable has to be set and is not.
+pub(crate) fn expand(word: &str, escape: char, values: Values<'_>) -> Result<String, String> {
+    let mut reader = Reader { letters: word.chars().collect(), at: 0, escape, values };
+    let (text, _) = reader.read(None, 0)?;
+    Ok(text)
+}
+
+/// Text as words: split at white space outside of quotes, that of variables' values included.
+///
+/// # Errors
+/// As [`expand`].
+pub(crate) fn expand_words(text: &str, escape: char, values: Values<'_>) -> Result<Vec<String>, String> {
+    let mut words = Vec::new();
+    let mut rest = text.trim_start();
+    while !rest.is_empty() {
+        let end = super::lines::end_of_word(rest, escape);
+        let word = rest.get(..end).unwrap_or_default();
+        rest = rest.get(end..).unwrap_or_default().trim_start();
+        let expanded = expand(word, escape, values)?;
+        if word.contains(['"', '\'']) || !word.contains('$') {
+            words.push(expanded);
+        } else {
+            words.extend(expanded.split_whitespace().map(str::to_owned));
+        }
+    }
+    Ok(words)
+}
+
+struct Reader<'a> {
+    letters: Vec<char>,
+    at: usize,
+    escape: char,
+    values: Values<'a>,
+}
+
+impl Reader<'_> {
+    fn next(&mut self) -> Option<char> {
+        let letter = self.letters.get(self.at).copied();
+        self.at += usize::from(letter.is_some());
+        letter
+    }
+
+    fn peek(&self) -> Option<char> {
+        self.letters.get(self.at).copied()
+    }
+
+    /// Up to `stop`, or to the end; answers the text, and as a pattern, in which what was quoted stands for itself.
+    fn read(&mut self, stop: Option<char>, depth: usize) -> Result<(String, String), String> {
+        if depth > DEPTH {
+            return Err(format!("more than {DEPTH} variables stand in each other"));
+        }
+        let (mut text, mut pattern) = (String::new(), String::new());
+        while let Some(letter) = self.next() {
+            if text.len() > MOST {
+                return Err(format!("a word becomes longer than {MOST} bytes"));
+            }
+            match letter {
+                letter if Some(letter) == stop => return Ok((text, pattern)),
+                '\'' => {
+                    let quoted = self.single()?;
+                    pattern.push_str(&literal(&quoted));
+                    text.push_str(&quoted);
+                }
+                '"' => {
+                    let quoted = self.double(depth)?;
+                    pattern.push_str(&literal(&quoted));
+                    text.push_str(&quoted);
+                }
+                '$' => {
+                    let value = self.variable(depth)?;
+                    text.push_str(&value);
+                    pattern.push_str(&value);
+                }
+                letter if letter == self.escape => {
+                    if let Some(next) = self.next() {
+                        text.push(next);
+                        pattern.extend(['\\', next]);
+                    }
+                }
+                letter => {
+                    text.push(letter);
+                    pattern.push(letter);
+                }
+            }
+        }
+        match stop {
+            None => Ok((text, pattern)),
+            Some(stop) => Err(format!("unexpected end of statement while looking for matching '{stop}'")),
+        }
+    }
+
+    fn single(&mut self) -> Result<String, String> {
+        let mut text = String::new();
+        while let Some(letter) = self.next() {
+            if letter == '\'' {
+                return Ok(text);
+            }
+            text.push(letter);
+        }
+        Err("unexpected end of statement while looking for matching single-quote".to_owned())
+    }
+
+    fn double(&mut self, depth: usize) -> Result<String, String> {
+        let mut text = String::new();
+        while let Some(letter) = self.next() {
+            match letter {
+                '"' => return Ok(text),
+                '$' => text.push_str(&self.variable(depth)?),
+                letter if letter == self.escape => match self.next() {
+                    Some(next) if next == '"' || next == '$' || next == self.escape => text.push(next),
+                    Some(next) => text.extend([letter, next]),
+                    None => break,
+                },
+                letter => text.push(letter),
+            }
+        }
+        Err("unexpected end of statement while looking for matching double-quote".to_owned())
+    }
+
+    /// What follows a dollar.
+    fn variable(&mut self, depth: usize) -> Result<String, String> {
+        if self.peek() != Some('{') {
+            let name = self.name();
+            return Ok(if name.is_empty() {
+                "$".to_owned()
+            } else {
+                (self.values)(&name).unwrap_or_default()
+            });
+        }
+        self.at += 1;
+        let name = self.name();
+        if name.is_empty() {
+            return Err("bad substitution: a variable has no name".to_owned());
+        }
+        let value = (self.values)(&name);
+        match self.next() {
+            Some('}') => Ok(value.unwrap_or_default()),
+            Some(':') => {
+                let operator = self.next();
+                let (word, _) = self.read(Some('}'), depth + 1)?;
+                choose(&name, value.filter(|value| !value.is_empty()), operator, word, true)
+            }
+            Some(operator @ ('+' | '-' | '?')) => {
+                let (word, _) = self.read(Some('}'), depth + 1)?;
+                choose(&name, value, Some(operator), word, false)
+            }
+            Some(side @ ('#' | '%')) => {
+                let is_greedy = self.peek() == Some(side);
+                self.at += usize::from(is_greedy);
+                let (_, pattern) = self.read(Some('}'), depth + 1)?;
+                Ok(trim(&value.unwrap_or_default(), &pattern, side == '#', is_greedy))
+            }
+            Some('/') => {
+                let everywhere = self.peek() == Some('/');
+                self.at += usize::from(everywhere);
+                let (_, pattern) = self.read(Some('/'), depth + 1)?;
+                let (with, _) = self.read(Some('}'), depth + 1)?;
+                Ok(replace(&value.unwrap_or_default(), &pattern, &with, everywhere))
+            }
+            Some(other) => Err(format!("unsupported modifier ({other}) in substitution")),
+            None => Err("syntax error: missing '}'".to_owned()),
+        }
+    }
+
+    fn name(&mut self) -> String {
+        let mut name = String::new();
+        match self.peek() {
+            Some(first) if first.is_ascii_digit() => {
+                while let Some(digit) = self.peek().filter(char::is_ascii_digit) {
+                    name.push(digit);
+                    self.at += 1;
+                }
+            }
+            Some(special @ ('@' | '*' | '#')) => {
+                name.push(special);
+                self.at += 1;
+            }
+            _ => {
+                while let Some(letter) =
+                    self.peek().filter(|letter| letter.is_ascii_alphanumeric() || *letter == '_')
+                {
+                    name.push(letter);
+                    self.at += 1;
+                }
+            }
+        }
+        name
+    }
+}
+
+fn literal(text: &str) -> String {
+    text.chars().flat_map(|letter| ['\\', letter]).collect()
+}
+
+fn choose(
+    name: &str,
+    value: Option<String>,
+    operator: Option<char>,
+    word: String,
+    may_be_empty: bool,
+) -> Result<String, String> {
+    match (operator, value) {
+        (Some('-'), value) => Ok(value.unwrap_or(word)),
+        (Some('+'), value) => Ok(value.map(|_| word).unwrap_or_default()),
+        (Some('?'), Some(value)) => Ok(value),
+        (Some('?'), None) if !word.is_empty() => Err(format!("{name}: {word}")),
+        (Some('?'), None) if may_be_empty => Err(format!("{name}: not allowed to be unset or empty")),
+        (Some('?'), None) => Err(format!("{name}: not allowed to be unset")),
+        (other, _) => Err(format!("unsupported modifier ({}) in substitution", other.unwrap_or(' '))),
+    }
+}
+
+/// Every place between two characters.
+fn places(text: &str) -> Vec<usize> {
+    text.char_indices().map(|(at, _)| at).chain([text.len()]).collect()
+}
+
+/// Without its longest or shortest beginning or end that fits. A star stands for slashes, too, as in shells.
+fn trim(value: &str, pattern: &str, at_start: bool, is_greedy: bool) -> String {
+    let mut cuts = places(value);
+    if at_start == is_greedy {
+        cuts.reverse();
+    }
+    let cut = cuts.into_iter().find(|cut| {
+        let (first, last) = value.split_at(*cut);
+        fits_in_shell(pattern, if at_start { first } else { last })
+    });
+    match cut.map(|cut| value.split_at(cut)) {
+        Some((first, last)) => (if at_start { last } else { first }).to_owned(),
+        None => value.to_owned(),
+    }
+}
+
+fn replace(value: &str, pattern: &str, with: &str, everywhere: bool) -> String {
+    let (mut done, mut rest) = (String::new(), value);
+    'parts: while !rest.is_empty() {
+        for start in places(rest) {
+            let tail = rest.get(start..).unwrap_or_default();
+            let end =
+                places(tail).into_iter().rev().find(|end| *end > 0 && fits_in_shell(pattern, &tail[..*end]));
+            if let Some(end) = end {
+                done.push_str(&rest[..start]);
+                done.push_str(with);
+                rest = &tail[end..];
+                if everywhere {
+                    continue 'parts;
+                }
+                break 'parts;
+            }
+        }
+        break;
+    }
+    done + rest
+}
+
+fn fits_in_shell(pattern: &str, text: &str) -> bool {
+    // No name ends at a slash there.
+    let plain = |text: &str| text.replace('/', "\u{0}");
+    fits(&plain(pattern), &plain(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn value(name: &str) -> Option<String> {
+        let known = [("a", "one"), ("empty", ""), ("path", "/usr/lib/x.tar.gz"), ("two", "x y"), ("_1", "u")];
+        known.iter().find(|(known, _)| *known == name).map(|(_, value)| (*value).to_owned())
+    }
+
+    #[test]
+    fn every_form_of_the_reference() {
+        for (word, expected) in [
+            ("$a-${a}", "one-one"),
+            ("$unset.", "."),
+            ("${unset:-x}${empty:-y}${empty-z}", "xy"),
+            ("${a:+x}${empty:+y}${empty+z}", "xz"),
+            ("${unset:-${a:+in$a}}", "inone"),
+            ("'$a'\"$a\"\\$a", "$aone$a"),
+            ("\"a\\\"b\\c\"", "a\"b\\c"),
+            ("$", "$"),
+            ("$_1 cent", "u cent"),
+            ("${path##*/}", "x.tar.gz"),
+            ("${path#*/}", "usr/lib/x.tar.gz"),
+            ("${path%.*}", "/usr/lib/x.tar"),
+            ("${path%%.*}", "/usr/lib/x"),
+            ("${path/lib/bin}", "/usr/bin/x.tar.gz"),
+            ("${path//[.\\/]/-}", "-usr-lib-x-tar-gz"),
+            ("${a?must}", "one"),
+        ] {
+            assert_eq!(expand(word, '\\', &value).as_deref(), Ok(expected), "{word}");
+        }
+        assert_eq!(expand("C:`$a\\$a", '`', &value).as_deref(), Ok("C:$a\\one"));
+    }
+
+    #[test]
+    fn what_is_open_or_has_to_be_set_is_told() {
+        for (word, reason) in [
+            ("'a", "single-quote"),
+            ("\"a", "double-quote"),
+            ("${a", "missing '}'"),
+            ("${a:-b", "'}'"),
+            ("${}", "no name"),
+            ("${unset:?say it}", "unset: say it"),
+            ("${empty:?}", "empty: not allowed"),
+            ("${a!b}", "modifier"),
+        ] {
+            let fault = expand(word, '\\', &value).unwrap_err();
+            assert!(fault.contains(reason), "{word}: {fault}");
+        }
+        assert!(expand(&"${a:+".repeat(100), '\\', &value).is_err());
+    }
+
+    #[test]
+    fn values_are_split_unless_they_are_quoted() {
+        let words = |text| expand_words(text, '\\', &value).unwrap();
+        assert_eq!(words(" $two \"$two\" a\\ b "), ["x", "y", "x y", "a b"]);
+        assert!(words("$unset").is_empty());
+    }
+}
