@@ -1,0 +1,398 @@
+//! What building images needs of an engine: images to go on from, containers for their steps, and layers of what those changed or
+//! somebody wrote. What steps are, and which there are, is not the engine's business.
+
+use std::io::Write;
+use std::os::fd::AsFd as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::Bytes;
+use disk::Room;
+use tokio::sync::{OwnedMutexGuard, mpsc};
+
+use super::{Engine, Inner, VolumeInUse};
+use crate::EngineError;
+use crate::caller::{Caller, Waiting};
+use crate::container::create::blocking;
+use crate::container::mount::{Mount, VolumeOptions};
+use crate::container::record::MountedImage;
+use crate::container::{ContainerConfig, identity, user};
+use crate::content::Digest;
+use crate::files::changes::Layers;
+use crate::files::{PackFault, Rewrite, Tree, archive, layer};
+use crate::image::{
+    CacheFilter, CachedStep, Draft, DraftLayer, Hold, Image, Limits, Platform, PullError, Reference,
+    plain_archive, unpack,
+};
+use crate::snapshot::{DiffId, view};
+use crate::volume::{VolumeConfig, VolumeError};
+
+/// What is kept for builds may take this part of the disk, and in any case so many bytes.
+const PART: u64 = 10;
+const LEAST: u64 = 2 << 30;
+/// The label of containers of steps.
+const STEP: &str = "roadstead.build-step";
+/// The label of volumes that steps of several builds share, with the name of their cache.
+const CACHE: &str = "roadstead.build-cache";
+/// What a writable copy is called in its volume.
+const COPY: &str = "it";
+
+/// One build. What it relies on stays as long as this does; when it is dropped, work under way is given up.
+#[derive(Debug)]
+pub struct Building {
+    inner: Arc<Inner>,
+    hold: Hold,
+    caller: Caller,
+    _waiting: Waiting,
+    /// Trees that are part of no image.
+    own: Mutex<Vec<DiffId>>,
+}
+
+impl Engine {
+    /// Begins one.
+    #[must_use]
+    pub fn building(&self) -> Building {
+        let (caller, waiting) = Caller::new();
+        let hold = self.inner.images.hold();
+        Building { inner: Arc::clone(&self.inner), hold, caller, _waiting: waiting, own: Mutex::default() }
+    }
+
+    /// Forgets steps of builds and takes away what only they kept; answers which they were. Without any filter caches that steps
+    /// mount go too, but for those that one is using.
+    ///
+    /// # Errors
+    /// When the records cannot be written.
+    pub async fn prune_builds(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, EngineError> {
+        let mut gone = self.inner.images.forget_steps(filter).await?;
+        self.inner.collect_quietly().await;
+        if filter != CacheFilter::default() {
+            return Ok(gone);
+        }
+        for VolumeInUse { volume, containers } in self.volumes() {
+            let Some(cache) = volume.labels.get(CACHE).filter(|_| containers.is_empty()) else { continue };
+            match self.remove_volume(&volume.name).await {
+                Ok(()) => gone.push((volume.name.clone(), CachedStep::mount(cache, volume.created_at_ms))),
+                Err(EngineError::Volume(VolumeError::InUse { .. } | VolumeError::NotFound(_))) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(gone)
+    }
+}
+
+impl Inner {
+    /// Removes containers of steps that an earlier agent did not see end, and what their builds had beside: nobody waits for them.
+    pub(super) fn drop_steps(self: &Arc<Self>) {
+        match std::fs::remove_dir_all(self.config.builds_dir()) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                tracing::warn!(%error, "directories of lost builds stay");
+            }
+            _ => {}
+        }
+        let entries: Vec<_> = self.entries().values().cloned().collect();
+        for entry in entries {
+            if entry.live().record.config.labels.contains_key(STEP) {
+                let this = Arc::clone(self);
+                tokio::spawn(async move {
+                    if let Err(error) = this.remove(&entry, true).await {
+                        tracing::warn!(container = entry.id, %error, "a step of a lost build stays");
+                    }
+                });
+            }
+        }
+    }
+
+    /// Forgets what builds have needed least, when what is kept for them takes more than its part of the disk.
+    async fn limit_builds(&self) {
+        let limit = Room::on(&self.config.data_dir).map_or(u64::MAX, |room| room.total / PART).max(LEAST);
+        let steps = self.images.cached_steps().await.unwrap_or_default();
+        let taken: u64 = steps.iter().filter_map(|(_, step)| step.layer.as_ref()).map(DraftLayer::size).sum();
+        if taken <= limit {
+            return;
+        }
+        match self.images.forget_steps(CacheFilter { unused_since_ms: None, keep_bytes: limit / 4 * 3 }).await
+        {
+            Ok(_) => self.collect_quietly().await,
+            Err(error) => tracing::warn!(%error, "the cache of builds grows beyond its limit"),
+        }
+    }
+}
+
+impl Building {
+    /// An image of this host, to go on from.
+    ///
+    /// # Errors
+    /// When it is not whole here.
+    pub async fn base(&self, image: &Image) -> Result<Draft, EngineError> {
+        Ok(self.inner.images.draft_of(image, &self.hold).await?)
+    }
+
+    /// The variant of an image for a platform; `None` when it has not been pulled.
+    ///
+    /// # Errors
+    /// When it cannot be unpacked.
+    pub async fn variant(&self, image: Image, platform: &Platform) -> Result<Option<Image>, EngineError> {
+        if image.unpacked && *platform == Platform::host() {
+            return Ok(Some(image));
+        }
+        Ok(self.inner.images.variant_for(image, platform, &self.hold).await?)
+    }
+
+    /// Layers as they look together; `None` when there are none.
+    ///
+    /// # Errors
+    /// When they cannot be mounted.
+    pub async fn tree(&self, layers: &[DiffId]) -> Result<Option<Tree>, EngineError> {
+        let paths = self.paths(layers);
+        blocking(move || match paths.as_slice() {
+            [] => Ok(None),
+            [one] => Tree::open(one).map(Some).map_err(|error| EngineError::file("open", one, error)),
+            [first, ..] => {
+                let mounted = view::open(&paths).map_err(|error| EngineError::file("mount", first, error))?;
+                Ok(Some(Tree::new(mounted)))
+            }
+        })
+        .await
+    }
+
+    /// Topmost first.
+    fn paths(&self, layers: &[DiffId]) -> Vec<PathBuf> {
+        layers.iter().rev().map(|layer| self.inner.snapshots.layer_path(layer)).collect()
+    }
+
+    /// Takes in a tree that is part of no image, as an archive, compressed or not: the context of a build, or an archive that is
+    /// added to an image. It goes with this build.
+    ///
+    /// # Errors
+    /// When it is no archive, or breaks off.
+    pub async fn take_in(&self, archive: mpsc::Receiver<Option<Bytes>>) -> Result<DiffId, EngineError> {
+        let name = identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
+        let name = Digest::of(name.as_bytes());
+        self.hold.digest(&name);
+        let (snapshots, tree) = (self.inner.snapshots.clone(), name.clone());
+        blocking(move || {
+            let refuse = |reason: String| PullError::Archive { reason };
+            let incoming = snapshots.begin_layer()?;
+            let source = plain_archive(archive).map_err(refuse)?;
+            unpack(source, incoming.directory(), &Limits::default())
+                .map_err(|fault| refuse(fault.to_string()))?;
+            Ok(incoming.keep_unsynced(&tree)?)
+        })
+        .await?;
+        self.own.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
+        Ok(name)
+    }
+
+    /// Brings a tree of [`Building::take_in`] up to date: removes these paths, and puts what the archive has into the place of what
+    /// was there.
+    ///
+    /// # Errors
+    /// As [`Building::take_in`]; nobody knows what the tree is like then.
+    pub async fn amend(
+        &self,
+        tree: &DiffId,
+        mut gone: Vec<Vec<u8>>,
+        archive: Option<mpsc::Receiver<Option<Bytes>>>,
+    ) -> Result<(), EngineError> {
+        let path = self.inner.snapshots.layer_path(tree);
+        blocking(move || {
+            let refuse = |reason: String| PullError::Archive { reason };
+            let root = std::fs::File::open(&path).map_err(|error| EngineError::file("open", &path, error))?;
+            // What is in a directory goes before it.
+            gone.sort_by(|one, other| other.cmp(one));
+            for path in &gone {
+                crate::files::stubs::remove_one(root.as_fd(), path)
+                    .map_err(|fault| refuse(fault.to_string()))?;
+            }
+            let Some(archive) = archive else { return Ok(()) };
+            let source = plain_archive(archive).map_err(refuse)?;
+            unpack(source, root.as_fd(), &Limits::default()).map_err(|fault| refuse(fault.to_string()))?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Takes in a layer, an uncompressed archive that `write` writes.
+    ///
+    /// # Errors
+    /// What `write` says, or when it cannot be kept.
+    pub async fn layer(
+        &self,
+        write: impl FnOnce(&mut dyn Write) -> Result<(), PackFault> + Send + 'static,
+    ) -> Result<DraftLayer, EngineError> {
+        let write = |sink: &mut dyn Write| {
+            write(sink).map_err(|fault| PullError::Import {
+                image: "the step".to_owned(),
+                reason: fault.to_string(),
+            })
+        };
+        Ok(self.inner.images.draft_layer(write, &self.hold, self.caller.clone()).await?)
+    }
+
+    /// Makes a container of what an image is so far. Mounts of type `image` find their layers in `trees` by their sources.
+    ///
+    /// # Errors
+    /// As [`Engine::create`].
+    pub async fn container(
+        &self,
+        draft: &Draft,
+        mut config: ContainerConfig,
+        trees: &[(String, Vec<DiffId>)],
+    ) -> Result<String, EngineError> {
+        self.inner.check_open()?;
+        let name: Reference =
+            config.image.parse().map_err(|error| EngineError::invalid("image", format!("{error}")))?;
+        let image = draft.image(name)?;
+        config.labels.insert(STEP.to_owned(), String::new());
+        // With copies that steps may write to.
+        config.remove_volumes = true;
+        let known = trees.iter().map(|(source, layers)| MountedImage {
+            source: source.clone(),
+            manifest: Digest::of(source.as_bytes()),
+            layers: layers.clone(),
+        });
+        let (inner, known) = (Arc::clone(&self.inner), known.collect());
+        super::to_its_end(async move { inner.create_of(config, Some((image, known))).await }).await
+    }
+
+    /// The volume of a cache that steps mount; it outlives builds. A new one gets this owner and mode.
+    ///
+    /// # Errors
+    /// When it cannot be made.
+    pub async fn cache(&self, name: &str, owner: (u32, u32), mode: u32) -> Result<String, EngineError> {
+        let volume = format!("build-cache-{}", &Digest::of(name.as_bytes()).hex()[..12]);
+        let labels = [(CACHE.to_owned(), name.to_owned())].into();
+        let config = VolumeConfig { name: volume.clone(), labels, ..VolumeConfig::default() };
+        let path = self.inner.volumes.create(config).await?.mountpoint;
+        let is_new = std::fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
+        if is_new {
+            let failed = |source| EngineError::file("set the owner of", &path, source);
+            std::os::unix::fs::chown(&path, Some(owner.0), Some(owner.1)).map_err(failed)?;
+            let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
+            std::fs::set_permissions(&path, mode).map_err(failed)?;
+        }
+        Ok(volume)
+    }
+
+    /// A mount at `target` of what is under a path of a tree, copied: what a step writes there goes with its container.
+    ///
+    /// # Errors
+    /// When it cannot be copied.
+    pub async fn writable(&self, tree: Tree, path: Vec<u8>, target: String) -> Result<Mount, EngineError> {
+        let name = identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
+        let labels = [(STEP.to_owned(), String::new())].into();
+        let config = VolumeConfig { name: name.clone(), labels, anonymous: true, ..VolumeConfig::default() };
+        let volume = self.inner.volumes.create(config).await?.mountpoint;
+        let archive = archive(tree, path, COPY.as_bytes().to_vec(), |_| true);
+        blocking(move || {
+            let refuse = |reason: String| PullError::Archive { reason };
+            let root =
+                std::fs::File::open(&volume).map_err(|error| EngineError::file("open", &volume, error))?;
+            let source = plain_archive(archive).map_err(refuse)?;
+            unpack(source, root.as_fd(), &Limits::default()).map_err(|fault| refuse(fault.to_string()))?;
+            Ok(())
+        })
+        .await?;
+        let volume = VolumeOptions { no_copy: true, ..VolumeOptions::default() };
+        let subpath = COPY.to_owned();
+        Ok(Mount { source: name, target, subpath, volume, anonymous: true, ..Mount::default() })
+    }
+
+    /// What a container changed, as a layer; without what was only made for something to be mounted at `stubs`. Files that are
+    /// younger than `latest`, in seconds since 1970, get that time.
+    ///
+    /// # Errors
+    /// When it cannot be read or kept.
+    pub async fn changes_of(
+        &self,
+        container: &str,
+        stubs: &[String],
+        latest: Option<i64>,
+    ) -> Result<DraftLayer, EngineError> {
+        let entry = self.inner.resolve(container)?;
+        let (mounts, ids) = self.inner.layers_of(&entry).await?;
+        let layers = entry.live().record.layers.clone();
+        let tree = if stubs.is_empty() { None } else { self.tree(&layers).await? };
+        let resolve = |path: &String| tree.as_ref()?.resolve(path.as_bytes()).ok();
+        let stubs: Vec<Vec<u8>> = stubs.iter().filter_map(resolve).collect();
+        let rewrite = Rewrite { latest, ..Rewrite::default() };
+        self.layer(move |sink| {
+            let layers = Layers::open(&mounts.lower)?;
+            crate::files::stubs::remove(&mounts.upper, &layers, &stubs);
+            layer::write(&mounts.upper, &layers, ids, rewrite, sink)?;
+            Ok(())
+        })
+        .await
+    }
+
+    /// Owner and group that a text means in an image, names among them: `user[:group]`. A number alone is both.
+    ///
+    /// # Errors
+    /// When the image knows no such user or group.
+    pub async fn owner(&self, layers: &[DiffId], text: &str) -> Result<(u32, u32), EngineError> {
+        let (paths, text) = (self.paths(layers), text.to_owned());
+        blocking(move || {
+            if let Ok(number) = text.parse::<u32>() {
+                return Ok((number, number));
+            }
+            let found = user::look_up(&paths, &text)?;
+            Ok((found.uid, found.gid))
+        })
+        .await
+    }
+
+    /// Waits until no step of any build holds this name, and holds it until the guard is dropped.
+    pub async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
+        self.inner.build_locks.lock(name).await
+    }
+
+    /// What the step with this key made, if it was done before.
+    ///
+    /// # Errors
+    /// When the records cannot be read.
+    pub async fn cached(&self, key: &str) -> Result<Option<CachedStep>, EngineError> {
+        Ok(self.inner.images.cached_step(key, &self.hold).await?)
+    }
+
+    /// Keeps what a step made for the next time; answers when that was, in milliseconds since 1970.
+    ///
+    /// # Errors
+    /// When the records cannot be written.
+    pub async fn remember(
+        &self,
+        key: &str,
+        what: &str,
+        layer: Option<DraftLayer>,
+    ) -> Result<u64, EngineError> {
+        Ok(self.inner.images.cache_step(key, what, layer).await?)
+    }
+
+    /// Makes an image of one draft for each platform, with these names or with none; answers its id.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub async fn finish(&self, drafts: &[Draft], names: &[Reference]) -> Result<Digest, EngineError> {
+        let id = self.inner.images.finish_draft(drafts, names, &self.hold).await?;
+        let inner = Arc::clone(&self.inner);
+        tokio::spawn(async move { inner.limit_builds().await });
+        Ok(id)
+    }
+}
+
+impl Drop for Building {
+    fn drop(&mut self) {
+        let own = std::mem::take(self.own.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let snapshots = self.inner.snapshots.clone();
+        if let Ok(runtime) = tokio::runtime::Handle::try_current()
+            && !own.is_empty()
+        {
+            runtime.spawn_blocking(move || {
+                for tree in own {
+                    if let Err(error) = snapshots.delete_layer(&tree) {
+                        tracing::warn!(%error, "the context of a build stays until the next collection");
+                    }
+                }
+            });
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! Images in the making: what a build has of one between two of its steps. Layers are kept and unpacked as those of every image
+//! are, only that no name leads to them yet: a [`Hold`] keeps them until the image is finished, and the build cache after that.
+
+use std::collections::BTreeSet;
+use std::io::Write;
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value, json};
+
+use super::commit::{self, NewImage};
+use super::import::add_blob;
+use super::lease::Lease;
+use super::manifest::{GZIP_LAYER, OWN_CONFIG, OWN_MANIFEST};
+use super::platform::Platform;
+use super::store::{ImageRecord, Origin};
+use super::{Image, ImageConfig, Images, PullError, Reference, variant};
+use crate::caller::Caller;
+use crate::content::{ContentStore, Digest};
+use crate::snapshot::DiffId;
+
+const INDEX: &str = "application/vnd.oci.image.index.v1+json";
+
+/// What an image is so far.
+#[derive(Debug, Clone, Default)]
+pub struct Draft {
+    /// Its configuration: the whole document, but for `rootfs`.
+    pub config: Map<String, Value>,
+    /// Its layers, base first.
+    pub layers: Vec<DraftLayer>,
+}
+
+/// One layer of it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DraftLayer {
+    /// The digest of its archive.
+    pub diff_id: DiffId,
+    /// How manifests name its blob: type, digest and size.
+    pub descriptor: Value,
+}
+
+impl DraftLayer {
+    /// The digest of its blob.
+    #[must_use]
+    pub fn blob(&self) -> Option<Digest> {
+        self.descriptor.get("digest")?.as_str()?.parse().ok()
+    }
+
+    /// Bytes of its blob.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.descriptor.get("size").and_then(Value::as_u64).unwrap_or_default()
+    }
+}
+
+impl Draft {
+    /// The identifiers of its layers.
+    #[must_use]
+    pub fn diff_ids(&self) -> Vec<DiffId> {
+        self.layers.iter().map(|layer| layer.diff_id.clone()).collect()
+    }
+
+    /// The configuration as it will be written.
+    #[must_use]
+    pub fn document(&self) -> Value {
+        let mut config = self.config.clone();
+        let diff_ids: Vec<String> = self.layers.iter().map(|layer| layer.diff_id.to_string()).collect();
+        config.insert("rootfs".to_owned(), json!({"type": "layers", "diff_ids": diff_ids}));
+        // What Docker's older builders wrote of the container that made the image below.
+        config.remove("container");
+        config.remove("container_config");
+        Value::Object(config)
+    }
+
+    /// The platform that its configuration names.
+    #[must_use]
+    pub fn platform(&self) -> Platform {
+        let text = |name| self.config.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
+        Platform { os: text("os"), architecture: text("architecture"), variant: text("variant") }
+    }
+
+    /// Writes a platform into its configuration.
+    pub fn set_platform(&mut self, platform: &Platform) {
+        self.config.remove("variant");
+        if let Value::Object(fields) = json!(platform) {
+            self.config.extend(fields);
+        }
+    }
+
+    /// Writes configuration and manifest; answers the manifest's digest, and its entry for an index. Blocking.
+    fn store(&self, content: &dyn ContentStore, hold: &Hold) -> Result<(Digest, Value), PullError> {
+        let config = self.document().to_string().into_bytes();
+        let digest = add_blob(content, &config, &hold.0)?;
+        let layers: Vec<&Value> = self.layers.iter().map(|layer| &layer.descriptor).collect();
+        let manifest = json!({
+            "schemaVersion": 2,
+            "mediaType": OWN_MANIFEST,
+            "config": {"mediaType": OWN_CONFIG, "digest": digest.to_string(), "size": config.len()},
+            "layers": layers,
+        });
+        let manifest = manifest.to_string();
+        let digest = add_blob(content, manifest.as_bytes(), &hold.0)?;
+        let entry = json!({"mediaType": OWN_MANIFEST, "digest": digest, "size": manifest.len(), "platform": self.platform()});
+        Ok((digest, entry))
+    }
+
+    /// As containers are made of it: without what only matters to those who run the finished image.
+    pub(crate) fn image(&self, name: Reference) -> Result<Image, PullError> {
+        let document = self.document().to_string();
+        let refuse = |reason| PullError::Import { image: name.to_string(), reason };
+        let (mut config, layers) = ImageConfig::parse(document.as_bytes()).map_err(refuse)?;
+        config.volumes.clear();
+        config.labels.clear();
+        config.exposed_ports.clear();
+        config.healthcheck = crate::container::health::Healthcheck::default();
+        let digest = Digest::of(document.as_bytes());
+        Ok(Image {
+            name,
+            id: digest.clone(),
+            manifest_digest: digest.clone(),
+            config_digest: digest,
+            config,
+            layers,
+            size: 0,
+            created_at_ms: 0,
+            unpacked: true,
+        })
+    }
+}
+
+/// Keeps what it was given from being collected, for as long as it lives.
+#[derive(Debug, Clone)]
+pub(crate) struct Hold(Arc<Lease>);
+
+impl Hold {
+    pub(crate) fn layer(&self, layer: &DraftLayer) {
+        self.0.hold(&layer.diff_id);
+        self.0.hold_all(&layer.blob());
+    }
+
+    pub(crate) fn digest(&self, digest: &Digest) {
+        self.0.hold(digest);
+    }
+}
+
+impl Images {
+    /// Holds nothing yet.
+    pub(crate) fn hold(&self) -> Hold {
+        Hold(Arc::new(self.inner.leases.begin()))
+    }
+
+    /// An image that is here, to go on from.
+    ///
+    /// # Errors
+    /// When it is not whole.
+    pub(crate) async fn draft_of(&self, image: &Image, hold: &Hold) -> Result<Draft, PullError> {
+        let (inner, hold, image) = (Arc::clone(&self.inner), hold.clone(), image.clone());
+        let read = move || {
+            let name = image.name.to_string();
+            let refuse = |reason| PullError::Import { image: name.clone(), reason };
+            hold.0.hold_all(&image.layers);
+            let new = NewImage {
+                name: None,
+                base: Some(image.manifest_digest.clone()),
+                platform: image.config.platform(),
+                created: jiff::Timestamp::UNIX_EPOCH,
+                author: String::new(),
+                comment: String::new(),
+                created_by: String::new(),
+            };
+            let (mut config, mut layers) = commit::below(&inner, &new, &hold.0, &refuse)?;
+            config.remove("rootfs");
+            layers.iter_mut().for_each(commit::rename_type);
+            let layers = image.layers.iter().zip(layers);
+            let layers =
+                layers.map(|(diff_id, descriptor)| DraftLayer { diff_id: diff_id.clone(), descriptor });
+            Ok(Draft { config, layers: layers.collect() })
+        };
+        tokio::task::spawn_blocking(read).await?
+    }
+
+    /// Takes in a layer, an uncompressed archive that `write` writes.
+    ///
+    /// # Errors
+    /// When it cannot be written, or unpacked again.
+    pub(crate) async fn draft_layer(
+        &self,
+        write: impl FnOnce(&mut dyn Write) -> Result<(), PullError> + Send + 'static,
+        hold: &Hold,
+        caller: Caller,
+    ) -> Result<DraftLayer, PullError> {
+        let (inner, hold) = (Arc::clone(&self.inner), hold.clone());
+        let take = move || {
+            let (blob, diff_id, size) = commit::take_in(&inner, write, &hold.0, &caller)?;
+            let descriptor = json!({"mediaType": GZIP_LAYER, "digest": blob.to_string(), "size": size});
+            Ok(DraftLayer { diff_id, descriptor })
+        };
+        tokio::task::spawn_blocking(take).await?
+    }
+
+    /// Makes an image with these names or none, and answers its id. Several drafts become the variants of an index.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub(crate) async fn finish_draft(
+        &self,
+        drafts: &[Draft],
+        names: &[Reference],
+        hold: &Hold,
+    ) -> Result<Digest, PullError> {
+        let (inner, hold, drafts) = (Arc::clone(&self.inner), hold.clone(), drafts.to_vec());
+        let write = move || {
+            let content = inner.content.as_ref();
+            let stored = drafts.iter().map(|draft| draft.store(content, &hold));
+            let (digests, manifests): (Vec<Digest>, Vec<Value>) = stored.collect::<Result<_, _>>()?;
+            let root = match digests.as_slice() {
+                [only] => only.clone(),
+                _ => {
+                    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests});
+                    add_blob(content, index.to_string().as_bytes(), &hold.0)?
+                }
+            };
+            variant::describe(&inner, &root, &Platform::host(), Origin::Here)
+        };
+        let record: ImageRecord = tokio::task::spawn_blocking(write).await??;
+        let id = record.id().clone();
+        let names: BTreeSet<&Reference> = names.iter().collect();
+        if names.is_empty() {
+            self.inner.store.put(record.clone()).await?;
+        }
+        for name in names {
+            self.inner.store.put(ImageRecord { name: Some(name.clone()), ..record.clone() }).await?;
+            self.tell("tag", &id.to_string(), &name.to_string());
+        }
+        Ok(id)
+    }
+}
