@@ -1,0 +1,95 @@
+//! `GET /containers/{name}/top`: processes of a container in the columns of the host's `ps`, whose options clients may give.
+
+use agent_engine::container::top::Process;
+use agent_engine::{Engine, EngineError};
+use axum::Json;
+use axum::extract::{Path, State};
+use serde_json::{Value, json};
+use tokio::process::Command;
+
+use crate::container;
+use crate::error::ApiError;
+use crate::query::{Params, text};
+
+/// What clients get that ask for nothing else.
+const USUAL: &str = "-ef";
+
+/// `GET /containers/{name}/top`.
+pub(crate) async fn top(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let processes = engine.top(name.trim_start_matches('/')).await?;
+    let asked = text(&params, "ps_args").map(str::trim).filter(|text| !text.is_empty());
+    let pids: Vec<String> = processes.iter().map(|process| process.pid.to_string()).collect();
+    let options = || asked.unwrap_or(USUAL).split_whitespace();
+    let mut output = Command::new("ps").args(options()).arg(format!("-q{}", pids.join(","))).output().await;
+    // Some options do not go with a choice of processes.
+    if output.as_ref().is_ok_and(|output| !output.status.success()) {
+        output = Command::new("ps").args(options()).output().await;
+    }
+    let output = match output {
+        Ok(output) => output,
+        // Not every host has it.
+        Err(_) if asked.is_none_or(|asked| asked == USUAL) => return Ok(Json(own(&processes))),
+        Err(source) => {
+            return Err(EngineError::File { action: "run", path: "ps".into(), source }.into());
+        }
+    };
+    if !output.status.success() {
+        let said = String::from_utf8_lossy(&output.stderr);
+        return Err(ApiError::BadRequest(format!("ps: {}", said.lines().next().unwrap_or_default())));
+    }
+    Ok(Json(rows(&String::from_utf8_lossy(&output.stdout), &pids)?))
+}
+
+/// The heading and the lines of these processes. The last column has the spaces of its text.
+fn rows(printed: &str, pids: &[String]) -> Result<Value, ApiError> {
+    let mut lines = printed.lines();
+    let titles: Vec<&str> = lines.next().unwrap_or_default().split_whitespace().collect();
+    let missing = || ApiError::BadRequest("Couldn't find PID field in ps output".to_owned());
+    let place = titles.iter().position(|title| *title == "PID").ok_or_else(missing)?;
+    let row = |line: &str| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let is_ours = words.get(place).is_some_and(|pid| pids.iter().any(|ours| ours == pid));
+        let last = titles.len() - 1;
+        is_ours.then(|| {
+            let mut cells: Vec<String> = words.iter().take(last).map(|word| (*word).to_owned()).collect();
+            cells.push(words.get(last..).unwrap_or_default().join(" "));
+            cells
+        })
+    };
+    let processes: Vec<Vec<String>> = lines.filter_map(row).collect();
+    Ok(json!({ "Titles": titles, "Processes": processes }))
+}
+
+/// The same columns without `ps`.
+fn own(processes: &[Process]) -> Value {
+    let row = |process: &Process| {
+        let seconds = process.cpu_ms / 1000;
+        let spent = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
+        let started = container::rfc3339(process.started_at_ms);
+        let started = started.get(11..16).unwrap_or_default().to_owned();
+        let (user, pid, parent) =
+            (process.user.to_string(), process.pid.to_string(), process.parent.to_string());
+        let (share, terminal) = ("0".to_owned(), "?".to_owned());
+        [user, pid, parent, share, started, terminal, spent, process.command.clone()]
+    };
+    let rows: Vec<_> = processes.iter().map(row).collect();
+    json!({ "Titles": ["UID", "PID", "PPID", "C", "STIME", "TTY", "TIME", "CMD"], "Processes": rows })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lines_of_other_processes_are_left_out() {
+        let printed = "USER  PID  COMMAND\nroot    1  init\n100000 77  sh -c  sleep 5\n";
+        let shown = rows(printed, &["77".to_owned()]).unwrap();
+        assert_eq!(shown["Titles"], json!(["USER", "PID", "COMMAND"]));
+        assert_eq!(shown["Processes"], json!([["100000", "77", "sh -c sleep 5"]]));
+        assert!(rows("USER\nroot\n", &[]).is_err());
+    }
+}
