@@ -1,0 +1,85 @@
+//! `ctl builder`: steps of builds whose results are kept, so that the next build need not do them again.
+
+use std::process::ExitCode;
+
+use proto::v1::builds_client::BuildsClient;
+use proto::v1::{CachedBuildStep, ListBuildCacheRequest, PruneBuildCacheRequest};
+use serde::Serialize;
+
+use crate::cli::Global;
+use crate::cmd::service::spec::size;
+use crate::error::CommandError;
+use crate::output::{self, Row, time};
+
+/// The cache of builds
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the steps that are kept, and what they take of the disk
+    Du,
+    /// Forget steps, and free what only they kept
+    Prune(PruneArgs),
+}
+
+/// Which steps are forgotten.
+#[derive(Debug, clap::Args)]
+pub struct PruneArgs {
+    /// Only those that no build has needed for so long, such as 24h
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
+    unused_for: Option<u64>,
+    /// Keep so much of the latest ones
+    #[arg(long, value_name = "SIZE", value_parser = size)]
+    keep: Option<u64>,
+}
+
+fn seconds(text: &str) -> Result<u64, String> {
+    let time = text.parse::<jiff::SignedDuration>().ok().and_then(|time| u64::try_from(time.as_secs()).ok());
+    time.ok_or_else(|| format!("{text:?} is no time; write for example 24h or 30m"))
+}
+
+/// One of them.
+#[derive(Debug, Serialize)]
+struct StepRow {
+    id: String,
+    step: String,
+    size_bytes: u64,
+    used_at_ms: u64,
+    uses: u64,
+}
+
+impl Row for StepRow {
+    fn headings() -> Vec<&'static str> {
+        vec!["ID", "STEP", "SIZE", "USED", "USES"]
+    }
+
+    fn cells(&self) -> Vec<String> {
+        let step: String = self.step.chars().take(60).collect();
+        let used = time::age(self.used_at_ms, time::now_ms());
+        vec![self.id.clone(), step, output::rows::bytes(self.size_bytes), used, self.uses.to_string()]
+    }
+}
+
+impl From<CachedBuildStep> for StepRow {
+    fn from(step: CachedBuildStep) -> Self {
+        let CachedBuildStep { id, step, size_bytes, used_at_ms, uses, .. } = step;
+        Self { id, step, size_bytes, used_at_ms, uses }
+    }
+}
+
+/// Performs the command.
+///
+/// # Errors
+/// When the agent can't be asked.
+pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
+    let mut client = BuildsClient::new(super::host(global).await?);
+    let steps = match command {
+        Command::Du => client.list_build_cache(ListBuildCacheRequest {}).await?,
+        Command::Prune(args) => {
+            let (unused_seconds, keep_bytes) =
+                (args.unused_for.unwrap_or_default(), args.keep.unwrap_or_default());
+            client.prune_build_cache(PruneBuildCacheRequest { unused_seconds, keep_bytes }).await?
+        }
+    };
+    let steps: Vec<StepRow> = steps.into_inner().steps.into_iter().map(StepRow::from).collect();
+    output::list(global.output, &steps);
+    Ok(ExitCode::SUCCESS)
+}
