@@ -1,0 +1,270 @@
+//! What a service asks of the hosts beyond what any container has: their files, devices and namespaces, further rights.
+//!
+//! Whoever gets these for a container is root on the host, or close to it. So only administrators may ask for them, and
+//! whom they have allowed it. The rule holds for the whole of what will run, not for what a change adds: who may change
+//! the image of a privileged container has its privileges.
+//!
+//! Pure.
+
+use std::collections::BTreeSet;
+
+use controller_core::{User, UserRole};
+use proto::v1::{self, FileKind, MountKind};
+
+/// Capabilities that every container has anyway, or may have: they reach nothing outside of it.
+const ORDINARY: [&str; 15] = [
+    "AUDIT_WRITE",
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "MKNOD",
+    "NET_BIND_SERVICE",
+    "NET_RAW",
+    "SETFCAP",
+    "SETGID",
+    "SETPCAP",
+    "SETUID",
+    "SYS_CHROOT",
+    "IPC_LOCK",
+];
+
+/// Everything of that kind in a specification, as it is allowed: `mount=/srv/data`, `privileged`.
+pub(crate) fn asked(spec: &v1::ServiceSpec) -> BTreeSet<String> {
+    let options = spec.options.clone().unwrap_or_default();
+    let isolation = options.isolation.unwrap_or_default();
+    let mut asked = BTreeSet::new();
+    for mount in &options.mounts {
+        asked.extend(of_mount(mount));
+    }
+    let confinement = isolation.confinement.unwrap_or_default();
+    let capabilities = confinement.cap_add.iter().map(|name| name.trim_start_matches("CAP_").to_uppercase());
+    let further = capabilities.filter(|name| !ORDINARY.contains(&name.as_str()));
+    asked.extend(further.map(|name| format!("capability={name}")));
+    let has_profile = confinement.seccomp_unconfined || !confinement.seccomp_profile.is_empty();
+    for (has, name) in [
+        (confinement.privileged, "privileged"),
+        (has_profile, "seccomp"),
+        (confinement.system_paths_unconfined, "system-paths"),
+    ] {
+        asked.extend(has.then(|| name.to_owned()));
+    }
+    let namespaces = isolation.namespaces.unwrap_or_default();
+    for (kind, mode) in [
+        ("network", namespaces.network),
+        ("pid", namespaces.pid),
+        ("ipc", namespaces.ipc),
+        ("uts", namespaces.uts),
+        ("cgroup", namespaces.cgroup),
+        ("user", namespaces.user),
+    ] {
+        let is_of_others = mode == "host" || mode.starts_with("container:");
+        asked.extend(is_of_others.then(|| format!("{kind}={mode}")));
+    }
+    let devices = isolation.devices.unwrap_or_default();
+    let paths = devices.devices.into_iter().map(|device| device.host);
+    let all = paths.chain(devices.rules).chain(devices.names);
+    asked.extend(all.map(|device| format!("device={device}")));
+    let parent = isolation.resources.unwrap_or_default().cgroup_parent;
+    asked.extend((!parent.is_empty()).then(|| format!("cgroup-parent={parent}")));
+    asked
+}
+
+fn of_mount(mount: &v1::Mount) -> Option<String> {
+    match mount.kind() {
+        MountKind::Bind => Some(format!("mount={}", clean(&mount.source))),
+        // The driver mounts what its options say, any directory of the host among it.
+        MountKind::Volume if !mount.driver_options.is_empty() => {
+            let device = mount.driver_options.get("device").map_or("", String::as_str);
+            Some(format!("mount={}", clean(device)))
+        }
+        _ => None,
+    }
+}
+
+/// `/srv/../etc//` as the kernel takes it.
+fn clean(path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => _ = parts.pop(),
+            part => parts.push(part),
+        }
+    }
+    if path.starts_with('/') { format!("/{}", parts.join("/")) } else { path.to_owned() }
+}
+
+/// What belongs to other services, for a user who may change some services only: volumes, secrets and configs that are not
+/// called after a service of the user's.
+fn of_others(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String> {
+    if user.services.is_empty() {
+        return BTreeSet::new();
+    }
+    let mounts = spec.options.iter().flat_map(|options| &options.mounts);
+    let volumes = mounts.filter(|mount| mount.kind() == MountKind::Volume && !mount.source.is_empty());
+    let files = spec.container.iter().flat_map(|container| &container.files);
+    let named = volumes.map(|mount| ("volume", &mount.source)).chain(files.map(|file| match file.kind() {
+        FileKind::Secret => ("secret", &file.source),
+        FileKind::Config => ("config", &file.source),
+    }));
+    named.filter(|(_, name)| !user.may_change(name)).map(|(kind, name)| format!("{kind}={name}")).collect()
+}
+
+/// What of a specification a user may not ask for; nothing is refused to an administrator.
+pub(crate) fn refused(spec: &v1::ServiceSpec, user: &User) -> Vec<String> {
+    if user.role >= UserRole::Admin {
+        return Vec::new();
+    }
+    let all = asked(spec).into_iter().chain(of_others(spec, user));
+    all.filter(|one| !user.allowed.iter().any(|rule| covers(rule, one))).collect()
+}
+
+/// Whether a rule allows something: by its whole name, or by a beginning with a `*`. A directory allows what is below it.
+fn covers(rule: &str, asked: &str) -> bool {
+    match rule.strip_suffix('*') {
+        Some(beginning) => asked.starts_with(beginning),
+        None if rule.starts_with("mount=/") => asked
+            .strip_prefix(rule.trim_end_matches('/'))
+            .is_some_and(|rest| rest.is_empty() || rest.starts_with('/')),
+        None => asked == rule,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use controller_core::{Timestamp, UserId};
+    use v1::{Confinement, Device, Devices, Isolation, Mount, NamespaceModes, ServiceFile, TaskOptions};
+
+    use super::*;
+
+    fn spec(isolation: Isolation, mounts: Vec<Mount>) -> v1::ServiceSpec {
+        let options = TaskOptions { mounts, isolation: Some(Box::new(isolation)), ..TaskOptions::default() };
+        v1::ServiceSpec { options: Some(options), ..v1::ServiceSpec::default() }
+    }
+
+    fn user(role: UserRole, services: &[&str], allowed: &[&str]) -> User {
+        let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
+        let id: UserId = "a".repeat(25).parse().unwrap();
+        let (name, created_at) = ("dora".to_owned(), Timestamp::default());
+        User { id, name, role, services: texts(services), allowed: texts(allowed), created_at }
+    }
+
+    fn bind(source: &str) -> Mount {
+        Mount { kind: MountKind::Bind.into(), source: source.to_owned(), ..Mount::default() }
+    }
+
+    #[test]
+    fn whatever_leads_out_of_a_container_is_named() {
+        let confined = |confinement| Isolation { confinement: Some(confinement), ..Isolation::default() };
+        let shared = |namespaces| Isolation { namespaces: Some(namespaces), ..Isolation::default() };
+        let device = Device { host: "/dev/sda".into(), ..Device::default() };
+        let devices =
+            Devices { devices: vec![device], rules: vec!["b *:* rwm".into()], names: vec!["x/y=z".into()] };
+        let driver_options = [("type", "none"), ("o", "bind"), ("device", "/etc")];
+        let driver_options = driver_options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
+        let volume = Mount { kind: MountKind::Volume.into(), driver_options, ..Mount::default() };
+        let container = "container:db".to_owned();
+        let table = [
+            (spec(Isolation::default(), vec![bind("/srv/../etc/")]), "mount=/etc"),
+            (
+                spec(Isolation::default(), vec![bind("/run/roadstead/docker.sock")]),
+                "mount=/run/roadstead/docker.sock",
+            ),
+            (spec(Isolation::default(), vec![volume]), "mount=/etc"),
+            (spec(confined(Confinement { privileged: true, ..Default::default() }), vec![]), "privileged"),
+            (
+                spec(confined(Confinement { seccomp_unconfined: true, ..Default::default() }), vec![]),
+                "seccomp",
+            ),
+            (
+                spec(confined(Confinement { seccomp_profile: "{}".into(), ..Default::default() }), vec![]),
+                "seccomp",
+            ),
+            (
+                spec(confined(Confinement { system_paths_unconfined: true, ..Default::default() }), vec![]),
+                "system-paths",
+            ),
+            (
+                spec(
+                    confined(Confinement {
+                        cap_add: vec!["cap_sys_admin".to_uppercase()],
+                        ..Default::default()
+                    }),
+                    vec![],
+                ),
+                "capability=SYS_ADMIN",
+            ),
+            (
+                spec(confined(Confinement { cap_add: vec!["ALL".into()], ..Default::default() }), vec![]),
+                "capability=ALL",
+            ),
+            (
+                spec(shared(NamespaceModes { network: "host".into(), ..Default::default() }), vec![]),
+                "network=host",
+            ),
+            (spec(shared(NamespaceModes { pid: "host".into(), ..Default::default() }), vec![]), "pid=host"),
+            (spec(shared(NamespaceModes { ipc: "host".into(), ..Default::default() }), vec![]), "ipc=host"),
+            (spec(shared(NamespaceModes { user: "host".into(), ..Default::default() }), vec![]), "user=host"),
+            (
+                spec(shared(NamespaceModes { pid: container, ..Default::default() }), vec![]),
+                "pid=container:db",
+            ),
+        ];
+        for (spec, expected) in table {
+            assert_eq!(asked(&spec).into_iter().collect::<Vec<_>>(), [expected]);
+            assert_eq!(refused(&spec, &user(UserRole::Operator, &[], &[])), [expected]);
+            assert_eq!(refused(&spec, &user(UserRole::Operator, &[], &[expected])), Vec::<String>::new());
+            assert_eq!(refused(&spec, &user(UserRole::Admin, &[], &[])), Vec::<String>::new());
+        }
+        let devices = spec(Isolation { devices: Some(devices), ..Isolation::default() }, vec![]);
+        assert_eq!(asked(&devices).len(), 3);
+    }
+
+    #[test]
+    fn what_stays_in_the_container_is_nobodys_business() {
+        let confinement = Confinement {
+            cap_add: vec!["NET_RAW".into()],
+            cap_drop: vec!["ALL".into()],
+            ..Default::default()
+        };
+        let namespaces =
+            NamespaceModes { network: "none".into(), ipc: "private".into(), ..Default::default() };
+        let isolation = Isolation {
+            confinement: Some(confinement),
+            namespaces: Some(namespaces),
+            ..Isolation::default()
+        };
+        let volume = Mount { kind: MountKind::Volume.into(), source: "data".into(), ..Mount::default() };
+        let tmpfs = Mount { kind: MountKind::Tmpfs.into(), ..Mount::default() };
+        assert_eq!(asked(&spec(isolation, vec![volume, tmpfs])), BTreeSet::new());
+        assert_eq!(asked(&v1::ServiceSpec::default()), BTreeSet::new());
+    }
+
+    #[test]
+    fn a_rule_allows_a_directory_with_what_is_below_it_and_nothing_beside_it() {
+        let of = |rule: &str, source: &str| {
+            refused(&spec(Isolation::default(), vec![bind(source)]), &user(UserRole::Operator, &[], &[rule]))
+                .is_empty()
+        };
+        assert!(of("mount=/srv", "/srv") && of("mount=/srv/", "/srv/a/b") && of("mount=/srv/a*", "/srv/abc"));
+        assert!(
+            !of("mount=/srv", "/srv2") && !of("mount=/srv", "/srv/../etc") && !of("mount=/srv/a", "/srv")
+        );
+        assert!(of("mount=/", "/etc") && !of("privileged", "/srv") && !of("", "/srv"));
+    }
+
+    #[test]
+    fn who_may_change_some_services_gets_nothing_of_the_others() {
+        let volume = Mount { kind: MountKind::Volume.into(), source: "db-data".into(), ..Mount::default() };
+        let mut wanted = spec(Isolation::default(), vec![volume]);
+        let file = |source: &str| ServiceFile { source: source.to_owned(), ..ServiceFile::default() };
+        let files = vec![file("db-password"), file("web-key")];
+        wanted.container = Some(v1::ContainerSpec { files, ..v1::ContainerSpec::default() });
+        let limited = |allowed| refused(&wanted, &user(UserRole::Operator, &["web*"], allowed));
+        assert_eq!(limited(&[]), ["secret=db-password", "volume=db-data"]);
+        assert_eq!(limited(&["secret=db-password"]), ["volume=db-data"]);
+        assert_eq!(refused(&wanted, &user(UserRole::Operator, &[], &[])), Vec::<String>::new());
+    }
+}
