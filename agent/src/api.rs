@@ -18,6 +18,7 @@ mod network;
 mod node;
 mod port;
 mod push;
+mod reach;
 mod usage;
 mod volume;
 
@@ -35,6 +36,7 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
+use self::reach::Reach;
 use crate::session::Link;
 use crate::shutdown::Shutdown;
 use crate::task::fetch::Fetcher;
@@ -136,9 +138,11 @@ impl NodeControl for Api {
         &self,
         request: Request<Streaming<v1::AttachContainerRequest>>,
     ) -> Result<Response<Self::AttachContainerStream>, Status> {
-        let is_local = attach::is_local(&request);
-        traced("AttachContainer", request, async |requests| attach::attach(self, requests, is_local).await)
-            .await
+        let (is_local, reach) = (attach::is_local(&request), Reach::of(&request));
+        traced("AttachContainer", request, async |requests| {
+            attach::attach(self, requests, is_local, reach).await
+        })
+        .await
     }
 
     async fn wait_container(

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 use crate::api::Api;
 use crate::config::Config;
 use crate::daemon::Failure;
+use crate::duties::Duties;
 use crate::fabric::Fabric;
 use crate::identity::again::Again;
 use crate::identity::store::Store;
@@ -72,13 +73,14 @@ impl Cluster {
             services = services.add_service(PeerServer::new(share));
         }
         let told = Arc::new(Notify::new());
-        let again = Again { token: self.config.token, name: self.node.name.clone() };
+        let duties = Duties { tasks: self.tasks, fabric: Some(self.fabric) };
+        let again =
+            Again { token: self.config.token, name: self.node.name.clone(), duties: Some(duties.clone()) };
         let session = Session {
             renew: Arc::clone(&told),
             identity: current.clone(),
             node: self.node,
-            tasks: self.tasks,
-            fabric: Some(self.fabric),
+            duties,
             neighbours: self.neighbours,
             reports: self.reports,
             link: self.link,

@@ -16,6 +16,7 @@ use clap::Parser;
 use proto::v1::GenericResource;
 
 use self::generic::Stock;
+use crate::docker::DockerSocket;
 use crate::identity::JoinToken;
 
 /// The file of registries when none is named.
@@ -62,7 +63,7 @@ pub struct Config {
     /// The address of this host that serves published ports of plain containers which name none [default: all of them]
     #[arg(long, value_name = "ADDRESS")]
     pub publish_address: Option<IpAddr>,
-    /// Whether programs such as sudo are kept from gaining privileges in containers that do not say
+    /// Whether programs such as sudo are kept from gaining privileges in containers of ctl and of services that do not say
     /// (--security-opt no-new-privileges)
     #[arg(
         long,
@@ -132,9 +133,20 @@ pub struct Config {
     /// Leave the host's cgroup option favordynmods as it is; starts wait some milliseconds for the kernel then
     #[arg(long)]
     pub no_favor_dynmods: bool,
-    /// Where Docker's clients are answered [default: docker.sock in the run directory]
-    #[arg(long, value_name = "PATH")]
-    pub docker_socket: Option<PathBuf>,
+    /// Where Docker's clients are answered, instead of docker.sock in the run directory. With ",scope=read" they can only
+    /// look; with ",optional" it is beside the others, and left to another engine that answers there;
+    /// tcp://IP:PORT,certs=DIR is for clients with a certificate; may be repeated
+    #[arg(long = "docker-socket", value_name = "PATH[,OPTIONS]")]
+    pub docker_sockets: Vec<DockerSocket>,
+    /// The group whose members may use these sockets, which is as good as being root
+    #[arg(long, value_name = "NAME", default_value = "docker")]
+    pub docker_group: String,
+    /// The log driver of containers that Docker's clients make without naming one
+    #[arg(long, value_name = "DRIVER", default_value = "json-file", value_parser = ["journald", "json-file", "local", "none", "syslog"])]
+    pub docker_log_driver: String,
+    /// Keep programs such as sudo from gaining privileges in containers that Docker's clients create, too
+    #[arg(long)]
+    pub docker_no_new_privileges: bool,
     /// End when standard input ends
     #[arg(long)]
     pub exit_with_stdin: bool,
@@ -147,11 +159,6 @@ impl Config {
     /// Where the Node API is answered on this host.
     pub fn agent_socket(&self) -> PathBuf {
         self.run_dir.join("agent.sock")
-    }
-
-    /// Where Docker's clients are answered.
-    pub fn docker_socket(&self) -> PathBuf {
-        self.docker_socket.clone().unwrap_or_else(|| self.run_dir.join("docker.sock"))
     }
 
     /// What is known of registries: the file, and on top of it `--insecure-registry`.
@@ -267,7 +274,6 @@ mod tests {
         assert_eq!(config.data_dir, PathBuf::from("/var/lib/roadstead/agent"));
         assert_eq!(config.listen.port(), 7444);
         assert!(config.join.is_none() && !config.exit_with_stdin);
-        assert_eq!(config.docker_socket(), PathBuf::from("/run/roadstead/docker.sock"));
     }
 
     #[test]

@@ -7,6 +7,7 @@ pub mod network;
 pub mod options;
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent_engine::container::health::HealthStatus;
@@ -117,14 +118,14 @@ pub fn window(rows: u32, columns: u32) -> Option<WindowSize> {
 }
 
 /// A container as the wire shows it.
-pub fn container(container: Container) -> v1::Container {
-    let health = health(&container).to_owned();
-    let config = container.config;
+pub fn container(container: &Container) -> v1::Container {
+    let health = health(container).to_owned();
+    let config = &container.config;
     let ipv6 = container.endpoints.iter().find_map(|endpoint| endpoint.ipv6);
     v1::Container {
-        id: container.id,
-        name: container.name,
-        image: config.image,
+        id: container.id.clone(),
+        name: container.name.clone(),
+        image: config.image.clone(),
         state: container.state.to_string(),
         pid: container.pid.and_then(|pid| u32::try_from(pid).ok()).unwrap_or_default(),
         exit_code: container.exit.as_ref().map(|exit| exit.code),
@@ -133,15 +134,15 @@ pub fn container(container: Container) -> v1::Container {
         created_at_ms: container.created_at_ms,
         started_at_ms: container.started_at_ms.unwrap_or_default(),
         finished_at_ms: container.exit.as_ref().map(|exit| exit.at_ms).unwrap_or_default(),
-        task_id: config.task.unwrap_or_default(),
-        command: container.command,
+        task_id: config.task.clone().unwrap_or_default(),
+        command: container.command.clone(),
         ports: config.ports.iter().map(published_port).collect(),
         mounts: config.mounts.iter().map(crate::api::mount).collect(),
         restart: config.restart.to_string(),
         restart_count: container.restart_count,
         restart_at_ms: container.restart_at_ms.unwrap_or_default(),
-        error: container.error.unwrap_or_default(),
-        labels: config.labels.into_iter().collect(),
+        error: container.error.clone().unwrap_or_default(),
+        labels: config.labels.clone().into_iter().collect(),
         health,
         terminal: config.terminal,
         size_bytes: None,
@@ -176,7 +177,7 @@ fn published_port(port: &PortMapping) -> v1::PublishedPort {
 
 /// The ports of services on this host: held from the moment a task's container
 /// is made, and leading to it while it runs and its task is not among those `leaving`.
-pub fn service_ports(containers: &[Container], leaving: &BTreeSet<String>) -> Vec<PublishedPort> {
+pub fn service_ports(containers: &[Arc<Container>], leaving: &BTreeSet<String>) -> Vec<PublishedPort> {
     let mut ports: Vec<PublishedPort> = Vec::new();
     for container in containers {
         let Some(task) = &container.config.task else { continue };
@@ -208,9 +209,9 @@ mod tests {
 
     use super::*;
 
-    fn made(task: Option<&str>, state: ContainerState, last_octet: u8) -> Container {
+    fn made(task: Option<&str>, state: ContainerState, last_octet: u8) -> Arc<Container> {
         let ports = vec![PortMapping::new(Protocol::Tcp, 8080, 80)];
-        Container {
+        Arc::new(Container {
             id: String::new(),
             name: String::new(),
             config: ContainerConfig { ports, task: task.map(str::to_owned), ..ContainerConfig::default() },
@@ -231,7 +232,7 @@ mod tests {
             endpoints: Vec::new(),
             created_at_ms: 0,
             started_at_ms: None,
-        }
+        })
     }
 
     #[test]

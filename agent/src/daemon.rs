@@ -21,6 +21,7 @@ use tracing::{info, warn};
 use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::config::Config;
+use crate::docker::{self, DockerSockets};
 use crate::error::describe;
 use crate::fabric::Fabric;
 use crate::hello::{self, HelloError};
@@ -105,7 +106,7 @@ async fn until_told(config: Config) -> Result<(), Failure> {
     let preflight::Held { locks: _locks, listener } = preflight::check(&config, in_cluster)?;
     let identity = known_identity(&config, &store)?;
     // Before a keeper runs, which nobody would expect of an agent that could not start.
-    server::make_way(&config.docker_socket())?;
+    docker::make_way(&config)?;
     let shutdown = Shutdown::new(config.stop_containers_on_exit);
     shutdown.on_signals().map_err(|error| Failure::System("cannot handle signals", error))?;
     if config.exit_with_stdin {
@@ -149,6 +150,7 @@ pub(crate) fn engine_config(config: &Config, in_cluster: bool) -> Result<EngineC
         network_pool: usize::from(config.network_pool),
         image_gc: config.image_gc(in_cluster),
         publish_address: config.publish_address,
+        services_follow: true,
         no_new_privileges: config.no_new_privileges,
     })
 }
@@ -200,14 +202,13 @@ async fn serve(
     parts.spawn(done(publisher.follow(stop.clone())));
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
     let api = Api { engine: engine.clone(), fetcher, link: link_seen, shutdown: shutdown.clone() };
-    let (socket, docker_socket) = (config.agent_socket(), config.docker_socket());
+    let socket = config.agent_socket();
     let listener = server::bind_unix(&socket)?;
-    let docker = server::bind_unix(&docker_socket)?;
-    parts.spawn(done(agent_docker::serve(docker, engine.clone(), stop.clone().cancelled_owned())));
+    parts.spawn(done(DockerSockets::open(config)?.serve(engine.clone(), stop.clone())));
     let unix_stop = stop.clone();
     let services = server::services(&api);
     parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });
-    info!(socket = %socket.display(), docker_socket = %docker_socket.display(), version = env!("CARGO_PKG_VERSION"), "ready");
+    info!(socket = %socket.display(), version = env!("CARGO_PKG_VERSION"), "ready");
     crate::systemd::ready();
     let node = node(config, name);
     let cluster = Cluster {
@@ -230,9 +231,7 @@ async fn serve(
         while parts.join_next().await.is_some() {}
     })
     .await;
-    for socket in [socket, docker_socket] {
-        let _ = std::fs::remove_file(socket);
-    }
+    let _ = std::fs::remove_file(socket);
     result
 }
 
@@ -264,6 +263,7 @@ fn node(config: &Config, name: String) -> Node {
         data_address: config.data_address,
         labels: config.labels(),
         generic_resources: config.generic_resources(),
+        data_dir: config.data_dir.clone(),
     }
 }
 
@@ -292,7 +292,7 @@ async fn follow_events(engine: Engine, tasks: Handle, stop: CancellationToken) {
             }
             // Some were missed, so any may have changed.
             Err(RecvError::Lagged(_)) => {
-                for task in engine.list().into_iter().filter_map(|container| container.config.task) {
+                for task in engine.list().into_iter().filter_map(|container| container.config.task.clone()) {
                     tasks.touch(task).await;
                 }
             }

@@ -60,9 +60,10 @@ fn network_code(error: &NetworkError) -> Code {
     match error {
         NetworkError::NotFound(_) => Code::NotFound,
         NetworkError::Exists { .. } => Code::AlreadyExists,
-        NetworkError::Ambiguous(..) | NetworkError::BadName { .. } | NetworkError::Rule { .. } => {
-            Code::InvalidArgument
-        }
+        NetworkError::Ambiguous(..)
+        | NetworkError::BadName { .. }
+        | NetworkError::Joined { .. }
+        | NetworkError::Rule { .. } => Code::InvalidArgument,
         _ => Code::FailedPrecondition,
     }
 }

@@ -145,9 +145,10 @@ impl Inner {
         let routed = self.engine.host_network().overlay().set(routes).await;
         let (rules, marks, balance) = (known.rules(), known.marks(), known.balance());
         let (balance, hosts): (Vec<_>, _) = (balance.into_iter().collect(), known.hosts());
+        let leading = known.leading(&state.own);
         let filtered = self.engine.host_network().filter(move |filter| {
             filter.set_overlays(&rules)?;
-            filter.set_nodes(&marks, &hosts)?;
+            filter.set_nodes(&marks, &hosts, &leading)?;
             filter.set_services(&balance)
         });
         let filtered = filtered.await;

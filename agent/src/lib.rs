@@ -26,6 +26,8 @@ pub mod cluster;
 pub mod config;
 pub mod convert;
 pub mod daemon;
+pub mod docker;
+pub mod duties;
 pub mod error;
 pub mod fabric;
 pub mod halt;

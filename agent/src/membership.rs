@@ -100,7 +100,7 @@ impl Membership {
     /// Gives back the addresses of containers that are not there any more.
     async fn leave(&self) -> Result<(), String> {
         let mut client = self.client().await?;
-        let container_ids = self.engine.list().into_iter().map(|container| container.id).collect();
+        let container_ids = self.engine.list().into_iter().map(|container| container.id.clone()).collect();
         let request = LeaveNetworksRequest { container_ids, others: true };
         within(client.leave_networks(request)).await.map(drop)
     }

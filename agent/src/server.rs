@@ -4,6 +4,7 @@
 
 mod access;
 
+use std::fmt::Display;
 use std::fs;
 use std::io;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
@@ -11,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use proto::v1::builds_server::BuildsServer;
 use proto::v1::container_files_server::ContainerFilesServer;
 use proto::v1::container_ports_server::ContainerPortsServer;
 use proto::v1::events_server::EventsServer;
@@ -20,6 +22,7 @@ use proto::v1::networks_server::NetworksServer;
 use proto::v1::node_control_server::NodeControlServer;
 use proto::v1::registries_server::RegistriesServer;
 use proto::v1::volumes_server::VolumesServer;
+use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_rustls::TlsAcceptor;
@@ -108,6 +111,7 @@ pub fn services(api: &Api) -> Routes {
         .add_service(VolumesServer::new(api.clone()))
         .add_service(NetworksServer::new(api.clone()))
         .add_service(ImagesServer::new(api.clone()))
+        .add_service(BuildsServer::new(api.clone()))
 }
 
 /// Serves whoever may open the socket, until `stop`.
@@ -137,24 +141,33 @@ pub async fn serve_tls(
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
     let cluster = Arc::from(identity.borrow().cluster_id.as_str());
-    let (accepted, incoming) = mpsc::channel(16);
-    tokio::spawn(accept(listener, identity, accepted, stop.clone()));
+    // The identity of each moment: a renewed certificate is shown from the next connection on.
+    let incoming = secured(listener, move || identity.borrow().server_config(), stop.clone());
     Server::builder()
         .http2_keepalive_interval(Some(Duration::from_secs(20)))
         .http2_keepalive_timeout(Some(Duration::from_secs(10)))
         .layer(AccessLayer { cluster })
         .add_routes(services)
-        .serve_with_incoming_shutdown(ReceiverStream::new(incoming), stop.cancelled_owned())
+        .serve_with_incoming_shutdown(incoming, stop.cancelled_owned())
         .await?;
     Ok(())
 }
 
-type Accepted = mpsc::Sender<io::Result<TlsStream<TcpStream>>>;
-
-async fn accept(
+/// Connections that have shaken hands, each with what `config` is then.
+pub fn secured<E: Display + Send + 'static>(
     listener: TcpListener,
-    identity: watch::Receiver<Arc<Identity>>,
-    accepted: Accepted,
+    config: impl Fn() -> Result<Arc<ServerConfig>, E> + Send + 'static,
+    stop: CancellationToken,
+) -> ReceiverStream<io::Result<TlsStream<TcpStream>>> {
+    let (accepted, incoming) = mpsc::channel(16);
+    tokio::spawn(accept(listener, config, accepted, stop));
+    ReceiverStream::new(incoming)
+}
+
+async fn accept<E: Display + Send>(
+    listener: TcpListener,
+    config: impl Fn() -> Result<Arc<ServerConfig>, E> + Send,
+    accepted: mpsc::Sender<io::Result<TlsStream<TcpStream>>>,
     stop: CancellationToken,
 ) {
     let handshakes = Arc::new(Semaphore::new(HANDSHAKES));
@@ -172,11 +185,10 @@ async fn accept(
                 continue;
             }
         };
-        // The identity of this moment: a renewed certificate is shown from the next connection on.
-        let config = match identity.borrow().server_config() {
+        let config = match config() {
             Ok(config) => config,
             Err(error) => {
-                warn!(%error, "the node's certificate cannot be shown");
+                warn!(%error, "this host's certificate cannot be shown");
                 continue;
             }
         };

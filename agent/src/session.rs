@@ -9,6 +9,7 @@ mod stream;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use proto::v1::GenericResource;
@@ -16,11 +17,10 @@ use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-use crate::fabric::Fabric;
+use crate::duties::Duties;
 use crate::identity::Identity;
 use crate::peer::Neighbours;
 use crate::report::Reports;
-use crate::task::supervisor::Handle;
 use backoff::Backoff;
 use stream::SessionError;
 
@@ -51,6 +51,8 @@ pub struct Node {
     pub labels: BTreeMap<String, String>,
     /// What it has beyond processor and memory.
     pub generic_resources: Vec<GenericResource>,
+    /// On the disk that containers and images are on.
+    pub data_dir: PathBuf,
 }
 
 /// All that a session needs.
@@ -62,10 +64,8 @@ pub struct Session {
     pub renew: Arc<Notify>,
     /// This node.
     pub node: Node,
-    /// Where assignments go.
-    pub tasks: Handle,
-    /// Told of the cluster's networks, if there is a host to have them.
-    pub fabric: Option<Fabric>,
+    /// Told what the cluster wants of this node.
+    pub duties: Duties,
     /// Told who has the images of services.
     pub neighbours: Neighbours,
     /// Where statuses come from.

@@ -20,6 +20,11 @@ pub const CONTROLLER_NAME: &str = "controller.roadstead";
 
 /// Time for connecting and the handshake, each.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// A controller is asked for a sign of life this often, and given up after as long again: a node whose controller has
+/// vanished is to find the next leader before it is missed.
+const PULSE: Duration = Duration::from_secs(2);
+/// As long for another node, whose line may be full of layers.
+const BULK_PULSE: Duration = Duration::from_secs(5);
 /// How much earlier than the next one a controller is tried.
 const HEAD_START: Duration = Duration::from_millis(250);
 
@@ -155,7 +160,7 @@ fn is_of_another_time(error: &io::Error) -> bool {
 /// When the HTTP/2 handshake fails.
 pub async fn channel(stream: TlsStream<TcpStream>) -> Result<Channel, tonic::transport::Error> {
     // Plain "http": the stream is encrypted already, tonic need not know.
-    over(stream, Endpoint::from_static("http://controller.roadstead")).await
+    over(stream, Endpoint::from_static("http://controller.roadstead"), PULSE).await
 }
 
 /// As [`channel`], for a few streams of many bytes.
@@ -165,10 +170,15 @@ pub async fn channel(stream: TlsStream<TcpStream>) -> Result<Channel, tonic::tra
 pub async fn bulk_channel(stream: TlsStream<TcpStream>) -> Result<Channel, tonic::transport::Error> {
     let endpoint = Endpoint::from_static("http://node.roadstead");
     // No stream can take all of the connection's window, however slowly it is read.
-    over(stream, endpoint.initial_stream_window_size(1 << 20).initial_connection_window_size(8 << 20)).await
+    let endpoint = endpoint.initial_stream_window_size(1 << 20).initial_connection_window_size(8 << 20);
+    over(stream, endpoint, BULK_PULSE).await
 }
 
-async fn over(stream: TlsStream<TcpStream>, endpoint: Endpoint) -> Result<Channel, tonic::transport::Error> {
+async fn over(
+    stream: TlsStream<TcpStream>,
+    endpoint: Endpoint,
+    pulse: Duration,
+) -> Result<Channel, tonic::transport::Error> {
     let stream = Mutex::new(Some(stream));
     let connector = tower::service_fn(move |_: http::Uri| {
         let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
@@ -178,8 +188,8 @@ async fn over(stream: TlsStream<TcpStream>, endpoint: Endpoint) -> Result<Channe
         })
     });
     endpoint
-        .http2_keep_alive_interval(Duration::from_secs(5))
-        .keep_alive_timeout(Duration::from_secs(5))
+        .http2_keep_alive_interval(pulse)
+        .keep_alive_timeout(pulse)
         .keep_alive_while_idle(true)
         .connect_with_connector(connector)
         .await

@@ -23,9 +23,11 @@ mod seal;
 mod token;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
+use controller_core::object::ABSENCE;
 use rcgen::CertificateParams;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{GeneralName, X509Certificate};
@@ -120,6 +122,8 @@ struct Inner {
     dir: PathBuf,
     /// What they are locked with there.
     lock: RwLock<Option<Arc<UnlockKey>>>,
+    /// Seconds for which a node may be away.
+    absence: AtomicU64,
     /// Held while the root or the lock is replaced.
     following: Mutex<()>,
 }
@@ -157,7 +161,8 @@ impl Ca {
 
     fn new(dir: &Path, cluster_id: String, root: Root, sealing: SealingKey) -> Self {
         let (root, dir, lock) = (RwLock::new(Arc::new(root)), dir.to_owned(), RwLock::default());
-        Self(Arc::new(Inner { cluster_id, sealing, root, dir, lock, following: Mutex::new(()) }))
+        let (absence, following) = (AtomicU64::new(ABSENCE.as_secs()), Mutex::new(()));
+        Self(Arc::new(Inner { cluster_id, sealing, root, dir, lock, absence, following }))
     }
 
     /// The authority with these keys, which are those of a directory or about to be.

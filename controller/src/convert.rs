@@ -24,8 +24,8 @@ pub(crate) use self::{
     fabric::{fabric, fabric_network},
     file::{file, file_kind},
     network::{addresses, network, network_spec},
-    node::description,
-    object::{node, revisions, service, task},
+    node::{clock_set, description},
+    object::{convergence, node, revisions, service, task},
     spec::service_spec,
     state::availability,
 };

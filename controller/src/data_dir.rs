@@ -52,7 +52,11 @@ impl DataDir {
             }
             Err(TryLockError::Error(source)) => return Err(unusable(source)),
         }
-        sign(&mut lock).map_err(unusable)?;
+        match sign(&mut lock) {
+            // It is held without a name in it too.
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {}
+            signed => signed.map_err(unusable)?,
+        }
         Ok(Self { _lock: lock })
     }
 }

@@ -35,6 +35,9 @@ pub enum ApiError {
     /// The caller may not do this.
     #[error("{0}")]
     Denied(String),
+    /// Only a service that never ran was to be removed.
+    #[error("tasks of the service have run, so it stays")]
+    HasRun,
     /// A node could not be dialled.
     #[error(transparent)]
     Dial(#[from] DialError),
@@ -78,6 +81,7 @@ impl From<ApiError> for Status {
             ApiError::Field(_) | ApiError::Protocol(_) => Code::InvalidArgument,
             ApiError::NotFound { .. } => Code::NotFound,
             ApiError::Denied(_) => Code::PermissionDenied,
+            ApiError::HasRun => Code::FailedPrecondition,
             ApiError::Dial(_) | ApiError::NotLeading | ApiError::NoLeader | ApiError::ShuttingDown => {
                 Code::Unavailable
             }

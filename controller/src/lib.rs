@@ -26,6 +26,7 @@ pub mod data_dir;
 pub mod dispatch;
 pub mod error;
 pub mod health;
+mod host_access;
 pub mod identity;
 mod kept_file;
 pub mod keys;

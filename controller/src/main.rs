@@ -43,6 +43,7 @@ use controller_core::{ClusterId, Command, NetworkPools, Release, State};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
+#[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

@@ -232,6 +232,8 @@ pub enum Command {
     Volume(OnHost<cmd::volume::Command>),
     /// Networks on this host, or on a node
     Network(OnHost<cmd::network::Command>),
+    /// What builds keep for the next one, on this host or on a node
+    Builder(OnHost<cmd::builder::Command>),
     /// The disk of this host, or of a node
     System(OnHost<cmd::system::Command>),
     /// Run a program in a new container (container run)

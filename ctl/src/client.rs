@@ -73,18 +73,22 @@ pub async fn steer(context: &Context, stale: bool) -> Result<Steer, CommandError
 /// # Errors
 /// As there.
 pub async fn cluster(context: &Context, stale: bool) -> Result<Cluster, CommandError> {
-    let patient = Patient::connect(targets(context)?).await.map_err(|why| unreachable(&why))?;
+    let patient = Patient::connect(targets(context)?).await.map_err(|why| unreachable(context, &why))?;
     Ok(InterceptedService::new(patient, Propagate { stale, ..Propagate::default() }))
 }
 
 /// One controller, for calls that are for a node and may not be repeated.
 async fn controller(context: &Context) -> Result<Channel, CommandError> {
-    patient::first(&targets(context)?).await.map_err(|why| unreachable(&why))
+    patient::first(&targets(context)?).await.map_err(|why| unreachable(context, &why))
 }
 
-fn unreachable(why: &str) -> CommandError {
-    CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"))
-        .hint("is it running?  `ctl dev` starts one on this machine")
+fn unreachable(context: &Context, why: &str) -> CommandError {
+    let is_here = |address: &String| address.starts_with("127.") || address.starts_with("localhost:");
+    let error = CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"));
+    match context.controllers.iter().all(is_here) {
+        true => error.hint("is it running?  `ctl dev` starts one on this machine"),
+        false => error.hint("is it running?  on its host:  systemctl status roadstead-controller"),
+    }
 }
 
 fn targets(context: &Context) -> Result<Vec<patient::Target>, CommandError> {
@@ -150,7 +154,8 @@ fn client_tls(context: &Context) -> Result<ClientTlsConfig, CommandError> {
                 Kind::Environment,
                 format!("cannot read {} of the context: {error}", path.display()),
             )
-            .hint("`ctl dev` writes a fresh context; it needs the same user that started the cluster")
+            .hint("a cluster of `ctl dev` belongs to the user who started it, and writes a fresh context")
+            .hint("for any other, an administrator makes what you need:  ctl user create NAME --out DIR")
         })
     };
     Ok(ClientTlsConfig::new()

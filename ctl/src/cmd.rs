@@ -1,6 +1,7 @@
 //! One file per command: its arguments, its help text, and what it does.
 
 pub mod audit;
+pub mod builder;
 pub mod cluster;
 pub mod completion;
 pub mod container;
@@ -54,6 +55,7 @@ pub async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Image(group) => image::run(group.scope(&mut global), group.command).await,
         Command::Volume(group) => volume::run(group.scope(&mut global), group.command).await,
         Command::Network(group) => network::run(group.scope(&mut global), group.command).await,
+        Command::Builder(group) => builder::run(group.scope(&mut global), group.command).await,
         Command::System(group) => system::run(group.scope(&mut global), group.command).await,
         Command::Images(short) => image::run(short.scope(&mut global), image::Command::Ls(short.args)).await,
         Command::Pull(short) => image::run(short.scope(&mut global), image::Command::Pull(short.args)).await,
@@ -113,11 +115,15 @@ pub(crate) async fn host(global: &Global) -> Result<client::Host, CommandError> 
         let config = Config::known()?;
         return client::node(config.select(global.context.as_deref())?, node).await;
     }
-    let socket = match &global.agent_socket {
-        Some(socket) => socket.clone(),
-        None => Config::known()?.agent(global.context.as_deref())?,
-    };
-    client::agent(&socket).await
+    client::agent(&agent_socket(global)?).await
+}
+
+/// Where the agent of this host listens.
+pub(crate) fn agent_socket(global: &Global) -> Result<std::path::PathBuf, CommandError> {
+    match &global.agent_socket {
+        Some(socket) => Ok(socket.clone()),
+        None => Config::known()?.agent(global.context.as_deref()),
+    }
 }
 
 /// A client for the containers and images of [`host`].

@@ -136,7 +136,7 @@ impl From<Status> for CommandError {
                 error.hint("an administrator can change that:  ctl user role NAME ROLE")
             }
             Code::Unauthenticated => {
-                error.hint("the context's certificate was refused; `ctl dev` writes a fresh context")
+                error.hint("the context's certificate was refused; an administrator makes another:  ctl user rekey NAME --out DIR")
             }
             Code::Unknown => error.hint("whether it was done is not known: look before you repeat it"),
             _ => error,
@@ -179,7 +179,7 @@ mod tests {
     #[test]
     fn only_who_is_not_known_is_told_to_get_a_certificate() {
         let hints = |status: Status| CommandError::from(status).hints.join("\n");
-        assert!(hints(Status::unauthenticated("no certificate")).contains("fresh context"));
+        assert!(hints(Status::unauthenticated("no certificate")).contains("ctl user rekey"));
         let refused = "UpdateService needs the role operator, user dora is viewer";
         assert!(hints(Status::permission_denied(refused)).contains("ctl user role"));
         assert_eq!(hints(Status::permission_denied("user ed may not change service db")), "");

@@ -3,10 +3,11 @@
 //! machine than about the program, so none is asserted anywhere.
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
-//! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `dns`, `net`,
+//! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
 //! `layer`, `raft`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
+mod build;
 mod docker;
 mod floor;
 mod group;
@@ -83,17 +84,17 @@ fn main() {
             names::print(dir.path(), (&ours, &solo), &theirs);
         }
     }
+    if is_wanted("build") {
+        let podman = podman::Podman::new(&theirs, &dir.path().join("builds"), &busybox);
+        build::print(dir.path(), (&ours, &theirs), &docker, &podman);
+    }
     if is_wanted("images") {
         let podman = podman::Podman::new(&theirs, &dir.path().join("images"), &busybox);
         images::print(dir.path(), (&ours, &theirs), &docker, &podman);
     }
     if is_wanted("scale") {
         let dev = Dev::start(&ours, &dir.path().join("dev"), &[]);
-        println!("\nfrom the command until all run");
-        measure::head();
-        for row in scale::rows(&dev, &docker) {
-            measure::print(&row);
-        }
+        scale::print(&dev, &docker);
     }
     if is_wanted("net") {
         let dev = Dev::start(&ours, &dir.path().join("net"), &[]);

@@ -10,13 +10,22 @@ use itest::registry::ADDRESS;
 use itest::wait;
 
 use crate::docker::Docker;
-use crate::measure::{Row, time, turns};
+use crate::measure::{self, Row, time, turns};
 
 const TASKS: usize = 50;
 const TIMES: usize = 3;
 const LONG: Duration = Duration::from_secs(180);
 
-pub(crate) fn rows(dev: &Dev<'_>, docker: &Docker<'_>) -> Vec<Row> {
+/// Measures and prints.
+pub(crate) fn print(dev: &Dev<'_>, docker: &Docker<'_>) {
+    println!("\nfrom the command until all run");
+    measure::head();
+    for row in rows(dev, docker) {
+        measure::print(&row);
+    }
+}
+
+fn rows(dev: &Dev<'_>, docker: &Docker<'_>) -> Vec<Row> {
     let image = format!("{ADDRESS}/{}", crate::IMAGE);
     dev.ctl(&["service", "create", "--name", "web", "--replicas", "0", "--stop-grace-period", "1", &image]);
     let create =

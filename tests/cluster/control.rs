@@ -1,6 +1,7 @@
 //! Several controllers, one cluster: they come and go, and what was promised holds.
 
 mod failover;
+mod full_disk;
 mod init;
 mod lock;
 mod membership;

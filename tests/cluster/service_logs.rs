@@ -1,8 +1,11 @@
 //! What of a service's output is kept: as the service says, on every task, and as it says anew after an update.
 
+use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
 
-use itest::dev::Dev;
+use itest::dev::{self, Dev, create_web};
 use itest::host::Host;
 use itest::wait;
 
@@ -51,5 +54,37 @@ fn a_service_says_how_its_logs_are_kept() {
         let driver = dev.ctl(&["container", "inspect", "--format", "{{.Config.Log.Driver}}", id]);
         assert_eq!(driver, "none\n");
     }
+    dev.ctl(&["service", "rm", "web"]);
+}
+
+#[test]
+fn who_follows_a_service_goes_on_when_its_controller_was_replaced() {
+    let (host, dir) = (Host::new("slof"), scratch());
+    let dev = Dev::start(&host, dir.path(), &[]);
+    dev.ctl(&create_web("2"));
+    let asked = |path: &str| {
+        let url = format!("localhost:8080/{path}");
+        wait::until("it answers", SOON, || dev.curl(&url).map(drop));
+    };
+    asked("before");
+    let mut follower = dev::ctl(&host, dir.path(), &["service", "logs", "--follow", "web"]);
+    let mut follower = follower.stdout(Stdio::piped()).spawn().expect("ctl starts");
+    let mut lines = BufReader::new(follower.stdout.take().expect("it is piped")).lines();
+    let mut until = |text: &str| -> Vec<String> {
+        let mut read = Vec::new();
+        while !read.last().is_some_and(|line: &String| line.contains(text)) {
+            read.push(lines.next().expect("it goes on").expect("text"));
+        }
+        read
+    };
+    until("/before");
+    // What ends right after its start is not started again.
+    std::thread::sleep(Duration::from_secs(5));
+    dev::kill(dev.pid_of("controller", "--listen"), "KILL");
+    asked("after");
+    let more = until("/after");
+    assert!(!more.iter().any(|line| line.contains("/before")), "{more:?}");
+    dev::kill(follower.id(), "INT");
+    assert!(follower.wait().expect("it ends").success());
     dev.ctl(&["service", "rm", "web"]);
 }

@@ -1,6 +1,8 @@
 //! What the cluster does with services and nodes, on real hosts: the programs as a whole where the core's own tests end.
 
+mod absence;
 mod balance;
+mod clocks;
 mod down;
 mod drain;
 mod generic;

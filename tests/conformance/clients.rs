@@ -108,7 +108,10 @@ fn one_container_agrees(dev: &Dev<'_>, docker: &Docker) {
         assert_eq!(shown.as_array().map(Vec::len), Some(1), "{shown}");
         let shown = &shown[0];
         assert_eq!((&shown["Id"], &shown["Name"]), (&web["id"], &Value::from("/web")));
-        assert_eq!((&shown["Created"], &shown["State"]["Pid"]), (&web["created_at"], &web["pid"]));
+        // As Docker does, a fraction of a second without the zeros at its end.
+        let moment = |row, field| text(row, field).trim_end_matches(['0', '.', 'Z']).to_owned();
+        assert_eq!(moment(shown, "Created"), moment(&web, "created_at"));
+        assert_eq!(shown["State"]["Pid"], web["pid"]);
         assert_eq!(shown["State"]["FinishedAt"], "0001-01-01T00:00:00Z");
         assert_eq!(shown["NetworkSettings"]["IPAddress"], web["address"]);
         assert_eq!(shown["NetworkSettings"]["Networks"]["bridge"]["IPAddress"], web["address"]);
@@ -172,12 +175,12 @@ fn refusals_are_readable(docker: &Docker) {
     assert!(said.contains("No such container: nobody"), "{said}");
     let said = docker.refused(&["run", "--rm", "--runtime", "other", IMAGE]);
     assert!(said.contains("invalid runtime name: other"), "{said}");
-    let said = docker.refused(&["plugin", "ls"]);
-    assert!(said.contains("GET /plugins is not supported by Roadstead"), "{said}");
+    let said = docker.refused(&["plugin", "install", "--grant-all-permissions", "some/driver"]);
+    assert!(said.contains("is not supported by Roadstead"), "{said}");
     let said = docker.refused(&["ps", "-f", "colour=red"]);
     assert!(said.contains("invalid filter 'colour'"), "{said}");
-    let said = docker.refused(&["ps", "-f", "health=healthy"]);
-    assert!(said.contains("filter 'health' is not supported"), "{said}");
+    let said = docker.refused(&["ps", "-f", "health=ill"]);
+    assert!(said.contains("invalid filter 'health=ill'"), "{said}");
     let output = programs::output(docker.command(&["ps"]).env("DOCKER_API_VERSION", "1.99"));
     let said = programs::said(&output);
     assert!(said.contains("client version 1.99 is too new"), "{said}");

@@ -7,15 +7,20 @@
 //! And `agent oci`: [`oci`] is the runtime specification as cases, [`engines`]
 //! are podman and containerd with it as their runtime.
 
+mod beside;
+mod build;
 mod clients;
 mod containers;
 mod engines;
+mod fuzz;
 mod images;
 mod networks;
 mod oci;
 mod raw;
 mod references;
 mod registry;
+mod remote;
+mod wishes;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

@@ -144,6 +144,7 @@ fn lists(dev: &Dev<'_>) {
         "/containers/json?all=True&filters=",
         "/images/json?all=false",
         "/containers/json?all=1&all=0",
+        "/containers/json?filters={\"status\":[\"running\"]}",
     ] {
         let answer = ask(dev, "GET", target);
         assert_eq!(answer.status, 200, "{target}: {}", answer.body);

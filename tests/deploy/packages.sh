@@ -28,10 +28,12 @@ upper=/mnt/machine$copy/upper
 # Whoever runs this may have a cluster of their own that ctl would ask.
 export HOME=/root ROADSTEAD_CONFIG=/tmp/config.json PATH=/usr/sbin:/usr/bin:/sbin:/bin
 
-# Whatever the packages add is in the upper layer; dpkg's own books and logs don't count.
+# Whatever the packages add is in the upper layer; dpkg's own books and logs don't count, nor does an empty folder that
+# `ctl dev` had left on this machine and that went with the packages.
 left() {
     (cd "$upper" && find . ! -type d) |
-        grep -vE '^\./(var/lib/dpkg|var/lib/systemd/deb-systemd-helper[^/]*|var/log|var/cache)/|^\./etc/ld.so.cache$' || true
+        grep -vE '^\./(var/lib/dpkg|var/lib/systemd/deb-systemd-helper[^/]*|var/log|var/cache)/|^\./(etc/ld.so.cache|var/lib/roadstead)$' ||
+        true
 }
 [ -z "$(left)" ] || fail "the copy is not clean: $(left)"
 

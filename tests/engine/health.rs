@@ -1,5 +1,7 @@
 //! Health checks of containers: what is thought of them, and what follows.
 
+use std::time::Duration;
+
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
@@ -82,7 +84,7 @@ fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
         ])
     };
     // Many have been given up by now; one may run, and one be about to die.
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    std::thread::sleep(Duration::from_secs(2));
     assert!(["0", "1", "2"].contains(&count().trim()), "checks that were given up are killed");
     solo.ctl(&["container", "rm", "--force", "h"]);
 }
@@ -99,23 +101,23 @@ fn a_check_that_hangs_leaves_neither_what_it_started_nor_zombies() {
     let run = ["container", "run", "-d", "--name", "h", "--health-cmd", check, "--health-interval", "50ms"];
     solo.ctl(&[&run[..], &["--health-timeout", "500ms", &image, "sleep", "1000"]].concat());
     until_status(&solo, "unhealthy");
-    // Of the next checks one may run, and one be about to end.
-    let started = |solo: &Solo<'_>| {
-        let all = solo.ctl(&["container", "exec", "h", "ps", "-o", "stat,args"]);
-        let zombies = all.lines().filter(|line| line.starts_with('Z')).count();
-        (all.matches("sleep 77").count() <= 2 * 6 && zombies <= 1, all)
+    // Of the next checks one may run, and one be about to end: what stays is there whenever one looks.
+    let is_clean = |solo: &Solo<'_>| {
+        wait::until("checks leave nothing", Duration::from_secs(5), || {
+            let all = solo.ctl(&["container", "exec", "h", "ps", "-o", "stat,args"]);
+            let zombies = all.lines().filter(|line| line.starts_with('Z')).count();
+            if all.matches("sleep 77").count() <= 2 * 6 && zombies <= 1 { Ok(()) } else { Err(all) }
+        });
     };
-    let (is_clean, all) = started(&solo);
-    assert!(is_clean, "{all}");
+    is_clean(&solo);
 
     // Nobody waits for the check that runs while its agent is killed.
     solo.kill_agent();
     solo.start_again();
     solo.ctl(&["container", "pause", "h"]);
     solo.ctl(&["container", "unpause", "h"]);
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    let (is_clean, all) = started(&solo);
-    assert!(is_clean, "{all}");
+    std::thread::sleep(Duration::from_secs(2));
+    is_clean(&solo);
     solo.ctl(&["container", "rm", "--force", "h"]);
 }
 

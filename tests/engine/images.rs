@@ -229,10 +229,15 @@ fn files_become_an_image_and_its_history_is_told() {
     let (code, said) = solo.refused(&["image", "import", "-c", "RUN x", text(&tree), "no:1"]);
     assert!(code == 6 && said.contains("RUN x"), "{code} {said}");
     assert_eq!(solo.refused(&["image", "import", "https://example.org/x.tar", "no:1"]).0, 2);
-    let foreign = ["image", "import", "--platform", "linux/arm64", text(&tree), "foreign:1"];
+    let foreign = ["image", "import", "--platform", "linux/wasm", text(&tree), "foreign:1"];
     solo.ctl(&foreign);
     let (code, said) = solo.refused(&["run", "--rm", "--pull", "never", "foreign:1", "true"]);
-    assert!(code != 0 && said.contains("linux/arm64 only"), "{code} {said}");
+    assert!(code != 0 && said.contains("linux/wasm only") && said.contains("no emulator"), "{code} {said}");
+    solo.ctl(&["image", "import", "--platform", "linux/386", text(&tree), "narrow:1"]);
+    let run =
+        |platform| ["run", "--rm", "--pull", "never", "--platform", platform, "narrow:1", "echo", "ran"];
+    assert_eq!(solo.ctl(&run("linux/386")), "ran\n", "it needs no emulator");
+    assert!(solo.refused(&run("linux/amd64")).1.contains("narrow:1 (linux/amd64)"));
 }
 
 #[test]

@@ -54,7 +54,8 @@ fn state_dir(solo: &Solo<'_>, name: &str) -> PathBuf {
 fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
     let (lab, dir) = (Lab::new("logr"), scratch());
     let (_registry, mut solo) = lab.start(dir.path());
-    let script = "echo one; echo two >&2; sleep 1.1; echo three; echo four >&2; printf five";
+    // What is written to both at the same time has no order.
+    let script = "echo one; sleep 0.5; echo two >&2; sleep 1; echo three; sleep 0.5; echo four >&2; sleep 0.5; printf five";
     for driver in ["local", "json-file"] {
         let options = [
             "--name",
@@ -164,7 +165,7 @@ fn what_is_not_kept_or_not_taken_is_said() {
     let written = std::fs::read_dir(state_dir(&solo, "quiet")).expect("it is there").flatten();
     assert!(written.into_iter().all(|file| !file.file_name().to_string_lossy().contains("log")));
     for (options, why) in [
-        (&["--log-driver", "journald"][..], "collector"),
+        (&["--log-driver", "awslogs"][..], "awslogs-group"),
         (&["--log-driver", "none", "--log-opt", "max-size=1m"], "keeps nothing"),
         (&["--log-opt", "compress=maybe"], "neither true nor false"),
         (&["--log-opt", "mode=fast"], "blocking and non-blocking"),

@@ -2,6 +2,7 @@
 //! without any controller, driven by `ctl`.
 
 mod attacks;
+mod collectors;
 mod completion;
 mod compressed_logs;
 mod crash;
@@ -10,6 +11,7 @@ mod events;
 mod exec;
 mod files;
 mod flags;
+mod full_disk;
 mod health;
 mod hostile;
 mod images;

@@ -19,8 +19,10 @@ fn processor_memory_network_and_block_devices_are_those_of_the_container() {
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["run", "-d", "--name", "busy", "-m", "64m", &image, "sh", "-c", "while :; do :; done"]);
-    // Written through to the disk, kept in memory, and sent to somebody.
-    let script = "dd if=/dev/zero of=/file bs=1M count=20 conv=fsync; dd if=/dev/zero of=/dev/shm/x bs=1M count=8; \
+    // Written through to the disk, kept in memory, and sent to somebody. Version 1 counts a cached write for whoever syncs it
+    // first, so only the direct one is certain to be the container's.
+    let script = "dd if=/dev/zero of=/direct bs=1M count=20 oflag=direct; \
+                  dd if=/dev/zero of=/file bs=1M count=20 conv=fsync; dd if=/dev/zero of=/dev/shm/x bs=1M count=8; \
                   gateway=$(busybox route -n | busybox awk '$1 == \"0.0.0.0\" { print $2 }'); \
                   while :; do busybox nc -w 1 $gateway 9 </dev/null; sleep 0.05; done";
     solo.ctl(&["run", "-d", "--name", "writer", &image, "sh", "-c", script]);

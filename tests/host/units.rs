@@ -22,6 +22,9 @@ fn containers_notice_nothing_but_the_removal_of_their_engine() {
     says_why_it_cannot_run(&machine);
     machine.run("systemctl enable --now roadstead-agent");
     machine.run("ctl run --detach --name web --restart always --publish 8080:80 roadstead/hello");
+    machine.run("ctl run --detach --name told --log-driver journald roadstead/hello");
+    machine.until("journalctl --output cat CONTAINER_NAME=told | grep 'listening on'");
+    machine.run("ctl rm --force told");
     let before = process(&machine, "web");
     for line in [
         "systemctl restart roadstead-agent",
@@ -38,7 +41,9 @@ fn containers_notice_nothing_but_the_removal_of_their_engine() {
     assert!(machine.run("dpkg-query --show roadstead-agent").ends_with(NEXT));
 
     // Whoever kills the keeper kills them; their policies bring them back.
+    let pid = before.split(' ').next().expect("a number");
     machine.run("kill -KILL $(pgrep --full '[a]gent keeper')");
+    machine.until(&format!("! kill -0 {pid}"));
     machine.until("curl -sS localhost:8080");
     assert_ne!(process(&machine, "web"), before);
     assert_eq!(machine.run("systemctl --failed --quiet"), "");

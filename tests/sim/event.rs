@@ -35,6 +35,8 @@ pub(crate) enum Event {
     Up { line: u64, message: Up },
     /// Assignments arrive at the agent's end of a session.
     Down { line: u64, message: Box<v1::Assignments> },
+    /// An agent hears that its node was removed.
+    Dismissed { line: u64 },
     /// One end of a session hears that the other one is gone.
     Hangup { line: u64, by_member: bool },
     /// An agent that has no session looks for a controller.

@@ -16,6 +16,7 @@ use crate::agent::task::status::Status;
 use crate::queue::Time;
 
 pub(crate) mod engine;
+pub(crate) mod removal;
 pub(crate) mod session;
 pub(crate) mod tasks;
 
@@ -25,6 +26,8 @@ pub(crate) struct Host {
     /// What its certificate says.
     pub(crate) node: NodeId,
     pub(crate) powered: bool,
+    /// No room for further images.
+    pub(crate) full: bool,
     /// Which start of the machine this is.
     pub(crate) boot: u32,
     /// Which start of the agent this is.
@@ -55,6 +58,8 @@ pub(crate) struct Agent {
     pub(crate) line: Option<u64>,
     /// The controller has said everything once in this session.
     pub(crate) told: bool,
+    /// Its node was removed: it asks less often.
+    pub(crate) removed: bool,
     /// The controller to try next.
     pub(crate) member: usize,
 }
@@ -86,6 +91,7 @@ impl Host {
         Self {
             node,
             powered: false,
+            full: false,
             boot: 0,
             life: 0,
             asleep_until: 0,

@@ -5,10 +5,17 @@
 //! if the state is the one that belongs to `i`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
-use controller_core::{Command, State};
+use controller_core::{
+    Availability, Change, Command, DISK_FULL, Desired, NodeId, NodeStatus, State, TaskId, TaskState,
+    Timestamp,
+};
 
 use crate::world::Broken;
+
+/// How long after a break of all nodes nobody is to be replaced yet; the product waits for a minute.
+const SOON: Duration = Duration::from_secs(30);
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -26,6 +33,12 @@ pub(crate) struct Judge {
     pub(crate) answers: u64,
     /// Changes of leader.
     pub(crate) terms: u64,
+    /// Nodes that operators have removed.
+    removed: BTreeSet<NodeId>,
+    /// Whether all nodes are down.
+    dark: bool,
+    /// When the first one was back after all were down.
+    light_since: Option<Timestamp>,
 }
 
 impl Judge {
@@ -69,6 +82,12 @@ impl Judge {
             if let Some(before) = self.states.last() {
                 history(before, state, command)?;
             }
+            if let Some(Command::RemoveNode { id, .. }) =
+                command.filter(|_| state.nodes().count() < self.nodes())
+            {
+                self.removed.insert(*id);
+            }
+            self.look_for_light(state);
             self.log.push((term, bytes.to_vec()));
             self.states.push(state.clone());
             let found = state.check();
@@ -85,6 +104,76 @@ impl Judge {
             return Err(Broken::new("an entry that was applied stays what it is", what));
         }
         self.same(&format!("controller {}", member + 1), index, state)
+    }
+
+    fn nodes(&self) -> usize {
+        self.states.last().map_or(0, |state| state.nodes().count())
+    }
+
+    /// Whether an operator has removed this node.
+    pub(crate) fn is_removed(&self, node: &NodeId) -> bool {
+        self.removed.contains(node)
+    }
+
+    fn look_for_light(&mut self, state: &State) {
+        let dark = state.nodes().next().is_some() && !state.nodes().any(|node| node.is_ready());
+        if self.dark && !dark {
+            self.light_since = Some(state.time());
+        }
+        self.dark = dark;
+    }
+
+    /// An agent is told that this node was removed.
+    pub(crate) fn dismissed(&self, node: &NodeId) -> Result<(), Broken> {
+        let known = self.states.last().and_then(|state| state.node(node));
+        known.map_or(Ok(()), |node| {
+            Err(Broken::new("only a removed node is told to end its tasks", &node.name))
+        })
+    }
+
+    /// A leader that has applied everything has decided something.
+    pub(crate) fn decided(&self, state: &State, command: &Command, now: Timestamp) -> Result<(), Broken> {
+        let Command::Plan(plan) = command else { return Ok(()) };
+        for change in &plan.changes {
+            match change {
+                Change::Place { task, node }
+                    if state.node(node).is_some_and(|node| node.description.disk_percent >= DISK_FULL) =>
+                {
+                    let what = format!("task {task} is placed on {node}");
+                    return Err(Broken::new("a node with a full disk gets no more tasks", what));
+                }
+                Change::Desire { task, desired: Desired::Shutdown } if self.is_awaited(state, task, now) => {
+                    let what = format!("task {task} is replaced");
+                    return Err(Broken::new(
+                        "after a break of all nodes each one's tasks are waited for",
+                        what,
+                    ));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the task is on a node that went down with all others, the first of which has just come back, and nothing but
+    /// that speaks against it.
+    fn is_awaited(&self, state: &State, task: &TaskId, now: Timestamp) -> bool {
+        let Some(light) = self.light_since.filter(|_| !self.dark) else { return false };
+        let Some(task) = state.task(task).filter(|task| task.is_wanted() && !task.moves) else {
+            return false;
+        };
+        let (node, service) = (task.node.and_then(|id| state.node(&id)), state.service(&task.service));
+        let is_away = node.is_some_and(|node| {
+            node.status == NodeStatus::Down
+                && node.status_since < light
+                && node.availability == Availability::Active
+        });
+        let is_as_asked = service.is_some_and(|service| {
+            service.spec_version == task.spec_version
+                && !service.update.state.is_active()
+                && task.slot <= service.spec.replicas
+        });
+        is_away && is_as_asked && task.state == TaskState::Running && now.since(light) < SOON
     }
 
     /// A controller has taken a snapshot instead of entries.

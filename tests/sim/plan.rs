@@ -30,6 +30,12 @@ pub(crate) enum Fault {
     PauseAgent(usize),
     /// Hosts lose their power.
     PowerCut(Vec<usize>),
+    /// Everything is switched off, and on again so many days later.
+    Holiday(u64),
+    /// The disk of a host is full.
+    FullHost(usize),
+    /// An operator removes a node, whatever runs there; later it joins again.
+    Remove(usize),
     /// A host is copied, certificate and all, and the copy is switched on.
     Twin(usize),
     /// A host gets an old copy of its disk.
@@ -91,6 +97,9 @@ impl Fault {
             Self::PauseAgent(_) => "agents paused",
             Self::PowerCut(hosts) if hosts.len() == 1 => "hosts without power",
             Self::PowerCut(_) => "many hosts without power",
+            Self::Holiday(_) => "holidays",
+            Self::FullHost(_) => "full disks of hosts",
+            Self::Remove(_) => "nodes removed",
             Self::Twin(_) => "copied identities",
             Self::OldDisk(_) => "old disks restored",
             Self::Liar(_) => "agents that lie",
@@ -133,7 +142,7 @@ impl Plan {
     fn fault(&self, rng: &mut Rng) -> Fault {
         let machines = self.members + self.spares;
         let (member, host) = (rng.index(machines), rng.index(self.hosts));
-        match rng.between(0, 29) {
+        match rng.between(0, 35) {
             0..=3 => Fault::Crash(member),
             4 => Fault::Blackout,
             5..=6 => Fault::Cut(self.around(Place::Member(member))),
@@ -170,6 +179,10 @@ impl Plan {
             23..=24 => Fault::Leave(member),
             25 => Fault::Return(member),
             26 => Fault::HandOver,
+            27..=28 => Fault::Holiday(rng.between(1, 60)),
+            29..=30 => Fault::FullHost(host),
+            31..=32 => Fault::Remove(host),
+            33 => Fault::PowerCut((0..self.hosts).collect()),
             _ => Fault::Stranded(member),
         }
     }

@@ -40,6 +40,16 @@ impl World {
                 *asleep = until.max(*asleep);
             }
             Fault::PowerCut(hosts) => hosts.into_iter().for_each(|host| self.power_off(host)),
+            Fault::Holiday(days) => {
+                for member in 0..self.members.len() {
+                    let pause = until - self.now + self.rng.between(0, 3 * SECOND);
+                    self.crash_member(member, pause)?;
+                }
+                (0..self.plan.hosts).for_each(|host| self.power_off(host));
+                self.days += days;
+            }
+            Fault::FullHost(host) => self.fill(host, true),
+            Fault::Remove(host) => self.remove_node(host)?,
             Fault::Twin(host) => {
                 let twin = self.plan.hosts;
                 if !self.hosts[twin].powered {
@@ -67,7 +77,7 @@ impl World {
     }
 
     /// It ends.
-    pub(crate) fn heal(&mut self, number: usize) {
+    pub(crate) fn heal(&mut self, number: usize) -> Result<(), Broken> {
         match self.plan.strikes[number].fault.clone() {
             Fault::Cut(ways) => ways.into_iter().for_each(|(from, to)| self.network.mend(from, to)),
             Fault::Stranded(member) => {
@@ -80,6 +90,9 @@ impl World {
             Fault::FullDisk(member) => self.members[member].disk.full = false,
             Fault::Clock(member, _) => self.members[member].clock = 0,
             Fault::PowerCut(hosts) => hosts.into_iter().for_each(|host| self.power_on(host)),
+            Fault::Holiday(_) => (0..self.plan.hosts).for_each(|host| self.power_on(host)),
+            Fault::FullHost(host) => self.fill(host, false),
+            Fault::Remove(host) => self.join_again(host)?,
             Fault::Twin(_) => {
                 let twin = self.plan.hosts;
                 self.power_off(twin);
@@ -106,6 +119,7 @@ impl World {
             | Fault::Return(_)
             | Fault::HandOver => {}
         }
+        Ok(())
     }
 
     /// A host gets its power back.

@@ -63,6 +63,14 @@ impl World {
         }
     }
 
+    /// Tells an agent that its node was removed, and ends the session.
+    pub(crate) fn dismiss(&mut self, line: u64) {
+        if let Some(at) = self.arrival(line, false) {
+            self.queue.put(at, Event::Dismissed { line });
+        }
+        self.hang_up(line, true);
+    }
+
     /// One end leaves; the other one hears of it after what is under way, or after a long silence.
     pub(crate) fn hang_up(&mut self, line: u64, by_member: bool) {
         let Some(ends) = self.lines.get_mut(&line) else { return };

@@ -58,6 +58,8 @@ pub(crate) struct World {
     pub(crate) hosts: Vec<Host>,
     pub(crate) copies: BTreeMap<usize, BTreeMap<String, Container>>,
     pub(crate) people: Vec<Person>,
+    /// What the calendar is ahead of the simulated time, since nothing happened meanwhile.
+    pub(crate) days: u64,
     pub(crate) judge: Judge,
     /// What happened last, in words; none unless it is wanted.
     pub(crate) story: Option<VecDeque<String>>,
@@ -85,6 +87,7 @@ impl World {
             hosts,
             copies: BTreeMap::new(),
             people,
+            days: 0,
             judge: Judge::new(),
             story: with_story.then(VecDeque::new),
         }
@@ -128,7 +131,9 @@ impl World {
             Event::Up { line, .. } | Event::Hangup { line, by_member: false } => {
                 self.lines.get(line).map_or(0, |ends| self.members[ends.member].asleep_until)
             }
-            Event::Down { line, .. } | Event::Hangup { line, by_member: true } => {
+            Event::Down { line, .. }
+            | Event::Dismissed { line }
+            | Event::Hangup { line, by_member: true } => {
                 self.lines.get(line).map_or(0, |ends| self.hosts[ends.host].asleep_until)
             }
             Event::Dial { host, .. }
@@ -179,11 +184,13 @@ impl World {
                 Ok(())
             }
             Event::StartMember { member } => self.start_member(member),
+            Event::Dismissed { line } => self.dismissed(line),
             Event::Up { line, message } => self.up(line, message),
             Event::Hangup { line, by_member } => self.hung_up(line, by_member),
             Event::Call { person, ask, member, call } => self.call(member, person, ask, call),
             Event::Answer { person, ask, answer } => self.answer(person, ask, answer),
             Event::Fault(number) => self.strike(number),
+            Event::Heal(number) => self.heal(number),
             other => {
                 self.happen_to_host(other);
                 Ok(())
@@ -203,7 +210,6 @@ impl World {
             Event::StartAgent { host } => self.start_agent(host),
             Event::Think { person } => self.think(person),
             Event::GiveUp { person, ask } => self.give_up(person, ask),
-            Event::Heal(number) => self.heal(number),
             // Meant for a process that has died.
             _ => {}
         }

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use crate::host::Host;
-use crate::{programs, wait};
+use crate::{inventory, programs, wait};
 
 /// A running `ctl dev`.
 #[derive(Debug)]
@@ -179,10 +179,18 @@ impl<'h> Dev<'h> {
     /// # Panics
     /// When it does not end within 40 seconds, or leaves a process.
     pub fn stop(&mut self) {
+        self.end(|| {});
+    }
+
+    /// Calls `meanwhile` again and again until it has ended.
+    fn end(&mut self, meanwhile: impl Fn()) {
         kill(self.child.id(), "INT");
         wait::until("ctl dev ends after Ctrl-C", Duration::from_secs(40), || match self.child.try_wait() {
             Ok(Some(_)) => Ok(()),
-            other => Err(format!("{other:?}")),
+            other => {
+                meanwhile();
+                Err(format!("{other:?}"))
+            }
         });
         let left = processes_of(&self.root);
         assert!(left.is_empty(), "ctl dev left {left:?}");
@@ -196,7 +204,8 @@ impl Drop for Dev<'_> {
                 kill(self.child.id(), "INT");
                 let _ = self.child.wait();
             } else {
-                self.stop();
+                let root = self.root.clone();
+                self.end(|| inventory::hurry(&root));
             }
         }
     }

@@ -25,6 +25,23 @@ fn ip(arguments: &str) {
     programs::succeed(Command::new("ip").args(arguments.split(' ')));
 }
 
+/// What a cgroup of this machine shows after a memory reservation was written to it: new kernels ignore those of version 1.
+///
+/// # Panics
+/// Without root.
+pub fn shown_reservation(bytes: &str) -> String {
+    let root = std::path::Path::new("/sys/fs/cgroup/memory");
+    if !root.join("memory.soft_limit_in_bytes").exists() {
+        return bytes.to_owned();
+    }
+    let group = root.join(unique("reservation"));
+    std::fs::create_dir(&group).expect("we are root");
+    let file = group.join("memory.soft_limit_in_bytes");
+    let shown = std::fs::write(&file, bytes).and_then(|()| std::fs::read_to_string(&file));
+    std::fs::remove_dir(&group).expect("it is empty");
+    shown.expect("the kernel takes it").trim().to_owned()
+}
+
 /// One host.
 #[derive(Debug)]
 pub struct Host {

@@ -82,6 +82,14 @@ pub fn processes_in_cgroups(root: &Path) -> Vec<(u32, Vec<String>)> {
     crate::dev::processes().filter(|(pid, _)| is_ours(*pid)).collect()
 }
 
+/// Kills what runs in containers of the agent below `root`, which waits for them to end: a program that does not listen to
+/// SIGTERM takes ten seconds.
+pub fn hurry(root: &Path) {
+    for (pid, _) in processes_in_cgroups(root) {
+        crate::dev::kill(pid, "KILL");
+    }
+}
+
 /// Removes the cgroups of the agent below `root`, which are empty, as a reboot does.
 ///
 /// # Panics

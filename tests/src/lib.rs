@@ -9,6 +9,7 @@
 pub mod calls;
 pub mod controllers;
 pub mod dev;
+pub mod disk;
 pub mod host;
 pub mod image;
 pub mod inventory;

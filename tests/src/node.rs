@@ -1,7 +1,7 @@
 //! A node: an agent on a host, with its data below the test's directory.
 
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::{Child, Command, Stdio};
 
 use crate::host::Host;
 use crate::{dev, programs};
@@ -28,6 +28,22 @@ pub fn agent_with(
     listen: &str,
     options: &[&str],
 ) -> Child {
+    command(host, root, name, controller, listen, options).spawn().expect("nsenter starts")
+}
+
+/// As [`agent_with`], not started yet.
+///
+/// # Panics
+/// When the cluster gives no token.
+#[track_caller]
+pub fn command(
+    host: &Host,
+    root: &Path,
+    name: &str,
+    controller: &str,
+    listen: &str,
+    options: &[&str],
+) -> Command {
     let folder = root.join(name);
     let has_joined = folder.join("data/identity").exists();
     std::fs::create_dir_all(&folder).expect("the test's directory is writable");
@@ -41,5 +57,6 @@ pub fn agent_with(
     }
     command.args(["--exit-with-stdin", "--stop-containers-on-exit"]).args(options);
     let log = std::fs::File::create(folder.join("agent.log")).expect("the test's directory is writable");
-    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log).spawn().expect("nsenter starts")
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);
+    command
 }

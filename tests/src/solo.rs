@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::dev::{kill, processes_of};
 use crate::host::Host;
-use crate::{programs, wait};
+use crate::{inventory, programs, wait};
 
 /// What an agent may take to start or to end, the grace period of its containers included.
 const LIMIT: Duration = Duration::from_secs(40);
@@ -228,11 +228,19 @@ impl<'h> Solo<'h> {
     /// # Panics
     /// When one of them stays.
     pub fn stop(&mut self) {
+        self.end(|| {});
+    }
+
+    /// Calls `meanwhile` again and again until the agent has ended.
+    fn end(&mut self, meanwhile: impl Fn()) {
         // The pipe on its standard input ends, and it stops its containers.
         drop(self.agent.stdin.take());
         wait::until("the agent ends", LIMIT, || match self.agent.try_wait() {
             Ok(Some(_)) => Ok(()),
-            other => Err(format!("{other:?}")),
+            other => {
+                meanwhile();
+                Err(format!("{other:?}"))
+            }
         });
         let left = processes_of(&self.root);
         assert!(left.is_empty(), "the agent left {left:?}");
@@ -250,7 +258,8 @@ impl Drop for Solo<'_> {
             // The test has failed already.
             let _ = self.agent.wait();
         } else {
-            self.stop();
+            let root = self.root.clone();
+            self.end(|| inventory::hurry(&root));
         }
     }
 }

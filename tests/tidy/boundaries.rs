@@ -5,15 +5,18 @@ use crate::manifests;
 use crate::tree::{File, Violation};
 
 /// Our own crates.
-const OURS: [&str; 11] = [
+const OURS: [&str; 14] = [
     "agent",
     "agent-build",
     "agent-docker",
     "agent-engine",
     "agent-runtime",
+    "cloudlog",
     "controller",
     "controller-core",
     "ctl",
+    "disk",
+    "dockerignore",
     "hello",
     "proto",
     "template",
@@ -33,7 +36,7 @@ enum Others {
     Never(&'static [&'static str]),
 }
 
-const BOUNDARIES: [Boundary; 12] = [
+const BOUNDARIES: [Boundary; 15] = [
     // The brain: no IO, no clock, no async, no wire format in its reach.
     Boundary {
         manifest: "controller/core",
@@ -42,7 +45,7 @@ const BOUNDARIES: [Boundary; 12] = [
     },
     Boundary {
         manifest: "controller",
-        ours: &["controller-core", "proto", "template"],
+        ours: &["controller-core", "disk", "proto", "template"],
         others: Others::Never(&["sled", "nix"]),
     },
     Boundary {
@@ -62,29 +65,32 @@ const BOUNDARIES: [Boundary; 12] = [
     },
     Boundary {
         manifest: "agent/engine",
-        ours: &["agent-runtime"],
+        ours: &["agent-runtime", "cloudlog", "disk"],
         others: Others::Never(&["tonic", "prost", "tonic-prost", "raft"]),
     },
     Boundary {
         manifest: "agent/docker",
-        ours: &["agent-engine"],
+        ours: &["agent-build", "agent-engine", "dockerignore"],
         others: Others::Never(&["raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {
         manifest: "agent/build",
-        ours: &["agent-engine"],
+        ours: &["agent-engine", "dockerignore"],
         others: Others::Never(&["tonic", "prost", "raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {
         manifest: "agent",
-        ours: &["agent-build", "agent-docker", "agent-engine", "proto", "template"],
+        ours: &["agent-build", "agent-docker", "agent-engine", "disk", "proto", "template"],
         others: Others::Never(&["raft", "sled", "nix", "libc"]),
     },
+    Boundary { manifest: "agent/cloudlog", ours: &[], others: Others::Never(&["tonic", "nix", "libc"]) },
+    Boundary { manifest: "agent/dockerignore", ours: &[], others: Others::Only(&[]) },
+    Boundary { manifest: "agent/disk", ours: &[], others: Others::Only(&["rustix", "tracing"]) },
     Boundary { manifest: "agent/hello", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "agent/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
-        ours: &["proto", "template"],
+        ours: &["dockerignore", "proto", "template"],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
     },
     Boundary { manifest: "proto", ours: &[], others: Others::Only(&["prost", "tonic", "tonic-prost"]) },

@@ -122,9 +122,10 @@ pub(crate) fn sources() -> Vec<File> {
     read(|path| path.ends_with(".rs"))
 }
 
-/// All crate manifests, the workspace's own left out, and that of the fuzz target, which is a workspace by itself.
+/// All crate manifests, the workspace's own left out, and those that are workspaces by themselves.
 pub(crate) fn manifests() -> Vec<File> {
-    read(|path| path.ends_with("/Cargo.toml") && path != "agent/engine/fuzz/Cargo.toml")
+    const APART: [&str; 2] = ["agent/engine/fuzz/Cargo.toml", "tests/clients/rust/Cargo.toml"];
+    read(|path| path.ends_with("/Cargo.toml") && !APART.contains(&path))
 }
 
 /// The workspace's own manifest.

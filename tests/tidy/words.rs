@@ -80,8 +80,8 @@ const RULES: &[Rule] = &[
     ),
     only_in(
         "protobuf::",
-        &["controller/src/consensus", "tests/tidy/"],
-        "the old protobuf stays behind the driver",
+        &["agent/docker/src/buildkit/", "controller/src/consensus", "tests/tidy/"],
+        "the old protobuf stays behind the driver; BuildKit's messages have a module of that name",
     ),
     only_in("slog::", &["controller/src/consensus", "tests/tidy/"], "slog stays behind the driver"),
     only_in(
@@ -102,8 +102,14 @@ const RULES: &[Rule] = &[
     ),
     only_in(
         "reqwest::",
-        &["agent/engine/src/image", "agent/engine/tests/", "tests/tidy/"],
-        "HTTP is for registries",
+        &[
+            "agent/cloudlog/",
+            "agent/engine/src/image",
+            "agent/engine/src/web.rs",
+            "agent/engine/tests/",
+            "tests/tidy/",
+        ],
+        "HTTP is for registries, downloads and hosted log services",
     ),
     Rule {
         word: "tonic::",

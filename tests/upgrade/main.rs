@@ -2,6 +2,7 @@
 //! ones and names their folder in `ROADSTEAD_BEFORE`.
 
 use std::path::PathBuf;
+use std::process::Child;
 use std::time::Duration;
 
 use itest::controllers::Controllers;
@@ -77,11 +78,25 @@ fn ids(group: &Controllers<'_>, service: &str) -> Vec<String> {
 
 /// What the earlier version does not know waits until all controllers are of this one. `place` is the one that is asked.
 #[track_caller]
-fn replace_root(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
+fn use_the_newest(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
+    let out = group.data(place).join("trusted").display().to_string();
+    let line = ["user", "create", "trusted", "--role", "operator", "--allow", "privileged", "--out", &out];
+    attempt(group, place, &line, expected);
+}
+
+#[track_caller]
+fn replace_root(group: &Controllers<'_>, place: usize) {
+    attempt(group, place, &["cluster", "rotate-root"], Ok(()));
+}
+
+/// Asks one controller, with the `ctl` of now.
+#[track_caller]
+fn attempt(group: &Controllers<'_>, place: usize, line: &[&str], expected: Result<(), &str>) {
+    programs::take("ctl", None);
     group.ask_only(Some(place));
-    let output = group.try_ctl(&["cluster", "rotate-root"]);
+    let output = group.try_ctl(line);
     let said = programs::said(&output);
-    eprintln!("rotate-root: {said}");
+    eprintln!("{}: {said}", line.join(" "));
     group.ask_only(None);
     match expected {
         Ok(()) => assert!(output.status.success(), "{said}"),
@@ -89,7 +104,15 @@ fn replace_root(group: &Controllers<'_>, place: usize, expected: Result<(), &str
     }
 }
 
-/// Controllers first, then agents; with a leader of either version over followers of the other, and with containers
+/// Its containers go on meanwhile.
+fn replace_agent(group: &Controllers<'_>, agents: &mut [Child], place: usize) {
+    dev::kill(agents[place].id(), "KILL");
+    let _ = agents[place].wait();
+    agents[place] = group.agent(place);
+    group.wait_for_nodes(2);
+}
+
+/// Controllers first, then agents, but for one that comes before all others; with a leader of either version over followers of the other, and with containers
 /// that never notice.
 #[test]
 fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
@@ -106,6 +129,11 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     group.ctl(&["service", "create", "--name", "stays", "--replicas", "4", "roadstead/hello"]);
     let tasks = ids(&group, "stays");
     works(&group, "all as before");
+
+    // Somebody begins at the wrong end.
+    programs::take("agent", None);
+    replace_agent(&group, &mut agents, 1);
+    works(&group, "an agent before all controllers");
 
     let first = (group.leader() + 1) % 3;
     programs::take("controller", None);
@@ -127,7 +155,7 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     });
     works(&group, "one controller leads");
     if generation_before() < controller_core::GENERATION {
-        replace_root(&group, first, Err("is of an earlier version"));
+        use_the_newest(&group, first, Err("is of an earlier version"));
     }
 
     programs::take("controller", None);
@@ -137,16 +165,14 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
         group.wait_for_voters(3);
     }
     works(&group, "all controllers");
+    use_the_newest(&group, first, Ok(()));
 
     programs::take("agent", None);
     for place in 0..2 {
-        dev::kill(agents[place].id(), "KILL");
-        let _ = agents[place].wait();
-        agents[place] = group.agent(place);
-        group.wait_for_nodes(2);
+        replace_agent(&group, &mut agents, place);
         works(&group, &format!("agent {place}"));
     }
-    replace_root(&group, first, Ok(()));
+    replace_root(&group, first);
     wait::until("the administrator has a certificate of the new root", SOON, || {
         group.keep_admin();
         group.json(&["service", "ps", "stays"]).map(drop)

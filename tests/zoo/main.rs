@@ -5,7 +5,8 @@
 //! says how each went.
 //!
 //! `make test` takes the images that call themselves a sample. `ROADSTEAD_ZOO=all` takes every one, as `make zoo` does, and
-//! `ROADSTEAD_ZOO=redis,nginx` these. `ROADSTEAD_ZOO_DOCKERD=SOCKET` adds rows for Docker's engine behind that socket, which tell
+//! `ROADSTEAD_ZOO=redis,nginx` these. `ROADSTEAD_ZOO_CLIENT=ctl` leaves out the
+//! others, for slow machines. `ROADSTEAD_ZOO_DOCKERD=SOCKET` adds rows for Docker's engine behind that socket, which tell
 //! whether a recipe is wrong or Roadstead.
 
 mod client;
@@ -70,6 +71,9 @@ fn software_works_as_its_users_use_it() {
     let mut clients = vec![Client::ctl(&solo), Client::docker("docker", &host, socket)];
     if let Some(socket) = std::env::var_os("ROADSTEAD_ZOO_DOCKERD") {
         clients.push(Client::docker("dockerd", &host, socket.into()));
+    }
+    if let Ok(name) = std::env::var("ROADSTEAD_ZOO_CLIENT") {
+        clients.retain(|client| client.name == name);
     }
     let (queue, done) = (Mutex::new(all.iter()), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {

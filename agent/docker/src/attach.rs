@@ -1,16 +1,39 @@
 //! `/containers/{name}/attach` and `/containers/{name}/logs`: what a container writes, as it comes and as it was kept.
 
-use agent_engine::{ContainerState, Engine, LogEntry, LogOptions};
+use agent_engine::{Container, ContainerState, Engine, LogEntry, LogOptions};
 use axum::body::Body;
+use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{Path, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use futures::{Stream, StreamExt};
-use tokio::io::AsyncWriteExt;
+use futures::{SinkExt, Stream, StreamExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::error::ApiError;
 use crate::query::{Params, flag, moment_ms, text};
 use crate::stream::{self, Line, Wanted};
+
+/// Most bytes in one message to a browser.
+const MESSAGE: usize = 32 << 10;
+
+/// What a client wants of a container's streams, and the container.
+fn asked(engine: &Engine, name: &str, params: &Params) -> Result<(Container, Wanted), ApiError> {
+    let container = engine.inspect(name.trim_start_matches('/'))?;
+    let wanted = Wanted {
+        stdin: flag(params, "stdin"),
+        stdout: flag(params, "stdout"),
+        stderr: flag(params, "stderr"),
+        ends_input: !container.state.is_alive(),
+        keys: stream::keys(text(params, "detachKeys").unwrap_or_default())?,
+        frames: !container.config.terminal,
+    };
+    if container.state == ContainerState::Paused {
+        return Err(ApiError::Conflict(format!(
+            "container {name} is paused, unpause the container before attach"
+        )));
+    }
+    Ok((container, wanted))
+}
 
 /// `POST /containers/{name}/attach`. To one that does not run, from its next start on.
 pub(crate) async fn attach(
@@ -19,20 +42,8 @@ pub(crate) async fn attach(
     params: Params,
     mut request: Request,
 ) -> Result<Response, ApiError> {
-    let container = engine.inspect(name.trim_start_matches('/'))?;
-    let wanted = Wanted {
-        stdin: flag(&params, "stdin"),
-        stdout: flag(&params, "stdout"),
-        stderr: flag(&params, "stderr"),
-        ends_input: !container.state.is_alive(),
-        keys: stream::keys(text(&params, "detachKeys").unwrap_or_default())?,
-    };
-    if container.state == ContainerState::Paused {
-        return Err(ApiError::Conflict(format!(
-            "container {name} is paused, unpause the container before attach"
-        )));
-    }
-    let line = Line::of(&mut request)?;
+    let (container, wanted) = asked(&engine, &name, &params)?;
+    let line = Line::of(&mut request);
     let attachment = engine.attach_next(&container.id).await?;
     let terminal = attachment.raw;
     let past = match flag(&params, "logs") {
@@ -40,8 +51,9 @@ pub(crate) async fn attach(
         false => None,
     };
     let live = flag(&params, "stream");
+    let (answer, opening) = line.answer(terminal);
     tokio::spawn(async move {
-        let Some(mut client) = line.open().await else { return };
+        let Some(mut client) = opening.open().await else { return };
         if let Some(past) = past {
             let mut past = std::pin::pin!(past);
             while let Some(entry) = past.next().await {
@@ -55,7 +67,49 @@ pub(crate) async fn attach(
         }
         stream::close(client).await;
     });
-    Ok(Line::answer(terminal))
+    Ok(answer)
+}
+
+/// `GET /containers/{name}/attach/ws`: the same for programs in browsers, over a websocket. Output has no frames.
+pub(crate) async fn websocket(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+    upgrade: WebSocketUpgrade,
+) -> Result<Response, ApiError> {
+    let (container, wanted) = asked(&engine, &name, &params)?;
+    let attachment = engine.attach_next(&container.id).await?;
+    Ok(upgrade.on_upgrade(async move |socket| {
+        let (client, ours) = tokio::io::duplex(MESSAGE);
+        let program = async {
+            // Its end is that of the output, which still has to reach the browser.
+            stream::join(ours, attachment, Wanted { frames: false, ..wanted }).await;
+            std::future::pending::<()>().await;
+        };
+        tokio::select! { () = program => {}, () = pass(socket, client) => {} }
+    }))
+}
+
+/// Messages both ways until one side leaves.
+async fn pass(socket: WebSocket, client: tokio::io::DuplexStream) {
+    let ((mut to_browser, mut from_browser), (mut output, mut input)) =
+        (socket.split(), tokio::io::split(client));
+    let typed = async {
+        while let Some(Ok(message)) = from_browser.next().await {
+            if input.write_all(&message.into_data()).await.is_err() {
+                return;
+            }
+        }
+    };
+    let shown = async {
+        let mut piece = vec![0; MESSAGE];
+        while let Ok(count @ 1..) = output.read(&mut piece).await {
+            if to_browser.send(Message::binary(piece[..count].to_vec())).await.is_err() {
+                return;
+            }
+        }
+    };
+    tokio::select! { () = typed => {}, () = shown => {} }
 }
 
 /// `GET /containers/{name}/logs`.

@@ -1,5 +1,5 @@
 //! Bodies of requests. Go's clients write what is not given as `null`, where a list, a number or a text is expected;
-//! that is the same here as leaving it out.
+//! that is the same here as leaving it out. Names of fields count in any case.
 
 use axum::body::Bytes;
 use axum::extract::Request;
@@ -7,6 +7,8 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::error::ApiError;
+
+mod names;
 
 /// Most bytes of a body that is read whole.
 const MOST: usize = 1 << 20;
@@ -24,7 +26,13 @@ pub(crate) fn read<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, Api
     }
     let wrong = |error| ApiError::BadRequest(format!("invalid JSON: {error}"));
     let value: Value = serde_json::from_slice(bytes).map_err(wrong)?;
-    serde_json::from_value(without_nulls(value)).map_err(wrong)
+    value_of(value)
+}
+
+/// Reads what stands in a body.
+pub(crate) fn value_of<T: DeserializeOwned>(value: Value) -> Result<T, ApiError> {
+    let wrong = |error| ApiError::BadRequest(format!("invalid JSON: {error}"));
+    T::deserialize(names::AnyCase(without_nulls(value))).map_err(wrong)
 }
 
 fn without_nulls(value: Value) -> Value {

@@ -6,6 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agent_engine::container::health::Healthcheck;
+use agent_engine::image::Platform;
+use agent_engine::isolation::NetworkMode;
+use agent_engine::network::spec::is_foreign_option;
 use agent_engine::{ContainerConfig, Engine};
 use axum::Json;
 use axum::body::Bytes;
@@ -20,6 +23,7 @@ pub(crate) use self::host::{RestartPolicy, window};
 use crate::body;
 use crate::error::ApiError;
 use crate::query::{Params, text};
+use crate::server::Settings;
 
 mod confinement;
 pub(crate) mod endpoints;
@@ -52,7 +56,7 @@ struct Asked {
     labels: BTreeMap<String, String>,
     stop_signal: String,
     stop_timeout: Option<i64>,
-    host_config: HostConfig,
+    host_config: Value,
     networking_config: endpoints::NetworkingConfig,
 }
 
@@ -109,25 +113,51 @@ impl From<Check> for Healthcheck {
 /// `POST /containers/create`.
 pub(crate) async fn create(
     State(engine): State<Engine>,
+    State(settings): State<Settings>,
     params: Params,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
-    if let Some(platform) = text(&params, "platform").filter(|platform| !platform.is_empty())
-        && !matches!(platform, "linux/amd64" | "linux/x86_64" | "linux")
-    {
-        return Err(ApiError::BadRequest(format!("platform {platform} does not run here, only linux/amd64")));
+    let (mut config, mut warnings) = config(body::read(&bytes)?, &settings.log_driver)?;
+    config.platform = crate::image::one::platform(&params)?;
+    let names_platform = config.platform.is_some();
+    if let Some(name) = text(&params, "name").filter(|name| !name.is_empty()) {
+        let name = name.strip_prefix('/').unwrap_or(name);
+        if name.is_empty() {
+            let rule = "Invalid container name (/), only [a-zA-Z0-9][a-zA-Z0-9_.-] are allowed";
+            return Err(ApiError::BadRequest(rule.to_owned()));
+        }
+        config.name = Some(name.to_owned());
     }
-    let mut config = config(body::read(&bytes)?)?;
-    config.name = text(&params, "name")
-        .map(|name| name.trim_start_matches('/').to_owned())
-        .filter(|name| !name.is_empty());
-    let mut warnings = config.isolation.warnings();
-    let id = engine.create(config).await?;
+    mounts::check_sources(&config.mounts).await?;
+    let confinement = &mut config.isolation.confinement;
+    if !confinement.privileged {
+        confinement.no_new_privileges.get_or_insert(settings.no_new_privileges);
+    }
+    warnings.extend(config.isolation.warnings());
+    if config.isolation.namespaces.network == NetworkMode::Host && !config.ports.is_empty() {
+        config.ports.clear();
+        warnings.push("Published ports are discarded when using host network mode".to_owned());
+    }
+    let id = engine.create(config).await.map_err(|error| match ApiError::from(error) {
+        // For clients "not found" is the image, which they would pull.
+        error @ (ApiError::NoSuchNetwork(_) | ApiError::NoSuchContainer(_)) => {
+            ApiError::BadRequest(error.message())
+        }
+        error => error,
+    })?;
+    if !names_platform && let Some(own) = engine.inspect(&id).ok().and_then(|made| made.config.platform) {
+        warnings.push(format!(
+            "The requested image's platform ({own}) does not match the detected host platform ({}) and no specific \
+             platform was requested",
+            Platform::host()
+        ));
+    }
     warnings.extend(engine.advice(&id).await);
     Ok((StatusCode::CREATED, Json(json!({ "Id": id, "Warnings": warnings }))))
 }
 
-fn config(mut asked: Asked) -> Result<ContainerConfig, ApiError> {
+/// What the engine is asked for, and warnings about options that have no effect.
+fn config(asked: Asked, log_driver: &str) -> Result<(ContainerConfig, Vec<String>), ApiError> {
     if asked.image.is_empty() {
         return Err(ApiError::BadRequest("no image is named".to_owned()));
     }
@@ -151,16 +181,23 @@ fn config(mut asked: Asked) -> Result<ContainerConfig, ApiError> {
     let exposed = asked.exposed_ports.keys().map(|text| ports::target(text));
     config.isolation.expose = exposed.collect::<Result<_, _>>()?;
     config.mounts = asked.volumes.into_keys().map(mounts::anonymous).collect();
-    let network = if asked.network_disabled { "none" } else { asked.host_config.network_mode.as_str() };
-    config.isolation.names.links = asked.networking_config.take_links();
+    let host = HostConfig::read(&asked.host_config)?;
+    let network = if asked.network_disabled { "none" } else { host.network_mode.as_str() };
     let (network, networks) = endpoints::of(network, asked.networking_config, &asked.mac_address)?;
     config.isolation.namespaces.network = network;
     config.networks = networks;
-    asked.host_config.fill(&mut config)?;
+    let mut warnings = host.confinement.warnings();
+    let unused = config
+        .networks
+        .iter()
+        .flat_map(|endpoint| endpoint.options.keys())
+        .filter(|name| is_foreign_option(name));
+    warnings.extend(unused.map(|name| format!("Endpoint option {name:?} has no effect")));
+    host.fill(&mut config, log_driver)?;
     // What is published is exposed anyway, and may be thousands.
     let ContainerConfig { ports, isolation, .. } = &mut config;
     isolation.expose.retain(|exposed| !ports.iter().any(|row| row.serves(*exposed)));
-    Ok(config)
+    Ok((config, warnings))
 }
 
 /// Seconds between the stop signal and the end.
@@ -178,7 +215,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> ContainerConfig {
-        config(body::read(text.as_bytes()).unwrap()).unwrap()
+        config(body::read(text.as_bytes()).unwrap(), "json-file").unwrap().0
     }
 
     #[test]
@@ -203,7 +240,7 @@ mod tests {
     #[test]
     fn a_command_may_be_one_word_and_an_image_must_be_named() {
         assert_eq!(read(r#"{"Image":"a","Cmd":"true"}"#).command, ["true"]);
-        assert!(config(Asked::default()).is_err());
+        assert!(config(Asked::default(), "").is_err());
         assert_eq!((grace(-1), grace(-7), grace(5)), (Duration::MAX, Duration::ZERO, Duration::from_secs(5)));
     }
 }

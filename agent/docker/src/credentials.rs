@@ -1,6 +1,8 @@
 //! Credentials as Docker's clients send them: JSON in base64 in the header `X-Registry-Auth`, or the body of a login.
 //! They are for the registry that they name and for none that a request happens to be about.
 
+use std::collections::BTreeMap;
+
 use agent_engine::image::{Credentials, Reference};
 use axum::http::{HeaderMap, HeaderName};
 use base64::Engine as _;
@@ -10,6 +12,7 @@ use serde::{Deserialize, Deserializer};
 use crate::error::ApiError;
 
 const HEADER: HeaderName = HeaderName::from_static("x-registry-auth");
+const BUILDS: HeaderName = HeaderName::from_static("x-registry-config");
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -49,6 +52,14 @@ pub(crate) fn of(headers: &HeaderMap, image: &Reference) -> Option<Credentials> 
     let sent = sent?;
     let is_meant = sent.serveraddress.is_empty() || host(&sent.serveraddress) == image.domain();
     sent.credentials().filter(|_| is_meant)
+}
+
+/// The credentials that a build comes with, by registry.
+pub(crate) fn of_builds(headers: &HeaderMap) -> BTreeMap<String, Credentials> {
+    let text = headers.get(BUILDS).and_then(|value| value.to_str().ok()).unwrap_or_default();
+    let bytes = URL_SAFE.decode(text).or_else(|_| STANDARD.decode(text)).unwrap_or_default();
+    let sent: BTreeMap<String, Sent> = serde_json::from_slice(&bytes).unwrap_or_default();
+    sent.into_iter().filter_map(|(name, sent)| Some((host(&name).to_owned(), sent.credentials()?))).collect()
 }
 
 /// The registry and the credentials of a login.

@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use agent_engine::EngineError;
+use agent_engine::files::FilesError;
 use agent_engine::image::PullError;
 use agent_engine::network::NetworkError;
 use agent_engine::volume::VolumeError;
@@ -12,6 +13,8 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 
 use crate::version::{MAXIMUM, MINIMUM, Version};
+
+mod words;
 
 /// A refused or failed request.
 #[derive(Debug, thiserror::Error)]
@@ -42,9 +45,18 @@ pub(crate) enum ApiError {
     /// The network is not there, in the words that clients look for.
     #[error("network {0} not found")]
     NoSuchNetwork(String),
+    /// This host's cluster is no swarm of Docker's. Clients know the words.
+    #[error("{0}")]
+    NoSwarm(&'static str),
+    /// There are no plugins to install.
+    #[error("plugin \"{0}\" not found")]
+    NoSuchPlugin(String),
     /// Networks are not made of that.
     #[error("plugin \"{0}\" not found: there are the network drivers bridge, macvlan and overlay")]
     NoSuchDriver(String),
+    /// It may not be done to what is there.
+    #[error("{0}")]
+    Forbidden(String),
     /// It does not go with what is there now.
     #[error("{0}")]
     Conflict(String),
@@ -78,7 +90,13 @@ impl From<PullError> for ApiError {
 impl ApiError {
     /// The error with its causes, for a stream that has begun.
     pub(crate) fn message(&self) -> String {
-        describe(self)
+        let ours = describe(self);
+        match self {
+            Self::Engine(error) => {
+                words::of(error).map_or_else(|| ours.clone(), |dockers| format!("{dockers}: {ours}"))
+            }
+            _ => ours,
+        }
     }
 
     /// Whether what was named is not there.
@@ -90,13 +108,16 @@ impl ApiError {
         match self {
             Self::TooNew(_) | Self::TooOld(_) | Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::NotSupported(_) => StatusCode::NOT_IMPLEMENTED,
+            Self::NoSwarm(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoSuchPage
             | Self::NoSuchContainer(_)
             | Self::NoSuchImage(_)
             | Self::NoSuchExec(_)
             | Self::NoSuchNetwork(_)
-            | Self::NoSuchDriver(_) => StatusCode::NOT_FOUND,
+            | Self::NoSuchDriver(_)
+            | Self::NoSuchPlugin(_) => StatusCode::NOT_FOUND,
             Self::Conflict(_) => StatusCode::CONFLICT,
+            Self::Forbidden(_) => StatusCode::FORBIDDEN,
             Self::Engine(error) => match error {
                 EngineError::Ambiguous(..) | EngineError::Invalid { .. } => StatusCode::BAD_REQUEST,
                 EngineError::NoSuchContainer(_) | EngineError::NoSuchImage(_) => StatusCode::NOT_FOUND,
@@ -105,6 +126,9 @@ impl ApiError {
                 }
                 // Docker's client looks for its exit code in the words.
                 EngineError::Start { .. } | EngineError::Exec { .. } => StatusCode::BAD_REQUEST,
+                EngineError::Volume(
+                    VolumeError::Name(_) | VolumeError::Option { .. } | VolumeError::Subpath { .. },
+                ) => StatusCode::BAD_REQUEST,
                 EngineError::NameTaken { .. }
                 | EngineError::State { .. }
                 | EngineError::Volume(VolumeError::InUse { .. } | VolumeError::Exists { .. })
@@ -117,14 +141,18 @@ impl ApiError {
                     | PullError::Archive { .. }
                     | PullError::Unusable { .. },
                 ) => StatusCode::BAD_REQUEST,
-                EngineError::Image(PullError::NotFound { .. }) => StatusCode::NOT_FOUND,
-                EngineError::Image(PullError::Denied { .. } | PullError::Realm { .. }) => {
-                    StatusCode::FORBIDDEN
-                }
+                // A registry that denies may do so because there is nothing: clients take both for a missing image.
+                EngineError::Image(PullError::NotFound { .. } | PullError::Denied { .. })
+                | EngineError::Files(FilesError::Missing { .. }) => StatusCode::NOT_FOUND,
+                EngineError::Files(FilesError::Refused { .. }) => StatusCode::BAD_REQUEST,
+                EngineError::Image(PullError::Realm { .. }) => StatusCode::FORBIDDEN,
+                EngineError::NoLog(_) => StatusCode::NOT_IMPLEMENTED,
                 EngineError::Image(PullError::WrongLogin { .. }) => StatusCode::UNAUTHORIZED,
                 EngineError::Network(error) => match error {
                     NetworkError::Exists { .. } => StatusCode::CONFLICT,
-                    NetworkError::Permanent { .. } | NetworkError::InUse { .. } => StatusCode::FORBIDDEN,
+                    NetworkError::Permanent { .. }
+                    | NetworkError::InUse { .. }
+                    | NetworkError::Joined { .. } => StatusCode::FORBIDDEN,
                     NetworkError::Ambiguous(..)
                     | NetworkError::BadName { .. }
                     | NetworkError::Rule { .. } => StatusCode::BAD_REQUEST,
@@ -139,7 +167,7 @@ impl ApiError {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let (status, mut message) = (self.status(), describe(&self));
+        let (status, mut message) = (self.status(), self.message());
         if let Self::Engine(EngineError::Start { exit_code, .. }) = &self {
             message.push_str(verdict(*exit_code));
         }

@@ -123,6 +123,7 @@ pub(crate) async fn create(
         stderr: asked.attach_stderr,
         ends_input: true,
         keys: stream::keys(&asked.detach_keys)?,
+        frames: true,
     };
     let config = ExecConfig {
         command,
@@ -158,6 +159,8 @@ fn new_id() -> std::io::Result<String> {
 #[serde(rename_all = "PascalCase", default)]
 struct Start {
     detach: bool,
+    /// Decides about frames, whether the program has a terminal or not.
+    tty: bool,
     console_size: Option<[u16; 2]>,
 }
 
@@ -170,19 +173,19 @@ pub(crate) async fn start(
 ) -> Result<Response, ApiError> {
     let line = Line::of(&mut request);
     let start: Start = body::read(&body::whole(request).await?)?;
-    let line = if start.detach { None } else { Some(line?) };
     let mut exec = execs.take(&id)?;
     if let Some(size) = start.console_size.and_then(window) {
         exec.config.window = Some(size);
     }
-    let Some(line) = line else {
+    if start.detach {
         run(&engine, &execs, &exec).await?;
         return Ok((StatusCode::OK, Body::empty()).into_response());
-    };
+    }
     exec.config.attach = true;
-    let terminal = exec.config.terminal;
+    exec.wanted.frames = !start.tty;
+    let (answer, opening) = line.answer(start.tty);
     tokio::spawn(async move {
-        let Some(mut client) = line.open().await else { return execs.set(&id, Phase::Prepared) };
+        let Some(mut client) = opening.open().await else { return execs.set(&id, Phase::Prepared) };
         match run(&engine, &execs, &exec).await {
             Ok((running, Some(attachment))) => {
                 if stream::join(&mut client, attachment, exec.wanted).await {
@@ -191,11 +194,11 @@ pub(crate) async fn start(
             }
             Ok((_, None)) => {}
             // The answer has gone out, so the client is told in the stream, as a program would say it.
-            Err(error) => tell(&mut client, terminal, &ApiError::from(error).message()).await,
+            Err(error) => tell(&mut client, start.tty, &ApiError::from(error).message()).await,
         }
         stream::close(client).await;
     });
-    Ok(Line::answer(terminal))
+    Ok(answer)
 }
 
 /// Clients ask for the exit code when their stream has ended, and take none for 0. Between the end of a program's output and its own

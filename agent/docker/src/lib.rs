@@ -8,8 +8,12 @@
 //! Deliberately absent: anything of the cluster, and state that outlives the agent.
 #![forbid(unsafe_code)]
 
+mod archive;
 mod attach;
 mod body;
+mod build;
+mod buildkit;
+mod commit;
 mod container;
 mod create;
 mod credentials;
@@ -20,11 +24,15 @@ mod image;
 mod lifecycle;
 mod network;
 mod query;
+mod quotes;
+mod registry;
 mod server;
+mod stats;
 mod stream;
 mod system;
+mod top;
 mod transfer;
 mod version;
 mod volume;
 
-pub use server::serve;
+pub use server::{Scope, Settings, serve};

@@ -16,10 +16,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::broadcast::error::RecvError;
 
+use crate::body;
 use crate::create::{RestartPolicy, grace};
 use crate::error::ApiError;
 use crate::query::{self, Filters, Params, flag, moment_ms, text};
-use crate::{body, container};
 
 type Done = Result<StatusCode, ApiError>;
 
@@ -99,7 +99,11 @@ pub(crate) async fn rename(State(engine): State<Engine>, Path(name): Path<String
 
 /// `POST /containers/{name}/resize`.
 pub(crate) async fn resize(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
-    engine.resize(&find(&engine, &name)?.id, size(&params)?).await?;
+    let (container, size) = (find(&engine, &name)?, size(&params)?);
+    // Without a terminal there is nothing to do, and clients ask all the same.
+    if container.config.terminal || !container.state.is_alive() {
+        engine.resize(&container.id, size).await?;
+    }
     Ok(StatusCode::OK)
 }
 
@@ -121,6 +125,12 @@ pub(crate) async fn remove(State(engine): State<Engine>, Path(name): Path<String
         ));
     }
     let container = find(&engine, &name)?;
+    let state = container.state;
+    if !flag(&params, "force") && (state.is_alive() || state == agent_engine::ContainerState::Restarting) {
+        return Err(ApiError::Conflict(format!(
+            "cannot remove container {name:?}: container is {state}: stop the container before removing or force remove"
+        )));
+    }
     match flag(&params, "v") {
         true => engine.remove_with_volumes(&container.id, flag(&params, "force")).await?,
         false => engine.remove(&container.id, flag(&params, "force")).await?,
@@ -196,25 +206,6 @@ pub(crate) async fn update(
     };
     engine.update(&container.id, update).await?;
     Ok(Json(json!({ "Warnings": [] })))
-}
-
-/// `GET /containers/{name}/top`. Which columns `ps` would show is not obeyed.
-pub(crate) async fn top(
-    State(engine): State<Engine>,
-    Path(name): Path<String>,
-) -> Result<Json<Value>, ApiError> {
-    let processes = engine.top(&find(&engine, &name)?.id).await?;
-    let rows = processes.into_iter().map(|process| {
-        let seconds = process.cpu_ms / 1000;
-        let spent = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
-        let started = container::rfc3339(process.started_at_ms);
-        let started = started.get(11..16).unwrap_or_default().to_owned();
-        let (user, pid, parent) =
-            (process.user.to_string(), process.pid.to_string(), process.parent.to_string());
-        [user, pid, parent, started, spent, process.command]
-    });
-    let rows: Vec<_> = rows.collect();
-    Ok(Json(json!({ "Titles": ["UID", "PID", "PPID", "STIME", "TIME", "CMD"], "Processes": rows })))
 }
 
 /// `POST /containers/{name}/wait`. The head of the answer goes out at once: clients start the container when they have

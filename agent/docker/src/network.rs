@@ -8,7 +8,6 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use regex::RegexBuilder;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -16,7 +15,7 @@ use self::spec::Asked;
 use crate::create::endpoints::Endpoint;
 use crate::error::ApiError;
 use crate::lifecycle::prune_filter;
-use crate::query::{Filters, Params};
+use crate::query::{Filters, Params, matches};
 use crate::{body, container};
 
 mod spec;
@@ -48,12 +47,6 @@ fn admits(filters: &Filters, dangling: Option<bool>, network: &NetworkInfo) -> b
         && filters.admits("scope", |wanted| wanted == scope(network))
         && filters.admits("type", |wanted| (wanted == "builtin") == is_builtin)
         && filters.admits_labels(&spec.labels)
-}
-
-/// An expression, as Docker takes it; one that is none matches nothing but itself.
-fn matches(expression: &str, text: &str) -> bool {
-    let compiled = RegexBuilder::new(expression).size_limit(1 << 20).build();
-    expression == text || compiled.is_ok_and(|compiled| compiled.is_match(text))
 }
 
 /// Those that are always there were not made.
@@ -126,8 +119,21 @@ pub(crate) async fn create(
     State(engine): State<Engine>,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
-    let made = engine.create_network(body::read::<Asked>(&bytes)?.spec()?).await?;
-    Ok((StatusCode::CREATED, Json(json!({ "Id": made.id, "Warning": "" }))))
+    let mut spec = body::read::<Asked>(&bytes)?.spec()?;
+    let warning = spec::drop_idle_options(&mut spec);
+    if ["bridge", "default", "host", "none"].contains(&spec.name.as_str()) {
+        let rule = format!("operation is not permitted on predefined {} network", spec.name);
+        return Err(ApiError::Forbidden(rule));
+    }
+    let made = engine.create_network(spec).await.map_err(|error| match ApiError::from(error) {
+        // Clients look for the words, and try the next range.
+        error if error.message().contains(" overlaps ") => {
+            let ours = error.message();
+            ApiError::Forbidden(format!("Pool overlaps with other one on this address space: {ours}"))
+        }
+        error => error,
+    })?;
+    Ok((StatusCode::CREATED, Json(json!({ "Id": made.id, "Warning": warning }))))
 }
 
 /// `DELETE /networks/{name}`.

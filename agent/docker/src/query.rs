@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use axum::extract::Query;
+use regex::RegexBuilder;
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -44,6 +45,12 @@ pub(crate) fn moment_ms(text: &str) -> Result<u64, String> {
     let ago: jiff::SignedDuration = text.parse().map_err(|_| wrong())?;
     let moment = jiff::Timestamp::now().checked_sub(ago).map_err(|_| wrong())?;
     ms(moment.as_millisecond())
+}
+
+/// Docker takes names in filters for expressions. One that is no expression matches nothing but itself.
+pub(crate) fn matches(expression: &str, text: &str) -> bool {
+    let compiled = RegexBuilder::new(expression).size_limit(1 << 20).build();
+    expression == text || compiled.is_ok_and(|compiled| compiled.is_match(text))
 }
 
 /// What a list is to be reduced to: values by the name of the filter.
@@ -99,6 +106,14 @@ impl Filters {
         self.values("label").iter().all(|wanted| match wanted.split_once('=') {
             Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
             None => labels.contains_key(wanted),
+        })
+    }
+
+    /// Whether `labels` have one that `label!` leaves out.
+    pub(crate) fn refuses_labels(&self, labels: &BTreeMap<String, String>) -> bool {
+        self.values("label!").iter().any(|unwanted| match unwanted.split_once('=') {
+            Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
+            None => labels.contains_key(unwanted),
         })
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use agent_engine::Attachment;
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::header::{CONNECTION, CONTENT_TYPE, UPGRADE};
+use axum::http::header::{CONNECTION, CONTENT_TYPE, UPGRADE, USER_AGENT};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use hyper::upgrade::OnUpgrade;
@@ -19,6 +19,9 @@ use crate::error::ApiError;
 const PIECE: usize = 32 << 10;
 /// How long a client that has seen the end may take to leave.
 const LAST_INPUT: Duration = Duration::from_secs(10);
+/// Docker's library for Python reads the head of the answer through a buffer and the stream past it, so it loses output that
+/// arrives together with the head. Docker's engine is slow enough to hide that.
+const PYTHON_HEAD_START: Duration = Duration::from_millis(30);
 /// Stream, three zeros, length.
 const HEAD: usize = 8;
 /// What output in frames is called, and output that is not.
@@ -41,6 +44,8 @@ pub(crate) struct Wanted {
     pub(crate) ends_input: bool,
     /// Of a terminal: what is typed to leave it.
     pub(crate) keys: Vec<u8>,
+    /// Whether output comes in frames. That is the client's choice; most want none of a terminal.
+    pub(crate) frames: bool,
 }
 
 /// One output in a frame.
@@ -49,38 +54,99 @@ pub(crate) fn frame(stderr: bool, data: &[u8]) -> Vec<u8> {
     [&[if stderr { 2 } else { 1 }, 0, 0, 0], &length[..], data].concat()
 }
 
+/// How a client takes part in a stream.
+pub(crate) enum Line {
+    /// The connection stops being HTTP, as most clients ask for; output begins after the delay.
+    Upgraded(OnUpgrade, Option<Duration>),
+    /// Output is the body of an ordinary answer, and there is no input: for those that only read.
+    Plain,
+}
+
+/// The client's end of a stream.
+pub(crate) trait Duplex: AsyncRead + AsyncWrite + Unpin + Send {}
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Duplex for T {}
+pub(crate) type Client = Box<dyn Duplex>;
+
 /// The client's end, once the answer has gone out.
-pub(crate) struct Line(OnUpgrade);
+pub(crate) enum Opening {
+    Upgraded(OnUpgrade, Option<Duration>),
+    Here(Client),
+}
 
 impl Line {
     /// Takes the connection over, if the client asked for that.
-    pub(crate) fn of(request: &mut Request) -> Result<Line, ApiError> {
+    pub(crate) fn of(request: &mut Request) -> Line {
         let wanted =
             request.headers().get(UPGRADE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"tcp"));
         let line = request.extensions_mut().remove::<OnUpgrade>().filter(|_| wanted);
-        line.map(Line).ok_or_else(|| {
-            ApiError::BadRequest("this needs the headers Connection: Upgrade and Upgrade: tcp".to_owned())
-        })
+        let is_python = request
+            .headers()
+            .get(USER_AGENT)
+            .is_some_and(|name| name.as_bytes().starts_with(b"docker-sdk-python"));
+        line.map_or(Line::Plain, |line| Line::Upgraded(line, is_python.then_some(PYTHON_HEAD_START)))
     }
 
-    /// The answer after which the connection is a stream.
-    pub(crate) fn answer(terminal: bool) -> Response {
-        let mut response = (StatusCode::SWITCHING_PROTOCOLS, Body::empty()).into_response();
-        let headers = response.headers_mut();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static(kind(terminal)));
-        headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
-        headers.insert(UPGRADE, HeaderValue::from_static("tcp"));
-        response
+    /// The answer, and the stream that begins with it.
+    pub(crate) fn answer(self, terminal: bool) -> (Response, Opening) {
+        let kind = HeaderValue::from_static(kind(terminal));
+        match self {
+            Self::Upgraded(line, delay) => {
+                let mut response = (StatusCode::SWITCHING_PROTOCOLS, Body::empty()).into_response();
+                let headers = response.headers_mut();
+                headers.insert(CONTENT_TYPE, kind);
+                headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+                headers.insert(UPGRADE, HeaderValue::from_static("tcp"));
+                (response, Opening::Upgraded(line, delay))
+            }
+            Self::Plain => {
+                let (ours, theirs) = tokio::io::duplex(PIECE);
+                let (output, input) = tokio::io::split(theirs);
+                // Whoever reads the input sees its end.
+                let body = Body::from_stream(pieces(output, input));
+                (([(CONTENT_TYPE, kind)], body).into_response(), Opening::Here(Box::new(ours)))
+            }
+        }
     }
+}
 
+impl Opening {
     /// The stream; `None` when the client has gone.
-    pub(crate) async fn open(self) -> Option<impl AsyncRead + AsyncWrite + Unpin + Send> {
-        let opened = self
-            .0
-            .await
-            .inspect_err(|error| tracing::debug!(%error, "a docker client left before its stream"));
-        opened.ok().map(TokioIo::new)
+    pub(crate) async fn open(self) -> Option<Client> {
+        match self {
+            Self::Upgraded(line, delay) => {
+                let opened = line
+                    .await
+                    .inspect_err(|error| tracing::debug!(%error, "a docker client left before its stream"));
+                if let Some(delay) = delay {
+                    tokio::time::sleep(delay).await;
+                }
+                opened.ok().map(|client| Box::new(TokioIo::new(client)) as Client)
+            }
+            Self::Here(client) => Some(client),
+        }
     }
+}
+
+/// What comes out of a stream, to its end; nothing goes in.
+fn pieces(
+    output: impl AsyncRead + Unpin,
+    input: impl AsyncWrite + Unpin,
+) -> impl futures::Stream<Item = std::io::Result<Vec<u8>>> {
+    futures::stream::unfold((output, Some(input)), |(mut output, input)| async move {
+        if let Some(mut input) = input {
+            // A stream of this process cannot refuse that.
+            let _ = input.shutdown().await;
+        }
+        let mut piece = vec![0; PIECE];
+        match output.read(&mut piece).await {
+            Ok(0) => None,
+            Ok(count) => {
+                piece.truncate(count);
+                Some((Ok(piece), (output, None)))
+            }
+            Err(error) => Some((Err(error), (output, None))),
+        }
+    })
 }
 
 /// Passes everything on until the program's output has ended, or the client leaves; answers whether it has ended. The client is not
@@ -95,6 +161,7 @@ pub(crate) async fn join(
     let (from_program, to_program) = tokio::io::split(program);
     let output = async {
         let done = match raw {
+            true if wanted.frames => copy_framing(from_program, to_client).await,
             true => copy(from_program, to_client).await,
             false => copy_frames(from_program, to_client, &wanted).await,
         };
@@ -130,6 +197,18 @@ async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin)
     to.flush().await
 }
 
+/// What a terminal shows, in frames of standard output.
+async fn copy_framing(
+    mut from: impl AsyncRead + Unpin,
+    mut to: impl AsyncWrite + Unpin,
+) -> std::io::Result<()> {
+    let mut piece = vec![0; PIECE];
+    while let count @ 1.. = from.read(&mut piece).await? {
+        to.write_all(&frame(false, &piece[..count])).await?;
+    }
+    to.flush().await
+}
+
 /// Leaves out what was not asked for.
 async fn copy_frames(
     mut from: impl AsyncRead + Unpin,
@@ -145,7 +224,7 @@ async fn copy_frames(
         let is_wanted = if head[0] == 2 { wanted.stderr } else { wanted.stdout };
         let length = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
         let mut left = usize::try_from(length).unwrap_or(usize::MAX);
-        if is_wanted {
+        if is_wanted && wanted.frames {
             to.write_all(&head).await?;
         }
         while left > 0 {
@@ -248,7 +327,14 @@ mod tests {
     #[tokio::test]
     async fn only_what_is_wanted_gets_through() {
         let sent = [frame(false, b"out"), frame(true, b"err"), frame(false, &vec![b'x'; PIECE + 1])].concat();
-        let wanted = Wanted { stdin: false, stdout: true, stderr: false, ends_input: true, keys: Vec::new() };
+        let wanted = Wanted {
+            stdin: false,
+            stdout: true,
+            stderr: false,
+            ends_input: true,
+            keys: Vec::new(),
+            frames: true,
+        };
         let mut got = Vec::new();
         copy_frames(&sent[..], &mut got, &wanted).await.unwrap();
         assert_eq!(got, [frame(false, b"out"), frame(false, &vec![b'x'; PIECE + 1])].concat());

@@ -3,12 +3,13 @@
 use agent_engine::image::ImageFilter;
 use agent_engine::{ContainerState, Engine};
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::Method;
 use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
 
 use crate::error::ApiError;
+use crate::server::Settings;
 use crate::version::{MAXIMUM, MINIMUM};
 
 mod host;
@@ -29,6 +30,16 @@ pub(crate) async fn ping(method: Method) -> impl IntoResponse {
         ("pragma", "no-cache"),
     ];
     (headers, if method == Method::HEAD { "" } else { "OK" })
+}
+
+/// `GET /plugins`: drivers are part of the engine, and there are no others.
+pub(crate) async fn plugins() -> Json<Value> {
+    Json(json!([]))
+}
+
+/// `GET /plugins/{name}/json`.
+pub(crate) async fn plugin(Path(name): Path<String>) -> ApiError {
+    ApiError::NoSuchPlugin(name)
 }
 
 /// `GET /version`. Docker's has a Go version, a commit and a time; this has none.
@@ -65,11 +76,14 @@ pub(crate) async fn version() -> Json<Value> {
 }
 
 /// `GET /info`.
-pub(crate) async fn info(State(engine): State<Engine>) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn info(
+    State(engine): State<Engine>,
+    State(settings): State<Settings>,
+) -> Result<Json<Value>, ApiError> {
     let images = engine.images().summaries(&ImageFilter::default(), false).await?;
-    let mut all = json!({ "Images": images.len() });
+    let mut all = json!({ "Images": images.len(), "LoggingDriver": settings.log_driver });
     if let Value::Object(object) = &mut all {
-        for part in [containers(&engine), identity(&engine), abilities(&engine), host::facts()] {
+        for part in [containers(&engine), identity(&engine), abilities(&engine, &settings), host::facts()] {
             if let Value::Object(part) = part {
                 object.extend(part);
             }
@@ -118,7 +132,7 @@ fn identity(engine: &Engine) -> Value {
     })
 }
 
-fn abilities(engine: &Engine) -> Value {
+fn abilities(engine: &Engine, socket: &Settings) -> Value {
     let settings = &engine.config().registries;
     let registry = |name: &str, secure: bool| {
         let (official, mirrors) = (name == "docker.io", settings.mirrors(name));
@@ -128,14 +142,18 @@ fn abilities(engine: &Engine) -> Value {
     let registries: Map<String, Value> =
         std::iter::once(registry("docker.io", true)).chain(insecure).collect();
     let mut security = vec!["name=seccomp,profile=builtin", "name=userns", "name=cgroupns"];
-    if engine.config().no_new_privileges {
+    if socket.no_new_privileges {
         security.push("name=no-new-privileges");
     }
     json!({
         "Driver": STORAGE,
         "DriverStatus": [],
-        "LoggingDriver": "local",
-        "Plugins": { "Volume": [], "Network": ["bridge"], "Authorization": null, "Log": ["json-file", "local", "none"] },
+        "Plugins": {
+            "Volume": ["local"],
+            "Network": ["bridge", "host", "macvlan", "null", "overlay"],
+            "Authorization": null,
+            "Log": ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "json-file", "local", "none", "splunk", "syslog"],
+        },
         "Runtimes": { RUNTIME: { "path": engine.config().keeper_program } },
         "DefaultRuntime": RUNTIME,
         // Containers go on while the agent is away.

@@ -11,6 +11,12 @@ pub(crate) struct Version {
     minor: u16,
 }
 
+impl Version {
+    pub(crate) const fn new(major: u16, minor: u16) -> Self {
+        Self { major, minor }
+    }
+}
+
 /// The newest version that is spoken.
 pub(crate) const MAXIMUM: Version = Version { major: 1, minor: 51 };
 /// The oldest version that is spoken.
@@ -26,15 +32,15 @@ impl fmt::Display for Version {
 ///
 /// # Errors
 /// Docker's own words for a client that is too old or too new.
-pub(crate) fn split(path: &str) -> Result<&str, ApiError> {
-    let Some((version, rest)) = versioned(path) else { return Ok(path) };
+pub(crate) fn split(path: &str) -> Result<(Version, &str), ApiError> {
+    let Some((version, rest)) = versioned(path) else { return Ok((MAXIMUM, path)) };
     if version > MAXIMUM {
         return Err(ApiError::TooNew(version));
     }
     if version < MINIMUM {
         return Err(ApiError::TooOld(version));
     }
-    Ok(rest)
+    Ok((version, rest))
 }
 
 /// Docker takes any digits and dots for a version: `/v1/` and `/v1.43.0/` too.
@@ -71,7 +77,7 @@ mod tests {
             ("/v1.x/info", "/v1.x/info"),
             ("*", "*"),
         ] {
-            assert_eq!(split(path).ok(), Some(rest), "{path}");
+            assert_eq!(split(path).ok().map(|found| found.1), Some(rest), "{path}");
         }
     }
 

@@ -6,14 +6,18 @@ use agent_engine::volume::VolumeConfig;
 use agent_engine::{Engine, VolumeInUse};
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
-use crate::query::{Filters, Params, flag, is_true};
+use crate::query::{Filters, Params, flag, is_true, matches};
+use crate::version::Version;
 use crate::{body, container};
+
+/// From then on volumes with names are pruned only on request.
+const NAMED_STAY: Version = Version::new(1, 42);
 
 /// A volume as Docker shows it.
 pub(crate) fn shown(found: &VolumeInUse) -> Value {
@@ -36,7 +40,7 @@ pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result
     let is_wanted = |found: &VolumeInUse| {
         dangling.is_none_or(|wanted| found.containers.is_empty() == wanted)
             && filters.admits("driver", |wanted| wanted == "local")
-            && filters.admits("name", |wanted| found.volume.name.contains(wanted))
+            && filters.admits("name", |wanted| matches(wanted, &found.volume.name))
             && filters.admits_labels(&found.volume.labels)
     };
     let volumes: Vec<Value> = engine.volumes().iter().filter(|found| is_wanted(found)).map(shown).collect();
@@ -65,12 +69,12 @@ pub(crate) async fn create(
     State(engine): State<Engine>,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
+    if bytes.is_empty() {
+        return Err(ApiError::BadRequest("got EOF while reading request body".to_owned()));
+    }
     let asked: Asked = body::read(&bytes)?;
     if !matches!(asked.driver.as_str(), "" | "local") {
-        return Err(ApiError::BadRequest(format!(
-            "no volume driver {:?}; the only one is local",
-            asked.driver
-        )));
+        return Err(ApiError::NoSuchPlugin(asked.driver));
     }
     let config = VolumeConfig {
         anonymous: asked.name.is_empty(),
@@ -94,9 +98,29 @@ pub(crate) async fn remove(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// `POST /volumes/prune`.
-pub(crate) async fn prune(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::of(&params, &["all"], &["label", "label!"])?;
-    let names = engine.prune_volumes(filters.values("all").iter().any(|value| is_true(value))).await?;
+/// `POST /volumes/prune`. Older clients mean volumes with names too.
+pub(crate) async fn prune(
+    State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let filters = Filters::of(&params, &["all", "label", "label!"], &[])?;
+    let all = filters.values("all").iter().any(|value| is_true(value)) || version < NAMED_STAY;
+    if filters.values("label").is_empty() && filters.values("label!").is_empty() {
+        let names = engine.prune_volumes(all).await?;
+        return Ok(Json(json!({ "VolumesDeleted": names, "SpaceReclaimed": 0 })));
+    }
+    let mut names = Vec::new();
+    for found in engine.volumes() {
+        let volume = &found.volume;
+        let is_meant = found.containers.is_empty()
+            && (all || volume.anonymous)
+            && filters.admits_labels(&volume.labels)
+            && !filters.refuses_labels(&volume.labels);
+        // One that got a container meanwhile stays.
+        if is_meant && engine.remove_volume(&volume.name).await.is_ok() {
+            names.push(volume.name.clone());
+        }
+    }
     Ok(Json(json!({ "VolumesDeleted": names, "SpaceReclaimed": 0 })))
 }

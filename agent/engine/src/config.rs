@@ -40,6 +40,9 @@ pub struct EngineConfig {
     pub image_gc: Option<ImageGc>,
     /// The address of the host that serves a plain container's ports which name none; all of them when `None`.
     pub publish_address: Option<std::net::IpAddr>,
+    /// Whether the caller says at once which ports of services are published ([`crate::Engine::publish_service_ports`]). Until
+    /// then all ports stay as the engine before left them, so that a restart closes none for a moment.
+    pub services_follow: bool,
     /// Whether programs of containers that do not say gain no privileges by executing others: setuid ones do not work.
     pub no_new_privileges: bool,
 }
@@ -95,6 +98,11 @@ impl EngineConfig {
         }
     }
 
+    /// What builds need for a while beside layers; emptied at each start.
+    pub fn builds_dir(&self) -> PathBuf {
+        self.data_dir.join("builds")
+    }
+
     /// The keeper's socket.
     pub fn keeper_socket(&self) -> PathBuf {
         self.run_dir.join("keeper.sock")
@@ -147,6 +155,7 @@ mod tests {
             network_pool: 0,
             image_gc: None,
             publish_address: None,
+            services_follow: false,
             no_new_privileges: true,
         }
     }

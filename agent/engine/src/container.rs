@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 pub(crate) mod admit;
 pub(crate) mod again;
 pub mod attach;
+pub mod collector;
 pub(crate) mod commit;
 pub(crate) mod connect;
 pub(crate) mod create;
@@ -44,7 +45,8 @@ pub(crate) mod sharing;
 pub mod signal;
 mod source;
 pub(crate) mod spec;
-mod top;
+pub mod statistics;
+pub mod top;
 mod update;
 pub mod usage;
 pub(crate) mod user;
@@ -70,12 +72,18 @@ pub struct ContainerConfig {
     pub name: Option<String>,
     /// Image reference; the image must be on this host already.
     pub image: String,
+    /// Which variant of the image runs. `None`: the host's own, or the only one that is here.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub platform: Option<crate::image::Platform>,
     /// Replaces the image's entrypoint, and drops its command, when not empty.
     pub entrypoint: Vec<String>,
     /// Replaces the image's command when not empty.
     pub command: Vec<String>,
     /// `NAME=value`, over the image's.
     pub env: Vec<String>,
+    /// Further variables for its first process that are neither stored nor shown; they are gone when the agent restarts.
+    #[serde(skip)]
+    pub secret_env: Vec<String>,
     /// `user[:group]`, names or numbers; empty: the image's.
     pub user: String,
     /// Absolute path in the container; empty: the image's.
@@ -156,7 +164,7 @@ pub struct PortMapping {
     /// How many ports in a row, at least 1.
     #[serde(default = "one")]
     pub count: u16,
-    /// Where a free one is looked for: from the first to the last; `None`: where the host has its own.
+    /// Where a free one is looked for, or was: from the first to the last.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub among: Option<(u16, u16)>,
 }
@@ -166,6 +174,9 @@ fn one() -> u16 {
 }
 
 impl PortMapping {
+    /// Where a free port is looked for unless the caller says among which, as in Docker.
+    pub const ANY: (u16, u16) = (32_768, 60_999);
+
     /// One port, on every address of the host.
     pub fn new(protocol: Protocol, published: u16, target: u16) -> Self {
         Self { protocol, published, target, address: None, count: 1, among: None }

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::Stream;
+use futures::future::BoxFuture;
 use tokio::sync::broadcast;
 
 use self::boot::Boots;
@@ -28,10 +29,12 @@ use crate::network::{Network, NetworkError, PublishedPort};
 use crate::records::{Records, Table};
 use crate::snapshot::Snapshots;
 use crate::volume::Volumes;
-use crate::{Attachment, EngineConfig, EngineError, Exit, LogEntry, LogOptions, Swept, Usage};
+use crate::{Attachment, EngineConfig, EngineError, Exit, LogEntry, LogOptions, Statistics, Swept, Usage};
 
 mod advice;
 mod boot;
+mod building;
+mod collect;
 mod commit;
 mod compress;
 mod control;
@@ -40,6 +43,7 @@ mod exec;
 mod files;
 mod housekeeping;
 mod images;
+mod locks;
 mod networks;
 mod open;
 mod restart;
@@ -47,6 +51,7 @@ mod volumes;
 
 pub use self::volumes::VolumeInUse;
 
+pub use building::Building;
 pub use commit::CommitOptions;
 pub use disk::DiskUsage;
 pub use files::CopySteps;
@@ -81,7 +86,12 @@ pub(crate) struct Inner {
     pub(crate) host: Host,
     entries: Mutex<BTreeMap<String, Arc<Entry>>>,
     services: Mutex<Vec<PublishedPort>>,
+    /// Nobody has said yet which they are.
+    pub(crate) awaits_services: AtomicBool,
     pub(crate) execs: Execs,
+    collecting: collect::Collecting,
+    /// Steps of builds that are running, and cache mounts that one of them has for itself.
+    build_locks: locks::Locks,
     pub(crate) publishing: tokio::sync::Mutex<()>,
     /// Held while free ports of the host are chosen for a container.
     pub(crate) choosing_ports: tokio::sync::Mutex<()>,
@@ -112,8 +122,9 @@ impl Inner {
         let _ = self.events.send(ContainerEvent { id: entry.id.clone(), task, kind });
     }
 
-    fn container(&self, entry: &Entry) -> Container {
-        Container { endpoints: self.endpoints(entry), ..entry.container() }
+    fn container(&self, entry: &Entry) -> Arc<Container> {
+        let complete = |container| Container { endpoints: self.endpoints(entry), ..container };
+        entry.shown(self.networks.changes(), complete)
     }
 
     fn resolve(&self, container: &str) -> Result<Arc<Entry>, EngineError> {
@@ -274,11 +285,11 @@ impl Engine {
     /// When none or several match.
     pub fn inspect(&self, container: &str) -> Result<Container, EngineError> {
         let entry = self.inner.resolve(container)?;
-        Ok(self.inner.container(&entry))
+        Ok(Arc::unwrap_or_clone(self.inner.container(&entry)))
     }
 
     /// All containers, oldest first; not those that have ended and are just being removed.
-    pub fn list(&self) -> Vec<Container> {
+    pub fn list(&self) -> Vec<Arc<Container>> {
         let entries: Vec<_> = self.inner.entries().values().cloned().collect();
         let stays = |entry: &&Arc<Entry>| !entry.live().is_leaving();
         let mut all: Vec<_> = entries.iter().filter(stays).map(|entry| self.inner.container(entry)).collect();
@@ -317,6 +328,14 @@ impl Engine {
     /// As [`Engine::usage`].
     pub async fn usage_now(&self, container: &str) -> Result<Usage, EngineError> {
         self.inner.usage_now(&self.inner.resolve(container)?).await
+    }
+
+    /// All that is counted of a running container, by the kernel's own names.
+    ///
+    /// # Errors
+    /// As [`Engine::usage`].
+    pub async fn statistics(&self, container: &str) -> Result<Statistics, EngineError> {
+        self.inner.statistics(&self.inner.resolve(container)?).await
     }
 
     /// A container's log, across rotated files.
@@ -371,6 +390,7 @@ impl Engine {
         ports: Vec<PublishedPort>,
     ) -> Result<Vec<NetworkError>, EngineError> {
         *self.inner.services() = ports;
+        self.inner.awaits_services.store(false, Ordering::Relaxed);
         self.inner.publish().await
     }
 
@@ -412,8 +432,11 @@ async fn while_wanted<T: Send + 'static, F: Future<Output = Result<T, EngineErro
 }
 
 /// Runs the work as a task of its own, so that a caller that goes away does not leave it half done.
-async fn to_its_end<T: Send + 'static>(
+///
+/// Boxed, so that the compiler need not look into the work again for each future that awaits it.
+fn to_its_end<T: Send + 'static>(
     work: impl Future<Output = Result<T, EngineError>> + Send + 'static,
-) -> Result<T, EngineError> {
-    tokio::spawn(work).await.map_err(|_| EngineError::Closed)?
+) -> BoxFuture<'static, Result<T, EngineError>> {
+    let work: BoxFuture<'static, _> = Box::pin(work);
+    Box::pin(async { tokio::spawn(work).await.map_err(|_| EngineError::Closed)? })
 }

@@ -19,6 +19,7 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) mod archive;
 pub(crate) mod changes;
+mod compose;
 mod copier;
 pub(crate) mod job;
 pub(crate) mod layer;
@@ -27,12 +28,17 @@ mod place;
 mod root;
 mod runs;
 pub(crate) mod session;
+pub(crate) mod stubs;
+mod tree;
 pub(crate) mod view;
 mod whole;
 
 pub use changes::{Change, ChangeKind};
+pub use compose::{LayerWriter, PackFault, Wanted, archive};
 pub use copier::main as helper_main;
+pub use pack::Change as Rewrite;
 pub use session::CopyStep;
+pub use tree::{Found, Tree};
 
 /// What kind of thing a path leads to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

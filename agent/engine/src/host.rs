@@ -121,6 +121,12 @@ impl Host {
         self.lacks().find(|feature| feature.name == name)
     }
 
+    /// A warning if something is asked for that this kernel takes and ignores.
+    pub(crate) fn warning(&self, config: &ContainerConfig) -> Option<String> {
+        let missing = config.isolation.resources.memory_reservation.and(self.missing(RESERVATIONS));
+        missing.map(|feature| feature.detail.clone())
+    }
+
     /// Refuses what needs something that is not there.
     pub(crate) fn check(&self, config: &ContainerConfig) -> Result<(), EngineError> {
         if self.lacks().next().is_none() {
@@ -143,6 +149,7 @@ const DISKS: &str = "cgroup controller io";
 const REAL_TIME: &str = "real-time budgets of cgroups";
 const WEIGHTS: &str = "weights of disk accesses";
 const SWAP: &str = "swap accounting";
+const RESERVATIONS: &str = "memory reservations";
 const USERS: &str = "user namespaces";
 const MAPPED: &str = "overlays with mapped ids";
 const SECCOMP: &str = "system call filters";
@@ -207,6 +214,12 @@ fn cgroups(facts: &Facts) -> Vec<Feature> {
             facts.swap.unwrap_or(true),
             "a container with a memory limit has no swap unless it asks for it",
             "--memory-swap is refused, and memory limits do not count swap (boot with swapaccount=1)",
+        ),
+        feature(
+            RESERVATIONS,
+            !facts.ignores_reservations,
+            "",
+            "--memory-reservation has no effect: this kernel supports it with cgroup version 2 only",
         ),
         feature(
             WEIGHTS,
@@ -324,6 +337,7 @@ mod tests {
             swap: Some(true),
             weights: Some(true),
             real_time: Some(true),
+            ignores_reservations: false,
             user_namespaces: 100,
             trial: Trial::default(),
             counts_descriptors: true,
@@ -345,7 +359,7 @@ mod tests {
         let bare = host(&Facts { trial, ..Facts::default() });
         assert_eq!(
             bare.lacks().count(),
-            bare.features().len() - 2,
+            bare.features().len() - 3,
             "what cannot be seen is not called missing"
         );
         assert!(

@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use futures::FutureExt as _;
 use tokio::sync::{Notify, RwLock, Semaphore, watch};
 
 use crate::caller::Caller;
@@ -27,6 +28,7 @@ use crate::events::Events;
 use crate::records::Records;
 use crate::snapshot::{DiffId, Snapshots};
 
+use self::build_cache::BuildCache;
 use self::collect::Scope;
 use self::lease::Leases;
 use self::peer::Arrivals;
@@ -37,11 +39,15 @@ use self::store::ImageStore;
 use self::unfinished::Unfinished;
 use self::unpack::Unpacker;
 
+pub use self::build_cache::{CacheFilter, CachedStep};
 pub use self::catalogue::{ImageFilter, ImageSummary, VariantSummary};
 pub use self::collect::{InUse, Reclaimed};
 pub(crate) use self::commit::NewImage;
 pub use self::config::ImageConfig;
 pub use self::describe::{Description, HistoryLine};
+pub use self::distribution::Distribution;
+pub(crate) use self::draft::Hold;
+pub use self::draft::{Draft, DraftLayer};
 pub use self::error::PullError;
 pub use self::find::Found;
 pub use self::load::Loaded;
@@ -52,20 +58,24 @@ pub use self::pull::PullOptions;
 pub use self::pull::progress::{LayerStep, PullProgress};
 pub use self::push::{PushOptions, PushProgress, PushStep, Pushed};
 pub use self::reference::{Reference, ReferenceError};
-pub use self::registry::{Credentials, RegistryOptions, RegistrySettings, SettingsError};
+pub use self::registry::{Credentials, FoundRepository, RegistryOptions, RegistrySettings, SettingsError};
 pub use self::remove::{Removal, User};
 pub use self::space::{ImageSpace, Space};
 pub(crate) use self::unpack::{ArchiveEntry, ArchiveName, ArchiveReader, EntryKind, attribute, holes};
 pub use self::unpack::{Limits, UnpackError, Unpacked, unpack, unpack_main};
 pub use self::variant::VariantKind;
 
+mod build_cache;
 mod catalogue;
 mod collect;
 mod commit;
 mod config;
 mod describe;
+mod distribution;
+mod draft;
 mod error;
 mod find;
+mod foreign;
 mod graph;
 mod import;
 mod lease;
@@ -117,7 +127,7 @@ pub struct Image {
     pub size: u64,
     /// When it was built, in milliseconds since 1970; 0 when it does not say.
     pub created_at_ms: u64,
-    /// It is made for this host, and its layers are unpacked.
+    /// It is made for this host, or for the platform that was asked for, and its layers are unpacked.
     pub unpacked: bool,
 }
 
@@ -144,6 +154,8 @@ struct Inner {
     arrivals: Arrivals,
     /// What interrupted pulls have brought so far is kept for the next try.
     unfinished: Unfinished,
+    /// What steps of builds have made.
+    builds: BuildCache,
     /// What is relied on without a record.
     leases: Leases,
     /// When containers were last made of a manifest or removed, in milliseconds since 1970, since the agent's start.
@@ -184,6 +196,7 @@ impl Images {
             layers: Shared::default(),
             arrivals: Arrivals::default(),
             unfinished: Unfinished::new(records),
+            builds: BuildCache::new(records),
             leases: Leases::default(),
             used: Mutex::default(),
             waits_for_containers: AtomicBool::new(false),
@@ -253,7 +266,7 @@ impl Images {
         let platform = options.platform.as_ref().map(ToString::to_string).unwrap_or_default();
         let key = format!("{platform} {}", reference.full());
         // On the heap: the state of a pull is large, and callers keep it in their own.
-        let image = self.inner.pulls.run(&key, hear, |standing| Box::pin(work(standing))).await?;
+        let image = self.inner.pulls.run(&key, hear, |standing| work(standing).boxed()).await?;
         self.tell("pull", &reference.to_string(), &reference.to_string());
         Ok(image)
     }
@@ -269,7 +282,7 @@ impl Images {
         options: &PushOptions,
         progress: impl Fn(PushProgress) + Send + Sync,
     ) -> Result<Pushed, PullError> {
-        let pushed = Box::pin(push::push(&self.inner, reference, options, &progress)).await?;
+        let pushed = push::push(&self.inner, reference, options, &progress).boxed().await?;
         self.tell("push", &reference.to_string(), &reference.to_string());
         Ok(pushed)
     }
@@ -294,7 +307,7 @@ impl Images {
     ///
     /// # Errors
     /// As [`Images::get`].
-    pub async fn list(&self) -> Result<Vec<Image>, PullError> {
+    pub async fn list(&self) -> Result<Vec<Arc<Image>>, PullError> {
         self.inner.store.list().await
     }
 

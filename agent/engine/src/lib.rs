@@ -12,6 +12,7 @@ pub mod cdi;
 mod config;
 pub mod container;
 pub mod content;
+mod counted;
 pub mod dns;
 mod engine;
 mod error;
@@ -25,6 +26,7 @@ pub mod records;
 mod recovery;
 pub mod snapshot;
 pub mod volume;
+pub mod web;
 
 pub use attestor::Attestations;
 pub use config::{EngineConfig, ImageGc};
@@ -33,12 +35,13 @@ pub use container::exec::{ExecConfig, ExecInfo};
 pub use container::isolation;
 pub use container::logging::Logging;
 pub use container::logs::{LogEntry, LogOptions};
+pub use container::statistics::{Counts, Interface, Statistics};
 pub use container::usage::{Traffic, Usage};
 pub use container::{
     Container, ContainerConfig, ContainerEvent, ContainerEventKind, ContainerState, Limits, LogDriver,
     PortMapping, Process, Protocol, PruneFilter, Pruned, StopOptions, WindowSize,
 };
-pub use engine::{CommitOptions, CopySteps, DiskUsage, Engine, ImportOptions, VolumeInUse};
+pub use engine::{Building, CommitOptions, CopySteps, DiskUsage, Engine, ImportOptions, VolumeInUse};
 pub use error::EngineError;
 pub use events::{Event, Events, Listening, Subject};
 pub use files::helper_main;

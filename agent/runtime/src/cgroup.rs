@@ -8,6 +8,7 @@
 
 mod adopt;
 mod change;
+mod detail;
 mod device_filter;
 mod favor;
 mod files;
@@ -27,6 +28,7 @@ use rustix::fs::{AtFlags, Mode, OFlags};
 use rustix::process::{Pid, PidfdFlags, Signal};
 
 pub use change::Change;
+pub use detail::{Detail, Transfer};
 pub use favor::Favor;
 pub(crate) use files::read_all as read_text;
 use layout::Hierarchy;
@@ -180,6 +182,14 @@ impl Cgroup {
     pub(crate) fn v2_directory(&self) -> Option<io::Result<OwnedFd>> {
         let hierarchy = self.layout.v2()?;
         Some(files::open(hierarchy, &self.path, OFlags::PATH | OFlags::DIRECTORY))
+    }
+
+    /// A detached mount of the whole version 2 hierarchy.
+    pub(crate) fn v2_tree(&self) -> io::Result<OwnedFd> {
+        use rustix::mount::{OpenTreeFlags, open_tree};
+        let hierarchy = self.layout.v2().ok_or(rustix::io::Errno::NODEV)?;
+        let flags = OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC;
+        Ok(open_tree(hierarchy.root(), ".", flags)?)
     }
 
     /// Detached mounts of its version 1 directories, by the names of their mount points.

@@ -12,6 +12,7 @@ use tonic::transport::server::UdsConnectInfo;
 use tonic::{Request, Status, Streaming};
 use tracing::{Instrument, debug};
 
+use super::reach::Reach;
 use super::{Answers, Api, STREAM_QUEUE};
 use crate::{convert, error};
 
@@ -56,12 +57,14 @@ pub(super) async fn attach(
     api: &Api,
     mut requests: Streaming<v1::AttachContainerRequest>,
     is_local: bool,
+    reach: Reach,
 ) -> Result<Answers<v1::AttachContainerResponse>, Status> {
     let open = match requests.message().await? {
         Some(v1::AttachContainerRequest { message: Some(Message::Open(open)) }) => open,
         _ => return Err(error::invalid_field("open", "the first message names the container")),
     };
     let container = api.engine.inspect(&open.container).map_err(|fault| error::engine(&fault))?;
+    reach.check(&api.engine, &container.id, false)?;
     let attachment = match open.next_start {
         true => api.engine.attach_next(&container.id).await,
         false => api.engine.attach(&container.id).await,

@@ -4,7 +4,7 @@
 use std::time::SystemTime;
 
 use agent_engine::ContainerState;
-use agent_engine::image::{PullOptions, Reference};
+use agent_engine::image::{Platform, PullOptions, Reference};
 use proto::v1;
 use tonic::Status;
 
@@ -20,6 +20,7 @@ pub(super) async fn create(
         convert::container_config(spec, &request.ports).map_err(|fault| error::invalid(&fault))?;
     let image = image::reference(&spec.image)?;
     config.name = (!request.name.is_empty()).then(|| request.name.clone());
+    config.platform = image::platform(&request.platform)?;
     config.terminal = request.terminal;
     config.open_stdin = request.stdin;
     config.auto_remove = request.auto_remove;
@@ -51,25 +52,29 @@ pub(super) async fn create(
     convert::isolation::add(&mut config, *request.isolation.unwrap_or_default())
         .map_err(|fault| error::invalid(&fault))?;
     let mut warnings = config.isolation.warnings();
-    obtain(api, &image, pull).await?;
+    obtain(api, &image, config.platform.clone(), pull).await?;
     let id = api.engine.create(config).await.map_err(|fault| error::engine(&fault))?;
     warnings.extend(api.engine.advice(&id).await);
     let name = api.engine.inspect(&id).map(|container| container.name).unwrap_or_default();
     Ok(v1::CreateContainerResponse { id, name, warnings })
 }
 
-async fn obtain(api: &Api, image: &Reference, policy: v1::PullPolicy) -> Result<(), Status> {
-    match policy {
-        v1::PullPolicy::Missing => {
-            api.fetcher.ensure(image, PullOptions::default()).await.map_err(|fault| error::pull(&fault))
-        }
-        v1::PullPolicy::Always => {
-            let pulled = api.fetcher.pull(image, PullOptions::default()).await;
-            pulled.map_err(|fault| error::pull(&fault))
-        }
+async fn obtain(
+    api: &Api,
+    image: &Reference,
+    platform: Option<Platform>,
+    policy: v1::PullPolicy,
+) -> Result<(), Status> {
+    let lacks_variant = platform.is_some()
+        && api.engine.images().describe(&image.to_string(), platform.as_ref()).await.is_err();
+    let options = PullOptions { platform, ..PullOptions::default() };
+    let obtained = match policy {
         // Creating says so when it is missing.
         v1::PullPolicy::Never => Ok(()),
-    }
+        v1::PullPolicy::Missing if !lacks_variant => api.fetcher.ensure(image, options).await,
+        v1::PullPolicy::Missing | v1::PullPolicy::Always => api.fetcher.pull(image, options).await,
+    };
+    obtained.map_err(|fault| error::pull(&fault))
 }
 
 pub(super) async fn start(

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use tracing::{Instrument, debug};
 
 use super::attach::{self, Output, output_down};
+use super::reach::Reach;
 use super::{Answers, Api, STREAM_QUEUE, traced};
 use crate::{convert, error};
 
@@ -28,15 +29,16 @@ impl Exec for Api {
         &self,
         request: Request<Streaming<v1::ExecSessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let is_local = attach::is_local(&request);
-        traced("ExecSession", request, async |requests| session(self, requests, is_local).await).await
+        let (is_local, reach) = (attach::is_local(&request), Reach::of(&request));
+        traced("ExecSession", request, async |requests| session(self, requests, is_local, reach).await).await
     }
 
     async fn start(
         &self,
         request: Request<v1::StartExecRequest>,
     ) -> Result<Response<v1::StartExecResponse>, Status> {
-        traced("StartExec", request, async |request| start(self, request).await).await
+        let reach = Reach::of(&request);
+        traced("StartExec", request, async |request| start(self, request, reach).await).await
     }
 
     async fn kill(
@@ -47,8 +49,13 @@ impl Exec for Api {
     }
 }
 
-async fn start(api: &Api, request: v1::StartExecRequest) -> Result<v1::StartExecResponse, Status> {
+async fn start(
+    api: &Api,
+    request: v1::StartExecRequest,
+    reach: Reach,
+) -> Result<v1::StartExecResponse, Status> {
     let spec = request.spec.ok_or_else(|| error::invalid_field("spec", "it is missing"))?;
+    reach.check(&api.engine, &spec.container, spec.privileged)?;
     let container = spec.container.clone();
     let started = api.engine.exec(&container, config(spec, false)).await;
     let (exec, _) = started.map_err(|fault| error::engine(&fault))?;
@@ -83,15 +90,19 @@ async fn session(
     api: &Api,
     mut requests: Streaming<v1::ExecSessionRequest>,
     is_local: bool,
+    reach: Reach,
 ) -> Result<Answers<v1::ExecSessionResponse>, Status> {
     let (id, attachment) = match requests.message().await?.and_then(|first| first.message) {
         Some(Up::Start(spec)) => {
+            reach.check(&api.engine, &spec.container, spec.privileged)?;
             let container = spec.container.clone();
             let started = api.engine.exec(&container, config(spec, true)).await;
             let (exec, attachment) = started.map_err(|fault| error::engine(&fault))?;
             (exec.id, attachment.ok_or_else(|| Status::internal("the process has no streams"))?)
         }
         Some(Up::Attach(id)) => {
+            let exec = api.engine.exec_info(&id).map_err(|fault| error::engine(&fault))?;
+            reach.check(&api.engine, &exec.container, false)?;
             let attachment = api.engine.exec_attach(&id).await.map_err(|fault| error::engine(&fault))?;
             (id, attachment)
         }

@@ -10,6 +10,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 use tracing::Instrument;
 
+use super::reach::Reach;
 use super::{Answers, Api, traced};
 use crate::error;
 
@@ -39,12 +40,11 @@ impl ContainerFiles for Api {
         &self,
         request: Request<v1::ReadFilesRequest>,
     ) -> Result<Response<Self::ReadFilesStream>, Status> {
+        let reach = Reach::of(&request);
         traced("ReadFiles", request, async |request| {
+            reach.check(&self.engine, &request.container, false)?;
             let v1::ReadFilesRequest { container, path, follow, name, sparse } = request;
-            answers(match sparse {
-                true => self.engine.read_files(&container, path, follow, name),
-                false => self.engine.read_files_in_full(&container, path, follow, name),
-            })
+            answers(self.engine.read_files(&container, path, follow, name, sparse))
         })
         .await
     }
@@ -53,7 +53,8 @@ impl ContainerFiles for Api {
         &self,
         request: Request<Streaming<v1::WriteFilesRequest>>,
     ) -> Result<Response<v1::WriteFilesResponse>, Status> {
-        traced("WriteFiles", request, async |requests| write(self, requests).await).await
+        let reach = Reach::of(&request);
+        traced("WriteFiles", request, async |requests| write(self, requests, reach).await).await
     }
 
     type ExportContainerStream = Answers<v1::ReadFilesResponse>;
@@ -62,11 +63,10 @@ impl ContainerFiles for Api {
         &self,
         request: Request<v1::ExportContainerRequest>,
     ) -> Result<Response<Self::ExportContainerStream>, Status> {
+        let reach = Reach::of(&request);
         traced("ExportContainer", request, async |request| {
-            answers(match request.sparse {
-                true => self.engine.export(&request.container),
-                false => self.engine.export_in_full(&request.container),
-            })
+            reach.check(&self.engine, &request.container, false)?;
+            answers(self.engine.export(&request.container, request.sparse))
         })
         .await
     }
@@ -93,7 +93,7 @@ impl ContainerFiles for Api {
     ) -> Result<Response<v1::CommitContainerResponse>, Status> {
         traced("CommitContainer", request, async |request| {
             let options = CommitOptions {
-                image: super::image::reference(&request.image)?,
+                image: Some(super::image::reference(&request.image)?),
                 author: request.author,
                 comment: request.comment,
                 changes: request.changes,
@@ -127,12 +127,14 @@ fn message(step: CopyStep) -> v1::ReadFilesResponse {
 async fn write(
     api: &Api,
     mut requests: Streaming<v1::WriteFilesRequest>,
+    reach: Reach,
 ) -> Result<v1::WriteFilesResponse, Status> {
     use v1::write_files_request::Message;
     let first = requests.message().await?.and_then(|request| request.message);
     let Some(Message::Open(open)) = first else {
         return Err(error::invalid_field("open", "must be the first message"));
     };
+    reach.check(&api.engine, &open.container, false)?;
     let (pieces, archive) = mpsc::channel(PIECES);
     let feed = async move {
         loop {

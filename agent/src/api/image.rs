@@ -17,6 +17,7 @@ use super::{Answers, Api, STREAM_QUEUE};
 use crate::{error, hello};
 
 mod archive;
+mod build;
 mod service;
 mod usage;
 

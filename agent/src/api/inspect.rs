@@ -17,7 +17,7 @@ pub(super) async fn inspect(
     let container = api.engine.inspect(&request.container).map_err(|fault| error::engine(&fault))?;
     let size = if request.size { api.engine.size(&container.id).await.ok() } else { None };
     let text = document(&api.engine, &container, size).to_string();
-    let shown = v1::Container { size_bytes: size, ..convert::container(container) };
+    let shown = v1::Container { size_bytes: size, ..convert::container(&container) };
     Ok(v1::InspectContainerResponse { container: Some(shown), json: text })
 }
 

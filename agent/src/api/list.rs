@@ -1,5 +1,7 @@
 //! Which containers a list shows, and what of each.
 
+use std::sync::Arc;
+
 use agent_engine::image::Reference;
 use agent_engine::{Container, ContainerState, Protocol};
 use proto::v1;
@@ -34,13 +36,17 @@ pub(super) async fn list(
     for container in shown {
         // It may be removed at this moment.
         let size = if request.size { api.engine.size(&container.id).await.ok() } else { None };
-        containers.push(v1::Container { size_bytes: size, ..convert::container(container) });
+        containers.push(v1::Container { size_bytes: size, ..convert::container(&container) });
     }
     Ok(v1::ListContainersResponse { containers })
 }
 
 /// Those that are asked for, oldest first.
-fn select(filters: &Filters, all: bool, mut containers: Vec<Container>) -> Result<Vec<Container>, Status> {
+fn select(
+    filters: &Filters,
+    all: bool,
+    mut containers: Vec<Arc<Container>>,
+) -> Result<Vec<Arc<Container>>, Status> {
     let wrong =
         |key: &str, value: &str, rule: &str| error::invalid_field("filter", format!("{key}={value}: {rule}"));
     if let Some(state) = filters.values("status").iter().find(|state| !STATES.contains(&state.as_str())) {
@@ -82,9 +88,10 @@ fn select(filters: &Filters, all: bool, mut containers: Vec<Container>) -> Resul
 }
 
 /// When the container of a `before` or `since` was made. The last of several counts.
-fn bound(filters: &Filters, key: &str, containers: &[Container]) -> Result<Option<Made>, Status> {
+fn bound(filters: &Filters, key: &str, containers: &[Arc<Container>]) -> Result<Option<Made>, Status> {
     let Some(wanted) = filters.values(key).last() else { return Ok(None) };
-    let is_meant = |container: &&Container| container.name == *wanted || container.id.starts_with(wanted);
+    let is_meant =
+        |container: &&Arc<Container>| container.name == *wanted || container.id.starts_with(wanted);
     let found = containers.iter().find(is_meant).filter(|_| !wanted.is_empty());
     let missing = || Status::not_found(format!("filter {key}: no container {wanted:?}"));
     found.map(|container| Some((container.created_at_ms, container.id.clone()))).ok_or_else(missing)

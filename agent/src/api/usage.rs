@@ -1,5 +1,7 @@
 //! What containers use.
 
+use std::sync::Arc;
+
 use agent_engine::{Container, Usage};
 use proto::v1;
 use tonic::Status;
@@ -13,7 +15,7 @@ pub(super) async fn one(
 ) -> Result<v1::ContainerUsageResponse, Status> {
     let container = api.engine.inspect(&request.container).map_err(|fault| error::engine(&fault))?;
     let usage = api.engine.usage(&container.id).await.map_err(|fault| error::engine(&fault))?;
-    Ok(told(container, Some(usage)))
+    Ok(told(&container, Some(usage)))
 }
 
 pub(super) async fn list(
@@ -23,7 +25,7 @@ pub(super) async fn list(
     let wanted = match request.containers.as_slice() {
         [] => api.engine.list(),
         names => {
-            let each = names.iter().map(|name| api.engine.inspect(name));
+            let each = names.iter().map(|name| api.engine.inspect(name).map(Arc::new));
             each.collect::<Result<_, _>>().map_err(|fault| error::engine(&fault))?
         }
     };
@@ -34,14 +36,18 @@ pub(super) async fn list(
             false => None,
         };
         if usage.is_some() || request.all {
-            usages.push(told(container, usage));
+            usages.push(told(&container, usage));
         }
     }
     Ok(v1::ListContainerUsageResponse { usages })
 }
 
-fn told(container: Container, usage: Option<Usage>) -> v1::ContainerUsageResponse {
-    let named = v1::ContainerUsageResponse { id: container.id, name: container.name, ..Default::default() };
+fn told(container: &Container, usage: Option<Usage>) -> v1::ContainerUsageResponse {
+    let named = v1::ContainerUsageResponse {
+        id: container.id.clone(),
+        name: container.name.clone(),
+        ..Default::default()
+    };
     let Some(usage) = usage else { return named };
     v1::ContainerUsageResponse {
         cpu_ns: usage.counted.cpu_ns,

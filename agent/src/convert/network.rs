@@ -60,6 +60,7 @@ pub fn endpoint(given: v1::EndpointSpec) -> Result<EndpointSpec, Invalid> {
         ipv4: optional("ip", &given.ipv4)?,
         ipv6: optional("ip6", &given.ipv6)?,
         mac: if given.mac.is_empty() { None } else { Some(hardware(&given.mac)?) },
+        links: Vec::new(),
         gateway_priority: given.gateway_priority,
         options: given.options.into_iter().collect(),
     })

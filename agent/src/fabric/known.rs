@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 use agent_engine::network::overlay::{OverlayChange, OverlaySet, gateway, node_mac, return_mark};
 use agent_engine::network::spec::{AddressPool, Driver, NetworkSpec};
@@ -14,6 +15,11 @@ use proto::v1::{Fabric, FabricName, FabricNetwork, FabricNode, FabricService, Fa
 
 /// Docker's option for the largest packet of a network.
 const MTU: &str = "com.docker.network.driver.mtu";
+
+/// The first port from which clients are led on.
+const FIRST_LEADING: usize = 1024;
+/// Each share has some thousand ports: as many clients of one address as one task can have through one node.
+const MOST_SHARES: usize = 32;
 
 /// All of it, by id.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -172,6 +178,16 @@ impl Known {
     /// Marks of connections by the hardware address of the node that they came through.
     pub(super) fn marks(&self) -> BTreeMap<[u8; 6], u32> {
         self.nodes.values().map(number).map(|number| (node_mac(number), return_mark(number))).collect()
+    }
+
+    /// The ports from which a node leads clients on to others: no other node has them, as long as there are not too many.
+    pub(super) fn leading(&self, own: &str) -> RangeInclusive<u16> {
+        let place = self.nodes.keys().position(|id| id == own).unwrap_or_default();
+        let shares = self.nodes.len().clamp(1, MOST_SHARES);
+        let size = (usize::from(u16::MAX) + 1 - FIRST_LEADING) / shares;
+        let first = FIRST_LEADING + place % shares * size;
+        let port = |port| u16::try_from(port).unwrap_or(u16::MAX);
+        port(first)..=port(first + size - 1)
     }
 
     /// The nodes' own addresses.

@@ -5,21 +5,25 @@ use std::fmt;
 
 use super::join::join;
 use super::{Identity, JoinError, JoinToken};
+use crate::duties::Duties;
 
 /// Why an identity is of no use any more.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Loss {
     /// Its certificate has ended.
     Expired,
-    /// The cluster does not know the node, or there is another cluster now.
+    /// There is another cluster now, or somebody else at its address.
     Refused,
+    /// The cluster says that the node is not in it any more.
+    Removed,
 }
 
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Expired => "this node was away for longer than its certificate lives",
-            Self::Refused => "the cluster does not know this node any more",
+            Self::Refused => "there is another cluster at the address of its controllers",
+            Self::Removed => "this node was removed from its cluster",
         })
     }
 }
@@ -31,6 +35,8 @@ pub struct Again {
     pub token: Option<JoinToken>,
     /// The name wished for.
     pub name: String,
+    /// What ends when the node was removed.
+    pub duties: Option<Duties>,
 }
 
 /// Why it does not come back.
@@ -48,11 +54,14 @@ pub enum AgainError {
 }
 
 impl Again {
-    /// A new identity, from the first controller that answers.
+    /// A new identity, from the first controller that answers. What a node did for the cluster that removed it ends before.
     ///
     /// # Errors
     /// Without a token, or with what the last controller said.
     pub async fn join(&self, old: &Identity, loss: Loss) -> Result<Identity, AgainError> {
+        if let (Loss::Removed, Some(duties)) = (loss, &self.duties) {
+            duties.end().await;
+        }
         let token = self.token.as_ref().filter(|token| may_use(token, old, loss));
         let token = token.ok_or(AgainError::NoToken(loss))?;
         let mut joined = join(&old.controller, token, &self.name).await;

@@ -45,7 +45,7 @@ impl RenewError {
     /// Why trying again would be in vain, if it would.
     fn loss(&self, current: &Identity) -> Option<Loss> {
         match self {
-            Self::Refused(status) if status.code() == Code::PermissionDenied => Some(Loss::Refused),
+            Self::Refused(status) if status.code() == Code::PermissionDenied => Some(Loss::Removed),
             Self::Dial(DialError::Untrusted { .. }) => Some(Loss::Refused),
             _ => {
                 let until = current.validity().ok()?.until;
@@ -238,7 +238,7 @@ mod tests {
         let store = Store::new(directory.path());
         store.save(old).unwrap();
         let (identity, current) = watch::channel(Arc::new(old.clone()));
-        let again = Again { token, name: "host".into() };
+        let again = Again { token, name: "host".into(), duties: None };
         let done = turn(&identity, &store, &again, true).await;
         let kept = store.load().unwrap().unwrap();
         assert_eq!(kept, **current.borrow(), "what is kept is what is used");
@@ -253,7 +253,7 @@ mod tests {
         let removed = Identity { joined_with: old.fingerprint(), ..cluster.node("gone", &address) };
         for useless in [None, Some(old)] {
             let error = after_a_turn(&removed, useless).await.unwrap_err();
-            assert!(matches!(error, RenewError::Again(AgainError::NoToken(Loss::Refused))), "{error}");
+            assert!(matches!(error, RenewError::Again(AgainError::NoToken(Loss::Removed))), "{error}");
         }
         assert_eq!(after_a_turn(&removed, Some(new.clone())).await.unwrap(), "n2");
         let good = cluster.node("n1", &address);

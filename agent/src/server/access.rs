@@ -64,12 +64,15 @@ pub(super) fn admit<T>(request: &http::Request<T>, cluster: &str) -> Result<(), 
     let Some((role, id)) = leaf.and_then(|leaf| member(leaf, cluster)) else {
         return Err(Status::unauthenticated("the client certificate names no role in this cluster"));
     };
-    match (role.as_str(), request.uri().path().starts_with(OF_NODES)) {
-        ("controller" | "user", false) | ("node", true) => Ok(()),
-        (_, is_of_nodes) => {
+    // What other users may do, only controllers know: their calls come from there.
+    match (role.as_str(), id.as_str(), request.uri().path().starts_with(OF_NODES)) {
+        ("controller", _, false) | ("user", "admin", false) | ("node", _, true) => Ok(()),
+        (_, _, is_of_nodes) => {
             info!(role, id, "refused a caller");
             Err(Status::permission_denied(match is_of_nodes {
-                false => "only controllers and administrators may call a node's API",
+                false => {
+                    "only controllers and the user admin may call a node's API; others reach it through a controller"
+                }
                 true => "only nodes may call this",
             }))
         }

@@ -51,6 +51,7 @@ async fn controllers_and_administrators_are_let_in_and_nobody_else() {
     let address = serve(&ours, &stop).await;
     assert_eq!(call(&address, &ours.identity("controller", "1", "")).await, Ok(()));
     assert_eq!(call(&address, &ours.identity("user", "admin", "")).await, Ok(()));
+    assert_eq!(call(&address, &ours.identity("user", "dora", "")).await, Err(Code::PermissionDenied));
     assert_eq!(call(&address, &ours.identity("node", "n2", "")).await, Err(Code::PermissionDenied));
     // Another cluster's controller does not even get through the handshake.
     let stranger = theirs.identity("controller", "1", "");

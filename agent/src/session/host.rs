@@ -2,7 +2,9 @@
 
 use std::fs;
 use std::net::IpAddr;
+use std::path::Path;
 
+use disk::Room;
 use proto::v1::{Register, Resources};
 
 use super::Node;
@@ -43,6 +45,8 @@ pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> R
         os: os(),
         architecture: std::env::consts::ARCH.to_owned(),
         kernel: kernel(),
+        disk_percent: disk_percent(&node.data_dir),
+        clock_ms: crate::clock::now_ms(),
         ..Register::default()
     }
 }
@@ -57,6 +61,20 @@ pub fn capacity() -> Resources {
         memory_bytes: memory_total(&memory).unwrap_or(0),
         pids: pids.trim().parse().unwrap_or(0),
     }
+}
+
+/// How full a disk is, once that matters; 100 when it has no room for another task.
+pub fn disk_percent(data_dir: &Path) -> u32 {
+    Room::on(data_dir).map_or(0, |room| notable(&room))
+}
+
+/// In steps of five, so that few changes are news.
+fn notable(room: &Room) -> u32 {
+    if room.free < (room.total / 50).min(1 << 30) {
+        return 100;
+    }
+    let is_filling = room.free < (room.total / 100 * 15).min(20 << 30);
+    if is_filling { u32::from(room.percent_used().min(99)) / 5 * 5 } else { 0 }
 }
 
 fn memory_total(meminfo: &str) -> Option<u64> {
@@ -80,6 +98,19 @@ mod tests {
     fn memory_is_read_in_bytes() {
         assert_eq!(memory_total("MemFree: 1 kB\nMemTotal:        4039680 kB\n"), Some(4_136_632_320));
         assert_eq!(memory_total("MemTotal: much\n"), None);
+    }
+
+    #[test]
+    fn a_disk_is_worth_a_word_when_it_has_little_room_left() {
+        let of =
+            |total: u64, free: u64| notable(&Room { total: total << 30, free: free << 30, last: free << 30 });
+        assert_eq!(
+            [of(4000, 100), of(100, 50), of(100, 16), of(100, 14), of(100, 3), of(100, 0)],
+            [0, 0, 0, 85, 95, 100]
+        );
+        assert_eq!(of(1000, 15), 95);
+        let small = Room { total: 100 << 20, free: 3 << 20, last: 3 << 20 };
+        assert_eq!(notable(&small), 95);
     }
 
     #[test]

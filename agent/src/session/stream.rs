@@ -25,6 +25,8 @@ const QUEUE: usize = 64;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// The largest set of assignments, in bytes.
 const MESSAGE_MAX: usize = 64 * 1024 * 1024;
+/// Between two looks at the disk.
+const DISK: Duration = Duration::from_secs(5);
 /// Heartbeats go out this much more often than the controller asks for.
 const HEARTBEAT_MARGIN: u32 = 2;
 
@@ -43,6 +45,8 @@ pub(super) enum SessionError {
     Protocol(&'static str),
     #[error("this node has a certificate of the cluster's new root")]
     OtherRoots,
+    #[error("the controller is to know how full this node's disk is")]
+    Disk,
     #[error(transparent)]
     Chain(#[from] ChainError),
 }
@@ -68,8 +72,9 @@ pub(super) async fn hold(session: &Session) -> Result<(), SessionError> {
     let mut client = DispatchClient::new(tls::channel(stream).await?).max_decoding_message_size(MESSAGE_MAX);
     let (up, waiting) = mpsc::channel(QUEUE);
     let mut register = host::register(&session.node, address, data_address);
+    let disk = register.disk_percent;
     register.roots = identity.root_hashes().map(hex::encode).collect();
-    register.tunnel_key = session.fabric.as_ref().map(Fabric::tunnel_key).unwrap_or_default();
+    register.tunnel_key = session.duties.fabric.as_ref().map(Fabric::tunnel_key).unwrap_or_default();
     send(&up, Up::Register(register)).await?;
     let call = client.session(ReceiverStream::new(waiting));
     let mut down = within(call).await??.into_inner();
@@ -85,6 +90,7 @@ pub(super) async fn hold(session: &Session) -> Result<(), SessionError> {
     tokio::select! {
         ended = converse(session, &up, &mut down, &welcome) => ended,
         () = has_other_roots(session, &identity) => Err(SessionError::OtherRoots),
+        () = disk_changes(session, disk) => Err(SessionError::Disk),
     }
 }
 
@@ -94,6 +100,18 @@ async fn has_other_roots(session: &Session, known: &Identity) {
     if identity.wait_for(|identity| identity.above() != known.above()).await.is_err() {
         // Nobody renews it any more: the agent is ending, and says so itself.
         std::future::pending::<()>().await;
+    }
+}
+
+/// Returns when the disk has been fuller, or emptier, for a while than this session was told.
+async fn disk_changes(session: &Session, known: u32) {
+    let mut seen = known;
+    loop {
+        tokio::time::sleep(DISK).await;
+        let before = std::mem::replace(&mut seen, host::disk_percent(&session.node.data_dir));
+        if seen == before && seen != known {
+            return;
+        }
     }
 }
 
@@ -124,18 +142,21 @@ async fn converse(
                         session.renew.notify_one();
                     }
                     session.neighbours.tell(std::mem::take(&mut assignments.peers));
-                    if let Some(fabric) = &session.fabric {
+                    if let Some(fabric) = &session.duties.fabric {
                         // Before the tasks: one that starts needs its network, one that is to end gets no new
                         // connections by then.
                         let whole = assignments.complete;
                         fabric.tell(&welcome.node_id, assignments.fabric.take(), whole).await;
                     }
-                    session.tasks.assign(set.apply(assignments)?).await;
+                    session.duties.tasks.assign(set.apply(assignments)?).await;
                 }
                 Some(_) => return Err(SessionError::Protocol("a message that is no Assignments")),
                 None => return Ok(()),
             },
-            _ = beat.tick() => send(up, Up::Heartbeat(Heartbeat {})).await?,
+            _ = beat.tick() => {
+                let clock_ms = crate::clock::now_ms();
+                send(up, Up::Heartbeat(Heartbeat { clock_ms })).await?;
+            }
             // Not before the whole set: until then the controller may not know the tasks.
             statuses = session.reports.batch(), if told => {
                 send(up, Up::Report(Report { statuses })).await?;

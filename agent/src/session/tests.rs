@@ -141,13 +141,28 @@ impl Bench {
         let (_, identity) = watch::channel(Arc::new(authority.node("n1", &address)));
         let (name, address) = ("host".into(), ":7444".into());
         let labels = BTreeMap::new();
-        let node = Node { name, address, data_address: None, labels, generic_resources: Vec::new() };
+        let node = Node {
+            name,
+            address,
+            data_address: None,
+            labels,
+            generic_resources: Vec::new(),
+            data_dir: "/".into(),
+        };
         let tasks = supervisor::start(Arc::new(Instant::default()), reports.clone(), stop.clone());
         let neighbours = Neighbours::default();
         let (fabric, ended) = (None, stop.clone());
         let renew = Arc::default();
-        let session =
-            Session { identity, renew, node, tasks, fabric, neighbours, reports, link, stop: ended };
+        let session = Session {
+            identity,
+            renew,
+            node,
+            duties: Duties { tasks, fabric },
+            neighbours,
+            reports,
+            link,
+            stop: ended,
+        };
         tokio::spawn(session.run());
         Self { sessions: inbox, link: link_seen, stop }
     }

@@ -170,7 +170,7 @@ impl World for Containers {
     }
 
     fn tasks(&self) -> Vec<String> {
-        self.engine.list().into_iter().filter_map(|container| container.config.task).collect()
+        self.engine.list().into_iter().filter_map(|container| container.config.task.clone()).collect()
     }
 
     async fn prepare(&self, task: Arc<TaskAssignment>, cancel: CancellationToken) -> Result<(), String> {

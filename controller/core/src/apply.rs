@@ -17,7 +17,7 @@ mod root;
 mod service;
 mod user;
 
-use crate::{command::Command, event::Event, object::AttachedContainer, refusal::Refusal, state::State};
+use crate::{command::Command, event::Event, refusal::Refusal, state::State};
 
 pub(crate) use self::{network::resolve as resolve_networks, plan::carry_out};
 
@@ -45,6 +45,7 @@ pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
         }
         Command::RemoveNode { id, force, at: _ } => node::remove(state, *id, *force),
         Command::SetLostAfter { seconds } => cluster::set_lost_after(state, *seconds),
+        Command::SetAbsence { hours } => cluster::set_absence(state, *hours),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),
         Command::CreateService { id, spec, source, trace, at } => {
             service::create(state, *id, spec, source, trace.as_deref(), *at)
@@ -60,15 +61,7 @@ pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
         Command::CreateNetwork { id, spec, at } => network::create(state, *id, spec, *at),
         Command::RemoveNetwork { id } => network::remove(state, *id),
         Command::AttachContainer { id, node, container, network, names, addresses } => {
-            let wanted = AttachedContainer {
-                id: *id,
-                node: *node,
-                container: container.clone(),
-                network: *network,
-                names: names.clone(),
-                addresses: Vec::new(),
-            };
-            container::attach(state, wanted, addresses)
+            container::attach(state, *id, (*node, container, *network), names, addresses)
         }
         Command::DetachContainers { node, containers, others } => {
             Ok(container::detach(state, node, containers, *others))

@@ -133,6 +133,11 @@ pub enum Command {
         /// Seconds.
         seconds: u32,
     },
+    /// Sets for how many hours after the end of its certificate a node that was away can renew it: up to ten years.
+    SetAbsence {
+        /// Hours.
+        hours: u32,
+    },
     /// Creates a service. Refused when its name or a published port is taken.
     CreateService {
         /// Its new id.

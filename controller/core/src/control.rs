@@ -23,8 +23,9 @@ use crate::{
 pub const HEARTBEAT: Duration = Duration::from_secs(2);
 /// How long a node counts as up after its last heartbeat.
 pub const LEASE: Duration = Duration::from_secs(6);
-/// The first lease of every node under a new leader: agents need time to find it.
-pub const FIRST_LEASE: Duration = Duration::from_secs(15);
+/// How long a new leader waits for nodes that were up, until half of them have found it. After a power failure some hosts
+/// start later than others.
+pub const SEARCH: Duration = Duration::from_secs(60);
 /// Steps that are further apart than this, or go back this far, mean that the leader was stopped or its clock set:
 /// nobody could have been heard meanwhile.
 pub const GAP: Duration = Duration::from_secs(2);

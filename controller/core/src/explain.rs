@@ -91,7 +91,8 @@ pub fn explain(state: &State, id: &ServiceId, now: Timestamp) -> Option<Explanat
     for number in view.slot_numbers() {
         wanted += 1;
         let tasks: Vec<&Task> = state.tasks_in_slot(id, number).map(AsRef::as_ref).collect();
-        match slot_text(service, &tasks, now) {
+        let awaited = tasks.iter().find(|task| task.is_wanted() && state.is_lost(task));
+        match awaited.map(|task| awaited_text(state, task)).or_else(|| slot_text(service, &tasks, now)) {
             Some(text) => slots.push(SlotNote { slot: number, text }),
             None => {
                 running += 1;
@@ -106,6 +107,12 @@ pub fn explain(state: &State, id: &ServiceId, now: Timestamp) -> Option<Explanat
 fn leaving_text(state: &State, task: &Task) -> String {
     let name = task.node.and_then(|id| state.node(&id)).map_or("its node", |node| &node.name);
     format!("runs on {name}, which it is to leave; it stays until another one can take over")
+}
+
+/// All nodes were down, or they still are.
+fn awaited_text(state: &State, task: &Task) -> String {
+    let name = task.node.and_then(|id| state.node(&id)).map_or("its node", |node| &node.name);
+    format!("is on {name}, which is down; it is waited for until others have been up for a minute")
 }
 
 /// What a slot waits for; `None` when it has what it is to have.

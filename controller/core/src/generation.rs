@@ -14,7 +14,7 @@ use crate::{
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 3;
+pub const GENERATION: u32 = 4;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,6 +47,8 @@ impl Command {
             {
                 2
             }
+            Self::CreateUser { user } | Self::UpdateUser { user } if !user.allowed.is_empty() => 4,
+            Self::SetAbsence { .. } => 4,
             Self::CreateFile { file } if file.is_template() => 3,
             Self::UpdateFile { value: Some(value), .. } if value.is_template => 3,
             _ => 0,
@@ -58,11 +60,33 @@ impl NodeDescription {
     /// The first generation that keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
-        if self.generic.is_empty() { 0 } else { 2 }
+        match (self.disk_percent, self.clock_ahead_minutes, self.generic.is_empty()) {
+            (0, 0, true) => 0,
+            (0, 0, false) => 2,
+            _ => 4,
+        }
+    }
+
+    /// Without what a controller of an earlier generation would lose.
+    #[must_use]
+    pub fn kept_since(mut self, generation: u32) -> Self {
+        if generation < 4 {
+            (self.disk_percent, self.clock_ahead_minutes) = (0, 0);
+        }
+        if generation < 2 {
+            self.generic.clear();
+        }
+        self
     }
 }
 
 impl State {
+    /// What all controllers know by now.
+    #[must_use]
+    pub fn generation(&self) -> u32 {
+        self.controllers().map(|controller| controller.release.generation).min().unwrap_or(GENERATION)
+    }
+
     /// A controller that does not know this generation, or has not said so yet.
     #[must_use]
     pub fn behind(&self, generation: u32) -> Option<&Arc<Controller>> {

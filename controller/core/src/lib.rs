@@ -24,6 +24,7 @@ pub mod assign;
 pub mod check;
 pub mod command;
 pub mod control;
+pub mod convergence;
 pub mod event;
 pub mod explain;
 pub mod fabric;
@@ -46,13 +47,14 @@ pub use self::{
     check::Violation,
     command::{Change, Command, NodeReport, Plan, Progress, TaskStatus},
     control::{Control, Input},
+    convergence::{Convergence, convergence, has_worked},
     event::Event,
     generation::{GENERATION, Release},
     ids::{ClusterId, FileId, Ids, NetworkId, NodeId, ServiceId, TaskId, UserId},
     object::{
-        ADMIN, AttachedContainer, AuditEntry, Availability, Cluster, Controller, Desired, File, FileVersion,
-        FormerRoot, INGRESS, ImageSource, Login, Network, NetworkAddress, Node, NodeDescription, NodeStatus,
-        Role, Sealed, Service, Standing, Task, TaskFile, TaskSpec, TaskState, Token, UpdateState,
+        ADMIN, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, Desired, File,
+        FileVersion, FormerRoot, INGRESS, ImageSource, Login, Network, NetworkAddress, Node, NodeDescription,
+        NodeStatus, Role, Sealed, Service, Standing, Task, TaskFile, TaskSpec, TaskState, Token, UpdateState,
         UpdateStatus, User, UserRole,
     },
     ranges::NetworkPools,

@@ -15,12 +15,12 @@ mod user;
 
 pub use self::{
     audit::AuditEntry,
-    cluster::{Cluster, FormerRoot},
+    cluster::{ABSENCE, Cluster, FormerRoot},
     container::AttachedContainer,
     controller::{Controller, Standing},
     file::{File, FileVersion, TaskFile},
     network::{INGRESS, Network, NetworkAddress},
-    node::{Availability, Node, NodeDescription, NodeStatus},
+    node::{Availability, DISK_FULL, Node, NodeDescription, NodeStatus},
     service::{HISTORY, Revision, Service, UpdateState, UpdateStatus},
     source::{ImageSource, Login, Sealed},
     task::{Attempts, Desired, Task, TaskSpec, TaskState},

@@ -1,11 +1,16 @@
 //! The cluster as a whole: which one it is, who leads it, and how large it is.
 
+use controller_core::Cluster;
+use controller_core::control::LEASE;
+use controller_core::object::ABSENCE;
 use proto::v1;
 
 use crate::server::Context;
 
 pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
     let (state, raft) = (context.store.state(), context.store.status());
+    let lease = state.cluster().map_or(LEASE, Cluster::lease);
+    let absence = state.cluster().map_or(ABSENCE, Cluster::absence);
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
     v1::GetClusterResponse {
         id: context.ca.cluster_id().to_owned(),
@@ -16,5 +21,7 @@ pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
         nodes_ready: count(state.nodes().filter(|node| node.is_ready()).count()),
         nodes: count(state.nodes().count()),
         services: count(state.services().count()),
+        lost_after_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX),
+        certificate_expiry_hours: u32::try_from(absence.as_secs() / 3600).unwrap_or(u32::MAX),
     }
 }

@@ -1,19 +1,21 @@
 //! Services: what a person writes is checked, proposed, and read back once it is committed.
 
-use controller_core::{Command, Service, ServiceId, State};
+use controller_core::{Command, Service, ServiceId, State, has_worked};
 use proto::v1;
 
 use super::image::{self, Lookup};
 use crate::convert;
 use crate::error::ApiError;
+use crate::host_access;
 use crate::leader::clock;
-use crate::server::Context;
+use crate::server::{Context, person};
 use crate::telemetry::current_traceparent;
 
 pub(super) async fn create(
     context: &Context,
     request: v1::CreateServiceRequest,
 ) -> Result<v1::CreateServiceResponse, ApiError> {
+    check_access(&context.store.state(), request.spec.as_ref(), None)?;
     let spec = convert::service_spec(request.spec)?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
@@ -28,8 +30,12 @@ pub(super) async fn update(
     context: &Context,
     request: v1::UpdateServiceRequest,
 ) -> Result<v1::UpdateServiceResponse, ApiError> {
-    let before = find(&context.store.state(), &request.service)?.clone();
+    let state = context.store.state();
+    let before = find(&state, &request.service)?.clone();
     let id = before.id;
+    // An image that is looked up again may be another one under the same name.
+    let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
+    check_access(&state, request.spec.as_ref(), same)?;
     let spec = convert::service_spec(request.spec)?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),
@@ -44,11 +50,37 @@ pub(super) async fn update(
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
 }
 
+/// Refuses what the caller may not ask of hosts. A change that leaves the containers as they are may be made by anybody who
+/// may change the service.
+fn check_access(
+    state: &State,
+    wanted: Option<&v1::ServiceSpec>,
+    before: Option<v1::ServiceSpec>,
+) -> Result<(), ApiError> {
+    let user = person::user().and_then(|id| id.parse().ok()).and_then(|id| state.user(&id));
+    let (Some(user), Some(wanted)) = (user, wanted) else { return Ok(()) };
+    let refused = host_access::refused(wanted, user);
+    let is_as_before =
+        || before.is_some_and(|old| old.container == wanted.container && old.options == wanted.options);
+    if refused.is_empty() || is_as_before() {
+        return Ok(());
+    }
+    let (name, all) = (&user.name, refused.join(" "));
+    Err(ApiError::Denied(format!(
+        "user {name} may not use {all}, which reaches beyond the service's own containers; an administrator can allow it: \
+         ctl user allow {name} {all}"
+    )))
+}
+
 pub(super) async fn remove(
     context: &Context,
     request: &v1::RemoveServiceRequest,
 ) -> Result<v1::RemoveServiceResponse, ApiError> {
-    let id = find(&context.store.state(), &request.service)?.id;
+    let state = context.store.state();
+    let id = find(&state, &request.service)?.id;
+    if request.unless_it_ran && has_worked(&state, &id, clock()) {
+        return Err(ApiError::HasRun);
+    }
     context.store.propose_checked(Command::RemoveService { id, at: clock() }).await?;
     Ok(v1::RemoveServiceResponse {})
 }
@@ -59,12 +91,14 @@ pub(super) fn get(
 ) -> Result<v1::GetServiceResponse, ApiError> {
     let state = context.store.state();
     let service = find(&state, &request.service)?;
-    Ok(v1::GetServiceResponse { service: Some(convert::service(&state, service)) })
+    Ok(v1::GetServiceResponse { service: Some(convert::service(&state, service, clock())) })
 }
 
 pub(super) fn list(context: &Context) -> v1::ListServicesResponse {
     let state = context.store.state();
-    let mut services: Vec<_> = state.services().map(|service| convert::service(&state, service)).collect();
+    let now = clock();
+    let mut services: Vec<_> =
+        state.services().map(|service| convert::service(&state, service, now)).collect();
     let name = |service: &v1::Service| service.spec.as_ref().map(|spec| spec.name.clone());
     services.sort_by_key(name);
     v1::ListServicesResponse { services }
@@ -81,5 +115,5 @@ pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Service, ApiE
 fn read(context: &Context, id: &ServiceId) -> Result<v1::Service, ApiError> {
     let state = context.store.state();
     let service = state.service(id).ok_or_else(|| ApiError::not_found("service", id.as_str()))?;
-    Ok(convert::service(&state, service))
+    Ok(convert::service(&state, service, clock()))
 }

@@ -47,7 +47,7 @@ impl Steer for SteerApi {
         let (name, command) = roll_back(&store.state(), &request.into_inner())?;
         store.propose_checked(command).await.map_err(ApiError::from)?;
         let state = store.state();
-        let service = Some(convert::service(&state, find_service(&state, &name)?));
+        let service = Some(convert::service(&state, find_service(&state, &name)?, clock()));
         Ok(Response::new(v1::RollBackServiceResponse { service }))
     }
 
@@ -64,7 +64,7 @@ impl Steer for SteerApi {
             store.propose_checked(command).await.map_err(ApiError::from)?;
         }
         let state = store.state();
-        let service = Some(convert::service(&state, find_service(&state, id.as_str())?));
+        let service = Some(convert::service(&state, find_service(&state, id.as_str())?, clock()));
         Ok(Response::new(v1::RebalanceServiceResponse { service, moves }))
     }
 
@@ -143,6 +143,15 @@ impl Steer for SteerApi {
         let command = Command::SetLostAfter { seconds: request.into_inner().seconds };
         self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetLostAfterResponse {}))
+    }
+
+    async fn set_certificate_expiry(
+        &self,
+        request: Request<v1::SetCertificateExpiryRequest>,
+    ) -> Result<Response<v1::SetCertificateExpiryResponse>, Status> {
+        let command = Command::SetAbsence { hours: request.into_inner().hours };
+        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        Ok(Response::new(v1::SetCertificateExpiryResponse {}))
     }
 }
 

@@ -7,7 +7,9 @@ use proto::v1::{self, users_server::Users};
 use tonic::{Request, Response, Status};
 
 use crate::ca::{PeerName, Role, VerifiedRequest};
+use crate::convert;
 use crate::error::ApiError;
+use crate::host_access;
 use crate::leader::clock;
 use crate::server::{Context, person};
 
@@ -99,6 +101,28 @@ impl Users for UsersApi {
         Ok(Response::new(v1::RenewUserResponse { chain_der }))
     }
 
+    async fn check_user(
+        &self,
+        request: Request<v1::CheckUserRequest>,
+    ) -> Result<Response<v1::CheckUserResponse>, Status> {
+        let v1::CheckUserRequest { user, service } = request.into_inner();
+        let state = self.context.store.state();
+        let user = state.user_by_name(&user).ok_or_else(|| ApiError::unknown(&state, "user", &user))?;
+        let mut reasons = Vec::new();
+        if user.role < UserRole::Operator {
+            reasons.push(format!("the role {} only looks", user.role));
+        }
+        if !user.may_change(&service) {
+            reasons.push(format!("only services {} may be changed", user.services.join(", ")));
+        }
+        let known = state.service_by_name(&service);
+        let spec = known.and_then(|known| convert::service(&state, known, clock()).spec);
+        let refused = spec.map(|spec| host_access::refused(&spec, user)).unwrap_or_default();
+        reasons
+            .extend(refused.into_iter().map(|one| format!("its containers use {one}, which is not allowed")));
+        Ok(Response::new(v1::CheckUserResponse { reasons }))
+    }
+
     async fn list_audit(
         &self,
         request: Request<v1::ListAuditRequest>,
@@ -148,7 +172,8 @@ fn from_wire(user: Option<v1::User>, id: UserId) -> Result<User, ApiError> {
     let user = user.ok_or(ApiError::Protocol("user: must be given"))?;
     let role: Result<UserRole, _> = user.role.parse();
     let role = role.map_err(|error| SpecError { field: "role".to_owned(), rule: error.to_string() })?;
-    Ok(User { id, name: user.name, role, services: user.services, created_at: clock() })
+    let v1::User { name, services, allowed, .. } = user;
+    Ok(User { id, name, role, services, allowed, created_at: clock() })
 }
 
 fn to_wire(user: &User) -> v1::User {
@@ -157,6 +182,7 @@ fn to_wire(user: &User) -> v1::User {
         name: user.name.clone(),
         role: user.role.to_string(),
         services: user.services.clone(),
+        allowed: user.allowed.clone(),
         created_at_ms: user.created_at.0,
     }
 }

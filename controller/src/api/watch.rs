@@ -1,9 +1,9 @@
-//! Watching a service: a snapshot now and after each change, never more often
+//! Watching a service: a snapshot now and after each change, and when time alone has made it converge; never more often
 //! than every 50 ms. A slow reader gets fewer snapshots, never stale ones.
 
 use std::time::Duration;
 
-use controller_core::{ServiceId, State};
+use controller_core::{Convergence, ServiceId, State, Timestamp, convergence};
 use proto::v1;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,6 +13,7 @@ use tracing::Instrument as _;
 use super::{Answers, task};
 use crate::convert;
 use crate::error::ApiError;
+use crate::leader::clock;
 use crate::server::Context;
 
 /// The shortest time between two snapshots.
@@ -26,10 +27,10 @@ pub(super) fn open(
 ) -> Result<Answers<v1::WatchServiceResponse>, ApiError> {
     let id = task::service_id(&context.store.state(), &request.service)?;
     let (sender, answers) = mpsc::channel(1);
-    let (context, name) = (context.clone(), request.service.clone());
+    let (context, name, since) = (context.clone(), request.service.clone(), Timestamp(request.since_ms));
     let watch = async move {
         let end = tokio::select! {
-            end = run(&context, id, &name, &sender) => end,
+            end = run(&context, (id, &name, since), &sender) => end,
             () = context.closing.closed() => Some(ApiError::ShuttingDown),
             () = sender.closed() => None,
         };
@@ -42,9 +43,13 @@ pub(super) fn open(
     Ok(ReceiverStream::new(answers))
 }
 
-async fn run(context: &Context, id: ServiceId, name: &str, sender: &Sender) -> Option<ApiError> {
+async fn run(
+    context: &Context,
+    (id, name, since): (ServiceId, &str, Timestamp),
+    sender: &Sender,
+) -> Option<ApiError> {
     let mut changes = context.store.changes();
-    let mut sent = None;
+    let (mut sent, mut again) = (None, None);
     loop {
         // The state is read only when there is room, so a snapshot is never old when it is read.
         let place = sender.reserve().await.ok()?;
@@ -56,20 +61,41 @@ async fn run(context: &Context, id: ServiceId, name: &str, sender: &Sender) -> O
         }
         if touched != sent {
             sent = touched;
-            place.send(Ok(snapshot(&state, id)));
+            let (snapshot, until) = snapshot(&state, id, since);
+            place.send(Ok(snapshot));
+            again = until;
             tokio::time::sleep(MERGE).await;
         } else {
             drop(place);
         }
-        if changes.changed().await.is_err() {
-            return Some(ApiError::ShuttingDown);
+        tokio::select! {
+            changed = changes.changed() => if changed.is_err() {
+                return Some(ApiError::ShuttingDown);
+            },
+            () = passed(again) => (sent, again) = (None, None),
         }
     }
 }
 
-fn snapshot(state: &State, id: ServiceId) -> v1::WatchServiceResponse {
-    v1::WatchServiceResponse {
-        service: state.service(&id).map(|service| convert::service(state, service)),
-        tasks: state.tasks_of_service(&id).map(|task| convert::task(state, task)).collect(),
+/// Returns at that time.
+async fn passed(at: Option<Timestamp>) {
+    match at {
+        Some(at) => tokio::time::sleep(at.since(clock())).await,
+        None => std::future::pending().await,
     }
+}
+
+/// The service as it is, and when to look again though nothing changes.
+fn snapshot(state: &State, id: ServiceId, since: Timestamp) -> (v1::WatchServiceResponse, Option<Timestamp>) {
+    let (now, mut until) = (clock(), None);
+    let service = state.service(&id).map(|known| {
+        let since = if since == Timestamp(0) { known.updated_at } else { since };
+        let judged = convergence(state, known, since, now);
+        if let Convergence::Waiting { until: at, .. } = &judged {
+            until = *at;
+        }
+        v1::Service { convergence: Some(convert::convergence(judged)), ..convert::service(state, known, now) }
+    });
+    let tasks = state.tasks_of_service(&id).map(|task| convert::task(state, task)).collect();
+    (v1::WatchServiceResponse { service, tasks }, until)
 }

@@ -3,7 +3,7 @@
 //! one rename, so a `ctl` that reads at that moment never sees half of each.
 
 use std::path::Path;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use rcgen::KeyPair;
 use rustls::pki_types::CertificateDer;
@@ -11,8 +11,10 @@ use rustls::pki_types::pem::PemObject as _;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::files::{private_dir, read_if_there, write_private};
-use super::issue::LEAF_LIFE;
 use super::{Ca, CaError, PeerName, Role};
+
+/// How long its certificate is valid: people copy it to their own machines.
+const LIFE: Duration = Duration::from_secs(90 * 24 * 3600);
 
 /// The user the bundle is made for.
 pub const ADMIN: &str = "admin";
@@ -49,7 +51,8 @@ impl Ca {
                 key
             }
         };
-        let issued = self.issue_for_key(&PeerName::new(self.cluster_id(), Role::User, ADMIN), &key, now)?;
+        let issued =
+            self.issue_for_key(&PeerName::new(self.cluster_id(), Role::User, ADMIN), &key, now, LIFE)?;
         write_private(&cert_path, issued.leaf_pem.as_bytes()).map_err(file(&cert_path))
     }
 
@@ -63,7 +66,7 @@ impl Ca {
         let left = super::time_left(&leaf, now);
         leaf.verify_signature(Some(root.public_key())).is_ok()
             && &*leaf.public_key().subject_public_key.data == key.public_key_raw()
-            && left.is_some_and(|left| left > LEAF_LIFE / 2 && left <= LEAF_LIFE)
+            && left.is_some_and(|left| left > LIFE / 2 && left <= LIFE)
     }
 }
 
@@ -80,9 +83,9 @@ mod tests {
         let now = SystemTime::now();
         ca.ensure_admin_bundle(&dir, now).unwrap();
         let first = read();
-        ca.ensure_admin_bundle(&dir, now + LEAF_LIFE / 3).unwrap();
+        ca.ensure_admin_bundle(&dir, now + LIFE / 3).unwrap();
         assert_eq!(read(), first);
-        ca.ensure_admin_bundle(&dir, now + LEAF_LIFE * 2 / 3).unwrap();
+        ca.ensure_admin_bundle(&dir, now + LIFE * 2 / 3).unwrap();
         let second = read();
         assert_eq!((&second[0], &second[2]), (&first[0], &first[2]));
         assert_ne!(second[1], first[1]);

@@ -15,6 +15,9 @@ use super::{Ca, CaError, PeerName, Role};
 pub const LEAF_LIFE: Duration = Duration::from_secs(24 * 60 * 60);
 /// How far a leaf is back-dated, for hosts whose clocks are behind.
 pub const BACK_DATED: Duration = Duration::from_secs(5 * 60);
+/// How much earlier and longer a controller's own certificate counts than it is used: a node whose clock is off by hours can
+/// still connect, and be told. Nodes renew theirs in the middle of its validity, so it is not for them.
+const CLOCKS: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// A leaf certificate with its chain.
 #[derive(Clone, Debug)]
@@ -96,7 +99,7 @@ impl Ca {
     /// When there are no random numbers or signing fails.
     pub fn issue_with_key(&self, name: &PeerName, now: SystemTime) -> Result<Keyed, CaError> {
         let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(CaError::Key)?;
-        let issued = self.issue_for_key(name, &key, now)?;
+        let issued = self.issue_for_key(name, &key, now, LEAF_LIFE)?;
         Ok(Keyed { issued, key: PrivateKeyDer::Pkcs8(PrivatePkcs8KeyDer::from(key.serialize_der())) })
     }
 
@@ -109,8 +112,9 @@ impl Ca {
         name: &PeerName,
         key: &KeyPair,
         now: SystemTime,
+        life: Duration,
     ) -> Result<Issued, CaError> {
-        let (params, not_after) = leaf(name, now, LEAF_LIFE)?;
+        let (params, not_after) = leaf(name, now, life)?;
         let certificate = params.signed_by(key, &self.root().issuer).map_err(CaError::Sign)?;
         Ok(self.issued(&certificate, now, not_after))
     }
@@ -147,8 +151,11 @@ fn leaf(
             vec![ExtendedKeyUsagePurpose::ClientAuth, ExtendedKeyUsagePurpose::ServerAuth]
         }
     };
-    let not_after = now + life;
-    super::set_validity(&mut params, now - BACK_DATED, not_after)?;
+    let (not_before, not_after) = match name.role {
+        Role::Controller => (now - CLOCKS, now + life + CLOCKS),
+        Role::Node | Role::User => (now - BACK_DATED, now + life),
+    };
+    super::set_validity(&mut params, not_before, not_after)?;
     Ok((params, not_after))
 }
 
@@ -188,6 +195,30 @@ mod tests {
         assert_eq!(names, [format!("URI({name})"), "DNSName(node.roadstead)".to_owned()]);
         let life = leaf.validity().not_after.timestamp() - leaf.validity().not_before.timestamp();
         assert_eq!(life, 24 * 3600 + 300);
+    }
+
+    #[test]
+    fn hosts_whose_clocks_are_hours_off_take_a_controllers_certificate_at_any_time_of_its_use() {
+        let scratch = tempfile::tempdir().unwrap();
+        let ca = Ca::open_or_create(scratch.path()).unwrap();
+        let made = SystemTime::now();
+        let name = PeerName::new(ca.cluster_id(), Role::Controller, "1");
+        let issued = ca.issue_with_key(&name, made).unwrap().issued;
+        let (_, leaf) = X509Certificate::from_der(&issued.chain[0]).unwrap();
+        let (_, root) = X509Certificate::from_der(&issued.chain[1]).unwrap();
+        let seconds = |time: SystemTime| {
+            i64::try_from(time.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs()).unwrap()
+        };
+        let hours = 3600 * 23;
+        for used in [seconds(made), seconds(issued.renew_at)] {
+            for shown in [used - hours, used + hours] {
+                for validity in [leaf.validity(), root.validity()] {
+                    assert!(
+                        (validity.not_before.timestamp()..validity.not_after.timestamp()).contains(&shown)
+                    );
+                }
+            }
+        }
     }
 
     #[test]

@@ -47,7 +47,8 @@ fn params(cluster_id: &str, key: &KeyPair, now: SystemTime) -> Result<Certificat
     params.subject_alt_names = vec![SanType::URI(uri)];
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    set_validity(&mut params, now - Duration::from_secs(3600), now + LIFE)?;
+    // Hosts join whose clocks are behind.
+    set_validity(&mut params, now - Duration::from_secs(30 * 24 * 3600), now + LIFE)?;
     Ok(params)
 }
 

@@ -3,6 +3,7 @@
 //! root signs its key once more, so that whoever knows only the old one follows. The old root goes when all nodes that
 //! can be reached have certificates of the new one.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::time::{Duration, SystemTime};
 
@@ -60,6 +61,7 @@ impl Ca {
         let _alone = self.0.following.lock().unwrap_or_else(PoisonError::into_inner);
         let state = newest();
         let Some(cluster) = state.cluster() else { return Ok(false) };
+        self.0.absence.store(cluster.absence().as_secs(), Ordering::Relaxed);
         self.follow_lock(cluster)?;
         self.follow_to(cluster)
     }
@@ -97,6 +99,11 @@ impl Ca {
     pub(crate) fn trusted(&self) -> Vec<CertificateDer<'static>> {
         let root = self.root();
         std::iter::once(&root.der).chain(&root.former).cloned().collect()
+    }
+
+    /// For so long after its end the certificate of a node can be renewed.
+    pub(crate) fn absence(&self) -> Duration {
+        Duration::from_secs(self.0.absence.load(Ordering::Relaxed))
     }
 
     /// Roots that were retired less than a day ago: their certificates can be renewed, and nothing else done with them.
@@ -137,6 +144,18 @@ mod tests {
         let name = "node.roadstead".try_into().unwrap();
         let now = rustls::pki_types::UnixTime::now();
         verifier.build().unwrap().verify_server_cert(&chain[0], &chain[1..], &name, &[], now).is_ok()
+    }
+
+    #[test]
+    fn operators_say_how_long_nodes_may_be_away() {
+        let dir = tempfile::tempdir().unwrap();
+        let ca = Ca::open_or_create(dir.path()).unwrap();
+        let mut state = founded(&ca);
+        ca.follow(|| state.clone()).unwrap();
+        assert_eq!(ca.absence(), Duration::from_secs(90 * 24 * 3600));
+        apply(&mut state, &Command::SetAbsence { hours: 48 });
+        ca.follow(|| state.clone()).unwrap();
+        assert_eq!(ca.absence(), Duration::from_secs(48 * 3600));
     }
 
     #[test]

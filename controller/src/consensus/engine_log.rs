@@ -4,6 +4,7 @@
 //!   D/raft/log/0000000000000001.raftlog ...   raft-engine: entries, hard state, voters
 //!   D/raft/synced                             how far that is synced, see `position`
 //!   D/raft/snapshot                           the newest snapshot, see `snapshot_file`
+//!   D/raft/reserve                            nothing: room for the next entries when the disk is full
 //! ```
 //!
 //! One append is one write and one `fdatasync`. raft-engine panics where a sync
@@ -19,6 +20,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use disk::Reserve;
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::internals::{EventListener, FileBlockHandle, LogQueue};
 use raft_engine::{Command, Engine, LogBatch};
@@ -45,6 +47,7 @@ pub struct EngineLog {
     ends: Arc<Ends>,
     note: Note,
     snapshot: SnapshotFile,
+    reserve: Reserve,
     inner: Mutex<Inner>,
 }
 
@@ -83,6 +86,7 @@ impl EngineLog {
     /// Writes one batch and syncs it, once. After an error the engine is gone.
     fn write(&self, inner: &mut Inner, batch: &mut LogBatch) -> Result<(), LogError> {
         let Some(engine) = &inner.engine else { return Err(self.failed()) };
+        self.reserve.make_room();
         let written = match catch_unwind(AssertUnwindSafe(|| engine.write(batch, true))) {
             Ok(result) => result.map(drop).map_err(|error| LogError::write(&self.directory, error)),
             Err(_) => Err(LogError::write(&self.directory, "fdatasync failed, the line above says how")),
@@ -168,6 +172,7 @@ impl LogStore for EngineLog {
         if snapshot.index <= self.inner().contents.snapshot.0 {
             return Ok(());
         }
+        self.reserve.make_room();
         // Without the lock: this takes long, and appends go on.
         self.snapshot.write(snapshot)?;
         let contents = &mut self.inner().contents;

@@ -1,7 +1,7 @@
 //! What agents say of themselves and of their tasks. Agents are members of the
 //! cluster, but one may be broken or taken over: everything is bounded.
 
-use controller_core::{NodeDescription, SpecError, TaskStatus};
+use controller_core::{DISK_FULL, NodeDescription, SpecError, TaskStatus, Timestamp};
 use proto::v1;
 
 use super::{broken, generic, spec::resources_from_wire, state};
@@ -19,7 +19,7 @@ const MAX_STATUSES: usize = 10_000;
 ///
 /// # Errors
 /// The first field that breaks a rule, as `register.<path>`.
-pub(crate) fn description(register: v1::Register) -> Result<NodeDescription, SpecError> {
+pub(crate) fn description(register: v1::Register, now: Timestamp) -> Result<NodeDescription, SpecError> {
     let address = text("register.address", register.address)?;
     let port =
         address.rsplit_once(':').filter(|(host, _)| is_host(host)).map(|(_, port)| port.parse::<u16>());
@@ -48,7 +48,25 @@ pub(crate) fn description(register: v1::Register) -> Result<NodeDescription, Spe
         data_address: data_address(register.data_address)?,
         tunnel_key: tunnel_key(register.tunnel_key)?,
         roots: roots(register.roots)?,
+        disk_percent: u8::try_from(register.disk_percent).unwrap_or(DISK_FULL).min(DISK_FULL),
+        clock_ahead_minutes: minutes_ahead(register.clock_ms, now),
     })
+}
+
+/// By how much a clock is ahead of ours. An agent that does not say it has 0.
+fn minutes_ahead(clock_ms: u64, now: Timestamp) -> i32 {
+    if clock_ms == 0 {
+        return 0;
+    }
+    let ahead = i128::from(clock_ms) - i128::from(now.0);
+    i32::try_from(ahead / 60_000).unwrap_or(if ahead > 0 { i32::MAX } else { i32::MIN })
+}
+
+/// By how much a clock is ahead now, if that is a minute or more off what is known: a clock that drifts around a full minute is
+/// no news.
+pub(crate) fn clock_set(known: i32, clock_ms: u64, now: Timestamp) -> Option<i32> {
+    let ahead = i128::from(clock_ms) - i128::from(now.0);
+    ((ahead - i128::from(known) * 60_000).abs() >= 60_000).then(|| minutes_ahead(clock_ms, now))
 }
 
 fn data_address(address: String) -> Result<String, SpecError> {
@@ -138,15 +156,35 @@ mod tests {
         v1::Register { address: address.to_owned(), ..Default::default() }
     }
 
+    fn described(address: &str) -> Result<NodeDescription, SpecError> {
+        description(register(address), Timestamp(0))
+    }
+
+    #[test]
+    fn clocks_are_compared_by_the_minute() {
+        let now = Timestamp(1_800_000_000_000);
+        let ahead = |by: i64| minutes_ahead(now.0.saturating_add_signed(by), now);
+        assert_eq!([ahead(59_000), ahead(-59_000), ahead(7_200_100), ahead(-90_000)], [0, 0, 120, -1]);
+        assert_eq!([minutes_ahead(0, now), minutes_ahead(u64::MAX, now)], [0, i32::MAX]);
+    }
+
+    #[test]
+    fn a_clock_is_news_when_it_is_a_minute_off_what_is_known() {
+        let now = Timestamp(1_800_000_000_000);
+        let set = |known, by: i64| clock_set(known, now.0.saturating_add_signed(by), now);
+        assert_eq!([set(0, 59_999), set(1, 59_000), set(1, 119_000), set(-2, -61_000)], [None; 4]);
+        assert_eq!([set(0, 60_000), set(1, 0), set(300, -90_000)], [Some(1), Some(0), Some(-1)]);
+    }
+
     #[test]
     fn addresses_that_cannot_be_dialled_are_refused() {
         for good in ["10.0.0.1:7444", "node-1.example:1", "[fe80::1]:65535"] {
-            assert_eq!(description(register(good)).unwrap().address, good);
+            assert_eq!(described(good).unwrap().address, good);
         }
         for bad in
             ["", ":1", "a:", "a:0", "a:65536", "a b:1", "http://a:1", "a/b:1", "[x]:1", "a@b:1", "fe80::1:1"]
         {
-            assert_eq!(description(register(bad)).unwrap_err().field, "register.address", "{bad:?}");
+            assert_eq!(described(bad).unwrap_err().field, "register.address", "{bad:?}");
         }
     }
 
@@ -174,7 +212,7 @@ mod tests {
                 task_id: id, state: number, error, address: address.clone(), ..Default::default()
             };
             let _ = statuses(v1::Report { statuses: vec![status] });
-            let _ = description(register(&address));
+            let _ = described(&address);
         }
     }
 }

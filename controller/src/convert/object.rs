@@ -2,14 +2,16 @@
 
 use controller_core::object::Revision;
 use controller_core::reconcile::{View, restart};
-use controller_core::{Desired, Node, Service, State, Task, TaskState};
+use controller_core::{Convergence, DISK_FULL, Desired, Node, Service, State, Task, TaskState, Timestamp};
 use proto::v1;
 
 use super::{generic, network, options, policy, spec, state as states};
 
-/// A service, with the number of its tasks that run.
-pub(crate) fn service(state: &State, service: &Service) -> v1::Service {
-    let runs = |task: &&Task| task.desired == Desired::Running && task.state == TaskState::Running;
+/// A service, with the number of its tasks that run, and how far its last change is now.
+pub(crate) fn service(state: &State, service: &Service, now: Timestamp) -> v1::Service {
+    let runs = |task: &&Task| {
+        task.desired == Desired::Running && task.state == TaskState::Running && !state.is_lost(task)
+    };
     let running = state.tasks_of_service(&service.id).map(AsRef::as_ref).filter(runs).count();
     let completes = |task: &&Task| {
         service.spec.mode.is_job()
@@ -39,7 +41,19 @@ pub(crate) fn service(state: &State, service: &Service) -> v1::Service {
         completed: count(completed),
         next_run_ms: policy::next_run(service),
         waits: service.waits,
+        convergence: Some(convergence(controller_core::convergence(state, service, service.updated_at, now))),
     }
+}
+
+/// How far a change is.
+pub(crate) fn convergence(known: Convergence) -> v1::Convergence {
+    use v1::convergence::State;
+    let (state, message, ends) = match known {
+        Convergence::Waiting { message, .. } => (State::Waiting, message, false),
+        Convergence::Converged => (State::Converged, String::new(), false),
+        Convergence::Failed { reason, ends } => (State::Failed, reason, ends),
+    };
+    v1::Convergence { state: state.into(), message, ends }
 }
 
 /// What a service ran and runs, the latest first.
@@ -77,7 +91,10 @@ pub(crate) fn task(state: &State, task: &Task) -> v1::Task {
         desired_state: states::desired(task.desired).into(),
         state: states::task_state(task.state).into(),
         state_since_ms: task.since.0,
-        message: task.message.clone(),
+        message: match task.is_wanted() && state.is_lost(task) {
+            true => "its node is down".to_owned(),
+            false => task.message.clone(),
+        },
         error: task.error.clone(),
         exit_code: task.exit_code,
         address: task.address.clone(),
@@ -101,7 +118,7 @@ pub(crate) fn node(state: &State, node: &Node) -> v1::Node {
         version: node.version,
         name: node.name.clone(),
         status: states::node_status(node.status).into(),
-        status_message: node.status_message.clone(),
+        status_message: status_message(node),
         address: description.address.clone(),
         labels: description.labels.clone().into_iter().chain(node.labels.clone()).collect(),
         capacity: Some(spec::resources_to_wire(description.capacity)),
@@ -118,6 +135,24 @@ pub(crate) fn node(state: &State, node: &Node) -> v1::Node {
         generic_resources: generic::to_wire(&description.generic),
         free_generic_resources: generic::to_wire(&state.free_generic(node, None)),
     }
+}
+
+/// Why a node is down, or what its people should look at.
+fn status_message(node: &Node) -> String {
+    if !node.is_ready() || !node.status_message.is_empty() {
+        return node.status_message.clone();
+    }
+    let (disk, clock) = (node.description.disk_percent, node.description.clock_ahead_minutes);
+    let disk = match disk {
+        0 => None,
+        DISK_FULL => Some("its disk is full: it gets no more tasks".to_owned()),
+        percent => Some(format!("its disk is {percent} % full")),
+    };
+    let minutes = clock.unsigned_abs();
+    let off = if minutes < 120 { format!("{minutes} min") } else { format!("{} h", (minutes + 30) / 60) };
+    let clock =
+        (clock != 0).then(|| format!("its clock is {off} {}", if clock > 0 { "ahead" } else { "behind" }));
+    disk.into_iter().chain(clock).collect::<Vec<_>>().join("; ")
 }
 
 fn count(number: usize) -> u32 {

@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use controller_core::{Input, NodeId, State, TaskStatus};
+use controller_core::{Command, Input, NodeDescription, NodeId, State, TaskStatus};
 use proto::v1::{self, session_request::Message as Up};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
 use crate::convert;
 use crate::error::ApiError;
+use crate::leader::clock;
 use crate::server::Context;
 
 /// The shortest time between two messages of one agent: it batches reports for
@@ -24,7 +25,10 @@ pub(super) async fn run(
     while let Some(request) = requests.message().await? {
         let next = Instant::now() + PACE;
         match request.message {
-            Some(Up::Heartbeat(v1::Heartbeat {})) => context.leader.send(Input::Heartbeat { node }).await,
+            Some(Up::Heartbeat(v1::Heartbeat { clock_ms })) => {
+                context.leader.send(Input::Heartbeat { node }).await;
+                follow_clock(context, node, clock_ms).await;
+            }
             Some(Up::Report(report)) => {
                 let statuses = convert::statuses(report).map_err(ApiError::from)?;
                 let statuses = own(&context.store.state(), node, statuses);
@@ -40,6 +44,23 @@ pub(super) async fn run(
         sleep_until(next).await;
     }
     Ok(())
+}
+
+/// Notes that the clock of a node was set since it registered.
+async fn follow_clock(context: &Context, id: NodeId, clock_ms: u64) {
+    let (state, now) = (context.store.state(), clock());
+    let Some(known) = state.node(&id).filter(|_| clock_ms != 0).map(|node| &node.description) else { return };
+    let Some(minutes) = convert::clock_set(known.clock_ahead_minutes, clock_ms, now) else { return };
+    let description = NodeDescription { clock_ahead_minutes: minutes, ..known.clone() };
+    if state.behind(description.generation()).is_some() {
+        return;
+    }
+    // It is told again a moment later.
+    if let Err(error) =
+        context.store.propose_checked(Command::RegisterNode { id, description, at: now }).await
+    {
+        tracing::debug!(%error, "the clock of a node is not noted yet");
+    }
 }
 
 /// A node may write the status of its own tasks only. What it says of others,

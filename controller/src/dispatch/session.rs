@@ -73,12 +73,10 @@ async fn run(
     let Some(Up::Register(register)) = register.and_then(|request| request.message) else {
         return Err(ApiError::Protocol("the first message of a session must be Register").into());
     };
-    let mut description = convert::description(register).map_err(ApiError::from)?;
+    let description = convert::description(register, clock()).map_err(ApiError::from)?;
     let generation = description.generation();
     let is_cut = context.store.state().behind(generation).is_some();
-    if is_cut {
-        description.generic.clear();
-    }
+    let description = description.kept_since(context.store.state().generation());
     let mut seat = sessions.take(node);
     let name = admit(context, node, description).await?;
     let lease = context.store.state().cluster().map_or(LEASE, Cluster::lease);

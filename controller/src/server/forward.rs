@@ -6,27 +6,31 @@
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
 
-use controller_core::State;
-use http::header::HeaderName;
+use controller_core::{State, UserRole};
+use http::header::{HeaderName, HeaderValue};
 use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
 
 use crate::error::ApiError;
 use crate::node_client::Destination;
-use crate::server::Context;
+use crate::server::{Context, person};
 use crate::telemetry::current_traceparent;
 
 /// Metadata that names the node: its name, its id, or a unique beginning of the id.
 pub(super) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
 
+/// Metadata that tells the node of a caller who may enter containers, but none from which there is a way to their host.
+const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-containers-only");
+
 /// The gRPC services of an agent that people may use from afar.
-const SERVICES: [&str; 8] = [
+const SERVICES: [&str; 9] = [
     "roadstead.v1.NodeControl",
     "roadstead.v1.Registries",
     "roadstead.v1.Exec",
     "roadstead.v1.Volumes",
     "roadstead.v1.Images",
+    "roadstead.v1.Builds",
     "roadstead.v1.ContainerFiles",
     "roadstead.v1.ContainerPorts",
     "roadstead.v1.Events",
@@ -93,6 +97,9 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
     })?;
     let node = destination(&context.store.state(), name)?;
     let channel = context.nodes.channel(&node).map_err(ApiError::from)?;
+    if is_kept_in_containers(&context.store.state()) {
+        parts.headers.insert(CONTAINERS_ONLY, HeaderValue::from_static("1"));
+    }
     // The node's spans belong below this call's.
     if let Some(trace) = current_traceparent().and_then(|trace| trace.parse().ok()) {
         parts.headers.insert("traceparent", trace);
@@ -107,6 +114,12 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
         }),
         () = context.closing.closed() => Err(ApiError::ShuttingDown.into()),
     }
+}
+
+/// Whether the caller is a user who is no administrator and was not allowed to enter all containers.
+fn is_kept_in_containers(state: &State) -> bool {
+    let user = person::user().and_then(|id| id.parse().ok()).and_then(|id| state.user(&id));
+    user.is_some_and(|user| user.role < UserRole::Admin && !user.allowed.iter().any(|rule| rule == "exec"))
 }
 
 /// The one node that is called so.

@@ -17,9 +17,6 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::ca::{self, Ca, PeerName, Role};
 
-/// For so long after its end a certificate can be renewed, by a node that was away.
-const LONGEST_ABSENCE: Duration = Duration::from_secs(90 * 24 * 60 * 60);
-
 /// Verifies callers and those who are called.
 #[derive(Debug)]
 pub(super) struct Trust {
@@ -57,13 +54,13 @@ pub(super) fn is_late(ca: &Ca, chain: &[CertificateDer<'_>]) -> bool {
 }
 
 /// When a node's certificate was last valid, if that is not too long ago; else now, as for everybody else's.
-fn last_moment(leaf: &CertificateDer<'_>, now: UnixTime) -> UnixTime {
+fn last_moment(leaf: &CertificateDer<'_>, now: UnixTime, absence: Duration) -> UnixTime {
     let end = X509Certificate::from_der(leaf).ok().and_then(|(_, leaf)| {
         let name = ca::san_uri(&leaf).and_then(|uri| PeerName::parse(uri).ok())?;
         ca::not_after(&leaf).filter(|_| name.role == Role::Node)
     });
     let end = end.and_then(|end| end.duration_since(SystemTime::UNIX_EPOCH).ok());
-    let end = end.filter(|end| now.as_secs().saturating_sub(end.as_secs()) <= LONGEST_ABSENCE.as_secs());
+    let end = end.filter(|end| now.as_secs().saturating_sub(end.as_secs()) <= absence.as_secs());
     end.map_or(now, UnixTime::since_unix_epoch)
 }
 
@@ -90,7 +87,10 @@ impl ClientCertVerifier for Trust {
             // What else it may not do any more is up to `server/access.rs`.
             Err(Error::InvalidCertificate(
                 CertificateError::Expired | CertificateError::ExpiredContext { .. },
-            )) => verifier.verify_client_cert(end_entity, intermediates, last_moment(end_entity, now)),
+            )) => {
+                let moment = last_moment(end_entity, now, self.ca.absence());
+                verifier.verify_client_cert(end_entity, intermediates, moment)
+            }
             done => done,
         }
     }

@@ -43,7 +43,7 @@ async fn a_service_lives_from_creation_to_removal() {
     assert_eq!(stale.code(), Code::Aborted);
     let cluster = admin.get_cluster(v1::GetClusterRequest {}).await.unwrap().into_inner();
     assert_eq!((cluster.id.as_str(), cluster.services), (rig.ca.cluster_id(), 1));
-    let remove = v1::RemoveServiceRequest { service: "web".to_owned() };
+    let remove = v1::RemoveServiceRequest { service: "web".to_owned(), unless_it_ran: false };
     admin.remove_service(remove.clone()).await.unwrap();
     for status in [
         admin.get_service(by_name).await.unwrap_err(),
@@ -97,7 +97,7 @@ async fn a_request_that_cannot_be_carried_out_changes_nothing() {
             v1::ListTasksRequest { service: service.to_owned(), node: node.to_owned(), ..Default::default() };
         assert_eq!(admin.list_tasks(request).await.unwrap_err().code(), Code::NotFound);
     }
-    let watch = v1::WatchServiceRequest { service: "nothing".to_owned() };
+    let watch = v1::WatchServiceRequest { service: "nothing".to_owned(), since_ms: 0 };
     assert_eq!(admin.watch_service(watch).await.unwrap_err().code(), Code::NotFound);
     rig.stop().await;
 }
@@ -107,7 +107,7 @@ async fn a_watcher_sees_merged_snapshots_and_the_end() {
     let rig = Rig::start().await;
     let mut admin = rig.admin();
     let made = create(&mut admin, spec("web", 1)).await;
-    let watch = v1::WatchServiceRequest { service: "web".to_owned() };
+    let watch = v1::WatchServiceRequest { service: "web".to_owned(), since_ms: 0 };
     let mut watch = admin.watch_service(watch).await.unwrap().into_inner();
     let first = watch.message().await.unwrap().unwrap();
     assert_eq!(first.service.unwrap().id, made.id);
@@ -122,7 +122,10 @@ async fn a_watcher_sees_merged_snapshots_and_the_end() {
         // The leader writes the service too, now and then.
         let _ = admin.update_service(update).await;
     }
-    admin.remove_service(v1::RemoveServiceRequest { service: "web".to_owned() }).await.unwrap();
+    admin
+        .remove_service(v1::RemoveServiceRequest { service: "web".to_owned(), unless_it_ran: false })
+        .await
+        .unwrap();
     let end = loop {
         match tokio::time::timeout(PATIENCE, watch.message()).await.expect("no end") {
             Ok(Some(_)) => snapshots += 1,
@@ -141,7 +144,7 @@ async fn open_watches_end_when_the_controller_stops() {
     let rig = Rig::start().await;
     let mut admin = rig.admin();
     create(&mut admin, spec("web", 1)).await;
-    let watch = v1::WatchServiceRequest { service: "web".to_owned() };
+    let watch = v1::WatchServiceRequest { service: "web".to_owned(), since_ms: 0 };
     let mut watch = admin.watch_service(watch).await.unwrap().into_inner();
     watch.message().await.unwrap().unwrap();
     let began = Instant::now();

@@ -147,7 +147,7 @@ async fn the_newer_session_of_a_node_ends_the_older_one() {
     let (mut new, _) = Agent::join(&rig, &card, "127.0.0.1:1").await;
     assert_eq!(old.end().await, Code::Aborted);
     assert!(new.assignments().await.complete);
-    new.say(Up::Heartbeat(v1::Heartbeat {})).await;
+    new.say(Up::Heartbeat(v1::Heartbeat::default())).await;
     create(&mut rig.admin(), spec("web", 1)).await;
     assert_eq!(new.assignments().await.update.len(), 1);
     rig.stop().await;
@@ -194,9 +194,9 @@ async fn an_agent_that_sends_garbage_loses_its_session_and_hurts_no_other() {
     unregistered.say(Up::Register(register("nowhere"))).await;
     assert_eq!(unregistered.end().await, Code::InvalidArgument);
     let mut eager = Agent::open(&rig, &bad_card).await.unwrap();
-    eager.say(Up::Heartbeat(v1::Heartbeat {})).await;
+    eager.say(Up::Heartbeat(v1::Heartbeat::default())).await;
     assert_eq!(eager.end().await, Code::InvalidArgument);
-    good.say(Up::Heartbeat(v1::Heartbeat {})).await;
+    good.say(Up::Heartbeat(v1::Heartbeat::default())).await;
     create(&mut rig.admin(), spec("web", 4)).await;
     assert!(!good.assignments().await.update.is_empty());
     rig.stop().await;

@@ -24,7 +24,7 @@ async fn run_tasks(agent: &mut Agent, count: usize) -> Vec<String> {
 }
 
 async fn running(admin: &mut ControlClient<Channel>, count: u32) {
-    let watch = v1::WatchServiceRequest { service: "web".to_owned() };
+    let watch = v1::WatchServiceRequest { service: "web".to_owned(), since_ms: 0 };
     let mut watch = admin.watch_service(watch).await.unwrap().into_inner();
     let done = async { while watch.message().await.unwrap().unwrap().service.unwrap().running != count {} };
     tokio::time::timeout(PATIENCE, done).await.expect("the tasks do not run");

@@ -62,7 +62,10 @@ async fn a_network_gets_a_range_and_is_kept_while_a_service_is_on_it() {
         let refused = admin.remove_network(request).await.unwrap_err();
         assert!(refused.code() == code && refused.message().contains(words), "{refused}");
     }
-    admin.remove_service(v1::RemoveServiceRequest { service: "db".to_owned() }).await.unwrap();
+    admin
+        .remove_service(v1::RemoveServiceRequest { service: "db".to_owned(), unless_it_ran: false })
+        .await
+        .unwrap();
     admin.remove_network(v1::RemoveNetworkRequest { network: "back".to_owned() }).await.unwrap();
     rig.stop().await;
 }

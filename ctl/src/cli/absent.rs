@@ -7,9 +7,9 @@ use crate::error::{CommandError, Kind};
 /// Words of Docker's command line, why they are no commands here, and what to do instead.
 const ABSENT: [(&[&str], &str, &str); 6] = [
     (
-        &["build", "builder", "buildx"],
-        "images are built by other programs, and run here",
-        "for example:  podman build -t app . && podman save app | ctl load",
+        &["buildx", "bake"],
+        "images are built by `ctl build`, and by Docker's own clients",
+        "ctl build -t app .",
     ),
     (
         &["compose"],
@@ -49,9 +49,9 @@ mod tests {
             let line: Vec<_> = line.split(' ').map(Into::into).collect();
             crate::cli::parse(&line).err().and_then(|error| absent(&error)).map(|error| error.to_string())
         };
-        assert!(said("ctl build -t app .").is_some_and(|text| text.contains("`ctl build`")));
-        assert!(said("ctl image build .").is_some() && said("ctl compose up").is_some());
-        assert_eq!((said("ctl nonsense"), said("ctl run"), said("ctl run build")), (None, None, None));
+        assert!(said("ctl buildx build .").is_some_and(|text| text.contains("`ctl build`")));
+        assert!(said("ctl compose up").is_some());
+        assert_eq!((said("ctl nonsense"), said("ctl run"), said("ctl run bake")), (None, None, None));
     }
 
     #[test]

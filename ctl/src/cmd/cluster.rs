@@ -6,10 +6,14 @@ mod rotation;
 
 use std::process::ExitCode;
 
-use proto::v1::{CreateJoinTokenRequest, GetClusterRequest, GetClusterResponse, SetLostAfterRequest};
+use proto::v1::{
+    CreateJoinTokenRequest, GetClusterRequest, GetClusterResponse, SetCertificateExpiryRequest,
+    SetLostAfterRequest,
+};
 use serde::Serialize;
 
 use crate::cli::Global;
+use crate::cmd::container::options::notation;
 use crate::error::CommandError;
 use crate::output::{self, Format, Row, time};
 
@@ -54,9 +58,22 @@ pub struct Changes {
     /// Replace the tasks of a node that gave no sign of life for so long: 3s to 300s (6s at first)
     #[arg(long, value_name = "TIME", value_parser = crate::cmd::service::spec::seconds)]
     lost_after: Option<u32>,
+    /// Let a node that was away come back without a new token for so long: 1h to 10 years, such as 2160h or 90d (90d at first)
+    #[arg(long, value_name = "TIME", value_parser = hours)]
+    cert_expiry: Option<u32>,
     /// Keep the cluster's keys encrypted on the controllers' disks, so that each needs a key from you when it starts
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     autolock: Option<bool>,
+}
+
+/// Reads a time such as `2160h` or `90d` into whole hours.
+fn hours(text: &str) -> Result<u32, String> {
+    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
+    let hours = match days {
+        Some(days) => days.checked_mul(24),
+        None => u32::try_from(notation::duration(text)?.as_secs().div_ceil(3600)).ok(),
+    };
+    hours.ok_or_else(|| format!("{text} is too long"))
 }
 
 #[derive(Debug, Serialize)]
@@ -69,6 +86,8 @@ struct ClusterRow {
     nodes_ready: u32,
     nodes: u32,
     services: u32,
+    lost_after_seconds: u32,
+    certificate_expiry_hours: u32,
 }
 
 impl From<GetClusterResponse> for ClusterRow {
@@ -82,13 +101,25 @@ impl From<GetClusterResponse> for ClusterRow {
             nodes_ready: cluster.nodes_ready,
             nodes: cluster.nodes,
             services: cluster.services,
+            lost_after_seconds: cluster.lost_after_seconds,
+            certificate_expiry_hours: cluster.certificate_expiry_hours,
         }
     }
 }
 
 impl Row for ClusterRow {
     fn headings() -> Vec<&'static str> {
-        vec!["CLUSTER", "CONTROLLER", "LEADER", "APPLIED", "NODES", "SERVICES", "VERSION"]
+        vec![
+            "CLUSTER",
+            "CONTROLLER",
+            "LEADER",
+            "APPLIED",
+            "NODES",
+            "SERVICES",
+            "LOST AFTER",
+            "CERT EXPIRY",
+            "VERSION",
+        ]
     }
     fn cells(&self) -> Vec<String> {
         vec![
@@ -98,6 +129,12 @@ impl Row for ClusterRow {
             self.applied_index.to_string(),
             format!("{}/{}", self.nodes_ready, self.nodes),
             self.services.to_string(),
+            format!("{} s", self.lost_after_seconds),
+            match self.certificate_expiry_hours {
+                0 => String::new(),
+                hours if hours % 24 == 0 => format!("{} d", hours / 24),
+                hours => format!("{hours} h"),
+            },
             self.version.clone(),
         ]
     }
@@ -118,10 +155,14 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Backup(args) => backup::run(global, args).await?,
         Command::Root => rotation::show(global).await?,
         Command::RotateRoot { detach } => rotation::run(global, detach).await?,
-        Command::Update(Changes { lost_after, autolock }) => {
+        Command::Update(Changes { lost_after, cert_expiry, autolock }) => {
             if let Some(seconds) = lost_after {
                 let mut steer = super::steer(global).await?;
                 steer.set_lost_after(SetLostAfterRequest { seconds }).await?;
+            }
+            if let Some(hours) = cert_expiry {
+                let mut steer = super::steer(global).await?;
+                steer.set_certificate_expiry(SetCertificateExpiryRequest { hours }).await?;
             }
             if let Some(locked) = autolock {
                 lock::lock(global, locked).await?;
@@ -152,4 +193,19 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_absence_is_read_in_days_and_as_docker_writes_it() {
+        for (text, wanted) in [("90d", 2160), ("2160h", 2160), ("2160h0m0s", 2160), ("30m", 1)] {
+            assert_eq!(hours(text), Ok(wanted), "{text}");
+        }
+        for text in ["", "d", "-1d", "9999999999d", "soon"] {
+            assert!(hours(text).is_err(), "{text}");
+        }
+    }
 }

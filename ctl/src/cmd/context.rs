@@ -17,6 +17,8 @@ pub enum Command {
     Create(CreateArgs),
     /// List the clusters that are known
     Ls,
+    /// Print what points Docker's clients at this host's agent:  eval "$(ctl context docker-env)"
+    DockerEnv,
     /// Talk to this cluster from now on
     Use {
         /// Its name here
@@ -70,6 +72,11 @@ pub fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> 
     let path = path()?;
     let mut config = Config::load(&path)?;
     match command {
+        Command::DockerEnv => {
+            let socket = super::system::docker::socket(global)?;
+            output::line(&format!("export DOCKER_HOST=unix://{}", socket.display()));
+            return Ok(ExitCode::SUCCESS);
+        }
         Command::Ls => {
             let row = |(name, context): (&String, &Context)| ContextRow {
                 name: name.clone(),

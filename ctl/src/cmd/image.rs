@@ -1,6 +1,7 @@
 //! `ctl image`: the images of this host, one file per verb, on this host or on a node.
 
 mod archive;
+mod build;
 mod history;
 mod import;
 mod inspect;
@@ -13,7 +14,7 @@ mod remove;
 mod save;
 mod tag;
 
-pub use self::pull::{Args as PullArgs, pull, pull_quietly};
+pub use self::pull::{Args as PullArgs, fetch};
 pub use self::push::Args as PushArgs;
 
 use std::process::ExitCode;
@@ -30,6 +31,8 @@ pub use remove::Args as RemoveArgs;
 /// Images on this host
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Build an image from a Dockerfile
+    Build(Box<build::Args>),
     /// List the images
     #[command(visible_alias = "list")]
     Ls(list::Args),
@@ -62,6 +65,7 @@ pub enum Command {
 /// When the agent can't be asked or what it says.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
+        Command::Build(args) => build::run(global, *args).await,
         Command::Ls(args) => list::run(global, args).await,
         Command::Pull(args) => pull::run(global, args).await,
         Command::Push(args) => push::run(global, args).await,

@@ -9,7 +9,8 @@ use proto::v1;
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Logs")]
 pub struct Logging {
-    /// How its output is kept: local (the default), json-file as Docker does it, or none
+    /// Log driver: local (the default), json-file or none; for containers also journald, syslog, gelf, fluentd, awslogs,
+    /// gcplogs or splunk
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// An option of that: max-size, max-file, compress, mode, max-buffer-size, labels, labels-regex, env, env-regex, tag

@@ -8,7 +8,8 @@ use std::process::ExitCode;
 
 use proto::v1::users_client::UsersClient;
 use proto::v1::{
-    CreateUserRequest, ListUsersRequest, RemoveUserRequest, RenewUserRequest, UpdateUserRequest, User,
+    CheckUserRequest, CreateUserRequest, ListUsersRequest, RemoveUserRequest, RenewUserRequest,
+    UpdateUserRequest, User,
 };
 use serde::Serialize;
 
@@ -30,6 +31,9 @@ pub enum Command {
         /// Only these services may be changed: a name, or its beginning with a "*"
         #[arg(long = "service", value_name = "PATTERN")]
         services: Vec<String>,
+        /// What services may use of their hosts, as `ctl user allow` takes it
+        #[arg(long = "allow", value_name = "RULE")]
+        allowed: Vec<String>,
         /// Days until the certificate ends, at most 365
         #[arg(long, default_value_t = 90, value_name = "DAYS")]
         days: u32,
@@ -50,6 +54,22 @@ pub enum Command {
         name: String,
         /// viewer, operator or admin
         role: String,
+    },
+    /// Set what a user's services may use of their hosts, instead of what was allowed before
+    Allow {
+        /// The name
+        name: String,
+        /// mount=/srv/data, device=/dev/fuse, capability=NET_ADMIN, network=host, privileged; a "*" at the end stands for
+        /// anything, no rule for nothing
+        #[arg(value_name = "RULE")]
+        rules: Vec<String>,
+    },
+    /// Show whether a user may change a service, and if not, why
+    Can {
+        /// The user's name
+        name: String,
+        /// The service's name
+        service: String,
     },
     /// Replace the keys of a user; those from before end at once
     Rekey {
@@ -81,13 +101,15 @@ struct UserRow {
     name: String,
     role: String,
     services: Vec<String>,
+    allowed: Vec<String>,
     created: String,
 }
 
 impl From<User> for UserRow {
     fn from(user: User) -> Self {
         let created = time::rfc3339(user.created_at_ms);
-        Self { name: user.name, role: user.role, services: user.services, created }
+        let User { name, role, services, allowed, .. } = user;
+        Self { name, role, services, allowed, created }
     }
 }
 
@@ -108,9 +130,9 @@ impl Row for UserRow {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let mut client = UsersClient::new(super::controller(global).await?);
     match command {
-        Command::Create { role, services, days, out, name } => {
+        Command::Create { role, services, allowed, days, out, name } => {
             let bundle = Bundle::new(&out)?;
-            let user = Some(User { name, role, services, ..User::default() });
+            let user = Some(User { name, role, services, allowed, ..User::default() });
             let request = CreateUserRequest { user, csr_der: bundle.request()?, days };
             let chain = client.create_user(request).await?.into_inner().chain_der;
             hand_over(global, &bundle, &chain)?;
@@ -120,8 +142,22 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             output::list(global.output, &users.into_iter().map(UserRow::from).collect::<Vec<_>>());
         }
         Command::Role { services, name, role } => {
-            let user = Some(User { name, role, services, ..User::default() });
+            let known = find(&mut client, &name).await?;
+            let user = Some(User { role, services, ..known });
             client.update_user(UpdateUserRequest { user, ..UpdateUserRequest::default() }).await?;
+        }
+        Command::Allow { name, rules } => {
+            let user = Some(User { allowed: rules, ..find(&mut client, &name).await? });
+            client.update_user(UpdateUserRequest { user, ..UpdateUserRequest::default() }).await?;
+        }
+        Command::Can { name, service } => {
+            let request = CheckUserRequest { user: name.clone(), service: service.clone() };
+            let reasons = client.check_user(request).await?.into_inner().reasons;
+            if !reasons.is_empty() {
+                let text = format!("user {name} may not change service {service}: {}", reasons.join("; "));
+                return Err(CommandError::new(crate::error::Kind::Denied, text));
+            }
+            output::line(&format!("user {name} may change service {service}"));
         }
         Command::Rekey { days, out, name } => {
             let bundle = Bundle::new(&out)?;

@@ -5,13 +5,13 @@
 //! controller then starts from the copy.
 
 use std::collections::BTreeSet;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use itest::controllers::Controllers;
 use itest::dev;
+use itest::disk::Disk;
 use itest::host::Lan;
 use itest::{programs, wait};
 
@@ -23,40 +23,13 @@ const CUTS: usize = 10;
 /// Of the file system, in megabytes.
 const SIZE: u64 = 96;
 
-/// A file system in a file, mounted until it is dropped.
-struct Disk {
-    at: PathBuf,
-}
-
-impl Disk {
-    fn make(image: &Path, at: &Path) -> Self {
-        let file = std::fs::File::create(image).expect("the test's directory is writable");
-        file.set_len(SIZE << 20).expect("there is room");
-        programs::succeed(Command::new("mkfs.ext4").args(["-q", "-F"]).arg(image));
-        Self::mount(image, at)
-    }
-
-    fn mount(image: &Path, at: &Path) -> Self {
-        std::fs::create_dir_all(at).expect("the test's directory is writable");
-        programs::succeed(Command::new("mount").args(["-o", "loop"]).arg(image).arg(at));
-        Self { at: at.to_owned() }
-    }
-}
-
-impl Drop for Disk {
-    fn drop(&mut self) {
-        let _ = Command::new("umount").arg(&self.at).output();
-    }
-}
-
 #[test]
 fn nothing_acknowledged_is_lost_when_the_power_goes() {
-    programs::need("mkfs.ext4", "e2fsprogs");
     let (lan, dir) = (Lan::new(), crate::scratch());
     let (one, other) = (dir.path().join("one"), dir.path().join("other"));
     let (image, copy) = (dir.path().join("image"), dir.path().join("copy"));
     std::fs::create_dir_all(&other).expect("the test's directory is writable");
-    let _disk = Disk::make(&image, &one);
+    let _disk = Disk::make(&image, &one, SIZE);
     let hosts = hosts(&lan, 2);
     let mut group = Controllers::start(&hosts[..1], &one);
     let pid = group.pid(0).expect("it runs");

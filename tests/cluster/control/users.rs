@@ -5,6 +5,7 @@ use std::process::Output;
 use itest::host::Lan;
 use itest::{dev, programs};
 
+use crate::net::hosts::Cluster;
 use crate::two_nodes::Controller;
 use crate::{failure, scratch};
 
@@ -34,6 +35,7 @@ fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
     let (exit, said) = failure(&dora(&create("db")));
     assert!(exit == 8 && said.contains("user dora may not change service db"), "{exit}: {said}");
     assert_eq!(failure(&dora(&["user", "ls"])).0, 8);
+    root_is_out_of_reach(&controller, &dora);
     let renewed = dora(&["user", "renew", "--days", "7"]);
     assert!(renewed.status.success(), "{}", programs::said(&renewed));
     assert!(dora(&["service", "ls"]).status.success(), "with the new certificate");
@@ -55,10 +57,73 @@ fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
         .collect();
     let expected = [
         "admin remove user dora",
+        "dora update service web-1",
+        "admin update user dora (operator)",
+        "dora update service web-1",
+        "admin update user dora (operator)",
         "dora create service db (refused)",
         "dora create service web-1",
         "admin update user dora (operator)",
         "admin create user dora (viewer)",
     ];
     assert_eq!(entries, expected);
+}
+
+/// An operator of some services asks for what would make root of the host.
+fn root_is_out_of_reach(controller: &Controller<'_>, dora: &dyn Fn(&[&str]) -> Output) {
+    let ways: [&[&str]; 8] = [
+        &["--mount", "type=bind,source=/,target=/host"],
+        &["--mount", "type=bind,source=/run/roadstead,target=/run/roadstead"],
+        &[
+            "--mount",
+            "type=volume,source=web,target=/x,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/etc",
+        ],
+        &["--mount", "type=volume,source=db-data,target=/x"],
+        &["--cap-add", "SYS_ADMIN"],
+        &["--secret", "db-password"],
+        &["--mode", "replicated-job", "--mount", "type=bind,source=/etc,target=/x"],
+        &["--mode", "global", "--cap-add", "ALL"],
+    ];
+    for way in ways {
+        let start = ["service", "create", "--detach", "--name", "web-2"];
+        let (exit, said) = failure(&dora(&[&start, way, &["roadstead/hello"]].concat()));
+        assert!(exit == 8 && said.contains("ctl user allow dora "), "{way:?}: {exit}: {said}");
+    }
+    let more = ["service", "update", "--detach", "--mount-add", "type=bind,source=/etc,target=/etc", "web-1"];
+    assert_eq!(failure(&dora(&more)).0, 8);
+    controller.ctl(&["user", "allow", "dora", "mount=/etc"]);
+    let allowed = dora(&more);
+    assert!(allowed.status.success(), "{}", programs::said(&allowed));
+    assert_eq!(controller.ctl(&["user", "can", "dora", "web-1"]), "user dora may change service web-1\n");
+    let (exit, said) = failure(&controller.attempt(&["user", "can", "dora", "db"]));
+    assert!(exit == 8 && said.contains("only services web*"), "{exit}: {said}");
+    // What it runs stays as it is, but its image, looked up again, may be another one.
+    controller.ctl(&["user", "allow", "dora"]);
+    let scaled = dora(&["service", "scale", "--detach", "web-1=2"]);
+    assert!(scaled.status.success(), "{}", programs::said(&scaled));
+    let again = ["service", "update", "--detach", "--image", "roadstead/hello", "web-1"];
+    assert_eq!(failure(&dora(&again)).0, 8);
+}
+
+#[test]
+fn an_operator_enters_ordinary_containers_and_others_when_allowed() {
+    let (lan, dir) = (Lan::new(), scratch());
+    let hosts = [lan.host("n0")];
+    let cluster = Cluster::start(&hosts, dir.path());
+    let (image, ctl) = (cluster.image(), |line: &[&str]| cluster.controller.ctl(line));
+    ctl(&["service", "create", "--name", "plain", &image]);
+    ctl(&["service", "create", "--name", "host", "--mount", "type=bind,source=/etc,target=/host", &image]);
+    let bundle = dir.path().join("dora");
+    ctl(&["user", "create", "dora", "--role", "operator", "--out", &bundle.display().to_string()]);
+    let enters = |service: &str| {
+        let mut command = dev::ctl(&hosts[0], dir.path(), &["exec", &format!("{service}.1"), "true"]);
+        programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json")))
+    };
+    assert!(enters("plain").status.success(), "{}", programs::said(&enters("plain")));
+    let said = failure(&enters("host")).1;
+    assert!(said.contains("ctl user allow NAME exec"), "{said}");
+    ctl(&["user", "allow", "dora", "exec"]);
+    assert!(enters("host").status.success(), "{}", programs::said(&enters("host")));
+    ctl(&["service", "rm", "plain", "host"]);
+    cluster.end();
 }

@@ -2,10 +2,14 @@
 //! of who asks, whichever node the request came by.
 
 use std::collections::BTreeSet;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::time::Duration;
 
 use itest::dev::create_web;
 use itest::host::{Host, Lan};
 use itest::{programs, wait};
+use rustix::net::{AddressFamily, SocketType, bind, connect, socket, sockopt};
 
 use super::hosts::{Cluster, text};
 use crate::{SOON, scratch};
@@ -33,6 +37,47 @@ fn every_node_serves_every_task_and_tasks_see_their_clients() {
     let clients: BTreeSet<String> =
         logs.lines().filter(|line| line.contains("GET /")).filter_map(client).collect();
     assert_eq!(clients, BTreeSet::from([outside.address().to_owned()]), "{logs}");
+    cluster.controller.ctl(&["service", "rm", "web"]);
+    cluster.end();
+}
+
+/// A connection from this port, which others may have too.
+fn connection(from: u16, to: SocketAddr) -> std::io::Result<TcpStream> {
+    let socket = socket(AddressFamily::INET, SocketType::STREAM, None)?;
+    sockopt::set_socket_reuseaddr(&socket, true)?;
+    bind(&socket, &SocketAddr::from(([0, 0, 0, 0], from)))?;
+    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(Duration::from_secs(5)))?;
+    connect(&socket, &to)?;
+    let stream = TcpStream::from(socket);
+    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+    Ok(stream)
+}
+
+#[test]
+fn a_client_may_use_one_port_towards_all_nodes_at_once() {
+    let (lan, dir) = (Lan::new(), scratch());
+    let hosts: Vec<Host> = (0..4).map(|number| lan.host(&format!("n{number}"))).collect();
+    let outside = lan.host("outside");
+    let cluster = Cluster::start(&hosts, dir.path());
+    cluster
+        .controller
+        .ctl(&[&create_web("1")[..8], &["--constraint", "node.hostname==n3", "roadstead/hello"]].concat());
+    let nodes: Vec<SocketAddr> =
+        hosts.iter().map(|host| format!("{}:8080", host.address()).parse().expect("an address")).collect();
+    let asked = outside.spawn(move || -> std::io::Result<()> {
+        for port in 40_000..40_020 {
+            let connected: std::io::Result<Vec<_>> =
+                nodes.iter().map(|node| connection(port, *node)).collect();
+            for mut stream in connected? {
+                stream.write_all(b"GET / HTTP/1.1\r\nHost: web\r\nConnection: close\r\n\r\n")?;
+                let mut said = String::new();
+                stream.read_to_string(&mut said)?;
+                assert!(said.contains("task "), "{said}");
+            }
+        }
+        Ok(())
+    });
+    asked.join().expect("it does not panic").expect("every node answers");
     cluster.controller.ctl(&["service", "rm", "web"]);
     cluster.end();
 }

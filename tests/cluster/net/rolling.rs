@@ -79,18 +79,23 @@ fn request(
     Ok((!closes).then_some(connection))
 }
 
-#[test]
-fn an_update_of_ten_tasks_fails_no_request() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
-    let outside = lan.host("client");
-    let cluster = Cluster::start(&hosts, dir.path());
+/// Ten tasks that serve on port 8080 of every node.
+fn serve(cluster: &Cluster<'_>) {
     let mut tree = busybox_tree(&[]);
     tree.file("bin/answer", 0o755, ANSWER.as_bytes());
     tree.file("bin/serve", 0o755, SERVE.as_bytes());
     let image = cluster.push("serve", &tree.image(&["/bin/serve"]));
     let create = ["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", &image];
     cluster.controller.ctl(&create);
+}
+
+#[test]
+fn an_update_of_ten_tasks_fails_no_request() {
+    let (lan, dir) = (Lan::new(), crate::scratch());
+    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
+    let outside = lan.host("client");
+    let cluster = Cluster::start(&hosts, dir.path());
+    serve(&cluster);
     let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
     let clients: Vec<_> = (0..6)
         .map(|number| {
@@ -108,6 +113,33 @@ fn an_update_of_ten_tasks_fails_no_request() {
     assert!(served.load(Ordering::Relaxed) > 500, "the load was steady");
     assert_eq!(after.len(), 10);
     assert!(after.iter().all(|task| !before.iter().any(|old| old["id"] == task["id"])), "all are new");
+    cluster.controller.ctl(&["service", "rm", "web"]);
+    cluster.end();
+}
+
+#[test]
+fn a_restart_of_an_agent_fails_no_request() {
+    let (lan, dir) = (Lan::new(), crate::scratch());
+    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let outside = lan.host("client");
+    let mut cluster = Cluster::start(&hosts, dir.path());
+    serve(&cluster);
+    cluster.be_patient();
+    let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let address = |number: usize| format!("{}:8080", hosts[number % 2].address());
+    let clients: Vec<_> =
+        (0..6).map(|number| client(&outside, address(number), false, &stop, &served)).collect();
+    for _ in 0..4 {
+        cluster.kill_agent(1);
+        cluster.start_agent(1);
+        cluster.wait_for_agent(1);
+        std::thread::sleep(Duration::from_millis(300));
+    }
+    stop.store(true, Ordering::Relaxed);
+    let faults: Vec<String> =
+        clients.into_iter().flat_map(|client| client.join().expect("a client ends")).collect();
+    assert!(faults.is_empty(), "{} of {} failed: {faults:?}", faults.len(), served.load(Ordering::Relaxed));
+    assert!(served.load(Ordering::Relaxed) > 500, "the load was steady");
     cluster.controller.ctl(&["service", "rm", "web"]);
     cluster.end();
 }

@@ -45,7 +45,8 @@ fn first() -> Vec<Case> {
         }),
         case("the memory reservation is set", |lab| {
             with(lab, &json!({"memory": {"reservation": 33_554_432}}));
-            assert_eq!(lab.cgroup_file(&["memory.soft_limit_in_bytes", "memory.low"]), "33554432");
+            let shown = itest::host::shown_reservation("33554432");
+            assert_eq!(lab.cgroup_file(&["memory.soft_limit_in_bytes", "memory.low"]), shown);
         }),
         case("the cpu shares are set", |lab| {
             with(lab, &json!({"cpu": {"shares": 512}}));

@@ -187,6 +187,7 @@ fn namespaces(bench: &Bench<'_>) {
         (&["--uts", "host"], &["uts"]),
         (&["--ipc", "host"], &["ipc"]),
         (&["--userns", "host"], &["user"]),
+        (&["--cgroupns", "host"], &["cgroup"]),
         (&["--userns", "host", "--cgroupns", "host"], &["user", "cgroup"]),
         (
             &["--pid", "host", "--ipc", "host", "--uts", "host", "--network", "host", "--userns", "host"],

@@ -88,7 +88,7 @@ fn files_and_platforms(bench: &Bench<'_>) {
     let id = bench.start(&["--cidfile", &file]);
     assert_eq!(std::fs::read_to_string(&path).expect("the file"), id);
     assert!(bench.refused(&["--cidfile", &file]).contains("exists already"));
-    assert!(bench.refused(&["--platform", "linux/arm64"]).contains("linux/amd64"));
+    assert!(bench.refused(&["--platform", "windows/arm64"]).contains("linux/amd64"));
     assert_eq!(bench.sh(&["--platform", "linux/amd64", "--quiet"], "echo here"), "here\n");
     for (option, word) in [("--runtime", "is not taken"), ("--link", "--network-alias"), ("--ip", "x")] {
         assert!(bench.refused(&[&format!("{option}=x")]).contains(word), "{option}");

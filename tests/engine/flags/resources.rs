@@ -38,7 +38,12 @@ fn memory_and_processes(bench: &Bench<'_>) {
     assert_eq!(bench.cgroup(&id, "memory", "memory.limit_in_bytes", "memory.max"), "67108864");
     let swap = bench.cgroup(&id, "memory", "memory.memsw.limit_in_bytes", "memory.swap.max");
     assert!(swap == "max" || swap.parse::<u64>().is_ok_and(|bytes| bytes > 1 << 60), "{swap}");
-    assert_eq!(bench.cgroup(&id, "memory", "memory.soft_limit_in_bytes", "memory.low"), "33554432");
+    let reserved = itest::host::shown_reservation("33554432");
+    assert_eq!(bench.cgroup(&id, "memory", "memory.soft_limit_in_bytes", "memory.low"), reserved);
+    let created =
+        bench.solo.try_ctl(&["create", "--name", "soft", "--memory-reservation", "32m", "roadstead/hello"]);
+    assert_eq!(itest::programs::said(&created).contains("has no effect"), reserved != "33554432");
+    bench.solo.ctl(&["rm", "soft"]);
     assert_eq!(bench.cgroup(&id, "pids", "pids.max", "pids.max"), "max");
     assert_eq!(bench.proc(&id, "oom_score_adj").trim(), "300");
     let limits = bench.proc(&id, "limits");
@@ -168,6 +173,8 @@ fn real_time(bench: &Bench<'_>) {
     assert!(raised(&id), "it has a budget");
     bench.solo.ctl(&["container", "update", "--cpu-rt-runtime", "40000", &id]);
     assert_eq!(value("cpu.rt_runtime_us"), "40000");
+    // New kernels share out all of the time, so all of it is too much only beside another budget.
+    let rival = bench.start(&budget);
     let (_, said) = bench.solo.refused(&[
         "container",
         "update",
@@ -181,7 +188,7 @@ fn real_time(bench: &Bench<'_>) {
     assert_eq!(value("cpu.rt_runtime_us"), "40000", "a refusal changes nothing");
     let other = bench.start(&["--ulimit", "rtprio=99"]);
     assert!(!raised(&other), "it has none");
-    bench.solo.ctl(&["container", "rm", "--force", &id, &other]);
+    bench.solo.ctl(&["container", "rm", "--force", &id, &rival, &other]);
 }
 
 fn refusals(bench: &Bench<'_>) {

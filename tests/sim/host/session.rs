@@ -1,6 +1,6 @@
 //! What the session of an agent does: finds who leads, registers, beats, takes assignments and sends reports.
 
-use controller_core::{NodeDescription, Resources, Task};
+use controller_core::{DISK_FULL, NodeDescription, Resources, Task};
 use proto::v1::{Assignments, Report, TaskState};
 
 use super::{Agent, Entry};
@@ -48,7 +48,9 @@ impl World {
         agent.told = false;
         let member_life = self.members[member].life;
         self.lines.insert(line, Line::new(host, member, member_life, node));
-        self.send_up(line, Up::Register(Box::new(description(host))));
+        let disk_percent = if self.hosts[host].full { DISK_FULL } else { 0 };
+        let description = NodeDescription { disk_percent, ..description(host) };
+        self.send_up(line, Up::Register(Box::new(description)));
         self.queue.put(self.now + SECOND, Event::Beat { host, life, line });
     }
 
@@ -83,7 +85,8 @@ impl World {
         let life = self.hosts[host].life;
         if let Some(agent) = self.hosts[host].agent.as_mut().filter(|agent| agent.line == Some(line)) {
             agent.line = None;
-            let pause = self.rng.between(20 * MS, 500 * MS);
+            let longest = if agent.removed { 5 * SECOND } else { 500 * MS };
+            let pause = self.rng.between(20 * MS, longest);
             self.queue.put(self.now + pause, Event::Dial { host, life });
         }
     }

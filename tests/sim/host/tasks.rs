@@ -19,7 +19,7 @@ impl Entry {
     }
 
     /// Not in the controller's set any more.
-    fn disown(&mut self, id: &str) {
+    pub(super) fn disown(&mut self, id: &str) {
         let task = match self.wanted.take() {
             Some((task, _)) => task,
             None => Arc::new(TaskAssignment { task_id: id.to_owned(), ..TaskAssignment::default() }),

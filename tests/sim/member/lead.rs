@@ -17,7 +17,8 @@ const BEGIN: u64 = 1_700_000_000_000;
 impl World {
     /// What a controller's clock shows.
     pub(crate) fn clock(&self, member: usize) -> Timestamp {
-        Timestamp((BEGIN + self.now / MS).saturating_add_signed(self.members[member].clock))
+        let days = self.days * 24 * 3_600_000;
+        Timestamp((BEGIN + days + self.now / MS).saturating_add_signed(self.members[member].clock))
     }
 
     /// The controller leads from now on, or does not any more.
@@ -48,7 +49,11 @@ impl World {
         if let Input::Heartbeat { node } | Input::Connected { node } = input {
             process.heard.insert(node, self.now);
         }
-        for command in process.control.step(&process.state, input, now, &mut process.ids) {
+        let commands = process.control.step(&process.state, input, now, &mut process.ids);
+        if process.applied == self.judge.entries() {
+            commands.iter().try_for_each(|command| self.judge.decided(&process.state, command, now))?;
+        }
+        for command in commands {
             self.patience(member, &command)?;
             self.propose(member, &command, Purpose::Decision)?;
         }

@@ -56,7 +56,7 @@ impl World {
         let at = self.clock(member);
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
         let known = process.state.node(&node).cloned();
-        if !process.standing.leading || known.is_none() {
+        if !process.standing.leading {
             self.hang_up(line, true);
             return Ok(());
         }
@@ -76,6 +76,8 @@ impl World {
     pub(crate) fn registered(&mut self, member: usize, line: u64, node: NodeId, answer: &Answer) {
         match answer {
             Answer::Done { refused: false, .. } => self.welcome(member, line, node),
+            // All controllers agree that they do not know it.
+            Answer::Done { refused: true, .. } => self.dismiss(line),
             _ => self.hang_up(line, true),
         }
     }

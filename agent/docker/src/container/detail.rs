@@ -1,6 +1,11 @@
 //! Everything about one container.
 
-use agent_engine::image::Image;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use agent_engine::container::health::Healthcheck;
+use agent_engine::container::mount::Kind;
+use agent_engine::image::{Image, ImageConfig};
 use agent_engine::{Container, ContainerState, Engine};
 use serde_json::{Value, json};
 
@@ -10,6 +15,8 @@ use crate::system::STORAGE;
 /// A container as `inspect` shows it.
 pub(super) fn detail(engine: &Engine, container: &Container, image: Option<&Image>) -> Value {
     let dir = engine.config().container_dir(&container.id);
+    // They appear with the first start.
+    let file = |name: &str| container.started_at_ms.map(|_| dir.join(name)).unwrap_or_default();
     let (path, arguments) = match container.command.split_first() {
         Some((path, arguments)) => (path.as_str(), arguments),
         None => ("", &[][..]),
@@ -21,10 +28,10 @@ pub(super) fn detail(engine: &Engine, container: &Container, image: Option<&Imag
         "Args": arguments,
         "State": state(container),
         "Image": image.map_or_else(|| container.image_digest.clone(), |image| image.id.to_string()),
-        "ResolvConfPath": dir.join("resolv.conf"),
-        "HostnamePath": dir.join("hostname"),
-        "HostsPath": dir.join("hosts"),
-        "LogPath": engine.log_path(container).unwrap_or_default(),
+        "ResolvConfPath": file("resolv.conf"),
+        "HostnamePath": file("hostname"),
+        "HostsPath": file("hosts"),
+        "LogPath": engine.log_path(container).filter(|_| container.started_at_ms.is_some()).unwrap_or_default(),
         "Name": format!("/{}", container.name),
         "RestartCount": container.restart_count,
         "Driver": STORAGE,
@@ -33,7 +40,7 @@ pub(super) fn detail(engine: &Engine, container: &Container, image: Option<&Imag
         "ProcessLabel": "",
         "AppArmorProfile": "",
         "ExecIDs": null,
-        "HostConfig": host_config::host_config(engine, container),
+        "HostConfig": host_config::host_config(container),
         "GraphDriver": { "Name": STORAGE, "Data": null },
         "Mounts": mounts::all(engine, container),
         "Config": config(container, image),
@@ -94,11 +101,12 @@ fn config(container: &Container, image: Option<&Image>) -> Value {
         "Tty": config.terminal,
         "OpenStdin": config.open_stdin,
         "StdinOnce": false,
-        "Env": container.env,
+        // A name alone unsets the image's variable, also in a container that is recreated from this.
+        "Env": container.env.iter().chain(config.env.iter().filter(|entry| !entry.contains('='))).collect::<Vec<_>>(),
         "Cmd": command,
         "Image": config.image,
-        "Volumes": names(of_image.map(|image| image.volumes.clone()).unwrap_or_default()),
-        "WorkingDir": container.working_dir,
+        "Volumes": names(volumes(container, of_image)),
+        "WorkingDir": working_dir(container, of_image),
         "Entrypoint": entrypoint,
         "OnBuild": null,
         "Labels": labels(container, image),
@@ -108,11 +116,49 @@ fn config(container: &Container, image: Option<&Image>) -> Value {
             object.insert(name.to_owned(), field);
         }
     };
-    add("ExposedPorts", names(exposed(container, image)));
+    add("ExposedPorts", names(ports::exposed(container, image)));
     add("StopTimeout", config.stop_grace.map(|grace| json!(grace.as_secs())));
-    let signal = of_image.map(|image| image.stop_signal.as_str()).filter(|signal| !signal.is_empty());
-    add("StopSignal", signal.map(|signal| json!(signal)));
+    let own = config.isolation.stop_signal.as_str();
+    let signal = if own.is_empty() { of_image.map_or("", |image| image.stop_signal.as_str()) } else { own };
+    add("StopSignal", (!signal.is_empty()).then(|| json!(signal)));
+    add("Healthcheck", healthcheck(config.health.as_ref(), of_image.map(|image| &image.healthcheck)));
     value
+}
+
+/// As it was asked for, or as the image says; nothing stands for the root.
+fn working_dir<'c>(container: &'c Container, image: Option<&'c ImageConfig>) -> &'c str {
+    let own = container.config.working_dir.as_str();
+    if own.is_empty() { image.map_or("", |image| image.working_dir.as_str()) } else { own }
+}
+
+/// The paths of volumes that have no name: what the image wants, and what was asked for.
+fn volumes(container: &Container, image: Option<&ImageConfig>) -> Vec<String> {
+    let own = container.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume && mount.anonymous);
+    let mut paths: BTreeSet<String> = own.map(|mount| mount.target.clone()).collect();
+    paths.extend(image.into_iter().flat_map(|image| image.volumes.iter().cloned()));
+    paths.into_iter().collect()
+}
+
+/// How its health is checked; what the container does not say is the image's. Clients wait for its result where there is one.
+fn healthcheck(own: Option<&Healthcheck>, image: Option<&Healthcheck>) -> Option<Value> {
+    let known = [own, image];
+    let check = |known: &&Healthcheck| !known.test.is_empty();
+    let test = &known.into_iter().flatten().find(check)?.test;
+    let mut shown = json!({ "Test": test });
+    let mut add = |name: &str, time: fn(&Healthcheck) -> Option<Duration>| {
+        let time = known.into_iter().flatten().find_map(time).filter(|time| !time.is_zero());
+        if let Some(time) = time {
+            shown[name] = json!(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
+        }
+    };
+    add("Interval", |check| check.interval);
+    add("Timeout", |check| check.timeout);
+    add("StartPeriod", |check| check.start_period);
+    add("StartInterval", |check| check.start_interval);
+    if let Some(retries) = known.into_iter().flatten().find_map(|check| check.retries) {
+        shown["Retries"] = json!(retries);
+    }
+    Some(shown)
 }
 
 /// What was merged when the container was made, taken apart again.
@@ -134,17 +180,10 @@ fn set(names: Vec<String>) -> Value {
     Value::Object(names.into_iter().map(|name| (name, json!({}))).collect())
 }
 
-/// What the image says it serves, and what is published.
-fn exposed(container: &Container, image: Option<&Image>) -> Vec<String> {
-    let mut ports = image.map(|image| image.config.exposed_ports.clone()).unwrap_or_default();
-    ports.extend(container.config.ports.iter().flat_map(ports::targets));
-    ports
-}
-
 fn network_settings(engine: &Engine, container: &Container, image: Option<&Image>) -> Value {
     let mut ports = ports::open(container);
     if container.state.is_alive() {
-        for name in exposed(container, image) {
+        for name in ports::exposed(container, image) {
             ports.entry(name).or_insert(Value::Null);
         }
     }
@@ -165,4 +204,23 @@ fn network_settings(engine: &Engine, container: &Container, image: Option<&Image
         object.extend(networks::legacy(container));
     }
     value
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_container_s_own_words_on_its_health_come_before_the_image_s() {
+        let image = Healthcheck {
+            test: vec!["CMD".to_owned(), "true".to_owned()],
+            interval: Some(Duration::from_secs(3)),
+            retries: Some(5),
+            ..Healthcheck::default()
+        };
+        let own = Healthcheck { interval: Some(Duration::from_secs(1)), ..Healthcheck::default() };
+        let expected = json!({ "Test": ["CMD", "true"], "Interval": 1_000_000_000, "Retries": 5 });
+        assert_eq!(healthcheck(Some(&own), Some(&image)), Some(expected));
+        assert_eq!(healthcheck(Some(&own), None), None);
+    }
 }

@@ -1,9 +1,11 @@
 //! What a container was allowed on its host. What was not asked for has the value that Docker has for it then.
 
-use agent_engine::container::mount::{Kind, Mount};
+use agent_engine::Container;
+use agent_engine::container::mount::{Kind, Mount, Spread};
 use agent_engine::container::restart::RestartPolicy;
-use agent_engine::isolation::{DeviceValue, IpcMode, Isolation, Resources, Seccomp};
-use agent_engine::{Container, Engine};
+use agent_engine::isolation::{
+    DeviceValue, IpcMode, Isolation, MASKED_PATHS, READ_ONLY_PATHS, Resources, Seccomp,
+};
 use serde_json::{Map, Value, json};
 
 use super::{networks, ports};
@@ -15,13 +17,13 @@ const PIDS: u64 = 1024;
 const SHM_SIZE: u64 = 64 << 20;
 
 /// The part of `inspect` with this name.
-pub(super) fn host_config(engine: &Engine, container: &Container) -> Value {
+pub(super) fn host_config(container: &Container) -> Value {
     let isolation = &container.config.isolation;
     let parts = [
         names(&container.name, isolation),
         files(container),
         confinement(container),
-        limits(engine, container),
+        limits(container),
         throttles(&isolation.resources),
         devices(isolation),
     ];
@@ -50,23 +52,90 @@ fn names(own: &str, isolation: &Isolation) -> Value {
 
 fn files(container: &Container) -> Value {
     let config = &container.config;
-    let bind = |mount: &Mount| {
-        let mode = if mount.read_only { ":ro" } else { "" };
-        format!("{}:{}{mode}", mount.source, mount.target)
-    };
-    let is_bind =
-        |mount: &&Mount| mount.kind == Kind::Bind || (mount.kind == Kind::Volume && !mount.anonymous);
-    let tmpfs = config.mounts.iter().filter(|mount| mount.kind == Kind::Tmpfs);
+    let given = || config.mounts.iter().filter(|mount| !mount.anonymous);
+    let tmpfs = given().filter(|mount| mount.kind == Kind::Tmpfs && is_short(mount));
     let tmpfs: Map<String, Value> =
         tmpfs.map(|mount| (mount.target.clone(), json!(mount.tmpfs.options.join(",")))).collect();
     json!({
-        "Binds": config.mounts.iter().filter(is_bind).map(bind).collect::<Vec<_>>(),
+        "Binds": given().filter(|mount| mount.kind != Kind::Tmpfs && is_short(mount)).map(bind).collect::<Vec<_>>(),
+        "Mounts": given().filter(|mount| !is_short(mount)).map(long).collect::<Vec<_>>(),
         "ReadonlyRootfs": config.read_only_root,
         "ShmSize": config.isolation.resources.shm_bytes.unwrap_or(SHM_SIZE),
         "Tmpfs": tmpfs,
         "VolumeDriver": "",
         "VolumesFrom": config.volumes_from,
     })
+}
+
+/// Whether `--volume` or `--tmpfs` can say all of it; a container that is made again from what is shown must be the same.
+fn is_short(mount: &Mount) -> bool {
+    let Mount { bind, volume, tmpfs, .. } = mount;
+    match mount.kind {
+        Kind::Bind => bind.create_source && !bind.non_recursive && !bind.read_only_non_recursive,
+        Kind::Volume => {
+            let is_plain = volume.labels.is_empty() && volume.options.is_empty() && volume.driver.is_empty();
+            is_plain && mount.subpath.is_empty()
+        }
+        Kind::Tmpfs => tmpfs.size_bytes.is_none() && tmpfs.mode.is_none(),
+        Kind::Image => false,
+    }
+}
+
+/// One of `Binds`.
+fn bind(mount: &Mount) -> String {
+    let mut options = Vec::new();
+    options.extend(mount.read_only.then_some("ro"));
+    options.extend(propagation(mount));
+    options.extend((mount.kind == Kind::Volume && mount.volume.no_copy).then_some("nocopy"));
+    let options = if options.is_empty() { String::new() } else { format!(":{}", options.join(",")) };
+    format!("{}:{}{options}", mount.source, mount.target)
+}
+
+fn propagation(mount: &Mount) -> Option<&'static str> {
+    match mount.bind.propagation.filter(|_| mount.kind == Kind::Bind)? {
+        Spread::Slave => Some("rslave"),
+        Spread::Shared => Some("rshared"),
+    }
+}
+
+/// One of `Mounts`.
+fn long(mount: &Mount) -> Value {
+    let Mount { bind, volume, tmpfs, .. } = mount;
+    let mut shown = json!({
+        "Type": mount.kind.name(),
+        "Source": mount.source,
+        "Target": mount.target,
+        "ReadOnly": mount.read_only,
+    });
+    let (name, options) = match mount.kind {
+        Kind::Bind => (
+            "BindOptions",
+            json!({
+                "Propagation": propagation(mount).unwrap_or_default(),
+                "NonRecursive": bind.non_recursive,
+                "CreateMountpoint": bind.create_source,
+                "ReadOnlyNonRecursive": bind.read_only_non_recursive,
+            }),
+        ),
+        Kind::Volume => (
+            "VolumeOptions",
+            json!({
+                "NoCopy": volume.no_copy,
+                "Labels": volume.labels,
+                "Subpath": mount.subpath,
+                "DriverConfig": { "Name": volume.driver, "Options": volume.options },
+            }),
+        ),
+        Kind::Tmpfs => {
+            let options: Vec<Vec<&str>> =
+                tmpfs.options.iter().map(|option| option.splitn(2, '=').collect()).collect();
+            let (size, mode) = (tmpfs.size_bytes.unwrap_or(0), tmpfs.mode.unwrap_or(0));
+            ("TmpfsOptions", json!({ "SizeBytes": size, "Mode": mode, "Options": options }))
+        }
+        Kind::Image => ("ImageOptions", json!({ "Subpath": mount.subpath })),
+    };
+    shown[name] = options;
+    shown
 }
 
 fn confinement(container: &Container) -> Value {
@@ -77,11 +146,15 @@ fn confinement(container: &Container) -> Value {
     let window = config.window.map_or([0, 0], |window| [window.rows, window.columns]);
     let mut options = Vec::new();
     if trust.no_new_privileges.unwrap_or(!trust.privileged) {
-        options.push("no-new-privileges");
+        options.push("no-new-privileges".to_owned());
     }
-    if trust.seccomp == Seccomp::Unconfined {
-        options.push("seccomp=unconfined");
+    match &trust.seccomp {
+        Seccomp::Default => {}
+        Seccomp::Unconfined => options.push("seccomp=unconfined".to_owned()),
+        Seccomp::Profile(profile) => options.push(format!("seccomp={profile}")),
     }
+    let is_open = trust.privileged || trust.system_paths_unconfined;
+    let paths = |usual: &'static [&'static str]| if is_open { &[] } else { usual };
     json!({
         "AutoRemove": config.auto_remove,
         "CapAdd": trust.cap_add,
@@ -90,7 +163,7 @@ fn confinement(container: &Container) -> Value {
         "CgroupnsMode": host(modes.cgroup_host, "private"),
         "ConsoleSize": window,
         "ContainerIDFile": "",
-        "Init": isolation.init,
+        "Init": isolation.init.then_some(true),
         "IpcMode": match &modes.ipc {
             IpcMode::Private => "private".to_owned(),
             IpcMode::None => "none".to_owned(),
@@ -99,7 +172,9 @@ fn confinement(container: &Container) -> Value {
             IpcMode::Container(other) => format!("container:{other}"),
         },
         "Isolation": "",
-        "LogConfig": { "Type": log.driver.to_string(), "Config": log.options },
+        "LogConfig": { "Type": log.name(), "Config": log.options },
+        "MaskedPaths": paths(&MASKED_PATHS),
+        "ReadonlyPaths": paths(&READ_ONLY_PATHS),
         "NetworkMode": networks::mode(container),
         "PidMode": match &modes.pid_of {
             Some(other) => format!("container:{other}"),
@@ -120,13 +195,12 @@ fn confinement(container: &Container) -> Value {
     })
 }
 
-fn limits(engine: &Engine, container: &Container) -> Value {
+fn limits(container: &Container) -> Value {
     let (limits, resources) = (&container.config.limits, &container.config.isolation.resources);
     let memory = limits.memory_bytes.unwrap_or(0);
     let pids = if resources.pids_unlimited { json!(-1) } else { json!(limits.pids.unwrap_or(PIDS)) };
-    let own = engine.config().cgroup("");
     json!({
-        "CgroupParent": resources.cgroup_parent.as_deref().unwrap_or(own.trim_end_matches('/')),
+        "CgroupParent": resources.cgroup_parent.as_deref().unwrap_or_default(),
         "CpuCount": 0,
         "CpuPercent": 0,
         "CpuPeriod": resources.cpu_period.unwrap_or(0),
@@ -163,6 +237,7 @@ fn throttles(resources: &Resources) -> Value {
         "BlkioWeightDevice": list(&resources.blkio_weight_device, "Weight"),
         "IOMaximumBandwidth": 0,
         "IOMaximumIOps": 0,
+        "StorageOpt": resources.root_bytes.map(|bytes| json!({ "size": bytes.to_string() })),
         "Ulimits": ulimits.collect::<Vec<_>>(),
     })
 }

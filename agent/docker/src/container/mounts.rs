@@ -21,7 +21,7 @@ fn one(engine: &Engine, mount: &Mount) -> Value {
         "Type": mount.kind.name(),
         "Source": mount.source,
         "Destination": mount.target,
-        "Mode": "",
+        "Mode": if mount.read_only { "ro" } else { "" },
         "RW": !mount.read_only,
         "Propagation": match (mount.kind, mount.bind.propagation) {
             (Kind::Bind, None) => "rprivate",

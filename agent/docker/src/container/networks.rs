@@ -54,15 +54,16 @@ fn shown(container: &Container, endpoint: &EndpointInfo) -> Map<String, Value> {
     let asked =
         config.networks.iter().find(|spec| spec.network == endpoint.network).cloned().unwrap_or_default();
     let text = |address: Option<String>| json!(address.unwrap_or_default());
+    let links: Vec<String> = asked.links.iter().map(|(other, alias)| format!("{other}:{alias}")).collect();
     let live = endpoint.is_live();
     let fields = [
         ("IPAMConfig", addresses(&asked)),
-        ("Links", Value::Null),
+        ("Links", if links.is_empty() { Value::Null } else { json!(links) }),
         ("Aliases", if asked.aliases.is_empty() { Value::Null } else { json!(asked.aliases) }),
         ("MacAddress", json!(endpoint.mac)),
         ("DriverOpts", if asked.options.is_empty() { Value::Null } else { json!(asked.options) }),
         ("GwPriority", json!(asked.gateway_priority)),
-        ("NetworkID", json!(endpoint.network)),
+        ("NetworkID", json!(if container.started_at_ms.is_some() { endpoint.network.as_str() } else { "" })),
         ("EndpointID", json!(if live { endpoint.id.as_str() } else { "" })),
         ("Gateway", text(endpoint.gateway_ipv4.map(|address| address.to_string()))),
         ("IPAddress", text(endpoint.ipv4.map(|address| address.addr().to_string()))),

@@ -1,42 +1,60 @@
 //! Which containers a list shows: `all`, `limit` and the filters.
 
+use std::sync::Arc;
+
 use agent_engine::Container;
-use agent_engine::image::Reference;
-use regex::RegexBuilder;
+use agent_engine::image::{Image, Reference};
 
 use super::{Images, labels};
 use crate::error::ApiError;
-use crate::query::{self, Filters, Params};
+use crate::query::{self, Filters, Params, matches};
 
-const KNOWN: [&str; 10] =
-    ["ancestor", "before", "exited", "id", "is-task", "label", "name", "network", "since", "status"];
-/// Docker has them too.
-const LATER: [&str; 5] = ["expose", "health", "isolation", "publish", "volume"];
+const KNOWN: [&str; 15] = [
+    "ancestor",
+    "before",
+    "exited",
+    "expose",
+    "health",
+    "id",
+    "is-task",
+    "isolation",
+    "label",
+    "name",
+    "network",
+    "publish",
+    "since",
+    "status",
+    "volume",
+];
+const HEALTH: [&str; 4] = ["healthy", "none", "starting", "unhealthy"];
 const STATES: [&str; 7] = ["created", "dead", "exited", "paused", "removing", "restarting", "running"];
 
 /// The containers that are asked for, newest first.
 pub(super) fn select(
     params: &Params,
-    mut containers: Vec<Container>,
+    mut containers: Vec<Arc<Container>>,
     images: &Images,
-) -> Result<Vec<Container>, ApiError> {
-    let filters = Filters::of(params, &KNOWN, &LATER)?;
+) -> Result<Vec<Arc<Container>>, ApiError> {
+    let filters = Filters::of(params, &KNOWN, &[])?;
     let limit = limit(params)?;
     if let Some(state) = filters.values("status").iter().find(|state| !STATES.contains(&state.as_str())) {
         return Err(ApiError::BadRequest(format!("invalid filter 'status={state}'")));
     }
     let all = query::flag(params, "all") || limit.is_some() || !filters.values("status").is_empty();
+    if let Some(health) = filters.values("health").iter().find(|health| !HEALTH.contains(&health.as_str())) {
+        return Err(ApiError::BadRequest(format!("invalid filter 'health={health}'")));
+    }
+    let (published, exposed) = (ranges(&filters, "publish")?, ranges(&filters, "expose")?);
     let exited = exit_codes(&filters)?;
     let is_task = filters.boolean("is-task")?;
     let before = bound(&filters, "before", &containers)?;
     let since = bound(&filters, "since", &containers)?;
     containers.retain(|container| {
-        let state = container.state.to_string();
         let code = container.exit.as_ref().map(|exit| exit.code);
-        let image = images.get(&container.image_digest);
+        let image = || images.get(&container.image_digest).map(Arc::as_ref);
         let id = &container.id;
         (all || container.state.is_alive())
-            && filters.admits("status", |wanted| wanted == state)
+            && filters.admits("status", |wanted| wanted == container.state.to_string())
             && (exited.is_empty() || code.is_some_and(|code| exited.contains(&code)))
             && is_task.is_none_or(|wanted| container.config.task.is_some() == wanted)
             && before.as_ref().is_none_or(|bound| (container.created_at_ms, id) < (bound.0, &bound.1))
@@ -44,12 +62,56 @@ pub(super) fn select(
             && filters.admits("id", |wanted| matches(wanted, id))
             && filters.admits("name", |wanted| is_named(wanted, &container.name))
             && filters.admits("network", |wanted| is_on(wanted, container))
+            && filters.admits("health", |wanted| wanted == health(container))
+            && filters.admits("volume", |wanted| has_mount(wanted, container))
+            // There is one kind of it.
+            && filters.admits("isolation", |wanted| wanted == "default")
+            && (published.is_empty() && exposed.is_empty()
+                || serves(&published, &exposed, container, image()))
             && filters.admits("ancestor", |wanted| is_of(wanted, container))
-            && filters.admits_labels(&labels(container, image))
+            && (filters.values("label").is_empty() || filters.admits_labels(&labels(container, image())))
     });
     containers.reverse();
     containers.truncate(limit.unwrap_or(usize::MAX));
     Ok(containers)
+}
+
+/// What the check of a container's health says; "none" where there is no check.
+fn health(container: &Container) -> String {
+    container.health.as_ref().map_or_else(|| "none".to_owned(), |health| health.status.to_string())
+}
+
+/// By the name of a volume, a path of the host, or the path in the container.
+fn has_mount(wanted: &str, container: &Container) -> bool {
+    container.config.mounts.iter().any(|mount| mount.source == wanted || mount.target == wanted)
+}
+
+/// Ports in a row, and their protocol.
+type Range = (u16, u16, String);
+
+/// Reads `80`, `80/udp` and `8000-8010/tcp`.
+fn ranges(filters: &Filters, name: &str) -> Result<Vec<Range>, ApiError> {
+    let read = |text: &String| {
+        let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+        Some((first.parse().ok()?, last.parse().ok()?, protocol.to_owned()))
+    };
+    let wrong = |text: &String| ApiError::BadRequest(format!("invalid filter '{name}={text}'"));
+    filters.values(name).iter().map(|text| read(text).ok_or_else(|| wrong(text))).collect()
+}
+
+/// Whether a running container has one of these ports of the host, or one of those of its own.
+fn serves(published: &[Range], exposed: &[Range], container: &Container, image: Option<&Image>) -> bool {
+    super::ports::listed(container, image).iter().any(|port| {
+        let number = |name: &str| port[name].as_u64().and_then(|number| u16::try_from(number).ok());
+        let is_in = |ranges: &[Range], name: &str| {
+            let is_meant = |(first, last, protocol): &Range| {
+                port["Type"] == *protocol && number(name).is_some_and(|port| (*first..=*last).contains(&port))
+            };
+            ranges.iter().any(is_meant)
+        };
+        is_in(published, "PublicPort") || is_in(exposed, "PrivatePort")
+    })
 }
 
 /// Python's clients send -1 for "no limit".
@@ -68,9 +130,14 @@ fn exit_codes(filters: &Filters) -> Result<Vec<i32>, ApiError> {
 }
 
 /// When the container of a `before` or `since` was made. The last of several counts.
-fn bound(filters: &Filters, name: &str, containers: &[Container]) -> Result<Option<(u64, String)>, ApiError> {
+fn bound(
+    filters: &Filters,
+    name: &str,
+    containers: &[Arc<Container>],
+) -> Result<Option<(u64, String)>, ApiError> {
     let Some(wanted) = filters.values(name).last() else { return Ok(None) };
-    let is_meant = |container: &&Container| container.name == *wanted || container.id.starts_with(wanted);
+    let is_meant =
+        |container: &&Arc<Container>| container.name == *wanted || container.id.starts_with(wanted);
     let found = containers.iter().find(is_meant).filter(|_| !wanted.is_empty());
     match found {
         Some(container) => Ok(Some((container.created_at_ms, container.id.clone()))),
@@ -81,12 +148,6 @@ fn bound(filters: &Filters, name: &str, containers: &[Container]) -> Result<Opti
 /// Docker takes names for expressions, and knows each with and without a slash.
 fn is_named(wanted: &str, name: &str) -> bool {
     matches(wanted, name) || matches(wanted, &format!("/{name}"))
-}
-
-/// One that is no expression matches nothing but itself.
-fn matches(expression: &str, text: &str) -> bool {
-    let compiled = RegexBuilder::new(expression).size_limit(1 << 20).build();
-    expression == text || compiled.is_ok_and(|compiled| compiled.is_match(text))
 }
 
 /// By the name of the network, or by the beginning of its id.
@@ -109,16 +170,23 @@ fn is_of(wanted: &str, container: &Container) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use agent_engine::{ContainerConfig, ContainerState};
+    use agent_engine::container::mount::Mount;
+    use agent_engine::{ContainerConfig, ContainerState, PortMapping, Protocol};
     use axum::extract::Query;
 
     use super::*;
+
+    fn volume() -> Mount {
+        Mount { source: "data".to_owned(), target: "/data".to_owned(), ..Mount::default() }
+    }
 
     fn made(number: u64, name: &str, state: ContainerState) -> Container {
         let config = ContainerConfig {
             image: "roadstead/hello".to_owned(),
             labels: [("part".to_owned(), name.to_owned())].into(),
             task: (number == 3).then(|| "t".to_owned()),
+            ports: if number == 3 { vec![PortMapping::new(Protocol::Tcp, 8005, 80)] } else { Vec::new() },
+            mounts: if number == 2 { vec![volume()] } else { Vec::new() },
             ..ContainerConfig::default()
         };
         Container {
@@ -158,10 +226,11 @@ mod tests {
             made(3, "web-1", Running),
             made(4, "web-2", Created),
         ];
+        let containers = containers.into_iter().map(Arc::new).collect();
         let params =
             Query(pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect());
         let selected = select(&params, containers, &Images::new()).map_err(|error| error.to_string())?;
-        Ok(selected.into_iter().map(|container| container.name).collect::<Vec<_>>().join(" "))
+        Ok(selected.iter().map(|container| container.name.clone()).collect::<Vec<_>>().join(" "))
     }
 
     #[test]
@@ -191,6 +260,12 @@ mod tests {
             (r#"{"ancestor":["ababababab"]}"#, "web-2 web-1 job db"),
             (r#"{"ancestor":["other"]}"#, ""),
             (r#"{"network":["host"]}"#, ""),
+            (r#"{"health":["none"],"isolation":["default"]}"#, "web-2 web-1 job db"),
+            (r#"{"health":["healthy","starting"]}"#, ""),
+            (r#"{"publish":["8000-8010/tcp"]}"#, "web-1"),
+            (r#"{"expose":["80"]}"#, "web-1"),
+            (r#"{"expose":["80/udp"]}"#, ""),
+            (r#"{"volume":["data"]}"#, "job"),
         ] {
             assert_eq!(shown(&[("all", "1"), ("filters", filters)]).unwrap(), expected, "{filters}");
         }
@@ -199,7 +274,13 @@ mod tests {
 
     #[test]
     fn filters_that_make_no_sense_are_refused() {
-        for filters in [r#"{"status":["ill"]}"#, r#"{"exited":["x"]}"#, r#"{"is-task":["maybe"]}"#] {
+        for filters in [
+            r#"{"health":["ill"]}"#,
+            r#"{"publish":["x"]}"#,
+            r#"{"status":["ill"]}"#,
+            r#"{"exited":["x"]}"#,
+            r#"{"is-task":["maybe"]}"#,
+        ] {
             assert!(shown(&[("filters", filters)]).unwrap_err().contains("invalid filter"), "{filters}");
         }
         assert_eq!(shown(&[("filters", r#"{"since":["none"]}"#)]).unwrap_err(), "No such container: none");

@@ -16,7 +16,7 @@ pub(super) fn summary(engine: &Engine, container: &Container, image: Option<&Ima
         "ImageID": image.map_or_else(|| container.image_digest.clone(), |image| image.id.to_string()),
         "Command": command(&container.command),
         "Created": container.created_at_ms / 1000,
-        "Ports": ports::listed(container),
+        "Ports": ports::listed(container, image),
         "Labels": labels(container, image),
         "State": container.state.to_string(),
         "Status": status(container, now_ms),
@@ -34,7 +34,8 @@ fn command(words: &[String]) -> String {
     words.iter().enumerate().map(quoted).collect::<Vec<_>>().join(" ")
 }
 
-fn status(container: &Container, now_ms: i64) -> String {
+/// What people read: since when it runs, or how and when it ended.
+pub(super) fn status(container: &Container, now_ms: i64) -> String {
     let since = |at_ms: u64| human(now_ms.saturating_sub(i64::try_from(at_ms).unwrap_or(i64::MAX)));
     match (container.state, &container.exit) {
         (ContainerState::Created, _) => "Created".to_owned(),

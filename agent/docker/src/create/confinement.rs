@@ -1,6 +1,6 @@
 //! How far a new container is trusted.
 
-use agent_engine::isolation::{Confinement, Seccomp};
+use agent_engine::isolation::{Confinement, MASKED_PATHS, READ_ONLY_PATHS, Seccomp};
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -18,6 +18,14 @@ pub(super) struct Asked {
 }
 
 impl Asked {
+    /// Options that are taken and change nothing.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let specs = self.security_opt.iter().filter(|option| option.starts_with("credentialspec"));
+        specs
+            .map(|_| "Credential specs apply to Windows containers only. Option discarded.".to_owned())
+            .collect()
+    }
+
     pub(super) fn read(self) -> Result<Confinement, ApiError> {
         let mut confinement = Confinement {
             cap_add: self.cap_add,
@@ -25,13 +33,20 @@ impl Asked {
             privileged: self.privileged,
             ..Confinement::default()
         };
-        for (name, paths) in [("MaskedPaths", &self.masked_paths), ("ReadonlyPaths", &self.readonly_paths)] {
-            match paths {
-                Some(paths) if paths.is_empty() => confinement.system_paths_unconfined = true,
-                Some(_) => {
-                    return Err(ApiError::BadRequest(format!("{name}: they are all taken away or none")));
-                }
-                None => {}
+        for (name, paths, usual) in [
+            ("MaskedPaths", &self.masked_paths, &MASKED_PATHS[..]),
+            ("ReadonlyPaths", &self.readonly_paths, &READ_ONLY_PATHS[..]),
+        ] {
+            let Some(paths) = paths else { continue };
+            confinement.system_paths_unconfined |= paths.is_empty();
+            // Who makes a container again sends what `inspect` had said; Docker hides some that depend on the host.
+            let is_usual = |path: &String| {
+                usual.contains(&path.as_str()) || path.starts_with("/sys/devices/system/cpu/")
+            };
+            if let Some(path) = paths.iter().find(|path| !is_usual(path)) {
+                return Err(ApiError::BadRequest(format!(
+                    "{name}: {path} cannot be added to what is hidden"
+                )));
             }
         }
         for option in &self.security_opt {
@@ -44,6 +59,7 @@ impl Asked {
                 ("seccomp", "unconfined") => confinement.seccomp = Seccomp::Unconfined,
                 // What there is none of confines nothing.
                 ("seccomp", "builtin" | "default") | ("apparmor", "unconfined") | ("label", "disable") => {}
+                ("credentialspec", _) => {}
                 ("seccomp", profile) if profile.trim_start().starts_with('{') => {
                     confinement.seccomp = Seccomp::Profile(profile.to_owned());
                 }
@@ -67,6 +83,8 @@ mod tests {
         assert!(open.system_paths_unconfined && open.no_new_privileges == Some(true));
         assert_eq!(open.seccomp, Seccomp::Unconfined);
         assert_eq!(read(r#"{"MaskedPaths":null}"#).unwrap(), Confinement::default());
+        let windows: Asked = body::read(br#"{"SecurityOpt":["credentialspec=file://a.json"]}"#).unwrap();
+        assert_eq!((windows.warnings().len(), windows.read().unwrap()), (1, Confinement::default()));
         for bad in [
             r#"{"MaskedPaths":["/proc/x"]}"#,
             r#"{"SecurityOpt":["label=type:x"]}"#,

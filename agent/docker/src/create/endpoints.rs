@@ -39,15 +39,6 @@ struct Addresses {
     link_local: Vec<String>,
 }
 
-impl NetworkingConfig {
-    /// What the container calls others, whichever of its networks they are on.
-    pub(super) fn take_links(&mut self) -> Vec<(String, String)> {
-        let links =
-            self.endpoints_config.values_mut().flat_map(|endpoint| std::mem::take(&mut endpoint.links));
-        links.map(|text| link(&text)).collect()
-    }
-}
-
 /// Reads `db`, `db:store` and, as Docker shows it, `/db:/web/store`: another container, and what this one calls it.
 pub(super) fn link(text: &str) -> (String, String) {
     let (container, alias) = text.split_once(':').unwrap_or((text, text));
@@ -62,14 +53,10 @@ impl Endpoint {
         if !self.addresses.link_local.is_empty() {
             return Err(wrong("link-local addresses are not given; choose the others".to_owned()));
         }
-        if let Some(link) = self.links.first() {
-            return Err(wrong(format!(
-                "link {link}: containers on a network find each other by name; give that one an alias instead"
-            )));
-        }
         Ok(EndpointSpec {
             network: network.to_owned(),
             aliases: self.aliases,
+            links: self.links.iter().map(|text| link(text)).collect(),
             ipv4: address(&self.addresses.ipv4).map_err(wrong)?,
             ipv6: address(&self.addresses.ipv6).map_err(wrong)?,
             mac: hardware(&self.mac_address).map_err(wrong)?,

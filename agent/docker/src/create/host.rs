@@ -6,11 +6,13 @@ use std::net::IpAddr;
 use agent_engine::isolation::{IpcMode, NamespaceModes};
 use agent_engine::{ContainerConfig, Logging, WindowSize};
 use serde::Deserialize;
+use serde_json::Value;
 
 use super::mounts::{self, Asked};
 use super::ports::{self, Binding};
 use super::resources::Resources;
 use super::{confinement, endpoints};
+use crate::body;
 use crate::error::ApiError;
 
 #[derive(Debug, Default, Deserialize)]
@@ -45,9 +47,9 @@ pub(super) struct HostConfig {
     userns_mode: String,
     sysctls: BTreeMap<String, String>,
     init: Option<bool>,
-    #[serde(flatten)]
-    confinement: confinement::Asked,
-    #[serde(flatten)]
+    #[serde(skip)]
+    pub(super) confinement: confinement::Asked,
+    #[serde(skip)]
     resources: Resources,
 }
 
@@ -85,8 +87,20 @@ fn wrong(text: String) -> ApiError {
 }
 
 impl HostConfig {
-    /// Adds all of it but the network.
-    pub(super) fn fill(self, config: &mut ContainerConfig) -> Result<(), ApiError> {
+    /// Reads it in its three parts, which stand side by side.
+    pub(super) fn read(value: &Value) -> Result<Self, ApiError> {
+        if value.is_null() {
+            return Ok(Self::default());
+        }
+        Ok(Self {
+            confinement: body::value_of(value.clone())?,
+            resources: body::value_of(value.clone())?,
+            ..body::value_of(value.clone())?
+        })
+    }
+
+    /// Adds all of it but the network. `log_driver` is the socket's default.
+    pub(super) fn fill(self, config: &mut ContainerConfig, log_driver: &str) -> Result<(), ApiError> {
         config.isolation.names.links.extend(self.links.iter().map(|text| endpoints::link(text)));
         if !matches!(self.runtime.as_str(), "" | "runc" | crate::system::RUNTIME) {
             return Err(wrong(format!("unknown or invalid runtime name: {}", self.runtime)));
@@ -94,10 +108,8 @@ impl HostConfig {
         config.auto_remove = self.auto_remove;
         config.read_only_root = self.readonly_rootfs;
         config.restart = self.restart_policy.read()?;
-        config.log = match (self.log_config.r#type.as_str(), self.log_config.config.is_empty()) {
-            ("", true) => None,
-            (driver, _) => Some(Logging::new(driver, self.log_config.config)?),
-        };
+        let LogConfig { r#type: named, config: options } = self.log_config;
+        config.log = Some(Logging::new(if named.is_empty() { log_driver } else { &named }, options)?);
         config.window = self.console_size.and_then(window);
         config.volumes_from = self.volumes_from;
         config.isolation.namespaces = NamespaceModes {
@@ -185,12 +197,12 @@ fn namespaces(pid: &str, ipc: &str, uts: &str, cgroup: &str, user: &str) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::body;
 
     fn filled(text: &str) -> Result<ContainerConfig, String> {
         let mut config = ContainerConfig::default();
-        let host: HostConfig = body::read(text.as_bytes()).map_err(|error| error.to_string())?;
-        host.fill(&mut config).map_err(|error| error.to_string()).map(|()| config)
+        let host =
+            HostConfig::read(&serde_json::from_str(text).unwrap()).map_err(|error| error.to_string())?;
+        host.fill(&mut config, "json-file").map_err(|error| error.to_string()).map(|()| config)
     }
 
     #[test]
@@ -212,13 +224,19 @@ mod tests {
     }
 
     #[test]
+    fn log_options_without_a_driver_are_those_of_the_default_one() {
+        let log = filled(r#"{"LogConfig":{"Config":{"max-size":"1m"}}}"#).unwrap().log.unwrap();
+        assert_eq!((log.name().as_str(), log.options.len()), ("json-file", 1));
+    }
+
+    #[test]
     fn what_cannot_be_had_is_refused_by_name() {
         for (text, word) in [
             (r#"{"Runtime":"kata"}"#, "kata"),
             (r#"{"PidMode":"odd"}"#, "PID"),
             (r#"{"Dns":["odd"]}"#, "odd"),
             (r#"{"RestartPolicy":{"Name":"maybe"}}"#, "maybe"),
-            (r#"{"LogConfig":{"Type":"syslog"}}"#, "syslog"),
+            (r#"{"LogConfig":{"Type":"etwlogs"}}"#, "etwlogs"),
             (r#"{"SecurityOpt":["apparmor=mine"]}"#, "apparmor"),
         ] {
             let refusal = filled(text).unwrap_err();

@@ -99,6 +99,19 @@ impl Asked {
     }
 }
 
+/// A source that nobody makes must be there, which clients want to hear before there is a container.
+pub(super) async fn check_sources(mounts: &[Mount]) -> Result<(), ApiError> {
+    for mount in mounts.iter().filter(|mount| mount.kind == Kind::Bind && !mount.bind.create_source) {
+        if mount.source.starts_with('/') && tokio::fs::symlink_metadata(&mount.source).await.is_err() {
+            let source = &mount.source;
+            let rule =
+                format!("invalid mount config for type \"bind\": bind source path does not exist: {source}");
+            return Err(ApiError::BadRequest(rule));
+        }
+    }
+    Ok(())
+}
+
 fn propagation(text: &str) -> Result<Option<Spread>, ApiError> {
     match text {
         "" | "private" | "rprivate" => Ok(None),
@@ -132,6 +145,9 @@ pub(super) fn bind(text: &str) -> Result<Mount, ApiError> {
         [source, target, options] => (source, target, options),
         _ => return Err(wrong()),
     };
+    if source.is_empty() && parts.len() > 1 {
+        return Err(wrong());
+    }
     let is_path = source.starts_with('/');
     let mut mount = Mount {
         kind: if is_path { Kind::Bind } else { Kind::Volume },

@@ -20,7 +20,7 @@ pub(super) struct Resources {
     memory_swappiness: Option<i64>,
     oom_kill_disable: bool,
     oom_score_adj: i32,
-    nano_cpus: u64,
+    nano_cpus: i64,
     cpu_shares: u64,
     cpu_period: u64,
     cpu_quota: i64,
@@ -115,7 +115,7 @@ impl Resources {
             list.into_iter().map(|one| DeviceValue { path: one.path, value: one.rate }).collect()
         };
         config.limits.memory_bytes = given(self.memory);
-        config.limits.nano_cpus = given(self.nano_cpus);
+        config.limits.nano_cpus = u64::try_from(self.nano_cpus).ok().and_then(given);
         config.limits.pids = u64::try_from(self.pids_limit).ok().and_then(given);
         config.isolation.resources = isolation::Resources {
             memory_swap: given(self.memory_swap),

@@ -1,7 +1,7 @@
 //! Archives of images and of file systems, to and from Docker's clients.
 
 use agent_engine::image::{Platform, Reference};
-use agent_engine::{Engine, ImportOptions};
+use agent_engine::{Engine, EngineError, ImportOptions};
 use axum::body::{Body, Bytes};
 use axum::extract::State;
 use axum::http::HeaderMap;
@@ -14,9 +14,12 @@ use tokio::sync::mpsc;
 use super::one::platform;
 use crate::error::ApiError;
 use crate::query::{Params, text};
+use crate::server::discard;
 
 /// Pieces that wait for the disk.
 const PIECES: usize = 4;
+/// For what a client still sends once the archive was taken or refused.
+const LAST_PIECES: std::time::Duration = std::time::Duration::from_secs(60);
 
 /// `GET /images/get`.
 pub(crate) async fn get(State(engine): State<Engine>, params: Params) -> Result<Response, ApiError> {
@@ -51,7 +54,8 @@ pub(crate) async fn load(
     params: Params,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let loaded = engine.load_images(feed(body), platform(&params)?, |_| {}).await?;
+    let platform = platform(&params)?;
+    let loaded = fed(body, async |archive| engine.load_images(archive, platform, |_| {}).await).await?;
     let mut lines = String::new();
     for image in loaded {
         let said: Vec<String> = match image.names.as_slice() {
@@ -72,13 +76,9 @@ pub(crate) async fn create(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    match text(&params, "fromSrc") {
-        Some("-") => {}
-        Some(source) => {
-            return Err(ApiError::NotSupported(format!("import from {source}: send the archive itself, it")));
-        }
-        None => return crate::transfer::create(engine, &params, &headers).await,
-    }
+    let Some(source) = text(&params, "fromSrc") else {
+        return crate::transfer::create(engine, &params, &headers).await;
+    };
     let repository = text(&params, "repo").unwrap_or_default();
     let tag = text(&params, "tag").filter(|tag| !tag.is_empty()).map(|tag| format!(":{tag}"));
     let image = match repository {
@@ -95,23 +95,43 @@ pub(crate) async fn create(
         changes: changes.collect(),
         platform: platform(&params)?.unwrap_or_else(Platform::host),
     };
-    let id = engine.import_image(feed(body), options).await?;
+    let id = match source {
+        "-" => fed(body, async |archive| engine.import_image(archive, options).await).await?,
+        // As Docker does: a name without a scheme is one of the web.
+        address => {
+            let address =
+                if address.contains("://") { address.to_owned() } else { format!("http://{address}") };
+            engine.import_image(agent_engine::web::download(&address).await?.pieces, options).await?
+        }
+    };
     let line = format!("{}\r\n", json!({ "status": id.to_string() }));
     Ok(([(CONTENT_TYPE, "application/json")], line).into_response())
 }
 
-/// A body as the engine takes an archive: one that breaks off is not taken for a whole one.
-fn feed(body: Body) -> mpsc::Receiver<Option<Bytes>> {
+/// Has the engine take a body as an archive: one that breaks off is not taken for a whole one. A client still sending when the
+/// archive is refused, or has ended before the body has, must come to read the answer; so the rest is read first.
+pub(crate) async fn fed<T>(
+    body: Body,
+    take: impl AsyncFnOnce(mpsc::Receiver<Option<Bytes>>) -> Result<T, EngineError>,
+) -> Result<T, EngineError> {
     let (pieces, archive) = mpsc::channel(PIECES);
-    tokio::spawn(async move {
+    let feeding = tokio::spawn(async move {
         let mut stream = body.into_data_stream();
         while let Some(piece) = stream.next().await {
             let piece = piece.ok();
             let is_broken = piece.is_none();
-            if pieces.send(piece).await.is_err() || is_broken {
+            if pieces.send(piece).await.is_err() {
+                break;
+            }
+            if is_broken {
                 return;
             }
         }
+        drop(pieces);
+        discard(stream).await;
     });
-    archive
+    let taken = take(archive).await;
+    // A client that neither goes on nor ends gets its answer all the same.
+    let _ = tokio::time::timeout(LAST_PIECES, feeding).await;
+    taken
 }

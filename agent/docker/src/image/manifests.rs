@@ -1,11 +1,13 @@
 //! What an image consists of, as `docker images --tree` asks for it: each manifest with what of it is here and who uses it.
 
+use std::sync::Arc;
+
 use agent_engine::Container;
 use agent_engine::image::{ImageSummary, VariantKind, VariantSummary};
 use serde_json::{Value, json};
 
 /// The member `Manifests`. `image` has its variants.
-pub(super) fn of(image: &ImageSummary, containers: &[Container]) -> Value {
+pub(super) fn of(image: &ImageSummary, containers: &[Arc<Container>]) -> Value {
     image.variants.iter().map(|variant| manifest(variant, containers)).collect()
 }
 
@@ -19,7 +21,7 @@ fn total(variant: &VariantSummary) -> u64 {
     variant.bytes.saturating_add(variant.unpacked_bytes)
 }
 
-fn manifest(variant: &VariantSummary, containers: &[Container]) -> Value {
+fn manifest(variant: &VariantSummary, containers: &[Arc<Container>]) -> Value {
     let digest = variant.digest.to_string();
     let mut shown = json!({
         "ID": digest,

@@ -80,6 +80,8 @@ fn inspected(found: &Description) -> Value {
     let config = &found.config;
     let platform = found.platform.clone().unwrap_or_default();
     let text = |key: &str| config.get(key).cloned().unwrap_or_else(|| json!(""));
+    let last = config.get("history").and_then(Value::as_array).and_then(|lines| lines.last());
+    let comment = last.and_then(|line| line["comment"].as_str()).unwrap_or_default();
     let named = i64::try_from(found.summary.named_at_ms).unwrap_or_default();
     let named = jiff::Timestamp::from_millisecond(named).unwrap_or_default().to_string();
     json!({
@@ -87,7 +89,7 @@ fn inspected(found: &Description) -> Value {
         "RepoTags": tags,
         "RepoDigests": digests,
         "Parent": "",
-        "Comment": "",
+        "Comment": comment,
         "Created": text("created"),
         "DockerVersion": "",
         "Author": text("author"),

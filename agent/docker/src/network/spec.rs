@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use agent_engine::network::spec::{AddressPool, Driver, NetworkSpec};
+use agent_engine::network::spec::{AddressPool, Driver, NetworkSpec, is_foreign_option};
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -72,7 +72,7 @@ impl Asked {
             }
         }
         if !matches!(self.addresses.driver.as_str(), "" | "default") {
-            return Err(wrong(format!("could not find an available IPAM driver {}", self.addresses.driver)));
+            return Err(ApiError::NoSuchPlugin(self.addresses.driver));
         }
         if driver != Driver::Overlay && matches!(self.scope.as_str(), "swarm" | "global") {
             return Err(wrong(format!("a {} network is this host's, not the cluster's", driver.name())));
@@ -91,6 +91,22 @@ impl Asked {
             options: self.options,
         })
     }
+}
+
+/// Takes out the options of a bridge that Docker ignores too, or that ask for what holds here anyway; answers the warning.
+pub(super) fn drop_idle_options(spec: &mut NetworkSpec) -> String {
+    let is_bridge = spec.driver == Driver::Bridge;
+    let idle = spec.options.extract_if(.., |name, value| {
+        let is_default = matches!(
+            (name.trim_start_matches("com.docker.network."), value.as_str()),
+            ("bridge.host_binding_ipv4", "0.0.0.0")
+                | ("bridge.gateway_mode_ipv4" | "bridge.gateway_mode_ipv6", "nat")
+                | ("bridge.default_bridge" | "bridge.inhibit_ipv4", "false")
+                | ("container_iface_prefix", "eth")
+        );
+        is_bridge && (is_default || is_foreign_option(name))
+    });
+    idle.map(|(name, _)| format!("Option {name:?} has no effect")).collect::<Vec<_>>().join("; ")
 }
 
 impl Pool {

@@ -1,16 +1,64 @@
 //! `/system/df`: what images, containers and volumes take of the disk.
 
 use agent_engine::Engine;
+use agent_engine::content::Digest;
+use agent_engine::image::{CacheFilter, CachedStep, DraftLayer};
 use axum::Json;
 use axum::extract::State;
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
+use crate::query::{Filters, Params, moment_ms, text};
 use crate::{container, image};
+
+/// `POST /build/prune`: steps of builds that are kept. A step that is needed by another one is no more than that here.
+pub(crate) async fn prune_builds(
+    State(engine): State<Engine>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let filters = Filters::of(
+        &params,
+        &["until", "unused-for", "id", "parent", "type", "description", "inuse", "shared", "private"],
+        &[],
+    )?;
+    let mut until = filters.values("until").iter().chain(filters.values("unused-for"));
+    let until = until.next().map(|text| moment_ms(text));
+    let until = until.transpose().map_err(ApiError::BadRequest)?;
+    let number = |name: &str| text(&params, name).and_then(|text| text.parse::<u64>().ok());
+    let keep = ["reserved-space", "max-used-space", "keep-storage"].into_iter().filter_map(number).max();
+    let filter = CacheFilter { unused_since_ms: until, keep_bytes: keep.unwrap_or_default() };
+    let gone = engine.prune_builds(filter).await?;
+    let bytes: u64 = gone.iter().filter_map(|(_, step)| step.layer.as_ref()).map(DraftLayer::size).sum();
+    let ids: Vec<String> = gone.iter().map(|(key, _)| id_of(key)).collect();
+    Ok(Json(
+        json!({ "CachesDeleted": if ids.is_empty() { Value::Null } else { json!(ids) }, "SpaceReclaimed": bytes }),
+    ))
+}
+
+/// A step's id, as BuildKit's clients see it.
+fn id_of(key: &str) -> String {
+    Digest::of(key.as_bytes()).hex().chars().take(25).collect()
+}
+
+fn step((key, step): &(String, CachedStep)) -> Value {
+    let time = |ms: u64| i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
+    json!({
+        "ID": id_of(key),
+        "Type": "regular",
+        "Description": step.what,
+        "InUse": false,
+        "Shared": false,
+        "Size": step.layer.as_ref().map_or(0, DraftLayer::size),
+        "CreatedAt": time(step.created_ms).map(|time| time.to_string()),
+        "LastUsedAt": time(step.used_ms).map(|time| time.to_string()),
+        "UsageCount": step.uses,
+    })
+}
 
 /// `GET /system/df`.
 pub(crate) async fn df(State(engine): State<Engine>) -> Result<Json<Value>, ApiError> {
     let usage = engine.disk_usage().await?;
+    let steps = engine.images().cached_steps().await.map_err(agent_engine::EngineError::from)?;
     let images: Vec<Value> = usage
         .images
         .images
@@ -47,7 +95,7 @@ pub(crate) async fn df(State(engine): State<Engine>) -> Result<Json<Value>, ApiE
         "Images": images,
         "Containers": container::with_sizes(&engine, &usage.containers).await,
         "Volumes": volumes,
-        "BuildCache": [],
-        "BuilderSize": 0,
+        "BuildCache": steps.iter().map(step).collect::<Vec<_>>(),
+        "BuilderSize": steps.iter().filter_map(|(_, step)| step.layer.as_ref()).map(DraftLayer::size).sum::<u64>(),
     })))
 }

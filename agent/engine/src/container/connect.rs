@@ -27,8 +27,8 @@ impl Inner {
         let _work = entry.work.lock().await;
         let mut networks = self.changeable(entry)?;
         if networks.iter().any(|known| known.network == network.id) {
-            let rule = format!("the container is on {} already", network.name());
-            return Err(EngineError::invalid("network", rule));
+            let (container, network) = (entry.live().record.name.clone(), network.name().to_owned());
+            return Err(NetworkError::Joined { container, network }.into());
         }
         endpoint.network.clone_from(&network.id);
         networks.push(endpoint);

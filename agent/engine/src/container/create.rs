@@ -6,14 +6,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::health::Healthcheck;
 use super::isolation::NetworkMode;
-use super::record::{Entry, Phase, RANGES, Record, short};
+use super::record::{Entry, MountedImage, Phase, RANGES, Record, short};
 use super::{
     ContainerConfig, ContainerEventKind, MEMORY_MINIMUM, files, fleeting, identity, restart, sharing, signal,
     spec, user,
 };
 use crate::EngineError;
 use crate::engine::Inner;
-use crate::image::{Image, Platform, Reference};
+use crate::image::{Hold, Image, Platform, Reference};
 use crate::records::{Durability, MAX_VALUE};
 
 /// What a record may still grow by, in bytes: times, an exit, an error.
@@ -29,7 +29,16 @@ pub(crate) fn now_ms() -> u64 {
 }
 
 impl Inner {
-    pub(crate) async fn create(self: &Arc<Self>, mut config: ContainerConfig) -> Result<String, EngineError> {
+    pub(crate) async fn create(self: &Arc<Self>, config: ContainerConfig) -> Result<String, EngineError> {
+        self.create_of(config, None).await
+    }
+
+    /// As [`Inner::create`], of an image that no name leads to, and with others of that kind mounted.
+    pub(crate) async fn create_of(
+        self: &Arc<Self>,
+        mut config: ContainerConfig,
+        given: Option<(Image, Vec<MountedImage>)>,
+    ) -> Result<String, EngineError> {
         if config.task.is_none() {
             for port in &mut config.ports {
                 port.address = port.address.or(self.config.publish_address);
@@ -40,29 +49,33 @@ impl Inner {
         config.isolation.settle(self.config.no_new_privileges);
         config.isolation.check(&config)?;
         self.host.check(&config)?;
-        for port in &config.ports {
-            if config.task.is_none() && port.published != 0 {
-                self.check_port_free(port, None)?;
-                self.network.check_port(port.host_ports())?;
-            }
+        if let Some(platform) = &config.platform {
+            platform.check_runnable().map_err(|rule| EngineError::invalid("platform", rule))?;
         }
-        let reference: Reference =
-            config.image.parse().map_err(|error| EngineError::invalid("image", format!("{error}")))?;
         // Until the container is known by its record, what it is made of is in nobody's use.
-        let staying = self.images.stay().await;
-        let image = self.image_to_run(&reference, &config.image).await?;
+        let (mut staying, hold) = (self.images.stay().await, self.images.hold());
+        let (mut image, known) = match given {
+            Some(given) => given,
+            None => (self.image_to_run(&config.image).await?, Vec::new()),
+        };
+        if !image.unpacked || config.platform.as_ref().is_some_and(|asked| *asked != Platform::host()) {
+            // Unpacking takes too long for collections to wait for it.
+            drop(staying);
+            image = self.foreign_variant(image, &mut config, &hold).await?;
+            staying = self.images.stay().await;
+        }
         let image_digest = image.manifest_digest.clone();
         // Free ports that are chosen for it are nobody else's choice before its record says so.
         let is_to_choose =
             config.isolation.publish_all || config.ports.iter().any(|port| port.published == 0);
         let choice = if is_to_choose { Some(self.choosing_ports.lock().await) } else { None };
-        let record = self.prepare_record(config, image).await?;
+        let record = self.prepare_record(config, image, known).await?;
         check_size(&record)?;
         super::logging::policy(&record)?;
         let entry = self.reserve(record)?;
         drop(choice);
         self.images.touch(&image_digest);
-        drop(staying);
+        drop((staying, hold));
         let _work = entry.work.lock().await;
         if entry.live().removed {
             // Recovery came first, and took it for one whose maker is gone.
@@ -84,23 +97,41 @@ impl Inner {
         }
     }
 
-    /// The image of that name or id, which must be for this host.
-    async fn image_to_run(&self, reference: &Reference, text: &str) -> Result<Image, EngineError> {
-        let image = match self.images.get(reference).await? {
-            Some(image) => image,
+    /// The image of that name or id.
+    async fn image_to_run(&self, text: &str) -> Result<Image, EngineError> {
+        let reference: Reference =
+            text.parse().map_err(|error| EngineError::invalid("image", format!("{error}")))?;
+        match self.images.get(&reference).await? {
+            Some(image) => Ok(image),
             None => {
-                self.images.get_found(text).await?.ok_or_else(|| EngineError::NoSuchImage(text.to_owned()))?
+                self.images.get_found(text).await?.ok_or_else(|| EngineError::NoSuchImage(text.to_owned()))
             }
-        };
-        if !image.unpacked {
-            let (host, own) = (Platform::host(), image.config.platform());
-            let rule = format!("{text} is here for {own} only, this host is {host}: pull it again");
-            return Err(EngineError::invalid("image", rule));
         }
-        Ok(image)
     }
 
-    async fn prepare_record(&self, mut config: ContainerConfig, image: Image) -> Result<Record, EngineError> {
+    /// The variant for the platform that is asked for, or else the one that is here. One that is missing counts as a
+    /// missing image, so that clients pull it.
+    async fn foreign_variant(
+        &self,
+        image: Image,
+        config: &mut ContainerConfig,
+        hold: &Hold,
+    ) -> Result<Image, EngineError> {
+        let (name, platform) =
+            (&config.image, config.platform.get_or_insert_with(|| image.config.platform()));
+        platform.check_runnable().map_err(|why| {
+            EngineError::invalid("image", format!("{name} is here for {platform} only: {why}"))
+        })?;
+        let variant = self.images.variant_for(image, platform, hold).await?;
+        variant.ok_or_else(|| EngineError::NoSuchImage(format!("{name} ({platform})")))
+    }
+
+    async fn prepare_record(
+        &self,
+        mut config: ContainerConfig,
+        image: Image,
+        known: Vec<MountedImage>,
+    ) -> Result<Record, EngineError> {
         self.resolve_networks(&mut config)?;
         self.publish_exposed(&mut config, &image)?;
         if let NetworkMode::Container(other) = &mut config.isolation.namespaces.network {
@@ -112,19 +143,10 @@ impl Inner {
         take_from_image(&mut config, &image)?;
         config.log.get_or_insert_default();
         self.resolve_mounts(&mut config, &image)?;
-        let mounted = self.mounted_images(&config).await?;
+        let mounted = self.mounted_images(&config, known).await?;
         self.check_device_names(&config).await?;
         let command = command(&config, &image)?;
-        let wanted_user = if config.user.is_empty() { &image.config.user } else { &config.user };
-        let layers: Vec<_> =
-            image.layers.iter().rev().map(|layer| self.snapshots.layer_path(layer)).collect();
-        let (wanted, groups) = (wanted_user.clone(), config.isolation.groups.clone());
-        let identity = blocking(move || {
-            let mut identity = user::look_up(&layers, &wanted)?;
-            user::add_groups(&layers, &mut identity, &groups)?;
-            Ok(identity)
-        })
-        .await?;
+        let identity = self.identity(&config, &image).await?;
         let working_dir = working_dir(&config, &image)?;
         // What the caller gave was checked; what an image says and nobody knows is the default, as in Docker.
         let given = signal::parse(&config.isolation.stop_signal);
@@ -169,6 +191,20 @@ impl Inner {
             noted: false,
             config,
         })
+    }
+
+    /// Who runs its program: as the caller says, or else the image.
+    async fn identity(&self, config: &ContainerConfig, image: &Image) -> Result<user::Identity, EngineError> {
+        let wanted_user = if config.user.is_empty() { &image.config.user } else { &config.user };
+        let layers: Vec<_> =
+            image.layers.iter().rev().map(|layer| self.snapshots.layer_path(layer)).collect();
+        let (wanted, groups) = (wanted_user.clone(), config.isolation.groups.clone());
+        blocking(move || {
+            let mut identity = user::look_up(&layers, &wanted)?;
+            user::add_groups(&layers, &mut identity, &groups)?;
+            Ok(identity)
+        })
+        .await
     }
 
     /// Takes the name and a range of ids, in one step with becoming known.
@@ -265,9 +301,9 @@ pub(super) fn check(config: &ContainerConfig) -> Result<(), EngineError> {
         return Err(EngineError::invalid("limits", "a limit of 0 leaves nothing to run with"));
     }
     if config.hostname.len() > 63
-        || !config.hostname.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-.".contains(&byte))
+        || !config.hostname.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte))
     {
-        let rule = format!("{:?} is not one: at most 63 letters, digits, '-' and '.'", config.hostname);
+        let rule = format!("{:?} is not one: at most 63 letters, digits, '-', '_' and '.'", config.hostname);
         return Err(EngineError::invalid("hostname", rule));
     }
     for entry in &config.env {
@@ -311,7 +347,6 @@ fn check_restart(config: &ContainerConfig) -> Result<(), EngineError> {
     Err(EngineError::invalid("restart", rule))
 }
 
-/// A record that cannot be written cannot be undone either, so it is refused before anything exists.
 /// An image's health check and labels are its containers', too, whose own go over them.
 fn take_from_image(config: &mut ContainerConfig, image: &Image) -> Result<(), EngineError> {
     config.health = health(config.health.take(), image)?;
@@ -324,6 +359,7 @@ fn take_from_image(config: &mut ContainerConfig, image: &Image) -> Result<(), En
     Ok(())
 }
 
+/// A record that cannot be written cannot be undone either, so it is refused before anything exists.
 fn check_size(record: &Record) -> Result<(), EngineError> {
     let size = serde_json::to_vec(record).map_or(usize::MAX, |json| json.len());
     let most = MAX_VALUE - LATER;

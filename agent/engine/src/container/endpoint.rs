@@ -135,7 +135,10 @@ impl Inner {
 
     /// Lets others on its networks find a container by its names, and itself ask for theirs.
     pub(crate) fn join_names(&self, entry: &Entry) {
-        let names = entry.live().record.config.isolation.names.clone();
+        let mut names = entry.live().record.config.isolation.names.clone();
+        names
+            .links
+            .extend(entry.live().record.config.networks.iter().flat_map(|endpoint| endpoint.links.clone()));
         for endpoint in self.endpoints(entry) {
             let addresses = endpoint.ipv4.map(|net| net.addr().into()).into_iter();
             let addresses = addresses.chain(endpoint.ipv6.map(|net| net.addr().into())).collect();

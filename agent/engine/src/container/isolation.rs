@@ -26,6 +26,7 @@ mod seccomp;
 mod sysctl;
 mod ulimit;
 
+pub use agent_runtime::defaults::{MASKED_PATHS, READ_ONLY_PATHS};
 pub use confinement::{Confinement, Seccomp};
 pub use devices::{Device, Devices};
 pub use names::Names;

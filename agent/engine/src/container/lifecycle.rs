@@ -30,6 +30,8 @@ const DEFAULT_GRACE: Duration = Duration::from_secs(10);
 const AFTER_KILL: Duration = Duration::from_secs(30);
 
 pub(super) const SIGKILL: i32 = 9;
+/// SIGRTMAX.
+const LAST_SIGNAL: i32 = 64;
 
 type Timings = Vec<(String, u64)>;
 
@@ -98,6 +100,7 @@ impl Inner {
         self.tell_connected(entry);
         self.tell(entry, ContainerEventKind::Started);
         self.watch_health(entry, false);
+        self.collect(entry);
         // What the keeper holds decides at the next start, not this.
         self.put(&record, Durability::Volatile).await
     }
@@ -364,11 +367,12 @@ impl Inner {
 
     async fn signal(&self, entry: &Arc<Entry>, signal: i32) -> Result<(), EngineError> {
         let id = entry.id.clone();
+        // Before the end that it may bring. What is no signal is refused.
+        if (1..=LAST_SIGNAL).contains(&signal) {
+            self.tell(entry, ContainerEventKind::Killed { signal });
+        }
         match self.keeper.run(None, move |client: &mut Client| client.kill(&id, signal)).await? {
-            Ok(()) => {
-                self.tell(entry, ContainerEventKind::Killed { signal });
-                self.wake(entry).await
-            }
+            Ok(()) => self.wake(entry).await,
             Err(ClientError::Refused { kind: ErrorKind::Invalid, message }) => {
                 Err(EngineError::invalid("signal", message))
             }

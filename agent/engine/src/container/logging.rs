@@ -9,6 +9,7 @@ use regex::Regex;
 use serde::{Deserialize, Serialize};
 
 use super::ContainerConfig;
+use super::collector::{Collector, Plan, Source};
 use super::record::Record;
 use crate::EngineError;
 
@@ -25,7 +26,7 @@ const BUFFER: u64 = 1 << 20;
 const MOST_BUFFER: u64 = 256 << 20;
 
 const COMMON: &str =
-    "max-size, max-file, compress, mode, max-buffer-size, labels, labels-regex, env, env-regex and tag";
+    "max-size, max-file, compress, mode, max-buffer-size, labels, labels-regex, env, env-regex, tag";
 
 /// What is asked for of a container's log.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,9 @@ const COMMON: &str =
 pub struct Logging {
     /// In which form it is kept.
     pub driver: LogDriver,
+    /// Where it goes besides.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub collector: Option<Collector>,
     /// Docker's options, by name.
     pub options: BTreeMap<String, String>,
 }
@@ -43,24 +47,25 @@ impl Logging {
     /// # Errors
     /// When there is no such driver here. Options are judged when the container is made.
     pub fn new(driver: &str, options: BTreeMap<String, String>) -> Result<Logging, EngineError> {
+        let collector = Collector::named(driver);
         let driver = match driver {
             "" | "local" => LogDriver::Local,
             "json-file" => LogDriver::JsonFile,
             "none" => LogDriver::None,
-            "awslogs" | "etwlogs" | "fluentd" | "gcplogs" | "gelf" | "journald" | "logentries" | "splunk"
-            | "syslog" => {
-                let rule = format!(
-                    "{driver} is not taken: logs are kept in files of the host, from where a collector reads them; use json-file, \
-                     whose files every collector knows, or local or none"
-                );
-                return Err(EngineError::invalid("log driver", rule));
-            }
+            _ if collector.is_some() => LogDriver::Local,
             _ => {
-                let rule = format!("there is no {driver:?}; there are local, json-file and none");
+                let collectors = Collector::ALL.map(Collector::name).join(", ");
+                let rule = format!("there is no {driver:?}; there are local, json-file, none, {collectors}");
                 return Err(EngineError::invalid("log driver", rule));
             }
         };
-        Ok(Logging { driver, options })
+        Ok(Logging { driver, collector, options })
+    }
+
+    /// Docker's name of the driver.
+    #[must_use]
+    pub fn name(&self) -> String {
+        self.collector.map_or_else(|| self.driver.to_string(), |collector| collector.name().to_owned())
     }
 
     fn sizes(&self) -> Result<LogPolicy, EngineError> {
@@ -68,8 +73,13 @@ impl Logging {
         if let (LogDriver::None, Some(option)) = (self.driver, self.options.keys().next()) {
             return refuse(option, "the driver none keeps nothing, so it has no options");
         }
+        if let Some(Err((option, why))) = self.collector.map(|collector| collector.plan(&self.options)) {
+            return refuse(option, why);
+        }
+        let further = self.collector.map(Collector::options).unwrap_or_default();
         for (option, value) in &self.options {
             match option.as_str() {
+                option if further.contains(&option) => {}
                 "max-size" => policy.max_bytes = size(value)?,
                 "max-file" => policy.max_files = files(value)?,
                 "mode" => policy.buffer = self.buffer(value)?,
@@ -79,7 +89,10 @@ impl Logging {
                 }
                 "max-buffer-size" => {}
                 "labels" | "labels-regex" | "env" | "env-regex" | "tag" => {}
-                _ => return refuse(option, format!("there is no such option; there are {COMMON}")),
+                _ => {
+                    let all = [&[COMMON], further].concat().join(", ");
+                    return refuse(option, format!("there is no such option; there are {all}"));
+                }
             }
         }
         if policy.compress && policy.max_files < 2 {
@@ -108,6 +121,39 @@ pub(crate) fn compressed(config: &ContainerConfig) -> Option<(Layout, u32)> {
     Some((Layout::of(policy.driver)?, policy.max_files))
 }
 
+/// Labels and variables that are to stand in each record.
+fn chosen(record: &Record, logging: &Logging) -> Result<BTreeMap<String, String>, EngineError> {
+    let mut attributes = BTreeMap::new();
+    let labels = record.config.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+    select(&mut attributes, logging, ["labels", "labels-regex"], labels)?;
+    let variables = record.env.iter().filter_map(|entry| entry.split_once('='));
+    select(&mut attributes, logging, ["env", "env-regex"], variables)?;
+    Ok(attributes)
+}
+
+/// Where a container's lines go besides, and with what.
+///
+/// # Errors
+/// The first option that makes no sense.
+pub(crate) fn collection(record: &Record) -> Result<Option<(Plan, Source)>, EngineError> {
+    let logging = record.config.log.clone().unwrap_or_default();
+    let Some(collector) = logging.collector else { return Ok(None) };
+    let plan = collector.plan(&logging.options).or_else(|(option, why)| refuse(option, why))?;
+    let template = logging.options.get("tag").map_or("", String::as_str);
+    let source = Source {
+        host: nix::unistd::gethostname().unwrap_or_default().to_string_lossy().into_owned(),
+        id: record.id.clone(),
+        name: record.name.clone(),
+        image: record.config.image.clone(),
+        image_id: record.image_digest.clone(),
+        command: record.command.join(" "),
+        created_ms: record.created_at_ms,
+        tag: tag(if template.is_empty() { "{{.ID}}" } else { template }, record)?,
+        extra: chosen(record, &logging)?,
+    };
+    Ok(Some((plan, source)))
+}
+
 /// What the keeper is told to do.
 ///
 /// # Errors
@@ -115,11 +161,7 @@ pub(crate) fn compressed(config: &ContainerConfig) -> Option<(Layout, u32)> {
 pub(crate) fn policy(record: &Record) -> Result<LogPolicy, EngineError> {
     let logging = record.config.log.clone().unwrap_or_default();
     let mut policy = logging.sizes()?;
-    let mut attributes = BTreeMap::new();
-    let labels = record.config.labels.iter().map(|(key, value)| (key.as_str(), value.as_str()));
-    select(&mut attributes, &logging, ["labels", "labels-regex"], labels)?;
-    let variables = record.env.iter().filter_map(|entry| entry.split_once('='));
-    select(&mut attributes, &logging, ["env", "env-regex"], variables)?;
+    let mut attributes = chosen(record, &logging)?;
     if let Some(template) = logging.options.get("tag").filter(|template| !template.is_empty()) {
         attributes.insert("tag".to_owned(), tag(template, record)?);
     }
@@ -287,8 +329,10 @@ mod tests {
     #[test]
     fn what_is_not_taken_says_why() {
         for (driver, option, reason) in [
-            ("journald", ("", ""), "json-file"),
-            ("jsonfile", ("", ""), "local, json-file and none"),
+            ("awslogs", ("", ""), "awslogs-group"),
+            ("gelf", ("", ""), "gelf-address"),
+            ("syslog", ("gelf-address", "udp://a"), "syslog-address"),
+            ("jsonfile", ("", ""), "local, json-file, none"),
             ("none", ("max-size", "1m"), "keeps nothing"),
             ("local", ("compress", "maybe"), "neither true nor false"),
             ("local", ("mode", "fast"), "blocking and non-blocking"),
@@ -323,7 +367,7 @@ mod tests {
     fn labels_and_variables_are_chosen_by_name_or_expression() {
         let mut chosen = BTreeMap::new();
         let options = [("labels".to_owned(), "a,c".to_owned()), ("labels-regex".to_owned(), "^x".to_owned())];
-        let logging = Logging { driver: LogDriver::Local, options: options.into() };
+        let logging = Logging { options: options.into(), ..Logging::default() };
         let all = [("a", "1"), ("b", "2"), ("x1", "3"), ("ax", "4")];
         select(&mut chosen, &logging, ["labels", "labels-regex"], all.into_iter()).unwrap();
         assert_eq!(chosen.keys().collect::<Vec<_>>(), ["a", "x1"]);

@@ -176,13 +176,16 @@ impl Inner {
         image.ok_or_else(|| EngineError::NoSuchImage(mount.source.clone()))
     }
 
-    /// What the images to mount into a container are now.
+    /// What the images to mount into a container are now, with those that are known.
     pub(crate) async fn mounted_images(
         &self,
         config: &super::ContainerConfig,
+        mut mounted: Vec<MountedImage>,
     ) -> Result<Vec<MountedImage>, EngineError> {
-        let mut mounted = Vec::new();
         for mount in config.mounts.iter().filter(|mount| mount.kind == Kind::Image) {
+            if mounted.iter().any(|image| image.source == mount.source) {
+                continue;
+            }
             let image = self.image_to_mount(mount).await?;
             mounted.push(MountedImage {
                 source: mount.source.clone(),

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::record::Entry;
 use super::{ContainerConfig, PortMapping, Protocol};
@@ -10,9 +11,6 @@ use crate::EngineError;
 use crate::engine::Inner;
 use crate::image::Image;
 use crate::network::{NetworkError, PublishedPort};
-
-/// Where ports for `publish_all` are looked for, as in Docker.
-const EPHEMERAL: std::ops::RangeInclusive<u16> = 32_768..=60_999;
 
 /// Reads `80`, `80/tcp` or `53/udp`; what an image says otherwise exposes nothing.
 fn exposed(text: &str) -> Option<(u16, Protocol)> {
@@ -32,6 +30,9 @@ impl Inner {
     pub(crate) async fn publish(&self) -> Result<Vec<NetworkError>, EngineError> {
         // One at a time, so that an older set never replaces a newer one.
         let _turn = self.publishing.lock().await;
+        if self.awaits_services.load(Ordering::Relaxed) {
+            return Ok(Vec::new());
+        }
         let mut ports = self.plain_ports();
         let mut refused = Vec::new();
         for service in self.services().iter() {
@@ -72,10 +73,7 @@ impl Inner {
             return Err(NetworkError::PortOfService { ports }.into());
         }
         match self.plain_holder(port, but) {
-            Some(holder) => {
-                let rule = format!("{ports} is published by container {holder}");
-                Err(EngineError::invalid("ports", rule))
-            }
+            Some(container) => Err(NetworkError::PortOfContainer { ports, container }.into()),
             None => Ok(()),
         }
     }
@@ -113,7 +111,10 @@ impl Inner {
         }
         for index in 0..config.ports.len() {
             if config.ports[index].published == 0 {
-                config.ports[index].published = self.free_ports(&config.ports, config.ports[index])?;
+                let wanted = config.ports[index];
+                let published = self.free_ports(&config.ports, wanted)?;
+                let among = wanted.among.or(Some(PortMapping::ANY));
+                config.ports[index] = PortMapping { published, among, ..wanted };
             }
         }
         Ok(())
@@ -129,7 +130,7 @@ impl Inner {
                 && !self.services().iter().any(|service| service.host_ports().conflicts(&ports))
                 && self.network.check_port(ports).is_ok()
         };
-        let (first, end) = wanted.among.unwrap_or((*EPHEMERAL.start(), *EPHEMERAL.end()));
+        let (first, end) = wanted.among.unwrap_or(PortMapping::ANY);
         let last = end.saturating_sub(wanted.count - 1);
         (first..=last).find(is_free).ok_or_else(|| {
             let rule = format!(

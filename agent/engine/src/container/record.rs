@@ -4,7 +4,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::net::UnixStream;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_runtime::keeper::Exit;
 use serde::{Deserialize, Serialize};
@@ -15,6 +15,7 @@ use super::memory_file::MemoryFile;
 use super::restart::Restarts;
 use super::user::Identity;
 use super::{Container, ContainerConfig, ContainerState};
+use crate::counted::{Counted, Guard};
 use crate::snapshot::{DiffId, IdRange, Mounts};
 use crate::{EngineConfig, EngineError};
 
@@ -151,8 +152,17 @@ pub(crate) struct Entry {
     pub(crate) id: String,
     /// Held by whoever changes the container on the host.
     pub(crate) work: tokio::sync::Mutex<()>,
-    live: Mutex<Live>,
+    live: Counted<Live>,
     state: watch::Sender<ContainerState>,
+    shown: Mutex<Option<Shown>>,
+}
+
+/// A container as callers were last shown it.
+#[derive(Debug)]
+struct Shown {
+    container: Arc<Container>,
+    /// Changes of itself and of the networks until then.
+    changes: (u64, u64),
 }
 
 /// What changes about a container.
@@ -209,7 +219,7 @@ impl Entry {
         Entry {
             id: record.id.clone(),
             work: tokio::sync::Mutex::default(),
-            live: Mutex::new(Live {
+            live: Counted::new(Live {
                 record,
                 mounts: None,
                 pid: None,
@@ -223,12 +233,12 @@ impl Entry {
                 removed: false,
             }),
             state: watch::Sender::new(state),
+            shown: Mutex::default(),
         }
     }
 
-    /// Data behind this lock is valid between any two statements.
-    pub(crate) fn live(&self) -> MutexGuard<'_, Live> {
-        self.live.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn live(&self) -> Guard<'_, Live> {
+        self.live.lock()
     }
 
     pub(crate) fn state(&self) -> ContainerState {
@@ -248,6 +258,23 @@ impl Entry {
 
     pub(crate) fn watch(&self) -> watch::Receiver<ContainerState> {
         self.state.subscribe()
+    }
+
+    /// As callers see it: made anew by `complete` only if it or the networks, which have changed `networks` times, have
+    /// changed since the last time.
+    pub(crate) fn shown(
+        &self,
+        networks: u64,
+        complete: impl FnOnce(Container) -> Container,
+    ) -> Arc<Container> {
+        let changes = (self.live.changes(), networks);
+        let last = || self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(shown) = last().as_ref().filter(|shown| shown.changes == changes) {
+            return Arc::clone(&shown.container);
+        }
+        let container = Arc::new(complete(self.container()));
+        *last() = Some(Shown { container: Arc::clone(&container), changes });
+        container
     }
 
     pub(crate) fn container(&self) -> Container {

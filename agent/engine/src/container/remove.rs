@@ -55,6 +55,7 @@ impl Inner {
         if entry.live().removed {
             return Ok(());
         }
+        self.collected(&entry.id).await;
         let record = entry.change(|live| {
             // What was only begun for it goes too.
             live.record.config.remove_volumes |= live.record.phase == Phase::Making;

@@ -116,7 +116,7 @@ fn environment(defaults: &[String], record: &Record) -> Vec<String> {
     if record.config.terminal {
         own.push("TERM=xterm".to_owned());
     }
-    merge_environment(&[defaults, &own, &record.env])
+    merge_environment(&[defaults, &own, &record.env, &record.config.secret_env])
 }
 
 /// Merges `NAME=value` lists; a later value takes the place of an earlier one, and a name alone takes it away.

@@ -74,7 +74,7 @@ impl Inner {
 }
 
 /// What `/proc/PID/net/dev` says of the container `id`'s first process.
-fn devices_of(pid: i32, id: &str) -> Option<String> {
+pub(super) fn devices_of(pid: i32, id: &str) -> Option<String> {
     let read = |file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok();
     let devices = read("net/dev")?;
     // Read last: a number that is another process's by now is not the container's.

@@ -1,4 +1,4 @@
-//! What a person should know about a container that was just made, and only its image tells.
+//! What a person should know about a container that was just made, and only its image or its host tells.
 
 use super::Engine;
 use crate::container::create::blocking;
@@ -8,6 +8,7 @@ impl Engine {
     /// Sentences for whoever made the container; none for most.
     pub async fn advice(&self, container: &str) -> Vec<String> {
         let Ok(entry) = self.inner.resolve(container) else { return Vec::new() };
+        let mut advice = Vec::from_iter(self.inner.host.warning(&entry.live().record.config));
         let (is_plain_user, layers) = {
             let live = entry.live();
             let record = &live.record;
@@ -15,16 +16,16 @@ impl Engine {
             (record.identity.uid != 0 && stays, record.layers.clone())
         };
         if !is_plain_user {
-            return Vec::new();
+            return advice;
         }
         let layers =
             layers.iter().rev().map(|layer| self.inner.snapshots.layer_path(layer)).collect::<Vec<_>>();
-        match blocking(move || Ok(user::has_sudo(&layers))).await {
-            Ok(true) => vec![
+        if let Ok(true) = blocking(move || Ok(user::has_sudo(&layers))).await {
+            advice.push(
                 "its user cannot become root by the image's sudo; add --security-opt no-new-privileges=false if that is needed"
                     .to_owned(),
-            ],
-            _ => Vec::new(),
+            );
         }
+        advice
     }
 }

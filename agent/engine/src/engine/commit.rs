@@ -12,14 +12,14 @@ use crate::container::create::blocking;
 use crate::container::record::Entry;
 use crate::content::Digest;
 use crate::files::changes::{self, Layers};
-use crate::files::{Change, FilesError, layer};
+use crate::files::{Change, FilesError, Rewrite, layer};
 use crate::image::{NewImage, Platform, PullError, Reference};
 
 /// How an image is made of a container.
 #[derive(Debug, Clone)]
 pub struct CommitOptions {
-    /// The name it gets.
-    pub image: Reference,
+    /// The name it gets, if any.
+    pub image: Option<Reference>,
     /// Who made it; may be empty.
     pub author: String,
     /// What for; may be empty.
@@ -29,6 +29,11 @@ pub struct CommitOptions {
     pub changes: Vec<String>,
     /// Hold the container still while it is copied.
     pub pause: bool,
+}
+
+/// A name for people, of an image that may have none.
+fn name_of(image: Option<&Reference>) -> String {
+    image.map_or_else(|| "<none>".to_owned(), ToString::to_string)
 }
 
 impl Engine {
@@ -49,7 +54,8 @@ impl Engine {
     pub async fn commit(&self, container: &str, options: CommitOptions) -> Result<Digest, EngineError> {
         self.inner.check_open()?;
         let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        let (id, comment, name) = (entry.id.clone(), options.comment.clone(), options.image.to_string());
+        let (id, comment, name) =
+            (entry.id.clone(), options.comment.clone(), name_of(options.image.as_ref()));
         let work = |caller| async move {
             let made = inner.commit(&entry, options, caller).await;
             if made.is_err() {
@@ -67,7 +73,7 @@ impl Engine {
 
 impl Inner {
     /// Where a container's layers are, and which ids are its own.
-    async fn layers_of(
+    pub(super) async fn layers_of(
         &self,
         entry: &Entry,
     ) -> Result<(crate::snapshot::Mounts, crate::snapshot::IdRange), EngineError> {
@@ -96,7 +102,7 @@ impl Inner {
         let base =
             record.image_digest.parse().map_err(|_| EngineError::NoSuchImage(record.config.image.clone()))?;
         let new = NewImage {
-            name: Some(options.image.clone()),
+            name: options.image.clone(),
             base: Some(base),
             platform: Platform::host(),
             created: jiff::Timestamp::now(),
@@ -107,12 +113,13 @@ impl Inner {
         let edit = move |config: &mut serde_json::Map<String, serde_json::Value>| {
             configure(config, &record, &instructions);
         };
-        let image = options.image.to_string();
+        let image = name_of(options.image.as_ref());
         let write = move |sink: &mut dyn Write| {
             let refuse = |reason: String| PullError::Import { image: image.clone(), reason };
             let layers =
                 Layers::open(&mounts.lower).map_err(|fault: FilesError| refuse(fault.to_string()))?;
-            layer::write(&mounts.upper, &layers, ids, sink).map_err(|fault| refuse(fault.to_string()))?;
+            layer::write(&mounts.upper, &layers, ids, Rewrite::default(), sink)
+                .map_err(|fault| refuse(fault.to_string()))?;
             Ok(())
         };
         let paused = options.pause && entry.state() == ContainerState::Running;

@@ -14,7 +14,7 @@ pub struct DiskUsage {
     /// Images.
     pub images: Space,
     /// Containers, and bytes that each has written.
-    pub containers: Vec<(Container, u64)>,
+    pub containers: Vec<(Arc<Container>, u64)>,
     /// Volumes, and bytes of the files in each; of one that is not a directory of the engine, zero.
     pub volumes: Vec<(VolumeInUse, u64)>,
 }

@@ -42,8 +42,8 @@ impl Engine {
     }
 
     /// Copies what is under `path` out of a container: first what it is, then an archive, whose first entry is called
-    /// `name` (empty: as the last part of the path). Large holes in files are left out as PAX 1.0 does it. Dropping the
-    /// answers ends the copy.
+    /// `name` (empty: as the last part of the path). With `sparse` large holes in files are left out as PAX 1.0 does it,
+    /// which not every reader knows. Dropping the answers ends the copy.
     ///
     /// # Errors
     /// When there is no such container; all else is in the answers.
@@ -53,43 +53,20 @@ impl Engine {
         path: Vec<u8>,
         follow: bool,
         name: Vec<u8>,
+        sparse: bool,
     ) -> Result<CopySteps, EngineError> {
         self.used(container, "archive-path", Vec::new())?;
-        self.copy(container, Work::Read { path, follow, name, sparse: true }, None)
+        self.copy(container, Work::Read { path, follow, name, sparse }, None)
     }
 
-    /// As [`Engine::read_files`], for a reader that knows no sparse files.
-    ///
-    /// # Errors
-    /// As [`Engine::read_files`].
-    pub fn read_files_in_full(
-        &self,
-        container: &str,
-        path: Vec<u8>,
-        follow: bool,
-        name: Vec<u8>,
-    ) -> Result<CopySteps, EngineError> {
-        self.used(container, "archive-path", Vec::new())?;
-        self.copy(container, Work::Read { path, follow, name, sparse: false }, None)
-    }
-
-    /// The merged tree of a container as an archive, without what is mounted on it. Large holes in files are left out as PAX
-    /// 1.0 does it.
+    /// The merged tree of a container as an archive, without what is mounted on it. `sparse` is as for
+    /// [`Engine::read_files`].
     ///
     /// # Errors
     /// When there is no such container; all else is in the answers.
-    pub fn export(&self, container: &str) -> Result<CopySteps, EngineError> {
+    pub fn export(&self, container: &str, sparse: bool) -> Result<CopySteps, EngineError> {
         self.used(container, "export", Vec::new())?;
-        self.copy(container, Work::Export { sparse: true }, None)
-    }
-
-    /// As [`Engine::export`], for a reader that knows no sparse files.
-    ///
-    /// # Errors
-    /// As [`Engine::export`].
-    pub fn export_in_full(&self, container: &str) -> Result<CopySteps, EngineError> {
-        self.used(container, "export", Vec::new())?;
-        self.copy(container, Work::Export { sparse: false }, None)
+        self.copy(container, Work::Export { sparse }, None)
     }
 
     /// Unpacks an archive, plain or compressed with gzip, into the directory `path` of a container. What is made

@@ -10,6 +10,7 @@ use agent_runtime::keeper::client::Event;
 use tokio::sync::{broadcast, mpsc};
 
 use super::boot::{self, Boots};
+use super::collect::Collecting;
 use super::housekeeping;
 use super::{EVENTS, Engine, Inner};
 use crate::config::private_dir;
@@ -76,7 +77,9 @@ impl Engine {
         let (network, networks, dns) = open_networks(&config, &records, told.clone()).await?;
         let entries: BTreeMap<_, _> =
             known.into_iter().map(|(id, record)| (id, Arc::new(Entry::new(record)))).collect();
+        let awaits_services = AtomicBool::new(config.services_follow);
         let inner = Arc::new(Inner {
+            awaits_services,
             keeper: Keeper::new(&config),
             attestor: Arc::default(),
             host,
@@ -93,6 +96,8 @@ impl Engine {
             entries: Mutex::new(entries),
             services: Mutex::default(),
             execs: Execs::default(),
+            collecting: Collecting::default(),
+            build_locks: super::locks::Locks::default(),
             publishing: tokio::sync::Mutex::default(),
             choosing_ports: tokio::sync::Mutex::default(),
             events: broadcast::Sender::new(EVENTS),
@@ -183,6 +188,10 @@ impl Inner {
             tracing::warn!(error = %refused, "a port of a running container is not published");
         }
         self.watch_senders().await?;
+        // Also of those that ended meanwhile, which may have lines left.
+        let entries: Vec<_> = self.entries().values().cloned().collect();
+        entries.iter().for_each(|entry| self.collect(entry));
+        self.drop_steps();
         self.resume().await?;
         tokio::spawn(housekeeping::keep(Arc::downgrade(self), self.images.garbage(), self.config.image_gc));
         self.boots.remember(&boot::id()).await?;

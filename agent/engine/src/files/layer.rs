@@ -9,7 +9,7 @@ use rustix::fs::FileType;
 
 use super::Copied;
 use super::changes::{Layers, Seen, check_data, walk};
-use super::pack::{Owners, PackError, Packer};
+use super::pack::{Change as Rewrite, Owners, PackError, Packer};
 use crate::snapshot::IdRange;
 
 /// Writes the layer into `sink`, and answers that. What the container changes meanwhile may be in it or not.
@@ -17,9 +17,11 @@ pub(crate) fn write<W: Write>(
     upper: &Path,
     layers: &Layers,
     ids: IdRange,
+    change: Rewrite,
     sink: W,
 ) -> Result<(W, Copied), PackError> {
     let mut packer = Packer::new(sink, Owners::Of(ids));
+    packer.change = change;
     walk(upper, |path, seen| match seen {
         // Of what the image does not have there is nothing to hide.
         Seen::Gone if layers.has(path) => packer.marker(&whiteout(path)),
@@ -82,7 +84,7 @@ mod tests {
             assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
             let layers = Layers::open(&[target.path().join("lower")]).unwrap();
             let ids = IdRange { base: 0, size: 65_536, large: false };
-            let written = write(&target.path().join("upper"), &layers, ids, Vec::new());
+            let written = write(&target.path().join("upper"), &layers, ids, Rewrite::default(), Vec::new());
             match written {
                 Ok(_) => assert_eq!(word, "", "{options}"),
                 Err(fault) => {

@@ -62,11 +62,46 @@ pub(crate) enum PackError {
     Sink(#[from] io::Error),
 }
 
+/// What becomes of a thing on its way into an archive; `Default` leaves it as it is.
+#[derive(Debug, Clone, Default)]
+pub struct Change {
+    /// Owner and group of everything.
+    pub owner: Option<(u32, u32)>,
+    /// Permissions: the bits to set, of what they were and whether it is a directory.
+    pub mode: Option<fn(&str, u32, bool) -> u32>,
+    /// What that function is told.
+    pub mode_text: String,
+    /// Seconds since 1970: what is younger gets this time.
+    pub latest: Option<i64>,
+    /// Everything gets the time 0: to compare content.
+    pub timeless: bool,
+}
+
+impl Change {
+    fn apply(&self, entry: &mut Entry<'_>) {
+        if let Some((uid, gid)) = self.owner {
+            (entry.uid, entry.gid) = (uid, gid);
+        }
+        let kind = FileType::from_raw_mode(entry.mode);
+        if let Some(change) = self.mode.filter(|_| kind != FileType::Symlink) {
+            let bits = change(&self.mode_text, entry.mode & 0o7777, kind == FileType::Directory);
+            entry.mode = entry.mode & !0o7777 | bits & 0o7777;
+        }
+        if let Some(latest) = self.latest.filter(|latest| entry.mtime.0 >= *latest) {
+            entry.mtime = (latest, 0);
+        }
+        if self.timeless {
+            entry.mtime = (0, 0);
+        }
+    }
+}
+
 /// Writes things and trees into one archive.
 #[derive(Debug)]
 pub(crate) struct Packer<W: Write> {
     writer: Writer<W>,
     owners: Owners,
+    pub(crate) change: Change,
     links: HashMap<(u64, u64), Vec<u8>>,
     remembered: usize,
     /// Bytes of holes that may still be written as zeros.
@@ -86,7 +121,8 @@ struct Level {
 impl<W: Write> Packer<W> {
     pub(crate) fn new(sink: W, owners: Owners) -> Self {
         let (writer, links) = (Writer::new(sink), HashMap::new());
-        Packer { writer, owners, links, remembered: 0, zeros: ZEROS, copied: Copied::default() }
+        let (change, copied) = (Change::default(), Copied::default());
+        Packer { writer, owners, change, links, remembered: 0, zeros: ZEROS, copied }
     }
 
     /// For a reader that knows no sparse files: all holes are written as zeros.
@@ -174,6 +210,7 @@ impl<W: Write> Packer<W> {
             mtime: mtime(stat),
             ..Entry::default()
         };
+        self.change.apply(&mut entry);
         let xattrs = if matches!(kind, FileType::RegularFile | FileType::Directory) {
             xattrs(fd, self.owners).map_err(failed)?
         } else {
@@ -236,6 +273,39 @@ impl<W: Write> Packer<W> {
         }
         self.copied.entries += 1;
         self.copied.bytes += entry.size;
+        Ok(())
+    }
+
+    /// Writes a directory that is no copy of another one.
+    pub(crate) fn directory(
+        &mut self,
+        path: &[u8],
+        mode: u32,
+        owner: (u32, u32),
+        mtime: (i64, u32),
+    ) -> io::Result<()> {
+        let path = [path, b"/"].concat();
+        let mut entry = Entry { path: &path, mode, uid: owner.0, gid: owner.1, mtime, ..Entry::default() };
+        entry.mtime = if self.change.timeless { (0, 0) } else { entry.mtime };
+        self.writer.entry(EntryType::Directory, &entry, io::empty())?;
+        self.copied.entries += 1;
+        Ok(())
+    }
+
+    /// Writes a file of these bytes.
+    pub(crate) fn text(
+        &mut self,
+        path: &[u8],
+        mode: u32,
+        mtime: (i64, u32),
+        content: &[u8],
+    ) -> io::Result<()> {
+        let size = content.len() as u64;
+        let mut entry = Entry { path, mode: 0o100_000 | mode, mtime, size, ..Entry::default() };
+        self.change.apply(&mut entry);
+        self.writer.entry(EntryType::Regular, &entry, content)?;
+        self.copied.entries += 1;
+        self.copied.bytes += size;
         Ok(())
     }
 

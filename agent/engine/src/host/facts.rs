@@ -18,6 +18,8 @@ pub(super) struct Facts {
     pub(super) swap: Option<bool>,
     pub(super) weights: Option<bool>,
     pub(super) real_time: Option<bool>,
+    /// The kernel takes soft limits of memory and forgets them, as new ones do in version 1.
+    pub(super) ignores_reservations: bool,
     /// Most of them.
     pub(super) user_namespaces: u64,
     /// What was tried with layers in the data directory.
@@ -46,12 +48,12 @@ impl Facts {
         hierarchies: &[(String, Vec<String>)],
         trial: Trial,
     ) -> Facts {
-        let group_has = |controller: &str, names: &[&str]| {
+        let root = |controller: &str| {
             let of =
                 |(_, controllers): &&(String, Vec<String>)| controllers.iter().any(|one| one == controller);
-            let mount = hierarchies.iter().find(of).map(|(point, _)| point.as_str())?;
-            in_a_group(Path::new(mount), controller, names)
+            hierarchies.iter().find(of).map(|(point, _)| Path::new(point))
         };
+        let group_has = |controller: &str, names: &[&str]| in_a_group(root(controller)?, controller, names);
         let mut modules: BTreeSet<String> =
             text("/sys/kernel/security/lsm").trim().split(',').map(str::to_owned).collect();
         // Without securityfs these two still show themselves.
@@ -68,6 +70,8 @@ impl Facts {
             weights: group_has("blkio", &["blkio.weight", "blkio.bfq.weight"])
                 .or_else(|| group_has("io", &["io.weight", "io.bfq.weight"])),
             real_time: group_has("cpu", &["cpu.rt_runtime_us"]),
+            ignores_reservations: root("memory").and_then(|root| try_in_a_group(root, forgets_soft_limit))
+                == Some(true),
             user_namespaces: text("/proc/sys/user/max_user_namespaces").trim().parse().unwrap_or(0),
             trial,
             counts_descriptors: fs::metadata("/proc/self/fd").is_ok_and(|found| found.len() > 0),
@@ -102,10 +106,22 @@ fn in_a_group(root: &Path, controller: &str, names: &[&str]) -> Option<bool> {
     if has(root) {
         return Some(true);
     }
+    try_in_a_group(root, |group| {
+        let told = fs::read_to_string(group.join("cgroup.controllers"));
+        told.map_or(true, |controllers| has_word(&controllers, controller)).then(|| has(group))
+    })
+}
+
+fn forgets_soft_limit(group: &Path) -> Option<bool> {
+    let (file, bytes) = (group.join("memory.soft_limit_in_bytes"), "1048576");
+    fs::write(&file, bytes).ok()?;
+    Some(fs::read_to_string(&file).ok()?.trim() != bytes)
+}
+
+fn try_in_a_group(root: &Path, attempt: impl FnOnce(&Path) -> Option<bool>) -> Option<bool> {
     let group = root.join(format!("roadstead-look-{}", std::process::id()));
     fs::create_dir(&group).ok()?;
-    let told = fs::read_to_string(group.join("cgroup.controllers"));
-    let found = told.map_or(true, |controllers| has_word(&controllers, controller)).then(|| has(&group));
+    let found = attempt(&group);
     // Nobody else knows of it, and a group that stayed would be empty.
     let _gone = fs::remove_dir(&group);
     found

@@ -81,7 +81,8 @@ pub(super) async fn collect(
     let _alone = inner.collecting.lock().await;
     let _collecting = inner.leases.collecting();
     let things = {
-        let (records, awaited) = (inner.store.records().await?, inner.unfinished.kept().await?);
+        let (records, mut awaited) = (inner.store.records().await?, inner.unfinished.kept().await?);
+        awaited.extend(inner.builds.kept().await?);
         let inner = Arc::clone(inner);
         tokio::task::spawn_blocking(move || candidates(&inner, &records, awaited, &scope)).await??
     };

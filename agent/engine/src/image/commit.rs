@@ -108,7 +108,7 @@ fn build(
 }
 
 /// Configuration and layers of the image below, which must be whole.
-fn below(
+pub(super) fn below(
     inner: &Inner,
     new: &NewImage,
     lease: &Lease,
@@ -156,7 +156,7 @@ fn digest_of(value: Option<&Value>) -> Option<Digest> {
 }
 
 /// An OCI manifest names its layers in OCI's words.
-fn rename_type(layer: &mut Value) {
+pub(super) fn rename_type(layer: &mut Value) {
     let renamed = match layer.get("mediaType").and_then(Value::as_str) {
         Some("application/vnd.docker.image.rootfs.diff.tar.gzip") => GZIP_LAYER,
         Some("application/vnd.docker.image.rootfs.diff.tar") => OWN_LAYER,
@@ -169,7 +169,7 @@ fn rename_type(layer: &mut Value) {
 
 /// Streams the layer into the content store, then unpacks it from there. Answers its digest, its diff id and the bytes it
 /// has there.
-fn take_in(
+pub(super) fn take_in(
     inner: &Inner,
     write: impl FnOnce(&mut dyn Write) -> Result<(), PullError>,
     lease: &Lease,

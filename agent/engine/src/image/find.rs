@@ -20,7 +20,8 @@ pub struct Found {
 
 impl Found {
     /// All its names.
-    pub(super) fn names(&self) -> Vec<Reference> {
+    #[must_use]
+    pub fn names(&self) -> Vec<Reference> {
         self.records.iter().filter_map(|record| record.name.clone()).collect()
     }
 

@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use super::manifest::host_architecture;
 
+mod emulation;
+
 /// A platform: `linux/amd64`, `linux/arm64/v8`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Platform {
@@ -85,6 +87,7 @@ impl FromStr for Platform {
         };
         let parts: Vec<&str> = text.split('/').collect();
         let (os, architecture, variant) = match parts.as_slice() {
+            ["linux"] => return Ok(Self::host()),
             [architecture] => ("linux", *architecture, ""),
             [os, architecture] => (*os, *architecture, ""),
             [os, architecture, variant] if word(variant) => (*os, *architecture, *variant),

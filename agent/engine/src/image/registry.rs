@@ -8,7 +8,7 @@
 //! How the registries of the world differ from each other and from the specification is in `tests/hosted`: one table each,
 //! with sources.
 //!
-//! Deliberately absent: lists of repositories, foreign layer URLs, and cookies.
+//! Deliberately absent: foreign layer URLs, and cookies.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -32,6 +32,7 @@ use super::{PullError, Reference};
 
 pub use self::credentials::Credentials;
 pub(super) use self::manifest::Fetched;
+pub use self::search::FoundRepository;
 pub use self::settings::{RegistrySettings, SettingsError};
 pub(super) use self::upload::{Brought, Sent};
 
@@ -49,6 +50,7 @@ mod referrers;
 mod refusal;
 mod retry;
 mod scheme;
+mod search;
 mod self_signed;
 mod settings;
 mod tags;
@@ -161,6 +163,17 @@ impl Registry {
     /// Every tag of the image's repository.
     pub(super) async fn tags(&self, access: Access<'_>) -> Result<Vec<Reference>, PullError> {
         tags::list(self, access).await
+    }
+
+    /// At most so many repositories of a registry that have to do with `term`.
+    pub(super) async fn search(
+        &self,
+        name: &str,
+        term: &str,
+        most: usize,
+        login: Option<&Credentials>,
+    ) -> Result<Vec<FoundRepository>, PullError> {
+        search::search(self, name, term, most, login).await
     }
 
     /// Brings a blob of the content store there.

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentStore, Digest};
+use crate::counted::Counted;
 use crate::records::{Batch, Durability, Records, Table};
 use crate::snapshot::DiffId;
 
@@ -85,6 +86,8 @@ pub(super) struct ImageStore {
     records: Records,
     table: Table,
     content: Arc<dyn ContentStore>,
+    /// The images as they were listed last. Each change of a record empties it.
+    listed: Counted<Option<Vec<Arc<Image>>>>,
     /// Held by who reads records to write others.
     writing: tokio::sync::Mutex<()>,
 }
@@ -95,6 +98,7 @@ impl ImageStore {
             records: records.clone(),
             table: records.table("images"),
             content,
+            listed: Counted::default(),
             writing: tokio::sync::Mutex::default(),
         }
     }
@@ -107,13 +111,22 @@ impl ImageStore {
     }
 
     /// The images that have a name and can be run, or could be elsewhere.
-    pub(super) async fn list(&self) -> Result<Vec<Image>, PullError> {
+    pub(super) async fn list(&self) -> Result<Vec<Arc<Image>>, PullError> {
+        let before = self.listed.changes();
+        if let Some(images) = self.listed.lock().as_ref() {
+            return Ok(images.clone());
+        }
         let mut images = Vec::new();
         for record in self.records().await? {
             if let Some(name) = record.name.clone().filter(|_| !record.layers.is_empty()) {
-                images.push(self.load(name, record).await?);
+                images.push(Arc::new(self.load(name, record).await?));
             }
         }
+        let mut listed = self.listed.lock();
+        if self.listed.changes() == before {
+            *listed = Some(images.clone());
+        }
+        drop(listed);
         Ok(images)
     }
 
@@ -175,8 +188,14 @@ impl ImageStore {
             batch.put(&self.table, &other.key(), &other)?;
         }
         batch.put(&self.table, &record.key(), &record)?;
-        self.records.commit(batch, Durability::Synced).await?;
+        self.commit(batch).await?;
         Ok(record)
+    }
+
+    async fn commit(&self, batch: Batch) -> Result<(), PullError> {
+        let committed = self.records.commit(batch, Durability::Synced).await;
+        *self.listed.lock() = None;
+        Ok(committed?)
     }
 
     /// Forgets these. With the guard.
@@ -184,7 +203,7 @@ impl ImageStore {
         let mut batch = Batch::default();
         let keys: BTreeSet<String> = records.iter().map(ImageRecord::key).collect();
         keys.iter().for_each(|key| batch.delete(&self.table, key));
-        Ok(self.records.commit(batch, Durability::Synced).await?)
+        self.commit(batch).await
     }
 
     pub(super) async fn load(&self, name: Reference, record: ImageRecord) -> Result<Image, PullError> {

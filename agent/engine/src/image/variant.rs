@@ -52,6 +52,20 @@ impl Run {
     pub(super) fn diff_ids(&self) -> Vec<DiffId> {
         self.layers.iter().map(|layer| layer.diff_id.clone()).collect()
     }
+
+    /// Unpacks those of its layers that are not unpacked yet. Blocking.
+    pub(super) fn unpack(
+        &self,
+        inner: &Inner,
+        caller: &Caller,
+        told: &dyn Fn(&Layer),
+    ) -> Result<(), PullError> {
+        for layer in self.layers.iter().filter(|layer| !inner.snapshots.has_layer(&layer.diff_id)) {
+            told(layer);
+            super::pull::unpack_stored(inner, layer, caller)?;
+        }
+        Ok(())
+    }
 }
 
 /// Reads a manifest and its configuration strictly; both must be here.
@@ -187,9 +201,5 @@ pub(super) fn unpack(
     let Some(run) = choose(&variants, &Platform::host()).and_then(|variant| variant.run.as_ref()) else {
         return Ok(());
     };
-    for layer in run.layers.iter().filter(|layer| !inner.snapshots.has_layer(&layer.diff_id)) {
-        told(layer);
-        super::pull::unpack_stored(inner, layer, caller)?;
-    }
-    Ok(())
+    run.unpack(inner, caller, told)
 }

@@ -28,6 +28,14 @@ pub enum NetworkError {
         /// What was wanted of the host.
         ports: HostPorts,
     },
+    /// The port belongs to another container that runs.
+    #[error("port {ports} is published by container {container}")]
+    PortOfContainer {
+        /// What was wanted of the host.
+        ports: HostPorts,
+        /// The name of the other one.
+        container: String,
+    },
     /// The port could not be held for a reason other than being in use.
     #[error("port {ports} cannot be held on this host")]
     PortHold {
@@ -77,6 +85,14 @@ pub enum NetworkError {
     Permanent {
         /// Its name.
         name: String,
+    },
+    /// The container is on it.
+    #[error("container {container} is on network {network} already")]
+    Joined {
+        /// Its name.
+        container: String,
+        /// The network's.
+        network: String,
     },
     /// Containers are on it.
     #[error(

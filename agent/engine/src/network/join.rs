@@ -86,7 +86,11 @@ impl Networks {
     /// # Errors
     /// [`NetworkError::Rule`] with what cannot be.
     pub(crate) fn check(&self, entry: &Entry, wanted: &EndpointSpec) -> Result<(), NetworkError> {
-        if let Some(unknown) = wanted.options.keys().find(|name| *name != INTERFACE_NAME) {
+        if let Some(unknown) = wanted
+            .options
+            .keys()
+            .find(|name| *name != INTERFACE_NAME && !super::spec::is_foreign_option(name))
+        {
             return Err(entry.refused(format!("option {unknown:?} is unknown; known is {INTERFACE_NAME}")));
         }
         if let Some(name) = wanted.options.get(INTERFACE_NAME) {
@@ -109,7 +113,7 @@ impl Networks {
     /// Takes away the interfaces on networks that are not among these.
     async fn take_off(&self, container: &str, stay: &[Arc<Entry>]) -> Result<(), NetworkError> {
         let surplus: Vec<Held> = {
-            let mut joined = guard(&self.inner.joined);
+            let mut joined = self.inner.joined.lock();
             let held = joined.entry(container.to_owned()).or_default();
             if held.is_empty() {
                 held.extend(self.on_default(container));
@@ -167,7 +171,7 @@ impl Networks {
         spared: &BTreeSet<IpAddr>,
     ) -> Result<(), NetworkError> {
         let is_there = |held: &Vec<Held>| held.iter().any(|held| held.interface.network == entry.id);
-        if guard(&self.inner.joined).get(container).is_some_and(is_there) {
+        if self.inner.joined.lock().get(container).is_some_and(is_there) {
             return Ok(());
         }
         let is_default = entry.is_permanent();
@@ -190,7 +194,7 @@ impl Networks {
                 (leases.iter().map(Lease::address).collect(), leases)
             }
         };
-        let mut joined = guard(&self.inner.joined);
+        let mut joined = self.inner.joined.lock();
         let held = joined.entry(container.to_owned()).or_default();
         let is_free = |name: &String| !held.iter().any(|held| held.interface.name == *name);
         let name = match spec.options.get(INTERFACE_NAME) {
@@ -216,7 +220,7 @@ impl Networks {
 
     /// The interfaces of a container in the order of its networks; writes them down.
     fn in_order(&self, container: &str, entries: &[Arc<Entry>]) -> Result<Vec<Interface>, NetworkError> {
-        if let Some(held) = guard(&self.inner.joined).get_mut(container) {
+        if let Some(held) = self.inner.joined.lock().get_mut(container) {
             held.sort_by_key(|held| entries.iter().position(|entry| entry.id == held.interface.network));
         }
         self.note(container)?;
@@ -229,7 +233,7 @@ impl Networks {
 
     /// The interfaces of a container, if it is on more than the default network.
     pub(crate) fn interfaces(&self, container: &str) -> Vec<Interface> {
-        let joined = guard(&self.inner.joined);
+        let joined = self.inner.joined.lock();
         joined.get(container).into_iter().flatten().map(|held| held.interface.clone()).collect()
     }
 
@@ -242,12 +246,12 @@ impl Networks {
 
     /// Whether anything of a container's networks is written down.
     pub(crate) fn is_joined(&self, container: &str) -> bool {
-        guard(&self.inner.joined).contains_key(container)
+        self.inner.joined.lock().contains_key(container)
     }
 
     /// Containers that are on a network at this moment, the default one left out.
     pub(super) fn joined_on(&self, network: &str) -> Vec<String> {
-        let joined = guard(&self.inner.joined);
+        let joined = self.inner.joined.lock();
         let is_on = |held: &Vec<Held>| held.iter().any(|held| held.interface.network == network);
         joined.iter().filter(|(_, held)| is_on(held)).map(|(container, _)| container.clone()).collect()
     }
@@ -350,7 +354,7 @@ impl Networks {
 
     /// What a container has beyond the default network.
     fn rest(&self, container: &str) -> Plug {
-        let Some(held) = guard(&self.inner.joined).remove(container) else { return Plug::default() };
+        let Some(held) = self.inner.joined.lock().remove(container) else { return Plug::default() };
         let links = held.iter().filter_map(|held| held.interface.host_end.clone()).collect();
         let leases = held.into_iter().flat_map(|held| held.leases).collect();
         Plug { links, leases, notes: Some(self.inner.notes.path(container)), netns: None }
@@ -362,7 +366,7 @@ impl Networks {
     /// As [`super::Network::sweep`].
     pub(crate) async fn sweep(&self, running: &BTreeSet<String>) -> Result<Vec<String>, NetworkError> {
         let strangers: Vec<String> =
-            guard(&self.inner.joined).keys().filter(|id| !running.contains(*id)).cloned().collect();
+            self.inner.joined.lock().keys().filter(|id| !running.contains(*id)).cloned().collect();
         let gone = futures::future::join_all(strangers.iter().map(|id| self.unplug(id))).await;
         gone.into_iter().collect::<Result<(), _>>()?;
         let mut swept = self.inner.host.sweep(running).await?;

@@ -14,7 +14,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::Arc;
 
 use ipnet::{IpNet, Ipv6Net};
 
@@ -28,9 +28,10 @@ use super::known::{Known, PREFIX, Record, filter_rules, interface};
 use super::member::Answerer;
 use super::range::{first_host, own_ipv6};
 use super::spec::{AddressPool, Driver, NetworkSpec};
-use super::{Network, guard, rules, subnet::container_mac};
+use super::{Network, rules, subnet::container_mac};
 use crate::container::create::now_ms;
 use crate::container::identity::new_id;
+use crate::counted::{Counted, Guard};
 use crate::dns::{Directory, Zone};
 use crate::events::{Events, Subject};
 use crate::records::{Durability, Table};
@@ -45,9 +46,9 @@ pub(crate) struct Networks {
 pub(super) struct Inner {
     pub(super) host: Network,
     table: Table,
-    entries: Mutex<BTreeMap<String, Arc<Entry>>>,
+    entries: Counted<BTreeMap<String, Arc<Entry>>>,
     /// What containers have that are on more than the default network, by container.
-    pub(super) joined: Mutex<BTreeMap<String, Vec<Held>>>,
+    pub(super) joined: Counted<BTreeMap<String, Vec<Held>>>,
     pub(super) notes: Notes,
     /// The interface group of this engine.
     pub(super) group: u32,
@@ -84,7 +85,7 @@ impl Networks {
             entries.insert(id.clone(), Entry::new(id, record, interface, true));
         }
         let notes = Notes::open(&host.inner.config.run_dir)?;
-        let (entries, joined) = (Mutex::new(entries), Mutex::default());
+        let (entries, joined) = (Counted::new(entries), Counted::default());
         let disposal = Disposal::start(Arc::clone(&host.inner.links));
         let inner = Inner {
             host,
@@ -116,7 +117,7 @@ impl Networks {
                 Held { interface, leases }
             };
             let held = interfaces.into_iter().map(hold).collect();
-            guard(&self.inner.joined).insert(container, held);
+            self.inner.joined.lock().insert(container, held);
         }
         let links = &self.inner.host.inner.links;
         let there: BTreeSet<String> = links.group(self.inner.group).await?.into_iter().collect();
@@ -138,7 +139,7 @@ impl Networks {
         for name in entries.iter().filter_map(|entry| entry.interface.as_ref()) {
             strangers.remove(name);
         }
-        for held in guard(&self.inner.joined).values().flatten() {
+        for held in self.inner.joined.lock().values().flatten() {
             held.interface.host_end.as_ref().map(|name| strangers.remove(name));
         }
         for name in strangers {
@@ -430,8 +431,13 @@ impl Networks {
         all
     }
 
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Entry>>> {
-        guard(&self.inner.entries)
+    fn entries(&self) -> Guard<'_, BTreeMap<String, Arc<Entry>>> {
+        self.inner.entries.lock()
+    }
+
+    /// Grows with each change of a network and of who is on one.
+    pub(crate) fn changes(&self) -> u64 {
+        self.inner.entries.changes().wrapping_add(self.inner.joined.changes())
     }
 }
 

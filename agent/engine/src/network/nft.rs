@@ -65,6 +65,8 @@ pub(super) struct Filter {
     /// Whether the rules for networks of the cluster are there.
     has_overlays: bool,
     removed: bool,
+    /// See [`Filter::tells_unanswered`]; `None` before it was tried.
+    tells_unanswered: Option<bool>,
 }
 
 impl Filter {
@@ -92,7 +94,8 @@ impl Filter {
             source,
         })?;
         let state = State::default();
-        let mut filter = Self { socket, sees, table, state, has_overlays: false, removed: false };
+        let (has_overlays, removed, tells_unanswered) = (false, false, None);
+        let mut filter = Self { socket, sees, table, state, has_overlays, removed, tells_unanswered };
         filter.read_back().map_err(|error| filter.failed("list what is there", error))?;
         Ok(filter)
     }
@@ -245,6 +248,9 @@ impl Filter {
     /// Makes connection tracking forget flows whose translation is out of date.
     pub(super) fn forget(&mut self, stale: &[track::Stale]) {
         for flows in stale {
+            if matches!(flows, track::Stale::Unanswered(..)) && !self.tells_unanswered() {
+                continue;
+            }
             let request = |sequence| batch::delete_flows(flows.family(), &flows.attributes(), sequence);
             match self.socket.request(request, |_| {}) {
                 // There are none.
@@ -255,6 +261,15 @@ impl Filter {
                 Ok(()) => {}
             }
         }
+    }
+
+    /// Whether the kernel can forget connections that are not answered, and no others.
+    fn tells_unanswered(&mut self) -> bool {
+        let socket = &mut self.socket;
+        *self.tells_unanswered.get_or_insert_with(|| {
+            let request = |sequence| batch::delete_flows(expression::Family::Ipv4, &track::trial(), sequence);
+            socket.request(request, |_| {}).is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput)
+        })
     }
 
     fn read_back(&mut self) -> io::Result<()> {

@@ -4,7 +4,7 @@
 //! Everything is set, not added: a call makes the kernel as it says, in one transaction of what differs. What no call
 //! has named since the agent started stays as the agent before left it.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
 use ipnet::IpNet;
 
@@ -111,13 +111,14 @@ impl Publisher {
     }
 
     /// Makes exactly these nodes known: by hardware address on the tunnel, the mark of connections that came through
-    /// them. `hosts` are their own addresses.
+    /// them. `hosts` are their own addresses, `leading` the ports from which this node leads clients on to others.
     pub fn set_nodes(
         &mut self,
         nodes: &BTreeMap<[u8; 6], u32>,
         hosts: &[IpAddr],
+        leading: &RangeInclusive<u16>,
     ) -> Result<(), NetworkError> {
-        self.filter.set_nodes(nodes, hosts)
+        self.filter.set_nodes(nodes, hosts, leading)
     }
 
     /// Makes exactly these virtual addresses lead to their targets, in turn.

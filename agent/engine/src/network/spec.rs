@@ -77,6 +77,11 @@ pub struct AddressPool {
     pub reserved: BTreeMap<String, IpAddr>,
 }
 
+/// Whether an option is outside the namespace of Docker's own network drivers, which keep such options and ignore them.
+pub fn is_foreign_option(name: &str) -> bool {
+    !name.starts_with("com.docker.network.")
+}
+
 /// How a container is to be on a network.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -85,6 +90,9 @@ pub struct EndpointSpec {
     pub network: String,
     /// Further names of the container on it.
     pub aliases: Vec<String>,
+    /// Other containers, which need not exist yet, and what this one calls them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<(String, String)>,
     /// A fixed address; one that is free when `None`.
     pub ipv4: Option<Ipv4Addr>,
     /// A fixed address; one that is free when `None`.

@@ -11,6 +11,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use disk::Reserve;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::sync::Syncer;
@@ -22,6 +23,8 @@ const MAX_GROUP: usize = 256;
 const LAZY: Duration = Duration::from_millis(500);
 /// sled's page cache. The records of a host are small, and the agent's memory is budgeted.
 const CACHE_BYTES: u64 = 4 << 20;
+/// Pieces that are kept for a full disk.
+const RESERVE: u8 = 8;
 
 /// One write; `None` removes the key.
 #[derive(Debug)]
@@ -50,6 +53,7 @@ pub(super) struct Writer {
     slot: Arc<Mutex<Option<sled::Db>>>,
     database: sled::Db,
     syncer: Syncer,
+    reserve: Reserve,
     /// When volatile writes have to be on the disk.
     due: Option<Instant>,
     failed: Option<RecordsError>,
@@ -67,7 +71,9 @@ impl Writer {
             .create(dir)
             .map_err(|fault| failed(fault.to_string()))?;
         let lock = lock::take(dir)?;
+        let reserve = Reserve::open(dir.join("reserve"), RESERVE);
         let path = dir.join("sled");
+        remove_begun(&path).map_err(|fault| failed(fault.to_string()))?;
         let database = sled::Config::new()
             .path(&path)
             .cache_capacity(CACHE_BYTES)
@@ -79,7 +85,7 @@ impl Writer {
         database.flush().map_err(|fault| failed(fault.to_string()))?;
         let syncer = Syncer::new(&path).map_err(|fault| failed(fault.to_string()))?;
         let slot = Arc::new(Mutex::new(Some(database.clone())));
-        Ok(Self { dir: dir.to_path_buf(), slot, database, syncer, due: None, failed: None, lock })
+        Ok(Self { dir: dir.to_path_buf(), slot, database, syncer, reserve, due: None, failed: None, lock })
     }
 
     /// Where readers find the database for as long as it is open.
@@ -133,6 +139,7 @@ impl Writer {
     }
 
     fn perform(&mut self, group: Vec<Request>) {
+        self.reserve.make_room();
         let mut applied = Vec::with_capacity(group.len());
         let mut wanted = false;
         for request in group {
@@ -196,4 +203,19 @@ impl Writer {
         drop(database);
         drop(lock);
     }
+}
+
+/// Removes snapshots that sled began and could not write: it would take an empty one for a damaged database.
+fn remove_begun(path: &Path) -> std::io::Result<()> {
+    let entries = match std::fs::read_dir(path) {
+        Err(fault) if fault.kind() == std::io::ErrorKind::NotFound => return Ok(()),
+        entries => entries?,
+    };
+    for entry in entries {
+        let file = entry?.path();
+        if file.extension().is_some_and(|end| end == "generating") {
+            std::fs::remove_file(file)?;
+        }
+    }
+    Ok(())
 }

@@ -58,6 +58,16 @@ impl IncomingLayer {
     }
 }
 
+impl IncomingLayer {
+    /// As [`IncomingLayer::commit`], for what need not outlive a power cut: under a name that is nobody's digest. Blocking.
+    pub(crate) fn keep_unsynced(mut self, name: &DiffId) -> Result<(), SnapshotError> {
+        let target = self.snapshots.layer_path(name);
+        std::fs::rename(&self.path, &target).map_err(|fault| store(&target, &fault))?;
+        self.committed = true;
+        Ok(())
+    }
+}
+
 impl Drop for IncomingLayer {
     fn drop(&mut self) {
         if !self.committed

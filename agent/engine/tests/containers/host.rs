@@ -84,6 +84,7 @@ pub(crate) fn config_in(dir: &Path) -> EngineConfig {
         favor_dynmods: true,
         image_gc: None,
         publish_address: None,
+        services_follow: false,
         no_new_privileges: true,
         network_pool: 0,
     }

@@ -210,11 +210,13 @@ fn a_published_port_reaches_the_container_and_belongs_to_it_alone() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         assert_eq!(answer, "hello\n");
-        let error = engine.create(config.clone()).await.unwrap_err().to_string();
+        // As with Docker it is the start that needs the port.
+        let other = engine.create(config.clone()).await.unwrap();
+        let error = engine.start(&other).await.unwrap_err().to_string();
         assert!(error.contains("8080"), "{error}");
         engine.remove(&id, true).await.unwrap();
         let listener = std::net::TcpListener::bind("0.0.0.0:8080").unwrap();
-        let error = engine.create(config).await.unwrap_err().to_string();
+        let error = engine.start(&other).await.unwrap_err().to_string();
         assert!(error.contains("8080/tcp is already in use"), "{error}");
         drop(listener);
         engine.shutdown(true).await.unwrap();

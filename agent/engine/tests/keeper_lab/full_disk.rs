@@ -74,6 +74,11 @@ fn write_to_a_full_disk(policy: LogPolicy) -> (bool, String) {
     let is_through = root.join("through").exists();
     disk.free();
     until("the program is through", || root.join("through").exists());
+    // Or what comes after could be missing too.
+    if is_through {
+        let log = spec.state_dir.join("full-json.log");
+        until("the log is written again", || std::fs::read_to_string(&log).unwrap().contains("missing here"));
+    }
     std::fs::write(root.join("go"), "").unwrap();
     assert_eq!(wait_for(&mut events, "full").code, 0, "{}", journal());
     client.delete("full").unwrap();

@@ -37,7 +37,11 @@ fn a_cluster_leaves_no_element_behind() {
             .filter(move |filter| {
                 filter.set_overlays(&two)?;
                 filter.set_bridge("br-test", Some(bridge))?;
-                filter.set_nodes(&[([2, 0x73, 0, 0, 0, 1], 0x5200_0001)].into(), &[[192, 0, 2, 1].into()])?;
+                filter.set_nodes(
+                    &[([2, 0x73, 0, 0, 0, 1], 0x5200_0001)].into(),
+                    &[[192, 0, 2, 1].into()],
+                    &(1024..=2047),
+                )?;
                 filter.set_control_ports(&[7070])?;
                 filter.set_services(&[(SERVICE.into(), tasks(1..=3))])
             })
@@ -54,7 +58,7 @@ fn a_cluster_leaves_no_element_behind() {
             .filter(|filter| {
                 filter.set_overlays(&[])?;
                 filter.set_bridge("br-test", None)?;
-                filter.set_nodes(&Default::default(), &[])?;
+                filter.set_nodes(&Default::default(), &[], &(1024..=2047))?;
                 filter.set_control_ports(&[])?;
                 filter.change_services(&[(SERVICE.into(), Vec::new())])
             })

@@ -205,6 +205,9 @@ fn the_next_agent_finds_everything_in_order_and_repairs_what_is_not() {
         let next = Overlay::default();
         let again = hosts[0].run(async |_| next.set(wanted(1, 2)).await.unwrap());
         assert_eq!(again, 0, "{}", hosts[0].ip("route"));
+        // Each puts back by itself what is taken away while it is there.
+        drop((next, std::mem::take(&mut hosts[0].overlay)));
+        let next = Overlay::default();
         hosts[0].ip("route del 10.9.1.2");
         hosts[0].ip("rule del pref 2074");
         hosts[0].ip("neigh flush dev rsvx0 nud permanent");

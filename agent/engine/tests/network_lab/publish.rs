@@ -158,6 +158,31 @@ fn a_datagram_client_that_keeps_its_port_follows_the_targets() {
 }
 
 #[test]
+fn a_client_of_a_target_that_vanished_gets_to_another_one_with_its_next_try() {
+    on_fresh_host(|lab| async move {
+        let network = lab.open().await;
+        let peer = lab.lan_peer().await;
+        let one = network.attach(&id(1)).await.unwrap();
+        let two = network.attach(&id(2)).await.unwrap();
+        let _server = Server::start(&inside(&two), "two", (Ipv4Addr::UNSPECIFIED, 80));
+        // It swallows what comes, as a host does that has lost its power.
+        within(&inside(&one), || {
+            let rule = ["add", "blackhole", LAN_PEER.to_string().as_str()].map(str::to_owned);
+            let done = std::process::Command::new("ip").arg("route").args(rule).status().unwrap();
+            assert!(done.success());
+        });
+        network.set_published(vec![tcp(8080, &[(one.address, 80)])]).await.unwrap();
+        let client = std::thread::spawn(move || ask(&peer, (HOST_ON_LAN, 8080)));
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        network.set_published(vec![tcp(8080, &[(two.address, 80)])]).await.unwrap();
+        let (answer, waited) = (client.join().unwrap(), Instant::now());
+        assert_eq!(answer.expect("the next try is answered"), format!("two {LAN_PEER}"));
+        assert!(waited.elapsed() < Duration::from_secs(10));
+        network.remove_all().await.unwrap();
+    });
+}
+
+#[test]
 fn connections_go_to_all_targets_in_turn() {
     on_fresh_host(|lab| async move {
         let network = lab.open().await;

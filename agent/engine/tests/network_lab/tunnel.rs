@@ -167,14 +167,18 @@ fn without_its_process_the_interface_carries_nothing_and_the_next_one_takes_it_o
         drop(near_tunnel);
 
         let wire = Wire::tap();
+        // Longer than the message before, of which a repetition may still arrive.
+        let late = [CANARY, b"!"].concat();
         for _ in 0..100 {
             // Whether the kernel says so or not, it goes nowhere.
-            let _ = sender.send_to(CANARY, (FAR, 7000));
+            let _ = sender.send_to(&late, (FAR, 7000));
         }
         let frames = wire.frames();
         assert!(!has_canary(&frames) && to_far(&frames).is_empty());
         receiver.set_nonblocking(true).unwrap();
-        receiver.recv(&mut [0; 64]).expect_err("nothing comes out of a tunnel that is closed");
+        while let Ok(length) = receiver.recv(&mut [0; 64]) {
+            assert_eq!(length, CANARY.len(), "nothing comes out of a tunnel that is closed");
+        }
         receiver.set_nonblocking(false).unwrap();
 
         // Address and route are still there, and the other side notices by itself that the sessions are new.

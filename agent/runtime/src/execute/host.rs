@@ -106,7 +106,7 @@ impl<'a> Host<'a> {
                 self.fill(*slot, taken.ok_or(Errno::BADF)?)
             }
             HostStep::MapTaken(slot) => self.map_taken(*slot),
-            HostStep::OpenCgroupTrees => self.cgroup.v1_trees().map(|trees| self.cgroup_trees = trees),
+            HostStep::OpenCgroupTrees { is_hosts } => self.open_cgroups(*is_hosts),
             HostStep::SetNetworkSysctl { name, value } => {
                 let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
                 // Resolved afresh: this directory shows the network namespace of whoever looks it up.
@@ -142,6 +142,14 @@ impl<'a> Host<'a> {
             }
             HostStep::Oci(step) => self.oci_step(step),
         }
+    }
+
+    fn open_cgroups(&mut self, is_hosts: bool) -> io::Result<()> {
+        self.cgroup_trees = self.cgroup.v1_trees()?;
+        if self.cgroup_trees.is_empty() && is_hosts {
+            self.cgroup_trees.push((String::new(), self.cgroup.v2_tree()?));
+        }
+        Ok(())
     }
 
     fn map_taken(&self, slot: Slot) -> io::Result<()> {

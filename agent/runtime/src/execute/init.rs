@@ -187,13 +187,23 @@ impl Init {
     }
 
     /// Version 2: the hierarchy as the new cgroup namespace shows it. Version 1 and hybrid: a tmpfs with a
-    /// directory per version 1 hierarchy, as tools for version 1 expect.
+    /// directory per version 1 hierarchy, as tools for version 1 expect. One tree without a name is the host's view of version 2.
     fn mount_cgroups(&mut self, at: &Path, attributes: Attributes) -> io::Result<()> {
         let target = self.root.target(at, Target::Directory, Links::Refused)?;
         let trees = std::mem::take(&mut self.cgroup_trees);
         if trees.is_empty() {
             let cgroup2 = mount::new_filesystem("cgroup2", &[], attributes)?;
             return mount::attach(cgroup2.as_fd(), target.as_fd());
+        }
+        if let [(name, tree)] = &trees[..]
+            && name.is_empty()
+        {
+            mount::attach(tree.as_fd(), target.as_fd())?;
+            return mount::change(
+                tree.as_fd(),
+                false,
+                &MountAttr { set: attributes.set, ..MountAttr::default() },
+            );
         }
         let writable = Attributes { set: attributes.set & !libc::MOUNT_ATTR_RDONLY, clear: 0 };
         let tmpfs = mount::new_filesystem("tmpfs", &["mode=755".to_owned()], writable)?;

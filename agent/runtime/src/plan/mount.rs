@@ -103,7 +103,8 @@ impl Mounts {
             "mqueue" => "mqueue",
             "sysfs" => "sysfs",
             "cgroup" | "cgroup2" => {
-                self.before.push(HostStep::OpenCgroupTrees);
+                let is_hosts = namespaces.user.is_some() && !namespaces.cgroup;
+                self.before.push(HostStep::OpenCgroupTrees { is_hosts });
                 self.init.push(InitStep::MountCgroupTrees { at, attributes });
                 return Ok(());
             }

@@ -23,6 +23,10 @@ fn split(line: &str) -> (String, String) {
     (name.to_owned(), object.to_owned())
 }
 
+fn cgroup_trees(is_hosts: bool) -> &'static str {
+    if is_hosts { "open-cgroup-trees of the host" } else { "open-cgroup-trees" }
+}
+
 impl fmt::Display for HostStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -69,7 +73,7 @@ impl fmt::Display for HostStep {
             }
             HostStep::TakeMount { slot, index } => write!(f, "take-mount {index} -> {}", slot.0),
             HostStep::MapTaken(slot) => write!(f, "map-taken {}", slot.0),
-            HostStep::OpenCgroupTrees => f.write_str("open-cgroup-trees"),
+            HostStep::OpenCgroupTrees { is_hosts } => f.write_str(cgroup_trees(*is_hosts)),
             HostStep::SetNetworkSysctl { name, value } => write!(f, "set-network-sysctl {name} = {value}"),
             HostStep::OpenNamespace { slot, path } => {
                 write!(f, "open-namespace {} -> {}", path.display(), slot.0)

@@ -174,8 +174,12 @@ pub enum HostStep {
     /// Shows a mount that was handed over through the container's id map, as far as its filesystems can: of those
     /// that cannot, the owners look like nobody.
     MapTaken(Slot),
-    /// Clones the container's directories of the version 1 hierarchies.
-    OpenCgroupTrees,
+    /// Clones the container's directories of the version 1 hierarchies. Where there are none it mounts that of version 2
+    /// itself, unless `is_hosts`: then users of its own may not mount what they are to see, which is cloned.
+    OpenCgroupTrees {
+        /// Whether it has users of its own, and the host's view of cgroups.
+        is_hosts: bool,
+    },
     /// Writes a sysctl of the container's network namespace.
     SetNetworkSysctl {
         /// Dotted name.

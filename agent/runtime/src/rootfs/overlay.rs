@@ -122,9 +122,9 @@ fn described(layers: &Layers<'_>, lower: &[&Path], attributes: Attributes) -> io
         Some(userns) => mapped(path, userns),
         None => directory(path),
     });
-    for layer in opened.collect::<io::Result<Vec<OwnedFd>>>()? {
-        fsconfig_set_fd(&context, "lowerdir+", layer)?;
-    }
+    // A detached mount ends with its descriptor, and the kernel looks at it once more when it makes the overlay.
+    let opened = opened.collect::<io::Result<Vec<OwnedFd>>>()?;
+    opened.iter().try_for_each(|layer| fsconfig_set_fd(&context, "lowerdir+", layer))?;
     if let Some(Writable { upper, work }) = layers.writable {
         fsconfig_set_fd(&context, "upperdir", directory(upper)?)?;
         fsconfig_set_fd(&context, "workdir", directory(work)?)?;

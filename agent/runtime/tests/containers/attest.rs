@@ -278,7 +278,8 @@ fn everything_weaker_than_asked_is_named() {
         let differs = Gated::new(&lab, &made).differs(&asked);
         if *name == "another cgroup" {
             // Of every hierarchy; and its limits are those of a cgroup that is not there.
-            assert!(differs.iter().filter(|name| name.starts_with("cgroup")).count() > 1, "{differs:?}");
+            let hierarchies = differs.iter().filter(|name| name.starts_with("cgroup ")).count();
+            assert!(hierarchies > usize::from(lab.staging_is_v1()), "{differs:?}");
             continue;
         }
         assert_eq!(differs, *properties, "{name}");
@@ -328,9 +329,8 @@ fn what_is_changed_behind_the_runtimes_back_is_seen() {
     let pids = if lab.staging_is_v1() { below("pids") } else { below("") };
     std::fs::write(format!("{pids}/pids.max"), "max").expect("raised");
     assert_eq!(gated.differs(&spec), ["Pids limit"]);
-    let out = std::path::Path::new(&pids).parent().expect("a parent").join("cgroup.procs");
-    std::fs::write(out, gated.pid.to_string()).expect("moved");
-    assert!(gated.differs(&spec).contains(&"cgroup pids".to_owned()));
+    std::fs::write(lab.cgroup_elsewhere(), gated.pid.to_string()).expect("moved");
+    assert!(gated.differs(&spec).iter().any(|name| name.starts_with("cgroup ")));
 }
 
 #[test]
@@ -341,7 +341,7 @@ fn another_process_is_not_taken_for_the_container() {
     gated.pid = i32::try_from(std::process::id()).expect("a process id");
     let differs = gated.differs(&spec);
     assert!(
-        ["PPid", "ns/pid", "cgroup pids"].iter().all(|name| differs.iter().any(|d| d == name)),
+        ["PPid", "ns/pid", "cgroup "].iter().all(|name| differs.iter().any(|d| d.starts_with(name))),
         "{differs:?}"
     );
     gated.pid = 4_000_000;
@@ -376,5 +376,6 @@ fn it_costs_little() {
         })
         .collect();
     all.sort_unstable();
-    assert!(all[100] < 5_000, "median {} us, fastest {} us", all[100], all[0]);
+    // An emulated machine takes ten times as long.
+    assert!(all[100] < 25_000, "median {} us, fastest {} us", all[100], all[0]);
 }

@@ -182,9 +182,7 @@ fn one_that_somebody_moved_is_seen() {
     let container = lab.start(&asked.0);
     let gated = Gated::new(&lab, &container, &asked.1);
     assert_eq!(gated.differs(&asked, container.pid), [""; 0]);
-    let hierarchy = if lab.staging_is_v1() { "pids" } else { "" };
-    let out = format!("/sys/fs/cgroup/{hierarchy}/{}/cgroup.procs", lab.id);
-    fs::write(out, gated.pid.to_string()).expect("moved");
+    fs::write(lab.cgroup_elsewhere(), gated.pid.to_string()).expect("moved");
     let differs = gated.differs(&asked, container.pid);
     assert!(differs.len() == 1 && differs[0].starts_with("cgroup "), "{differs:?}");
 }

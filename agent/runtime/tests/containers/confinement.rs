@@ -12,6 +12,9 @@ fn status(text: &str) -> BTreeMap<String, String> {
     pairs.map(|(key, value)| (key.to_owned(), value.trim().to_owned())).collect()
 }
 
+/// Who has it may raise limits.
+const CAP_SYS_RESOURCE: u32 = 24;
+
 #[test]
 fn the_kernel_shows_the_confinement_that_was_asked_for() {
     let lab = Lab::new();
@@ -44,7 +47,12 @@ fn the_kernel_shows_the_confinement_that_was_asked_for() {
     // This process's own limit where it may not raise it.
     let (_, own) =
         nix::sys::resource::getrlimit(nix::sys::resource::Resource::RLIMIT_NOFILE).expect("a limit");
-    let expected = own.min(65_536).to_string();
+    let may_raise = fs::read_to_string("/proc/self/status").is_ok_and(|text| {
+        let effective = text.lines().find_map(|line| line.strip_prefix("CapEff:\t"));
+        let effective = effective.and_then(|bits| u64::from_str_radix(bits, 16).ok());
+        effective.is_some_and(|bits| bits & 1 << CAP_SYS_RESOURCE != 0)
+    });
+    let expected = if may_raise { 65_536 } else { own.min(65_536) }.to_string();
     assert_eq!(files.split_whitespace().next(), Some(expected.as_str()), "{limits}");
 }
 
@@ -148,8 +156,9 @@ fn names_processes_and_ids_are_its_own() {
     let lab = Lab::new();
     let ran = lab.sh("echo $$; busybox hostname; id -u; id -g; stat -c %u:%g /bin/busybox; ls -d /proc/[0-9]* | busybox wc -l; busybox pwd");
     let lines: Vec<&str> = ran.out.lines().collect();
-    // The shell, ls and wc.
-    assert_eq!(lines, ["1", "lab", "0", "0", "0:0", "3", "/"], "{ran:?}");
+    // The shell, ls, and wc if it was there before ls looked.
+    let processes = if lines.get(5) == Some(&"2") { "2" } else { "3" };
+    assert_eq!(lines, ["1", "lab", "0", "0", "0:0", processes, "/"], "{ran:?}");
 }
 
 #[test]

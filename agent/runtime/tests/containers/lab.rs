@@ -68,6 +68,12 @@ impl Lab {
         agent_runtime::cgroup::Layout::detect().expect("cgroups").is_v1()
     }
 
+    /// Where a process can be moved to out of its container's cgroup. In version 2 a cgroup with others below it has none,
+    /// but for the first of all.
+    pub(crate) fn cgroup_elsewhere(&self) -> &'static str {
+        if self.staging_is_v1() { "/sys/fs/cgroup/pids/cgroup.procs" } else { "/sys/fs/cgroup/cgroup.procs" }
+    }
+
     pub(crate) fn cgroup(&self) -> Cgroup {
         Cgroup::open(&self.cgroup_path()).expect("a cgroup path")
     }

@@ -35,7 +35,7 @@ pub(super) async fn save(
 }
 
 /// What a message after the first one is.
-enum Part {
+pub(super) enum Part {
     Archive(Bytes),
     Complete,
     /// It makes no sense here.
@@ -43,7 +43,7 @@ enum Part {
 }
 
 /// Feeds an archive from a client. One that breaks off is not taken for a whole one.
-fn feed<R: Send + 'static>(
+pub(super) fn feed<R: Send + 'static>(
     mut requests: Streaming<R>,
     part: impl Fn(R) -> Part + Send + 'static,
 ) -> mpsc::Receiver<Option<Bytes>> {

@@ -19,8 +19,8 @@ pub(super) async fn of(api: &Api) -> Result<v1::DiskUsageResponse, Status> {
         state: container.state.to_string(),
         image: container.config.image.clone(),
         created_at_ms: container.created_at_ms,
-        id: container.id,
-        name: container.name,
+        id: container.id.clone(),
+        name: container.name.clone(),
         bytes,
     });
     let volumes = usage.volumes.into_iter().map(|(volume, bytes)| v1::VolumeUsage {

@@ -4,7 +4,7 @@ use agent_engine::{ContainerConfig, Exit, PortMapping};
 
 use super::*;
 
-fn made(number: u64, name: &str, state: ContainerState) -> Container {
+fn made(number: u64, name: &str, state: ContainerState) -> Arc<Container> {
     let config = ContainerConfig {
         image: "roadstead/hello".to_owned(),
         labels: [("part".to_owned(), name.to_owned())].into(),
@@ -17,7 +17,7 @@ fn made(number: u64, name: &str, state: ContainerState) -> Container {
         ..ContainerConfig::default()
     };
     let exit = Exit { code: 3, signal: None, oom_killed: false, at_ms: 9 };
-    Container {
+    Arc::new(Container {
         id: format!("{number}{}", "0".repeat(63)),
         name: name.to_owned(),
         config,
@@ -38,7 +38,7 @@ fn made(number: u64, name: &str, state: ContainerState) -> Container {
         endpoints: Vec::new(),
         started_at_ms: None,
         health: None,
-    }
+    })
 }
 
 fn shown(all: bool, pairs: &[(&str, &str)]) -> Result<String, String> {
@@ -53,7 +53,7 @@ fn shown(all: bool, pairs: &[(&str, &str)]) -> Result<String, String> {
         pairs.iter().map(|(key, value)| v1::Filter { key: (*key).to_owned(), value: (*value).to_owned() });
     let filters = Filters::new(given.collect(), &KEYS).map_err(|status| status.message().to_owned())?;
     let selected = select(&filters, all, containers).map_err(|status| status.message().to_owned())?;
-    Ok(selected.into_iter().map(|container| container.name).collect::<Vec<_>>().join(" "))
+    Ok(selected.iter().map(|container| container.name.clone()).collect::<Vec<_>>().join(" "))
 }
 
 #[test]

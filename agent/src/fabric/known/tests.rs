@@ -139,3 +139,16 @@ fn a_port_is_given_back_with_the_last_task_of_a_service_that_is_gone() {
     assert!(known.apply(Fabric { removed_tasks, ..Fabric::default() }).ports);
     assert!(known.ports().is_empty());
 }
+
+#[test]
+fn no_two_nodes_lead_clients_on_from_one_port() {
+    for count in [1, 2, 3, 7, 32] {
+        let nodes = (0..count).map(|number| node(&format!("n{number:02}"), number + 1)).collect();
+        let known = Known::new(Fabric { nodes, ..Fabric::default() });
+        let mut ranges: Vec<_> = (0..count).map(|number| known.leading(&format!("n{number:02}"))).collect();
+        ranges.sort_by_key(|range| *range.start());
+        assert!(ranges.windows(2).all(|pair| pair[0].end() < pair[1].start()), "{ranges:?}");
+        assert!(ranges.iter().all(|range| range.len() > 2000 && *range.start() >= 1024), "{ranges:?}");
+    }
+    assert_eq!(Known::default().leading("n1"), 1024..=u16::MAX);
+}

@@ -27,6 +27,7 @@ pub(super) fn bootstrap(
         root_der: root_der.to_vec(),
         created_at: at,
         lost_after_seconds: 0,
+        absence_hours: 0,
         root_key: None,
         former: Vec::new(),
         unlock_key: None,
@@ -42,6 +43,15 @@ pub(super) fn set_lost_after(state: &mut State, seconds: u32) -> Result<Vec<Even
         return Err(Refusal::Invalid(SpecError { field: "lost_after".into(), rule }));
     }
     change(state, |cluster| cluster.lost_after_seconds = seconds)
+}
+
+/// An hour to ten years: certificates of nodes live for a day beside that.
+pub(super) fn set_absence(state: &mut State, hours: u32) -> Result<Vec<Event>, Refusal> {
+    if !(1..=87_600).contains(&hours) {
+        let rule = format!("must be an hour to ten years, not {hours} hours");
+        return Err(Refusal::Invalid(SpecError { field: "cert_expiry".into(), rule }));
+    }
+    change(state, |cluster| cluster.absence_hours = hours)
 }
 
 pub(super) fn lock_keys(state: &mut State, unlock_key: Option<&Sealed>) -> Result<Vec<Event>, Refusal> {

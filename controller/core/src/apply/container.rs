@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{
     event::Event,
-    ids::{NodeId, TaskId},
+    ids::{NetworkId, NodeId, TaskId},
     object::{AttachedContainer, NetworkAddress},
     refusal::Refusal,
     state::State,
@@ -13,9 +13,13 @@ use crate::{
 
 pub(super) fn attach(
     state: &mut State,
-    mut wanted: AttachedContainer,
+    id: TaskId,
+    (node, container, network): (NodeId, &str, NetworkId),
+    names: &[String],
     addresses: &[IpAddr],
 ) -> Result<Vec<Event>, Refusal> {
+    let (container, names) = (container.to_owned(), names.to_vec());
+    let mut wanted = AttachedContainer { id, node, container, network, names, addresses: Vec::new() };
     if state.node(&wanted.node).is_none() {
         return Err(Refusal::NotAdmitted { node: wanted.node });
     }
@@ -48,7 +52,6 @@ pub(super) fn attach(
         }
     }
     wanted.addresses = taken;
-    let id = wanted.id;
     state.begin();
     state.put_container(wanted);
     Ok(vec![Event::ContainerAttached(id)])

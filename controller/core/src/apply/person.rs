@@ -104,6 +104,7 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::UpdateUser { user } => plain("update", format!("user {} ({})", user.name, user.role)),
         Command::RemoveUser { name } => plain("remove", format!("user {name}")),
         Command::CreateToken { .. } => plain("create", "join token".to_owned()),
+        Command::SetAbsence { .. } => plain("change", "how long nodes may be away".to_owned()),
         Command::LockKeys { unlock_key } => {
             let action = if unlock_key.is_some() { "lock" } else { "unlock" };
             plain(action, "keys of the controllers".to_owned())

@@ -10,6 +10,8 @@ use crate::{
 
 /// The most limits of one user.
 const MOST_SERVICES: usize = 256;
+/// The most bytes of one thing that a user may ask of hosts.
+const LONGEST_RULE: usize = 4096;
 
 fn check(user: &User) -> Result<(), Refusal> {
     let broken = |field: &str, rule: &str| {
@@ -29,6 +31,10 @@ fn check(user: &User) -> Result<(), Refusal> {
             "services",
             "must be at most 256 names of services, or their beginnings with a \"*\"",
         ));
+    }
+    let is_rule = |one: &String| (1..=LONGEST_RULE).contains(&one.len());
+    if user.allowed.len() > MOST_SERVICES || !user.allowed.iter().all(is_rule) {
+        return Err(broken("allowed", "must be at most 256 rules of at most 4096 bytes"));
     }
     Ok(())
 }

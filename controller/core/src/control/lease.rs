@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    control::{FIRST_LEASE, LEASE},
+    control::{HEARTBEAT, LEASE, SEARCH},
     ids::NodeId,
     object::{Cluster, NodeStatus},
     state::State,
@@ -19,6 +19,12 @@ pub(super) struct Leases {
     ends: BTreeMap<NodeId, Timestamp>,
     order: BTreeSet<(Timestamp, NodeId)>,
     heard: BTreeSet<NodeId>,
+    /// Nodes that have not found this leader yet, of those that were up when it began.
+    missing: BTreeSet<NodeId>,
+    /// How many may still be missing once most are there.
+    few: usize,
+    /// When any node was heard of.
+    last: Timestamp,
 }
 
 /// How long nodes of this cluster are waited for.
@@ -29,40 +35,80 @@ pub(crate) fn lease(state: &State) -> Duration {
 impl Leases {
     /// A new leader, or one that was away, gives every node that was up time to find it.
     pub(super) fn begin(&mut self, state: &State, now: Timestamp) {
-        *self = Self::default();
+        *self = Self { last: now, ..Self::default() };
         for node in state.nodes().filter(|node| node.is_ready()) {
-            self.extend(node.id, now.plus(FIRST_LEASE.max(lease(state))));
+            self.set(node.id, now.plus(SEARCH.max(lease(state))));
+            self.missing.insert(node.id);
+        }
+        self.few = self.missing.len() / 2;
+    }
+
+    /// While hardly any node is there, the leader was cut off, or all hosts are being started. Once half of them have
+    /// found it, something is wrong with the others.
+    fn found(&mut self, state: &State, id: NodeId, now: Timestamp) {
+        if !self.missing.remove(&id) || self.missing.len() > self.few {
+            return;
+        }
+        let end = now.plus(lease(state) * 2 / 3);
+        for late in std::mem::take(&mut self.missing) {
+            self.set(late, end);
         }
     }
 
     /// A node was heard of. One that is not admitted gets no lease.
     pub(super) fn renew(&mut self, state: &State, id: NodeId, now: Timestamp) {
         if let Some(node) = state.node(&id) {
-            self.extend(id, now.plus(lease(state)));
+            self.last = now;
+            self.found(state, id, now);
+            self.set(id, now.plus(lease(state)));
             if node.status == NodeStatus::Down {
                 self.heard.insert(id);
             }
         }
     }
 
-    /// A node that the State says is up, but that has no lease yet, registered a moment ago.
+    /// A node that the State says is up, but that has no lease yet, registered a moment ago. If it is the first one after
+    /// all were down, the others are waited for.
     pub(super) fn adopt(&mut self, state: &State, id: NodeId, now: Timestamp) {
-        if !self.ends.contains_key(&id) && state.node(&id).is_some_and(|node| node.is_ready()) {
-            self.extend(id, now.plus(lease(state)));
+        if !state.node(&id).is_some_and(|node| node.is_ready()) {
+            return;
+        }
+        if !self.ends.contains_key(&id) {
+            self.set(id, now.plus(lease(state)));
+        }
+        let up_since = state.up_since();
+        for node in state.nodes().filter(|node| node.is_awaited(up_since)) {
+            if !self.ends.contains_key(&node.id) {
+                self.set(node.id, now.plus(SEARCH));
+            }
         }
     }
 
-    /// Nodes that are up in the State and whose lease has ended. A node that is down loses its lease here.
+    /// Nodes that are to be given up: they are up in the State, or awaited, and their time is over. While nobody at all
+    /// is heard of, the fault may be on this side: then all are given up together, or none.
     pub(super) fn ended(&mut self, state: &State, now: Timestamp) -> Vec<NodeId> {
         let past: Vec<_> = self.order.range(..=(now, NodeId::MAX)).copied().collect();
-        let mut ended = Vec::new();
+        if past.is_empty() {
+            return Vec::new();
+        }
+        let up_since = state.up_since();
+        let (mut ended, mut silent) = (Vec::new(), 0);
         for (end, id) in past {
-            if state.node(&id).is_some_and(|node| node.is_ready()) {
-                ended.push(id);
-            } else {
-                self.order.remove(&(end, id));
-                self.ends.remove(&id);
+            match state.node(&id) {
+                Some(node) if node.is_ready() => {
+                    silent += 1;
+                    ended.push(id);
+                }
+                Some(node) if up_since.is_some() && node.is_awaited(up_since) => ended.push(id),
+                _ => {
+                    self.order.remove(&(end, id));
+                    self.ends.remove(&id);
+                }
             }
+        }
+        let is_silent = now.since(self.last) >= 2 * HEARTBEAT.min(lease(state) / 3);
+        if is_silent && silent < state.nodes().filter(|node| node.is_ready()).count() {
+            return Vec::new();
         }
         ended
     }
@@ -77,15 +123,10 @@ impl Leases {
         self.heard.iter().copied().collect()
     }
 
-    /// Never shortens a lease: the first one under a new leader is longer than the others.
-    fn extend(&mut self, id: NodeId, end: Timestamp) {
-        if let Some(known) = self.ends.get(&id).copied() {
-            if known >= end {
-                return;
-            }
+    fn set(&mut self, id: NodeId, end: Timestamp) {
+        if let Some(known) = self.ends.insert(id, end) {
             self.order.remove(&(known, id));
         }
-        self.ends.insert(id, end);
         self.order.insert((end, id));
     }
 }

@@ -6,6 +6,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::{control::LEASE, ids::ClusterId, object::Sealed, time::Timestamp};
 
+/// How long a node may be away, unless the operators say otherwise.
+pub const ABSENCE: Duration = Duration::from_secs(90 * 24 * 3600);
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it so")]
+fn is_default(hours: &u32) -> bool {
+    *hours == 0
+}
+
 /// Made once, by the first controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
@@ -18,6 +26,9 @@ pub struct Cluster {
     /// Seconds without a sign of life after which the tasks of a node are replaced; 0 means 6.
     #[serde(default)]
     pub lost_after_seconds: u32,
+    /// Hours after the end of its certificate in which a node can still renew it; 0 means 90 days.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub absence_hours: u32,
     /// The root's private key, encrypted; `None` for the first root, whose key the controllers have from the beginning.
     #[serde(default)]
     pub root_key: Option<Sealed>,
@@ -39,6 +50,15 @@ impl Cluster {
         match self.lost_after_seconds {
             0 => LEASE,
             seconds => Duration::from_secs(seconds.into()),
+        }
+    }
+
+    /// For how long after the end of its certificate a node that was away can renew it.
+    #[must_use]
+    pub fn absence(&self) -> Duration {
+        match self.absence_hours {
+            0 => ABSENCE,
+            hours => Duration::from_secs(u64::from(hours) * 3600),
         }
     }
 

@@ -64,6 +64,19 @@ pub struct NodeDescription {
     pub tunnel_key: Vec<u8>,
     /// The roots that its agent trusts, by the hex SHA-256 of their certificates.
     pub roots: Vec<String>,
+    /// How full the disk for containers and images is, in percent, once that matters; at [`DISK_FULL`] no more tasks come.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub disk_percent: u8,
+    /// By how many minutes its clock is ahead of the leader's; less than none if it is behind.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub clock_ahead_minutes: i32,
+}
+
+/// A disk that has no room for another task.
+pub const DISK_FULL: u8 = 100;
+
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 /// A host of the cluster.
@@ -104,6 +117,13 @@ impl Node {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.status == NodeStatus::Ready
+    }
+
+    /// Whether it went down when all others were down too, and may come back as they do. Its tasks are not replaced yet:
+    /// the first node to come back would get them all. `up_since` is [`crate::State::up_since`].
+    #[must_use]
+    pub fn is_awaited(&self, up_since: Option<Timestamp>) -> bool {
+        self.status == NodeStatus::Down && up_since.is_none_or(|up| up > self.status_since)
     }
 
     /// Whether tasks may be placed here.

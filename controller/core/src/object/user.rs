@@ -63,6 +63,10 @@ pub struct User {
     /// The only services that the user may change: names, or their beginnings with a `*`. Empty: no such limit.
     #[serde(default)]
     pub services: Vec<String>,
+    /// What the user may ask of hosts for the containers of services: `mount=/srv/data`, `privileged`. An administrator may
+    /// ask for everything.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub allowed: Vec<String>,
     /// When the user was made.
     pub created_at: Timestamp,
 }

@@ -13,18 +13,26 @@ pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 /// What follows from the leases: `ended` nodes have not been heard of in time, `heard` ones have.
 #[must_use]
 pub fn plan(state: &State, ended: &[NodeId], heard: &[NodeId]) -> Vec<Change> {
-    let is_ready = |id: &NodeId| state.node(id).map(|node| node.is_ready());
-    let down = ended.iter().filter(|id| is_ready(id) == Some(true)).map(|id| Change::Node {
-        node: *id,
-        status: NodeStatus::Down,
-        message: format!("no heartbeat for {} s", lease(state).as_secs()),
-    });
+    let to = |node, status, message: &str| Change::Node { node, status, message: message.to_owned() };
+    let mut changes = Vec::new();
+    for id in ended {
+        match state.node(id).map(|node| node.status) {
+            Some(NodeStatus::Ready) => {
+                let message = format!("no heartbeat for {} s", lease(state).as_secs());
+                changes.push(to(*id, NodeStatus::Down, &message));
+            }
+            // From now on it is down alone, which ends the wait for its tasks.
+            Some(NodeStatus::Down) => {
+                changes.push(to(*id, NodeStatus::Unknown, ""));
+                changes.push(to(*id, NodeStatus::Down, "has not come back with the others"));
+            }
+            _ => {}
+        }
+    }
     // A node that was admitted and never registered has no description yet: nothing can be placed there.
-    let up = heard
-        .iter()
-        .filter(|id| state.node(id).is_some_and(|node| node.status == NodeStatus::Down))
-        .map(|id| Change::Node { node: *id, status: NodeStatus::Ready, message: String::new() });
-    down.chain(up).collect()
+    let up = heard.iter().filter(|id| state.node(id).is_some_and(|node| node.status == NodeStatus::Down));
+    changes.extend(up.map(|id| to(*id, NodeStatus::Ready, "")));
+    changes
 }
 
 /// When the tasks of a node are given up, if it is down.

@@ -1,6 +1,7 @@
 //! The tasks of a service, slot by slot: what all its reconcilers look at.
 
 use std::{
+    cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
@@ -11,6 +12,7 @@ use crate::{
     object::{Attempts, Availability, Desired, Node, Service, Task},
     spec::Constraint,
     state::State,
+    time::Timestamp,
 };
 
 /// A service at one version of the State. Made once for all reconcilers, as long as none of them changes anything.
@@ -32,8 +34,13 @@ impl View {
     #[must_use]
     pub fn of(state: &State, service: &ServiceId) -> Self {
         let mut slots: BTreeMap<u32, Slot> = BTreeMap::new();
+        let up_since = LazyCell::new(|| state.up_since());
+        let is_awaited = |task: &Task| {
+            task.is_wanted()
+                && task.node.and_then(|id| state.node(&id)).is_some_and(|node| node.is_awaited(*up_since))
+        };
         for task in state.tasks_of_service(service) {
-            let lost = !task.state.is_finished() && state.is_lost(task);
+            let lost = !task.state.is_finished() && state.is_lost(task) && !is_awaited(task);
             slots.entry(task.slot).or_default().tasks.push((Arc::clone(task), lost));
         }
         let service = state.service(service).cloned();
@@ -45,7 +52,8 @@ impl View {
         };
         let wanted = match &service {
             Some(service) if service.spec.mode.is_global() => {
-                let hosts = |node: &&Arc<Node>| hosts(node, &slots) && !excluded.contains(&node.id);
+                let hosts =
+                    |node: &&Arc<Node>| hosts(node, &slots, *up_since) && !excluded.contains(&node.id);
                 state.nodes().filter(hosts).map(|node| node.number.into()).collect()
             }
             Some(service) => (1..=service.spec.replicas).collect(),
@@ -97,19 +105,20 @@ fn constraints(service: &Service) -> Vec<Constraint> {
     texts.filter_map(|text| Constraint::parse(text).ok()).collect()
 }
 
-/// Whether a node has a slot of a service that is everywhere. One that takes no more tasks keeps those it has.
-fn hosts(node: &Node, slots: &BTreeMap<u32, Slot>) -> bool {
+/// Whether a node has a slot of a service that is everywhere. One that takes no more tasks, or is awaited, keeps those it has.
+fn hosts(node: &Node, slots: &BTreeMap<u32, Slot>, up_since: Option<Timestamp>) -> bool {
     let keeps = || {
         let slot = slots.get(&node.number.into());
-        node.availability == Availability::Pause && slot.is_some_and(|slot| slot.wanted().next().is_some())
+        node.availability != Availability::Drain && slot.is_some_and(|slot| slot.wanted().next().is_some())
     };
-    node.is_ready() && node.number != 0 && (node.takes_tasks() || keeps())
+    let is_there = node.is_ready() || node.is_awaited(up_since);
+    is_there && node.number != 0 && (node.takes_tasks() || keeps())
 }
 
 /// The tasks in one slot, history included.
 #[derive(Debug, Default)]
 pub(super) struct Slot {
-    /// Each with whether it is unfinished on a node that is down.
+    /// Each with whether it is unfinished on a node that is down, and not awaited.
     tasks: Vec<(Arc<Task>, bool)>,
 }
 

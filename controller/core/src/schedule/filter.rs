@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use crate::{
-    object::{Availability, NodeStatus},
+    object::{Availability, DISK_FULL, NodeStatus},
     resources::{Bytes, Cores, generic},
     schedule::problem::{Need, Problem, Row},
     spec::{Constraint, PublishedPort},
@@ -23,6 +23,8 @@ pub enum Reason {
     Paused,
     /// People are emptying it.
     Drained,
+    /// There is no room on its disk.
+    DiskFull,
     /// It has as many tasks of the service as may be on one node.
     Enough(u32),
     /// A constraint of the service excludes it.
@@ -62,6 +64,7 @@ impl fmt::Display for Reason {
             Self::Down { message } => write!(f, "is down: {message}"),
             Self::Paused => f.write_str("is paused"),
             Self::Drained => f.write_str("is drained"),
+            Self::DiskFull => f.write_str("has a full disk"),
             Self::Enough(most) => write!(f, "has {most} of its tasks already, the most for one node"),
             Self::Constraint(constraint) => write!(f, "does not match {constraint}"),
             Self::Processor { wanted, free } => {
@@ -90,6 +93,7 @@ pub(super) fn first_reason(row: &Row<'_>, need: &Need) -> Option<Reason> {
 fn readiness(row: &Row<'_>) -> Option<Reason> {
     match row.node.status {
         NodeStatus::Ready => match row.node.availability {
+            Availability::Active if row.node.description.disk_percent >= DISK_FULL => Some(Reason::DiskFull),
             Availability::Active => None,
             Availability::Pause => Some(Reason::Paused),
             Availability::Drain => Some(Reason::Drained),
@@ -144,6 +148,7 @@ pub(super) fn summary(problem: &Problem<'_>, need: &Need) -> String {
             Reason::Down { .. } => ("is down".to_owned(), "are down".to_owned()),
             Reason::Paused => ("is paused".to_owned(), "are paused".to_owned()),
             Reason::Drained => ("is drained".to_owned(), "are drained".to_owned()),
+            Reason::DiskFull => ("has a full disk".to_owned(), "have a full disk".to_owned()),
             Reason::Enough(most) => {
                 (format!("has {most} of its tasks already"), format!("have {most} of its tasks already"))
             }

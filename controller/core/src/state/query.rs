@@ -228,6 +228,12 @@ impl State {
         task.node.is_some_and(|id| self.node(&id).is_none_or(|node| node.status == NodeStatus::Down))
     }
 
+    /// Since when any node has been up without a break; `None` while all are down.
+    #[must_use]
+    pub fn up_since(&self) -> Option<Timestamp> {
+        self.nodes().filter(|node| node.is_ready()).map(|node| node.status_since).min()
+    }
+
     /// The tasks that wait for a node, by service and slot.
     pub fn unplaced_tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
         self.index.unplaced.iter().filter_map(|(_, _, task)| self.tasks.get(task))

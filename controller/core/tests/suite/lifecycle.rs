@@ -126,15 +126,20 @@ fn tasks_replaced_while_a_node_was_down_are_stopped_when_it_is_back() {
 }
 
 #[test]
-fn a_node_is_given_time_to_find_a_new_leader() {
-    let mut cluster = Cluster::new(1);
-    cluster.run(Duration::from_secs(2));
-    cluster.connect("n1", false);
-    cluster.change_leader();
-    cluster.run(Duration::from_secs(14));
-    assert_eq!(cluster.node("n1").status, NodeStatus::Ready);
-    cluster.run(Duration::from_secs(2));
-    assert_eq!(cluster.node("n1").status, NodeStatus::Down);
+fn a_new_leader_misses_a_node_as_soon_as_half_of_them_have_found_it() {
+    for (nodes, away, seconds) in [(4, 1, 4), (4, 2, 4), (2, 1, 4), (4, 4, 60), (1, 1, 60)] {
+        let mut cluster = Cluster::new(nodes);
+        cluster.create(spec("web", 8, 0));
+        cluster.settle();
+        let gone: Vec<_> = (1..=away).map(|number| format!("n{number}")).collect();
+        gone.iter().for_each(|name| cluster.connect(name, false));
+        cluster.change_leader();
+        let down = |cluster: &Cluster| gone.iter().all(|name| cluster.node(name).status == NodeStatus::Down);
+        cluster.run(Duration::from_secs(seconds - 1));
+        assert!(!down(&cluster), "{away} of {nodes} are away");
+        cluster.run(Duration::from_secs(2));
+        assert!(down(&cluster), "{away} of {nodes} are away");
+    }
 }
 
 #[test]

@@ -19,3 +19,4 @@ mod script;
 mod snapshot;
 mod steer;
 mod upgrade;
+mod verdict;

@@ -8,7 +8,9 @@ fn user(cluster: &mut Cluster, name: &str, services: &[&str]) -> UserId {
     let id = cluster.ids.user();
     let services = services.iter().map(|one| (*one).to_owned()).collect();
     let (role, created_at) = (UserRole::Operator, cluster.now);
-    cluster.must(&Command::CreateUser { user: User { id, name: name.into(), role, services, created_at } });
+    cluster.must(&Command::CreateUser {
+        user: User { id, name: name.into(), role, services, allowed: Vec::new(), created_at },
+    });
     id
 }
 

@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 
+use disk::Reserve;
 use raft::eraftpb::{ConfState, HardState};
 use raft_engine::{Config, Engine, ReadableSize, RecoveryMode};
 
@@ -18,6 +19,8 @@ use crate::consensus::log_store::{Contents, LogError};
 
 /// A file is closed and the next one begun at this size.
 const FILE_MEBIBYTES: u64 = 8;
+/// Pieces that are kept for a full disk.
+const RESERVE: u8 = 4;
 /// Old files are removed when all together are larger than this.
 const PURGE_MEBIBYTES: u64 = 16;
 
@@ -31,8 +34,10 @@ impl EngineLog {
     pub fn open(directory: &Path) -> Result<Self, LogError> {
         let log = directory.join("log");
         make_directory(directory).and_then(|()| make_directory(&log)).map_err(|e| LogError::read(&log, e))?;
+        let reserve = Reserve::open(directory.join("reserve"), RESERVE);
         let (note, synced) = Note::open(&directory.join("synced"))?;
         scan::check(directory, &log, synced)?;
+        scan::remove_begun(&log)?;
         let snapshot = SnapshotFile::new(directory);
         let newest = snapshot.read()?.unwrap_or_default();
         let ends = Arc::new(Ends::default());
@@ -44,7 +49,8 @@ impl EngineLog {
         let mut inner = Inner { contents: Contents::default(), engine: Some(engine) };
         inner.contents.snapshot = (newest.index, newest.term);
         inner.contents.voters = newest.voters;
-        let store = Self { directory: directory.to_owned(), ends, note, snapshot, inner: Mutex::new(inner) };
+        let directory = directory.to_owned();
+        let store = Self { directory, ends, note, snapshot, reserve, inner: Mutex::new(inner) };
         store.look(&log)?;
         Ok(store)
     }
@@ -92,7 +98,7 @@ impl EngineLog {
     }
 }
 
-fn open_engine(directory: &Path, log: &Path, ends: &Arc<Ends>) -> Result<Engine, LogError> {
+pub(super) fn open_engine(directory: &Path, log: &Path, ends: &Arc<Ends>) -> Result<Engine, LogError> {
     let config = Config {
         dir: log.to_string_lossy().into_owned(),
         // `scan` has made sure that there is nothing in the tail but a torn write.

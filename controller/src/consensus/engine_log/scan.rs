@@ -14,7 +14,11 @@
 //!   synced ([`Position`], kept beside the log);
 //! * everything else must be whole: every checksum, every file number.
 //!
-//! The format (version 2 of raft-engine's, alignment 0), numbers big endian unless said:
+//! A last file without a whole header was begun on a full disk. It is removed: raft-engine would go on with it in its
+//! older format.
+//!
+//! The format (version 2 of raft-engine's, alignment 0), numbers big endian unless said. Version 1 has no alignment, and
+//! the file's number is not in its checksums:
 //!
 //! ```text
 //!   file  = magic (53 bytes) | version u64 | alignment u64 | batch*
@@ -32,8 +36,6 @@ use super::position::Position;
 use crate::consensus::log_store::LogError;
 
 const MAGIC: &[u8] = b"RAFT-LOG-FILE-HEADER-9986AB3E47F320B394C8E84916EB0ED5";
-const FILE_HEADER: usize = MAGIC.len() + 16;
-const VERSION: u64 = 2;
 const BATCH_HEADER: usize = 16;
 const CHECKSUM: usize = 4;
 
@@ -46,6 +48,22 @@ pub(super) fn check(directory: &Path, log: &Path, synced: Option<Position>) -> R
     check_sequence(directory, log, &appended, synced, ".raftlog")?;
     let rewritten = files(log, ".rewrite")?;
     check_sequence(directory, log, &rewritten, None, ".rewrite")
+}
+
+/// Removes what was only begun, after [`check`] has found nothing wrong.
+///
+/// # Errors
+/// When it cannot be read or removed.
+pub(super) fn remove_begun(log: &Path) -> Result<(), LogError> {
+    for ending in [".raftlog", ".rewrite"] {
+        let Some((_, path)) = files(log, ending)?.pop_last() else { continue };
+        let bytes = fs::read(&path).map_err(|error| LogError::read(&path, error))?;
+        if header(0, &bytes).is_none() {
+            tracing::warn!(file = %path.display(), "a file of the log was only begun and is removed");
+            fs::remove_file(&path).map_err(|error| LogError::write(&path, error))?;
+        }
+    }
+    Ok(())
 }
 
 /// The files with this ending by number.
@@ -101,12 +119,9 @@ fn check_sequence(
 
 /// Where the file stops being readable, if it does before its end.
 fn broken_at(number: u64, bytes: &[u8]) -> Option<usize> {
-    if !is_header(bytes) {
-        return Some(0);
-    }
-    let mut place = FILE_HEADER;
+    let Some((mut place, signature)) = header(number, bytes) else { return Some(0) };
     while place < bytes.len() {
-        match batch(number, bytes, place) {
+        match batch(signature, bytes, place) {
             Some(length) => place += length,
             None => return Some(place),
         }
@@ -114,19 +129,21 @@ fn broken_at(number: u64, bytes: &[u8]) -> Option<usize> {
     None
 }
 
-fn is_header(bytes: &[u8]) -> bool {
-    bytes.starts_with(MAGIC)
-        && u64_at(bytes, MAGIC.len()) == Some(VERSION)
-        && u64_at(bytes, MAGIC.len() + 8) == Some(0)
+/// Length of the file's header, and what its number makes of the checksums; `None` if it has no whole one.
+fn header(number: u64, bytes: &[u8]) -> Option<(usize, u32)> {
+    let version = u64_at(bytes, MAGIC.len()).filter(|_| bytes.starts_with(MAGIC))?;
+    match version {
+        1 => Some((MAGIC.len() + 8, 0)),
+        2 if u64_at(bytes, MAGIC.len() + 8) == Some(0) => Some((MAGIC.len() + 16, signature(number))),
+        _ => None,
+    }
 }
 
 /// Length of the intact batch at `place`, if there is one.
-fn batch(number: u64, bytes: &[u8], place: usize) -> Option<usize> {
+fn batch(signature: u32, bytes: &[u8], place: usize) -> Option<usize> {
     let (length, items) = batch_header(bytes, place)?;
     let batch = &bytes[place..place + length];
     let entries = &batch[BATCH_HEADER..items];
-    let signature = number.to_le_bytes();
-    let signature = u32::from_le_bytes([signature[0], signature[1], signature[2], signature[3]]);
     ((entries.is_empty() || is_whole(entries, 0)) && is_whole(&batch[items..], signature)).then_some(length)
 }
 
@@ -149,9 +166,18 @@ fn is_whole(block: &[u8], signature: u32) -> bool {
     }
 }
 
-/// Whether an intact batch begins anywhere behind `place`.
+/// Whether an intact batch begins anywhere behind `place`, whatever the header says.
 fn readable_after(number: u64, bytes: &[u8], place: usize) -> bool {
-    (place + 1..bytes.len().saturating_sub(BATCH_HEADER)).any(|place| batch(number, bytes, place).is_some())
+    let places = place + 1..bytes.len().saturating_sub(BATCH_HEADER);
+    places
+        .into_iter()
+        .any(|place| [0, signature(number)].iter().any(|one| batch(*one, bytes, place).is_some()))
+}
+
+/// What the number of a file makes of its checksums.
+fn signature(number: u64) -> u32 {
+    let low = number.to_le_bytes();
+    u32::from_le_bytes([low[0], low[1], low[2], low[3]])
 }
 
 fn report_tail(path: &Path, bytes: &[u8], place: usize) {

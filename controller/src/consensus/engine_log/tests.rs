@@ -10,7 +10,11 @@ use std::sync::Arc;
 
 use tempfile::TempDir;
 
-use super::EngineLog;
+use raft_engine::LogBatch;
+
+use super::open::open_engine;
+use super::{EngineLog, GROUP};
+use crate::consensus::codec::EntryFormat;
 use crate::consensus::log_store::suite::{self, entries, founders};
 use crate::consensus::log_store::{LogError, LogStore, Snapshot};
 
@@ -120,6 +124,35 @@ fn a_torn_final_write_is_removed_and_the_log_goes_on() -> Outcome {
         log.append(&entries(91, 95, 2))?;
         drop(log);
         assert_eq!(crashed.open()?.load()?.last, 95, "{torn} bytes");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_file_that_was_only_begun_is_removed_and_one_of_the_older_format_is_read() -> Outcome {
+    for begun in [0, 60] {
+        let crashed = Crashed::new()?;
+        crashed.change(|bytes| bytes.truncate(crashed.ends[8]))?;
+        let next = crashed.directory.join("log/0000000000000002.raftlog");
+        fs::write(&next, &fs::read(crashed.file())?[..begun])?;
+        drop(crashed.open()?);
+        assert!(!next.exists(), "{begun} bytes");
+        // Left to itself, raft-engine goes on with it in its older format.
+        fs::write(&next, b"")?;
+        let engine = open_engine(&crashed.directory, &crashed.directory.join("log"), &Arc::default())?;
+        let mut batch = LogBatch::default();
+        batch.add_entries::<EntryFormat>(GROUP, &entries(91, 95, 2).entries)?;
+        engine.write(&mut batch, true)?;
+        drop(engine);
+        assert_eq!(fs::read(&next)?.get(60), Some(&1), "version 1");
+        let log = crashed.open()?;
+        log.append(&entries(96, 99, 2))?;
+        drop(log);
+        assert_eq!(crashed.open()?.load()?.last, 99, "{begun} bytes");
+        let mut bytes = fs::read(&next)?;
+        bytes[100] ^= 1;
+        fs::write(&next, bytes)?;
+        assert!(matches!(crashed.open(), Err(LogError::Damaged { .. })));
     }
     Ok(())
 }

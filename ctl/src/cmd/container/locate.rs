@@ -9,20 +9,27 @@ use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::output::rows::state_name;
 
-/// Characters of an id in a cluster.
+/// Characters of an id in a cluster, and of its beginning that lists show.
 const ID_LENGTH: usize = 25;
+const SHORT_LENGTH: usize = 12;
 
 /// What a name may mean beside a container of this host.
 #[derive(Debug, PartialEq, Eq)]
 enum Meant {
     Slot(String, u32),
     Id(String),
+    /// The beginning of an id.
+    Short(String),
 }
 
 fn meant(name: &str) -> Option<Meant> {
     let is_id = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
     if name.len() == ID_LENGTH && name.bytes().all(is_id) {
         return Some(Meant::Id(name.to_owned()));
+    }
+    // Ids of containers have no letter behind f.
+    if name.len() == SHORT_LENGTH && name.bytes().all(is_id) && name.bytes().any(|byte| byte > b'f') {
+        return Some(Meant::Short(name.to_owned()));
     }
     let (service, slot) = name.split_once('.')?;
     Some(Meant::Slot(service.to_owned(), slot.parse().ok()?))
@@ -48,6 +55,7 @@ pub(super) async fn task(global: &Global, name: &mut String) -> Result<Global, C
             ListTasksRequest { service: service.clone(), ..ListTasksRequest::default() }
         }
         Meant::Id(id) => ListTasksRequest { id: id.clone(), ..ListTasksRequest::default() },
+        Meant::Short(_) => ListTasksRequest::default(),
     };
     let tasks = match control.list_tasks(request).await {
         Ok(answer) => answer.into_inner().tasks,
@@ -57,7 +65,12 @@ pub(super) async fn task(global: &Global, name: &mut String) -> Result<Global, C
         }
         Err(status) => return Err(status.into()),
     };
-    let task = newest(tasks, &meant).ok_or_else(|| {
+    let found = newest(tasks, &meant);
+    if found.is_none() && matches!(meant, Meant::Short(_)) {
+        // A container may be called so.
+        return Ok(global);
+    }
+    let task = found.ok_or_else(|| {
         let service = name.split('.').next().unwrap_or_default();
         CommandError::new(Kind::NotFound, format!("there is no task {name}"))
             .hint(format!("those that there are:  ctl service ps {service}"))
@@ -88,6 +101,7 @@ fn newest(tasks: Vec<Task>, meant: &Meant) -> Option<Task> {
     let fits = |task: &Task| match meant {
         Meant::Slot(_, slot) => task.slot == *slot,
         Meant::Id(id) => task.id == *id,
+        Meant::Short(beginning) => task.id.starts_with(beginning),
     };
     let runs = |task: &Task| {
         task.state == TaskState::Running as i32 && task.desired_state <= TaskState::Running as i32
@@ -104,7 +118,8 @@ mod tests {
         assert_eq!(meant("web.1"), Some(Meant::Slot("web".into(), 1)));
         let id = "a".repeat(ID_LENGTH);
         assert_eq!(meant(&id), Some(Meant::Id(id.clone())));
-        for name in ["web", "web.x", "web.1.abc", "quiet_otter"] {
+        assert_eq!(meant("k2v7c0qj3m4x"), Some(Meant::Short("k2v7c0qj3m4x".into())));
+        for name in ["0123456789ab", "web", "web.x", "web.1.abc", "quiet_otter"] {
             assert_eq!(meant(name), None, "{name}");
         }
     }

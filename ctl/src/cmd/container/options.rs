@@ -25,6 +25,7 @@ use proto::v1::{ContainerSpec, CreateContainerRequest, CreateContainerResponse, 
 use tonic::Code;
 
 use crate::client::Node;
+use crate::cmd::image::fetch;
 use crate::cmd::program;
 use crate::error::{CommandError, Kind};
 use crate::output;
@@ -44,8 +45,8 @@ pub(super) struct Options {
     /// Do not show how the image is fetched
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// The platform of the image; only linux/amd64 runs here
-    #[arg(long, value_name = "OS/ARCHITECTURE", value_parser = platform)]
+    /// Run the image for this platform, such as linux/arm64; a foreign one needs an emulator on the host
+    #[arg(long, value_name = "OS/ARCHITECTURE")]
     platform: Option<String>,
     /// Show only this of what it writes, or send it standard input: stdin, stdout or stderr
     #[arg(long, short = 'a', value_name = "STREAM", ignore_case = true)]
@@ -139,7 +140,7 @@ impl Options {
         }
         let request = CreateContainerRequest { start_follows, ..self.into_request()? };
         if pull == Pull::Always {
-            fetch(agent, &image, quiet).await?;
+            fetch(agent, &image, &request.platform, quiet).await?;
         }
         let made = create(agent, request, (pull == Pull::Missing).then_some((image.as_str(), quiet))).await?;
         output::warnings(&made.warnings);
@@ -169,6 +170,7 @@ impl Options {
             name: self.name,
             spec: Some(container),
             auto_remove: self.rm,
+            platform: self.platform.unwrap_or_default(),
             pull: PullPolicy::Never.into(),
             ..CreateContainerRequest::default()
         };
@@ -202,32 +204,16 @@ async fn create(
         Some((image, quiet))
             if refused.code() == Code::NotFound && refused.message().starts_with("image ") =>
         {
-            fetch(agent, image, quiet).await?;
+            fetch(agent, image, &request.platform, quiet).await?;
             Ok(agent.create_container(request).await?.into_inner())
         }
         _ => Err(refused.into()),
     }
 }
 
-async fn fetch(agent: &mut Node, image: &str, quiet: bool) -> Result<(), CommandError> {
-    let fetched = match quiet {
-        true => crate::cmd::image::pull_quietly(agent, image).await,
-        false => crate::cmd::image::pull(agent, image).await,
-    };
-    fetched.map(drop)
-}
-
 /// Only a new file: an id must never be taken for another's.
 fn write_id(path: &std::path::Path, id: &str) -> std::io::Result<()> {
     std::fs::OpenOptions::new().write(true).create_new(true).open(path)?.write_all(id.as_bytes())
-}
-
-/// Images for other platforms are not run, so no other is asked for.
-fn platform(text: &str) -> Result<String, String> {
-    match text {
-        "linux/amd64" | "linux/x86_64" | "linux" | "amd64" | "x86_64" => Ok(text.to_owned()),
-        _ => Err(format!("{text:?} does not run on this platform, which is linux/amd64")),
-    }
 }
 
 /// How the container is confined, in the request.
@@ -251,11 +237,5 @@ mod tests {
         write_id(&path, "abc").unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "abc");
         assert!(write_id(&path, "def").is_err());
-    }
-
-    #[test]
-    fn only_this_platform_is_asked_for() {
-        assert!(platform("linux/amd64").is_ok());
-        assert!(platform("linux/arm64").unwrap_err().contains("linux/amd64"));
     }
 }

@@ -51,24 +51,16 @@ struct Pulled {
     digest: String,
 }
 
-/// Pulls an image with progress on stderr; answers its manifest's digest.
+/// Pulls the image that a command needs, with progress on stderr unless it is to be `quiet`.
 ///
 /// # Errors
 /// What the registry or the agent said.
-pub async fn pull(agent: &mut Node, image: &str) -> Result<String, CommandError> {
-    let (request, mut pulled) = (request(image).await, Vec::new());
-    shown(agent, request, &mut pulled).await?;
-    Ok(pulled.pop().map(|one| one.digest).unwrap_or_default())
-}
-
-/// Pulls an image and shows nothing.
-///
-/// # Errors
-/// As [`pull`].
-pub async fn pull_quietly(agent: &mut Node, image: &str) -> Result<String, CommandError> {
-    let (request, mut pulled) = (request(image).await, Vec::new());
-    follow(agent, request, None, &mut pulled).await?;
-    Ok(pulled.pop().map(|one| one.digest).unwrap_or_default())
+pub async fn fetch(agent: &mut Node, image: &str, platform: &str, quiet: bool) -> Result<(), CommandError> {
+    let request = PullImageRequest { platform: platform.to_owned(), ..request(image).await };
+    match quiet {
+        true => follow(agent, request, None, &mut Vec::new()).await,
+        false => shown(agent, request, &mut Vec::new()).await,
+    }
 }
 
 /// The request, with the credentials that this user has for the image's registry.

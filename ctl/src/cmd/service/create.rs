@@ -8,6 +8,7 @@ use proto::v1::{
     RemoveServiceRequest, Resources, Service, ServiceNetwork, ServiceSpec, service_spec,
     service_spec::EndpointMode,
 };
+use tonic::Code;
 
 use super::container::Container;
 use super::converge::{self, Change};
@@ -128,7 +129,7 @@ pub(super) fn replicas(text: &str) -> Result<u32, String> {
     })
 }
 
-/// Creates the service, waits, and takes it back when it can't run.
+/// Creates the service, waits, and takes it back when it never runs.
 ///
 /// # Errors
 /// When it is refused or does not come to run.
@@ -186,13 +187,17 @@ async fn settle(
     }
 }
 
-/// A service that never came to run is removed again: nothing half-made stays.
+/// A service that never came to run is removed again, so that the command can be repeated. Whether it ever did, the
+/// controllers decide: whoever waits may have given up too early.
 async fn take_back(control: &mut Control, name: &str, id: &str, error: CommandError) -> CommandError {
-    let request = RemoveServiceRequest { service: id.to_owned() };
+    let request = RemoveServiceRequest { service: id.to_owned(), unless_it_ran: true };
     match control.remove_service(request).await {
         Ok(_) => error
             .hint("the service was removed again; mend the cause and repeat the command")
             .hint("with --detach it stays and is retried with growing pauses"),
+        Err(status) if status.code() == Code::FailedPrecondition => error
+            .hint(format!("tasks of it have run, so the service stays:  ctl service ps {name}"))
+            .hint(format!("mend it with `ctl service update {name}`, or remove it:  ctl service rm {name}")),
         Err(status) => error
             .hint(format!("and it could not be removed again: {}", status.message()))
             .hint(format!("remove it yourself:  ctl service rm {name}")),
@@ -247,7 +252,7 @@ pub async fn start_demo(control: &mut Control, port: u32) -> Result<(), CommandE
     let name = "hello";
     let known = control.get_service(GetServiceRequest { service: name.into() }).await;
     let change = match known {
-        Ok(_) => Change { since_ms: output::time::now_ms(), spec: None, returns: false },
+        Ok(_) => Change { since_ms: output::time::now_ms(), spec: None },
         Err(_) => {
             let container = ContainerSpec { image: "roadstead/hello".into(), ..ContainerSpec::default() };
             let wanted = ServiceSpec {

@@ -1,11 +1,16 @@
 //! `ctl service logs`: the lines of all tasks, each with where it comes from.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::process::ExitCode;
+use std::time::Instant;
 
 use proto::v1::{LogLine, ServiceLogsRequest, ServiceLogsResponse};
+use tonic::Status;
 
+use super::patience;
 use crate::cli::Global;
+use crate::client::Control;
 use crate::cmd::container::options::refused::{OfServiceLogs, Refused};
 use crate::cmd::lines::{Joiner, JsonLine, Which};
 use crate::error::CommandError;
@@ -59,25 +64,58 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         until_ns: which.until,
         details: which.details,
     };
-    let mut lines = control.service_logs(request).await?.into_inner();
     let printer = Printer { args, format: global.output, colour: output::is_coloured(&io::stdout()) };
-    let mut joiner: Joiner<Source> = Joiner::new();
-    // Listened to all the time: one that comes while a line is printed counts too.
-    let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
-    loop {
-        let next = tokio::select! {
-            next = lines.message() => next?,
-            _ = &mut interrupted => return Ok(ExitCode::SUCCESS),
-        };
-        let Some(entry) = next else { break };
-        let Some((source, piece)) = Source::of(entry) else { continue };
-        let whole = joiner.add(source.clone(), piece);
-        if whole.is_some_and(|line| printer.print(&source, line).is_err()) {
-            return Ok(ExitCode::from(output::READER_GONE));
+    let mut told = Told { request, joiner: Joiner::new(), last: BTreeMap::new() };
+    let lines =
+        patience::watch_again(async |heard: &mut Instant| told.print(&mut control, &printer, heard).await);
+    let done = tokio::select! {
+        done = lines => done?,
+        _ = tokio::signal::ctrl_c() => return Ok(ExitCode::SUCCESS),
+    };
+    Ok(if done { ExitCode::SUCCESS } else { ExitCode::from(output::READER_GONE) })
+}
+
+/// What was printed, so that another controller goes on where one has ended.
+struct Told {
+    request: ServiceLogsRequest,
+    joiner: Joiner<Source>,
+    /// When the last line of each task was written.
+    last: BTreeMap<String, u64>,
+}
+
+impl Told {
+    /// Prints until there are no more lines; false when nobody reads them.
+    async fn print(
+        &mut self,
+        control: &mut Control,
+        printer: &Printer,
+        heard: &mut Instant,
+    ) -> Result<bool, CommandError> {
+        let (mut request, before) = (self.request.clone(), self.last.clone());
+        if let Some(oldest) = self.last.values().min() {
+            (request.since_ns, request.tail) = (Some(*oldest), None);
         }
+        let broken =
+            |status: Status| if self.request.follow { patience::broken(status) } else { status.into() };
+        let mut lines = control.service_logs(request).await.map_err(broken)?.into_inner();
+        loop {
+            let next = lines.message().await;
+            // Tasks may be silent for hours: until now there was a controller.
+            *heard = Instant::now();
+            let Some(entry) = next.map_err(broken)? else { break };
+            let Some((source, piece)) = Source::of(entry) else { continue };
+            if before.get(&source.task).is_some_and(|last| piece.time_ns <= *last) {
+                continue;
+            }
+            self.last.insert(source.task.clone(), piece.time_ns);
+            let whole = self.joiner.add(source.clone(), piece);
+            if whole.is_some_and(|line| printer.print(&source, line).is_err()) {
+                return Ok(false);
+            }
+        }
+        let mut rest = std::mem::replace(&mut self.joiner, Joiner::new()).rest();
+        Ok(rest.try_for_each(|(source, line)| printer.print(&source, line)).is_ok())
     }
-    let rest = joiner.rest().try_for_each(|(source, line)| printer.print(&source, line));
-    Ok(rest.map_or(ExitCode::from(output::READER_GONE), |()| ExitCode::SUCCESS))
 }
 
 /// Where a line comes from.

@@ -17,9 +17,9 @@ const RETRY: Duration = Duration::from_millis(300);
 ///
 /// # Errors
 /// Those of `watch`; [`Kind::Unavailable`] only when the controller stays away.
-pub(super) async fn watch_again(
-    mut watch: impl AsyncFnMut(&mut Instant) -> Result<(), CommandError>,
-) -> Result<(), CommandError> {
+pub(super) async fn watch_again<T>(
+    mut watch: impl AsyncFnMut(&mut Instant) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
     let mut heard = Instant::now();
     loop {
         match watch(&mut heard).await {

@@ -38,7 +38,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         services.push((name, service.id));
     }
     for (_, id) in &services {
-        control.remove_service(RemoveServiceRequest { service: id.clone() }).await?;
+        control.remove_service(RemoveServiceRequest { service: id.clone(), unless_it_ran: false }).await?;
     }
     for (name, id) in &services {
         if !args.detach {
@@ -92,7 +92,7 @@ async fn watch(
     most: &mut u64,
     heard: &mut Instant,
 ) -> Result<(), CommandError> {
-    let request = WatchServiceRequest { service: id.to_owned() };
+    let request = WatchServiceRequest { service: id.to_owned(), since_ms: 0 };
     let mut changes = control.watch_service(request).await.map_err(broken)?.into_inner();
     while let Some(snapshot) = changes.message().await.map_err(broken)? {
         *heard = Instant::now();

@@ -35,9 +35,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let service = steer.roll_back_service(request).await?.into_inner().service.unwrap_or_default();
     let name = service.spec.clone().unwrap_or_default().name;
     if !args.waiting.detach {
-        let change = Change { returns: true, ..Change::of(&service) };
         let mut control = crate::cmd::control(global).await?;
-        let waited = converge::wait(&mut control, &name, &change, &args.waiting).await;
+        let waited = converge::wait(&mut control, &name, &Change::of(&service), &args.waiting).await;
         if !waited.map_err(|error| what_runs(error, &name))? {
             return Ok(ExitCode::SUCCESS);
         }

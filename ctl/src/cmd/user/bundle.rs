@@ -24,6 +24,13 @@ pub(super) struct Bundle {
     key: KeyPair,
 }
 
+/// What was not written leaves no empty directory behind, which would be in the way of the next try.
+impl Drop for Bundle {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_dir(&self.directory);
+    }
+}
+
 impl Bundle {
     /// Makes the directory, which only its owner may enter, and a key.
     pub(super) fn new(directory: &Path) -> Result<Self, CommandError> {

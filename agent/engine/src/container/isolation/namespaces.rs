@@ -2,7 +2,6 @@
 
 use std::path::Path;
 
-use agent_runtime::cgroup::Layout;
 use oci_spec::runtime::{LinuxNamespaceType, MountBuilder, Spec};
 use serde::{Deserialize, Serialize};
 
@@ -118,13 +117,6 @@ impl NamespaceModes {
                 "shm-size",
                 "with --ipc none, host or container:NAME there is no /dev/shm of its own",
             ));
-        }
-        if self.cgroup_host
-            && self.own_users(privileged)
-            && Layout::detect().is_ok_and(|layout| !layout.is_v1())
-        {
-            let rule = "on cgroup version 2 only the host's users may see its cgroups; add --userns host";
-            return Err(EngineError::invalid("cgroupns", rule));
         }
         Ok(())
     }

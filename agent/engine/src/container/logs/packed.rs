@@ -26,8 +26,8 @@ impl Packed {
     pub(super) fn open(dir: &Path, path: &Path) -> io::Result<Packed> {
         let file = File::open(path)?;
         let decoder = GzDecoder::new(BufReader::new(file.try_clone()?));
-        let comment = decoder.header().and_then(|header| header.comment());
-        let made_of = comment.and_then(Sealed::from_comment);
+        let head = decoder.header().and_then(|header| Some((header.comment()?, header.extra())));
+        let made_of = head.and_then(|(comment, extra)| Sealed::from_head(comment, extra));
         Ok(Packed { file, dir: dir.to_owned(), made_of })
     }
 
@@ -78,7 +78,8 @@ pub(crate) fn compress(dir: &Path, id: &str, layout: Layout, most: u32) -> io::R
 
 fn write_packed(file: &File, sealed: Sealed, part: &Path) -> io::Result<()> {
     let out = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(part)?;
-    let mut packer = GzBuilder::new().comment(sealed.to_comment()).write(out, Compression::default());
+    let head = GzBuilder::new().comment(sealed.to_comment()).extra(sealed.to_extra());
+    let mut packer = head.write(out, Compression::default());
     io::copy(&mut BufReader::new(file), &mut packer)?;
     // The other one goes.
     packer.finish()?.sync_data()

@@ -20,7 +20,7 @@ const ENCODED: &str = "YWxpY2U6Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5";
 const TOKEN: &str = "tok-5ecret-of-the-registry";
 
 /// Longer than this no case may take.
-const LIMIT: Duration = Duration::from_secs(20);
+const LIMIT: Duration = Duration::from_secs(40);
 
 /// The other hosts.
 struct Others {

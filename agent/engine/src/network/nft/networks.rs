@@ -1,6 +1,6 @@
 //! Networks as elements: what the rules have to know of a bridge, and of the networks of a cluster.
 
-use std::{collections::BTreeMap, net::IpAddr};
+use std::{collections::BTreeMap, net::IpAddr, ops::RangeInclusive};
 
 use ipnet::IpNet;
 
@@ -39,6 +39,9 @@ pub struct OverlayRules {
     /// None of its packets goes to or comes from other nodes in plain.
     pub encrypted: bool,
 }
+
+/// Those with ports: TCP, UDP and SCTP.
+const PROTOCOLS: [u8; 3] = [6, 17, 132];
 
 const BRIDGES: [Set; 6] =
     [Set::Bridges, Set::Within, Set::Internal, Set::Masqueraded, Set::Bridged4, Set::Bridged6];
@@ -137,11 +140,12 @@ impl Filter {
     }
 
     /// Makes exactly these nodes known: by hardware address, the mark of connections that came through them; and their own
-    /// addresses.
+    /// addresses. `leading` are this node's own ports for clients that it leads on to others.
     pub(in crate::network) fn set_nodes(
         &mut self,
         nodes: &BTreeMap<[u8; 6], u32>,
         hosts: &[IpAddr],
+        leading: &RangeInclusive<u16>,
     ) -> Result<(), NetworkError> {
         let entry = |(hardware, mark): (&[u8; 6], &u32)| {
             (Key::new(Set::Nodes, hardware.to_vec()), Value::Data(mark.to_ne_bytes().to_vec()))
@@ -150,9 +154,15 @@ impl Filter {
             let set = of(Family::of(*address), Set::Hosts4, Set::Hosts6);
             (Key::new(set, octets(*address)), Value::Nothing)
         };
-        let entries = nodes.iter().map(entry).chain(hosts.iter().map(host)).collect();
+        let port = |port: &u16| [&port.to_be_bytes()[..], &[0, 0]].concat();
+        let ports = [port(leading.start()), port(leading.end())].concat();
+        let leading =
+            PROTOCOLS.map(|protocol| (Key::new(Set::Leading, vec![protocol]), Value::Data(ports.clone())));
+        let leading = leading.into_iter().filter(|_| !nodes.is_empty());
+        let entries = nodes.iter().map(entry).chain(hosts.iter().map(host)).chain(leading).collect();
         let wanted = State { entries, ..State::default() };
-        let replaced = self.replace(self.state.keys(&[Set::Nodes, Set::Hosts4, Set::Hosts6]), wanted);
+        let sets = [Set::Nodes, Set::Hosts4, Set::Hosts6, Set::Leading];
+        let replaced = self.replace(self.state.keys(&sets), wanted);
         replaced.map_err(|error| self.failed("change the nodes", error))
     }
 

@@ -35,12 +35,16 @@
 //!                    ip saddr @overlays4 ip daddr != @overlays4 oifname != "rsvx0" oifname != "rv*" masquerade
 //!                    oifname "rsvx0" fib saddr type local masquerade
 //!                    oifname "rsvx0" ip saddr @hosts4 masquerade
-//!                    oifname "rv*" ip saddr 127.0.0.0/8 masquerade }
+//!                    oifname "rv*" ip saddr 127.0.0.0/8 masquerade
+//!                    oifname "rsvx0" ip saddr != @overlays4 snat to ip saddr : meta l4proto map @leading }
 //! ```
 //!
 //! `through` leads answers back to the node that a client came by: what arrives from another node for a task but is of
 //! no task has its connection marked with the node's number, and rules of routing lead marked packets there. Packets of
 //! VXLAN name their network and nobody checks who sent them: a container that sent its own would be on every network.
+//!
+//! A client may use one port towards several nodes, which lead it on to one task: there both would be the same connection. So
+//! each node has ports of its own for that (`leading`).
 //!
 //! That 127.0.0.1 leads to tasks takes `route_localnet` on both kinds of interfaces; what a task sends there is dropped.
 
@@ -166,4 +170,9 @@ fn masquerade(add: &mut impl FnMut(&'static str, Expressions)) {
     }
     add("tasks-out", rule().interface(Out, Equal, TUNNEL).source_is_local().masquerade());
     add("tasks-out", rule().interface(Out, Equal, TASK).loopback(Family::Ipv4, Source, Equal).masquerade());
+    for family in Family::BOTH {
+        let client = rule().interface(Out, Equal, TUNNEL);
+        let client = client.address_in(Source, NotEqual, family, of(family, Set::Overlays4, Set::Overlays6));
+        add("tasks-out", client.turn_port(family, Set::Leading));
+    }
 }

@@ -84,6 +84,8 @@ sets! {
     Encrypted6 = "encrypted6", true, [IPV6], Data::Nothing;
     /// The mark of connections that came through another node, by its hardware address.
     Nodes = "nodes", false, [HARDWARE], Data::Value(&[MARK]);
+    /// From which port to which one this node leads clients on to others, by protocol.
+    Leading = "leading", false, [PROTOCOL], Data::Value(&[PORT, PORT]);
     /// Addresses of the nodes themselves.
     Hosts4 = "hosts4", false, [IPV4], Data::Nothing;
     Hosts6 = "hosts6", false, [IPV6], Data::Nothing;

@@ -1,30 +1,39 @@
-//! Makes connection tracking forget UDP flows whose translation is out of date.
+//! Makes connection tracking forget flows whose translation is out of date.
 //!
 //! The kernel decides about translation at the first packet of a flow and remembers it for as long as packets come.
-//! A TCP client of a target that is gone gets an error and connects anew; a UDP client that keeps its port would talk
-//! to nobody for ever, be it a target that left or the host from before the port was published.
+//! A UDP client that keeps its port would talk to nobody for ever, be it a target that left or the host from before the
+//! port was published. A TCP client of a target that is gone gets an error and connects anew; but one that asks a target
+//! whose host has vanished gets nothing, and would ask it again and again. Its next try is led to another target once the
+//! unanswered one is forgotten. What was answered is never touched.
 
 use std::{collections::BTreeMap, net::IpAddr};
 
 use super::{attribute::Attributes, entry::octets, expression::Family};
 use crate::network::port::{HostPorts, Protocol, Targets};
 
+const TCP: u8 = 6;
 const UDP: u8 = 17;
 const TUPLE_ORIGINAL: u16 = 1;
 const TUPLE_REPLY: u16 = 2;
+const STATUS: u16 = 3;
 const FILTER: u16 = 25;
+const STATUS_MASK: u16 = 26;
+/// There was an answer.
+const SEEN_REPLY: u32 = 1 << 1;
 const BY_SOURCE: u32 = 1 << 0;
 const BY_PROTOCOL: u32 = 1 << 3;
 const BY_SOURCE_PORT: u32 = 1 << 4;
 const BY_DESTINATION_PORT: u32 = 1 << 5;
 
-/// UDP flows to forget.
+/// Flows to forget.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::network) enum Stale {
     /// All that were sent to this port, of the host as of others.
     Port(Family, u16),
     /// All that are answered by this address, on one port or, for a row of them, on any.
     Target(IpAddr, Option<u16>),
+    /// Connections of TCP that were led to this address, in the same way, and are not answered yet.
+    Unanswered(IpAddr, Option<u16>),
 }
 
 /// What is stale once `now` is published. What was before is not known to an agent that has just started.
@@ -34,11 +43,17 @@ pub(in crate::network) fn stale(
 ) -> Vec<Stale> {
     let mut stale = Vec::new();
     let is_udp = |(ports, _): &(&HostPorts, &Targets)| ports.protocol == Protocol::Udp;
-    for (ports, targets) in before.into_iter().flatten().filter(is_udp) {
+    for (ports, targets) in before.into_iter().flatten() {
         let left = |target: &&(IpAddr, u16)| !now.get(ports).is_some_and(|now| now.contains(target));
-        let flows =
-            |(address, port): &(IpAddr, u16)| Stale::Target(*address, (ports.count == 1).then_some(*port));
-        stale.extend(targets.iter().filter(left).map(flows));
+        let flows = |(address, port): &(IpAddr, u16)| {
+            let port = (ports.count == 1).then_some(*port);
+            match ports.protocol {
+                Protocol::Udp => Some(Stale::Target(*address, port)),
+                Protocol::Tcp => Some(Stale::Unanswered(*address, port)),
+                Protocol::Sctp => None,
+            }
+        };
+        stale.extend(targets.iter().filter(left).filter_map(flows));
     }
     for (ports, targets) in now.iter().filter(is_udp) {
         let was_served = before.and_then(|before| before.get(ports)).is_some_and(|before| !before.is_empty());
@@ -60,7 +75,7 @@ impl Stale {
     pub(super) fn family(&self) -> Family {
         match self {
             Self::Port(family, _) => *family,
-            Self::Target(address, _) => Family::of(*address),
+            Self::Target(address, _) | Self::Unanswered(address, _) => Family::of(*address),
         }
     }
 
@@ -68,6 +83,10 @@ impl Stale {
     pub(super) fn attributes(&self) -> Attributes {
         let protocol = Attributes::default().bytes(1, &[UDP]);
         match self {
+            Self::Unanswered(address, port) => {
+                let tcp = Attributes::default().bytes(1, &[TCP]);
+                answered_by(*address, *port, &tcp).number(STATUS, 0).number(STATUS_MASK, SEEN_REPLY)
+            }
             Self::Port(family, port) => {
                 let protocol = protocol.bytes(3, &port.to_be_bytes());
                 // The kernel wants an address in every tuple, used or not.
@@ -75,15 +94,24 @@ impl Stale {
                 let flags = filter(1, BY_PROTOCOL | BY_DESTINATION_PORT);
                 Attributes::default().nest(TUPLE_ORIGINAL, &tuple).nest(FILTER, &flags)
             }
-            Self::Target(address, port) => {
-                let protocol = protocol.bytes(2, &port.unwrap_or_default().to_be_bytes());
-                let tuple = tuple(Family::of(*address), &octets(*address), &protocol);
-                let by_port = if port.is_some() { BY_SOURCE_PORT } else { 0 };
-                let flags = filter(2, BY_SOURCE | BY_PROTOCOL | by_port);
-                Attributes::default().nest(TUPLE_REPLY, &tuple).nest(FILTER, &flags)
-            }
+            Self::Target(address, port) => answered_by(*address, *port, &protocol),
         }
     }
+}
+
+fn answered_by(address: IpAddr, port: Option<u16>, protocol: &Attributes) -> Attributes {
+    let protocol = protocol.clone().bytes(2, &port.unwrap_or_default().to_be_bytes());
+    let tuple = tuple(Family::of(address), &octets(address), &protocol);
+    let by_port = if port.is_some() { BY_SOURCE_PORT } else { 0 };
+    let flags = filter(2, BY_SOURCE | BY_PROTOCOL | by_port);
+    Attributes::default().nest(TUPLE_REPLY, &tuple).nest(FILTER, &flags)
+}
+
+/// A request that fits no flow, and that kernels refuse as senseless if they can tell flows by their status (Linux 5.18);
+/// others would forget answered ones too.
+pub(super) fn trial() -> Attributes {
+    let nobody = answered_by(IpAddr::from([0, 0, 0, 0]), Some(0), &Attributes::default().bytes(1, &[TCP]));
+    nobody.number(STATUS, 0).number(STATUS_MASK, 0)
 }
 
 fn tuple(family: Family, source: &[u8], protocol: &Attributes) -> Attributes {
@@ -133,8 +161,10 @@ mod tests {
     }
 
     #[test]
-    fn tcp_clients_find_out_by_themselves() {
+    fn of_tcp_only_what_nobody_answered_is_stale() {
         let web = HostPorts { protocol: Protocol::Tcp, ..DNS };
-        assert_eq!(stale(Some(&published(web, &[2])), &published(web, &[3])), []);
+        let unanswered = Stale::Unanswered(IpAddr::from([10, 213, 0, 2]), Some(5353));
+        assert_eq!(stale(Some(&published(web, &[2])), &published(web, &[3])), [unanswered]);
+        assert_eq!(stale(None, &published(web, &[3])), []);
     }
 }

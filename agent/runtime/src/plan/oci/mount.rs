@@ -104,7 +104,7 @@ impl Mounts {
         match fstype.as_str() {
             "" | "none" => return Err(PlanError::new(field, "has neither a type nor the option bind")),
             "cgroup" | "cgroup2" => {
-                self.before.push(HostStep::OpenCgroupTrees);
+                self.before.push(HostStep::OpenCgroupTrees { is_hosts: false });
                 self.init.push(InitStep::MountCgroupTrees { at, attributes });
             }
             _ => {

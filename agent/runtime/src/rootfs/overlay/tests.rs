@@ -6,6 +6,7 @@ use nix::sched::CloneFlags;
 use rustix::fs::openat;
 
 use super::*;
+use crate::process::network_of_users;
 
 /// Whatever this kernel does unasked.
 const OFF: [&str; 3] = ["metacopy=off", "redirect_dir=off", "index=off"];
@@ -16,6 +17,8 @@ const BOTH: [Naming; 2] = [Naming::Descriptors, Naming::Names];
 struct Stack {
     scratch: tempfile::TempDir,
     lower: Vec<PathBuf>,
+    /// Who sees them with other ids.
+    users: Option<OwnedFd>,
 }
 
 impl Stack {
@@ -30,7 +33,7 @@ impl Stack {
             fs::write(layer.join(format!("only-{number}")), "").unwrap();
             layer
         };
-        Stack { lower: (0..count).map(layer).collect(), scratch }
+        Stack { lower: (0..count).map(layer).collect(), scratch, users: None }
     }
 
     fn open(&self, lower: &[PathBuf], is_writable: bool, naming: Naming) -> io::Result<OwnedFd> {
@@ -40,7 +43,8 @@ impl Stack {
             fs::create_dir(directory).unwrap();
         }
         let writable = is_writable.then_some(Writable { upper: &upper, work: &work });
-        let layers = Layers { lower, writable, userns: None, options: if is_writable { &OFF } else { &[] } };
+        let userns = self.users.as_ref().map(AsFd::as_fd);
+        let layers = Layers { lower, writable, userns, options: if is_writable { &OFF } else { &[] } };
         // The keeper is one thread in a mount namespace of its own.
         std::thread::scope(|scope| {
             let apart = || {
@@ -81,6 +85,18 @@ fn any_number_of_layers_shows_the_files_of_all() {
             assert_eq!(refused, (!is_writable).then_some(libc::EROFS), "{count} layers, {naming:?}");
         }
         assert!(!stack.lower[0].join("new").exists());
+    }
+}
+
+#[test]
+fn layers_are_seen_with_a_containers_ids_both_ways() {
+    let users = network_of_users(&[[0, 100_000, 65_536]]).unwrap().users;
+    let stack = Stack { users: Some(users), ..Stack::new(3) };
+    for (naming, is_writable) in BOTH.into_iter().flat_map(|way| [(way, true), (way, false)]) {
+        let root = stack.open(&stack.lower, is_writable, naming);
+        let root = root.unwrap_or_else(|error| panic!("{naming:?}, writable: {is_writable}: {error}"));
+        let found = rustix::fs::statat(&root, "only-2", rustix::fs::AtFlags::empty()).unwrap();
+        assert_eq!((found.st_uid, found.st_gid), (100_000, 100_000), "{naming:?}");
     }
 }
 

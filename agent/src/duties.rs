@@ -1,0 +1,24 @@
+//! What this node does for the cluster: tasks, its networks and the ports that lead to them.
+
+use crate::assignment::Change;
+use crate::fabric::Fabric;
+use crate::task::supervisor::Handle;
+
+/// Where the cluster's wishes go.
+#[derive(Debug, Clone)]
+pub struct Duties {
+    /// The containers of its tasks.
+    pub tasks: Handle,
+    /// Its networks, if there is a host to have them.
+    pub fabric: Option<Fabric>,
+}
+
+impl Duties {
+    /// Ends all of it: the cluster does not know this node any more.
+    pub async fn end(&self) {
+        self.tasks.assign(Change::Whole(Vec::new())).await;
+        if let Some(fabric) = &self.fabric {
+            fabric.tell("", None, true).await;
+        }
+    }
+}

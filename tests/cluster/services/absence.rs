@@ -1,0 +1,142 @@
+//! Nodes that are removed, vanish, or are all away for a while: what becomes of their tasks.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use itest::controllers::Controllers;
+use itest::disk::Disk;
+use itest::host::{Host, Lan};
+use itest::{dev, programs, wait};
+use serde_json::Value;
+
+use super::{Cluster, hosts, nodes, text};
+
+/// The containers that run on a host, as its own agent says.
+fn containers(host: &Host, root: &Path, node: &str) -> Result<usize, String> {
+    let socket = root.join(node).join("run/agent.sock").display().to_string();
+    let output = programs::output(&mut dev::ctl(host, root, &["--agent-socket", &socket, "ps", "--quiet"]));
+    let said = programs::said(&output);
+    if output.status.success() { Ok(said.lines().count()) } else { Err(said) }
+}
+
+#[test]
+fn a_node_that_is_removed_ends_its_tasks_and_keeps_what_is_its_own() {
+    let (lan, dir) = (Lan::new(), crate::scratch());
+    let hosts = hosts(&lan, 2);
+    let mut cluster = Cluster::start(&hosts, dir.path());
+    let image = cluster.image();
+    cluster.controller.ctl(&["service", "create", "--name", "web", "--replicas", "4", &image]);
+    let socket = dir.path().join("n1/run/agent.sock").display().to_string();
+    let own = ["--agent-socket", &socket, "run", "--detach", "--name", "own", &image];
+    programs::succeed(&mut dev::ctl(&hosts[1], dir.path(), &own));
+    assert_eq!(containers(&hosts[1], dir.path(), "n1"), Ok(3));
+    let ended = |how: &str| {
+        wait::until(how, crate::SOON, || match containers(&hosts[1], dir.path(), "n1")? {
+            1 => Ok(()),
+            count => Err(format!("{count} containers run")),
+        });
+    };
+    cluster.controller.ctl(&["node", "rm", "--force", "n1"]);
+    ended("it hears of it");
+    wait::until("all tasks run elsewhere", crate::SOON, || match cluster.tasks("web").len() {
+        4 => Ok(()),
+        count => Err(format!("{count} tasks run")),
+    });
+    cluster.kill_agent(1);
+    cluster.start_agent(1);
+    ended("nothing comes back with its agent");
+    cluster.controller.ctl(&["service", "rm", "web"]);
+    cluster.end();
+}
+
+#[test]
+fn after_a_break_of_all_nodes_each_has_its_own_tasks_again() {
+    let (lan, dir) = (Lan::new(), crate::scratch());
+    let hosts = hosts(&lan, 3);
+    let mut cluster = Cluster::start(&hosts, dir.path());
+    let image = cluster.image();
+    cluster.controller.ctl(&["service", "create", "--name", "web", "--replicas", "6", &image]);
+    cluster.controller.ctl(&["cluster", "update", "--lost-after", "3s"]);
+    let ids = |cluster: &Cluster<'_>| -> BTreeSet<String> {
+        cluster.tasks("web").iter().map(|task| text(task, "id")).collect()
+    };
+    let before = ids(&cluster);
+    (0..3).for_each(|number| cluster.kill_agent(number));
+    cluster.controller.wait_for_nodes(0);
+    for number in 0..3 {
+        cluster.start_agent(number);
+        cluster.controller.wait_for_nodes(number + 1);
+    }
+    assert_eq!((ids(&cluster), nodes(&cluster, "web").len()), (before, 3), "none was replaced");
+    cluster.controller.ctl(&["service", "rm", "web"]);
+    cluster.end();
+}
+
+#[test]
+fn tasks_of_a_node_that_vanishes_with_the_leader_are_replaced() {
+    let (lan, dir) = (Lan::new(), crate::scratch());
+    let hosts = hosts(&lan, 4);
+    let group = Controllers::start(&hosts[..3], dir.path());
+    let mut agents: Vec<_> = (0..3).map(|place| group.agent(place)).collect();
+    group.wait_for_nodes(3);
+    group.ctl(&["service", "create", "--name", "web", "--replicas", "6", "roadstead/hello"]);
+    // From a host that stays.
+    let ask = |arguments: &[&str]| -> Result<Value, String> {
+        let line = [arguments, &["--output", "json"]].concat();
+        let output = programs::output(&mut dev::ctl(&hosts[3], dir.path(), &line));
+        serde_json::from_slice(&output.stdout).map_err(|_| programs::said(&output))
+    };
+    let leader = group.leader();
+    let cut = Instant::now();
+    lan.plug(&hosts[leader], false);
+    wait::until("all tasks run on the two others", crate::SOON, || {
+        let tasks = ask(&["service", "ps", "web"])?;
+        let runs = |task: &&Value| task["state"] == "running" && task["desired_state"] == "running";
+        let running = tasks.as_array().into_iter().flatten().filter(runs);
+        let places: Vec<String> = running.map(|task| text(task, "node")).collect();
+        let is_over = places.len() == 6 && !places.contains(&format!("n{leader}"));
+        if is_over { Ok(()) } else { Err(tasks.to_string()) }
+    });
+    println!("missed and replaced after {:.1} s", cut.elapsed().as_secs_f32());
+    // The others have long found the new leader.
+    let later = Instant::now() + Duration::from_secs(5);
+    while Instant::now() < later {
+        let nodes = ask(&["node", "ls"]).expect("the cluster answers").to_string();
+        assert_eq!(nodes.matches("\"down\"").count(), 1, "{nodes}");
+    }
+    lan.plug(&hosts[leader], true);
+    group.wait_for_nodes(3);
+    agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
+    for mut agent in agents {
+        let _ = agent.wait();
+    }
+}
+
+#[test]
+fn a_node_whose_disk_fills_up_is_seen_and_gets_no_more_tasks() {
+    let (lan, dir) = (Lan::new(), crate::scratch());
+    let hosts = hosts(&lan, 2);
+    let place = dir.path().join("n1");
+    let disk = Disk::make(&dir.path().join("image"), &place, 700);
+    let cluster = Cluster::start(&hosts, dir.path());
+    let image = cluster.image();
+    cluster.controller.ctl(&["service", "create", "--name", "web", "--replicas", "2", &image]);
+    disk.fill(0);
+    wait::until("it is told", crate::SOON, || {
+        let nodes = cluster.controller.ctl(&["node", "ls"]);
+        if nodes.contains("its disk is full") { Ok(()) } else { Err(nodes) }
+    });
+    cluster.controller.ctl(&["service", "scale", "web=6"]);
+    let places: Vec<String> = cluster.tasks("web").iter().map(|task| text(task, "node")).collect();
+    assert_eq!(places.iter().filter(|node| *node == "n1").count(), 1, "{places:?}");
+    let told = cluster.controller.ctl(&["service", "explain", "web"]);
+    assert!(told.contains("has a full disk"), "{told}");
+    disk.free();
+    wait::until("it is told that there is room again", crate::SOON, || {
+        let nodes = cluster.controller.ctl(&["node", "ls"]);
+        if nodes.contains("its disk") { Err(nodes) } else { Ok(()) }
+    });
+    cluster.controller.ctl(&["service", "rm", "web"]);
+    cluster.end();
+}

@@ -1,0 +1,167 @@
+//! Lines that go to collectors: all of them, once, in each collector's form, also when the collector or the agent was away.
+
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpListener;
+use std::os::unix::net::{UnixDatagram, UnixListener};
+use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
+
+use itest::host::Host;
+use itest::registry::{ADDRESS, Registry};
+use itest::solo::Solo;
+use itest::{image, wait};
+
+use crate::{SOON, scratch};
+
+/// The lines that a syslog daemon gets.
+struct Daemon(UnixDatagram);
+
+impl Daemon {
+    fn listen(path: &Path) -> Self {
+        let socket = UnixDatagram::bind(path).expect("a socket");
+        socket.set_read_timeout(Some(SOON)).expect("a time");
+        Self(socket)
+    }
+
+    fn next(&self) -> String {
+        let mut packet = vec![0; 64 << 10];
+        let length = self.0.recv(&mut packet).expect("a line in time");
+        String::from_utf8_lossy(&packet[..length]).into_owned()
+    }
+}
+
+#[test]
+fn every_line_arrives_once_whoever_was_away() {
+    let (host, dir) = (Host::new("sink"), scratch());
+    let registry = Registry::start(&host, dir.path());
+    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let mut solo = Solo::start(&host, dir.path());
+    let image = format!("{ADDRESS}/busybox:1");
+    let path = dir.path().join("log");
+    let address = format!("syslog-address=unixgram://{}", path.display());
+    let run = |solo: &Solo<'_>, options: &[&str], script: &str| {
+        let syslog = ["run", "--log-driver", "syslog", "--log-opt", &address, "--log-opt", "tag={{.Name}}"];
+        solo.ctl(&[&syslog[..], options, &[&image, "sh", "-c", script]].concat());
+    };
+
+    // Nobody listens yet.
+    run(&solo, &["--name", "early"], "echo one; sleep 0.1; echo two >&2");
+    let daemon = Daemon::listen(&path);
+    let (one, two) = (daemon.next(), daemon.next());
+    assert!(one.starts_with("<30>") && one.contains(" early[") && one.ends_with("]: one"), "{one}");
+    assert!(two.starts_with("<27>") && two.ends_with(": two"), "an error: {two}");
+    assert_eq!(solo.ctl(&["logs", "early"]), "one\n", "they are kept here as well");
+    solo.ctl(&["rm", "early"]);
+
+    // One that removes itself, which it does only when its lines are sent.
+    run(&solo, &["--rm"], "echo three");
+    assert!(daemon.next().ends_with(": three"));
+
+    // The agent is killed, and the next one goes on.
+    run(&solo, &["-d", "--name", "late"], "echo four; sleep 3; echo five; exec sleep 1000");
+    assert!(daemon.next().ends_with(": four"));
+    std::thread::sleep(Duration::from_millis(300));
+    solo.kill_agent();
+    std::thread::sleep(Duration::from_secs(3));
+    solo.start_again();
+    assert!(daemon.next().ends_with(": five"));
+    solo.ctl(&["rm", "-f", "late"]);
+}
+
+#[test]
+fn fluentd_gets_records_and_an_agent_that_stands_still_for_nobody() {
+    let (host, dir) = (Host::new("flu"), scratch());
+    let solo = Solo::start(&host, dir.path());
+    let path = dir.path().join("fluent");
+    let address = format!("fluentd-address=unix://{}", path.display());
+    let fluentd =
+        ["run", "-d", "--log-driver", "fluentd", "--log-opt", &address, "--log-opt", "labels=berth"];
+    solo.ctl(&[&fluentd[..], &["--name", "web", "--label", "berth=9", "roadstead/hello"]].concat());
+    assert_eq!(solo.json(&["inspect", "web"])[0]["state"]["status"], "running", "it waits for no collector");
+
+    let listener = UnixListener::bind(&path).expect("a socket");
+    let (sender, messages) = mpsc::channel();
+    std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().expect("the agent comes");
+        let mut piece = vec![0; 64 << 10];
+        while let Ok(length @ 1..) = stream.read(&mut piece) {
+            // The test may have seen enough.
+            let _ = sender.send(String::from_utf8_lossy(&piece[..length]).into_owned());
+        }
+    });
+    let mut said = String::new();
+    wait::until("a record arrives", SOON, || {
+        said.extend(messages.try_iter());
+        if said.contains("listening on") { Ok(()) } else { Err(said.clone()) }
+    });
+    for word in ["container_name", "web", "stdout", "berth"] {
+        assert!(said.contains(word), "{word}: {said}");
+    }
+    solo.ctl(&["rm", "-f", "web"]);
+}
+
+/// Answers one request; returns its head in lower case, and its body.
+fn answer(listener: &TcpListener, status: u16, body: &str) -> (String, serde_json::Value) {
+    let (stream, _) =
+        wait::until("a request comes", SOON, || listener.accept().map_err(|error| error.to_string()));
+    let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+    while reader.read_line(&mut head).expect("a head") > 2 {}
+    let head = head.to_lowercase();
+    let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+    let asked = serde_json::from_reader(reader.take(length.unwrap_or(0))).unwrap_or_default();
+    write!(
+        &stream,
+        "HTTP/1.1 {status} -\r\nConnection: close\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    )
+    .expect("the agent listens");
+    (head, asked)
+}
+
+#[test]
+fn hosted_services_get_lines_with_credentials_and_again_after_an_error() {
+    let (host, dir) = (Host::new("cloud"), scratch());
+    let service = host.listen("127.0.0.1:8088");
+    service.set_nonblocking(true).expect("a socket");
+    let home = dir.path().display().to_string();
+    let variables = [
+        ("HOME", home.as_str()),
+        ("AWS_ACCESS_KEY_ID", "key"),
+        ("AWS_SECRET_ACCESS_KEY", "secret"),
+        ("AWS_EC2_METADATA_DISABLED", "true"),
+        ("GCE_METADATA_HOST", "127.0.0.1:8088"),
+        ("CLOUDSDK_API_ENDPOINT_OVERRIDES_LOGGING", "http://127.0.0.1:8088/"),
+    ];
+    let solo = Solo::start_among(&host, dir.path(), &[], &variables);
+    let run = |driver: &str, options: &[&str]| {
+        let options: Vec<&str> = options.iter().flat_map(|option| ["--log-opt", option]).collect();
+        solo.ctl(
+            &[&["run", "-d", "--name", driver, "--log-driver", driver], &options[..], &["roadstead/hello"]]
+                .concat(),
+        )
+    };
+    let line = "listening on 0.0.0.0:80";
+
+    run("splunk", &["splunk-url=http://127.0.0.1:8088", "splunk-token=t0"]);
+    let (refused, (head, body)) = (answer(&service, 503, ""), answer(&service, 200, "{}"));
+    assert!(head.contains("authorization: splunk t0") && body["event"]["line"] == line, "{head}{body}");
+    assert_eq!(refused.1, body);
+
+    let id =
+        run("awslogs", &["awslogs-endpoint=http://127.0.0.1:8088", "awslogs-region=r1", "awslogs-group=g"]);
+    answer(&service, 400, r#"{"__type":"ResourceNotFoundException"}"#);
+    assert!(answer(&service, 200, "{}").0.contains(".createlogstream"));
+    let (head, body) = answer(&service, 200, "{}");
+    assert!(head.contains("credential=key/") && head.contains("/r1/logs/aws4_request"), "{head}");
+    assert!(body["logStreamName"] == id.trim() && body["logEvents"][0]["message"] == line, "{body}");
+
+    run("gcplogs", &[]);
+    assert!(answer(&service, 200, "shop").0.contains("project-id"));
+    answer(&service, 200, r#"{"access_token":"t1","expires_in":3600,"token_type":"Bearer"}"#);
+    let (head, body) = answer(&service, 200, "{}");
+    assert!(head.contains("/v2/entries:write") && head.contains("authorization: bearer t1"), "{head}");
+    assert_eq!(body["logName"], "projects/shop/logs/gcplogs-docker-driver");
+    assert_eq!(body["entries"][0]["jsonPayload"]["message"], line);
+    solo.ctl(&["rm", "-f", "splunk", "awslogs", "gcplogs"]);
+}
