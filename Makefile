@@ -6,36 +6,45 @@ RELEASE := target/release
 
 .PHONY: help
 help: ## Show the targets
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-8s %s\n", $$1, $$2}'
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-10s %s\n", $$1, $$2}'
 
 .PHONY: dev
-dev: build ## Start a one-node cluster with a demo service, until Ctrl-C
-	@if [ "$$(id -u)" = 0 ]; then exec $(RELEASE)/ctl dev --demo; else exec sudo $(RELEASE)/ctl dev --demo; fi
+dev: ## Start a one-node cluster with a demo service, until Ctrl-C
+	@tests/dev
 
 .PHONY: build
-build: ## Build the three programs
+build: ## Build the three programs as they are released, which takes a quarter of an hour
 	@tests/install build
-	@$(CARGO) build --release --locked --package controller --package agent --package ctl
+	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin controller --bin agent --bin ctl
 
 .PHONY: test
-test: lint ## Run every test that finishes in CI's time; needs root
-	@tests/install test
-	@tests/deploy/install all
-	@tests/host/make >/dev/null
-	@$(CARGO) build --locked --workspace --bins
-	@$(CARGO) test --locked --workspace --no-fail-fast
+test: ## Run every test that finishes in CI's time; needs root
+	@tests/all
 
 .PHONY: crash
 crash: ## Kill agent and keeper before each system call of each verb; needs root, takes an hour
 	@tests/install test
 	@$(CARGO) build --locked --workspace --bins
-	@ROADSTEAD_CRASH=all $(CARGO) test --locked --package itest --test engine crash:: -- --nocapture
+	@ROADSTEAD_CRASH=all $(CARGO) test --locked --workspace --test engine crash:: -- --nocapture
 
 .PHONY: zoo
 zoo: ## Use real software in 24 images by ctl and docker (ZOO=redis,nginx: these); needs root
 	@tests/install test
 	@$(CARGO) build --locked --workspace --bins
-	@ROADSTEAD_ZOO=$(or $(ZOO),all) $(CARGO) test --locked --package itest --test zoo -- --nocapture
+	@ROADSTEAD_ZOO=$(or $(ZOO),all) $(CARGO) test --locked --workspace --test zoo -- --nocapture
+
+.PHONY: clients
+clients: ## Use real clients of Docker's: compose, buildx, libraries, Testcontainers, act, dev containers, Traefik; needs root
+	@tests/install test
+	@$(CARGO) build --locked --workspace --bins
+	@tests/clients/run
+
+.PHONY: operations
+operations: ## Count failed requests during updates, kills and outages, at 250 a second; needs root
+	@tests/install test
+	@$(CARGO) build --locked --workspace --bins
+	@for clients in 1 40; do ROADSTEAD_RATE=250 ROADSTEAD_CLIENTS=$$clients \
+		$(CARGO) test --locked --workspace --test operations -- --nocapture --test-threads 1 || exit 1; done
 
 .PHONY: lint
 lint: ## Check formatting and lints
@@ -47,10 +56,12 @@ lint: ## Check formatting and lints
 soak: ## Run races, 10,000 containers, killed controllers and power cuts; needs root, takes an hour
 	@tests/install test
 	@$(CARGO) build --locked --workspace --bins
-	@SOAK_CYCLES=10000 $(CARGO) test --locked --package itest --test engine soak:: -- --nocapture
-	@ROADSTEAD_KILL_SECONDS=1200 ROADSTEAD_POWER_CUTS=300 $(CARGO) test --locked --package itest --test cluster control:: -- --nocapture
-	@RACE_STARTS=2000 $(CARGO) test --locked --package agent-runtime --test containers -- attacks::race --nocapture
-	@RACE_COPIES=500 $(CARGO) test --locked --package itest --test engine -- files::race --nocapture
+	@SOAK_CYCLES=10000 $(CARGO) test --locked --workspace --test engine soak:: -- --nocapture
+	@ROADSTEAD_KILL_SECONDS=1200 ROADSTEAD_POWER_CUTS=300 $(CARGO) test --locked --workspace --test cluster control:: -- --nocapture
+	@RACE_STARTS=2000 $(CARGO) test --locked --workspace --test containers -- attacks::race --nocapture
+	@RACE_COPIES=500 $(CARGO) test --locked --workspace --test engine -- files::race --nocapture
+	@ROADSTEAD_FUZZ=100000 $(CARGO) test --locked --workspace --test conformance fuzz -- --nocapture
+	@ROADSTEAD_FUZZ=100000 $(CARGO) test --locked --workspace --lib damaged_dockerfiles
 
 .PHONY: mutants
 mutants: ## Take out one defence after the other and see its attack succeed; needs root
@@ -60,7 +71,7 @@ mutants: ## Take out one defence after the other and see its attack succeed; nee
 .PHONY: sim
 sim: ## Play 1,000 whole clusters under faults (SEEDS), or tell the story of one (SEED)
 	@tests/install build
-	@$(CARGO) run --quiet --locked --package itest --bin sim -- $(if $(SEED),story $(SEED),$(or $(SEEDS),1000))
+	@$(CARGO) run --quiet --locked --bin sim -- $(if $(SEED),story $(SEED),$(or $(SEEDS),1000))
 
 .PHONY: sim-bugs
 sim-bugs: ## Plant one bug after the other and see that the simulator finds it
@@ -84,15 +95,14 @@ fuzz: ## Look for archives that tar programs read differently, for ten minutes (
 	@cd agent/engine/fuzz && $(CARGO) run --release --locked -- -max_len=65536 -max_total_time=$${FUZZ_SECONDS:-600} ../../../target/fuzz/corpus
 
 .PHONY: bench
-bench: build ## Measure beside Docker and Swarm, as ratios; needs root
+bench: build ## Measure beside Docker and Swarm, as ratios (PARTS="run memory": these); needs root
 	@tests/install bench
-	@$(CARGO) run --release --locked --package itest --bin bench
+	@$(CARGO) run --release --locked --features controller/jemalloc --bin bench -- $(PARTS)
 
 .PHONY: deb
-deb: ## Build Debian packages, in target/debian
-	@tests/install build
+deb: build ## Build Debian packages, in target/debian
 	@tests/deploy/install deb
-	@for crate in controller agent ctl; do $(CARGO) deb --locked --package $$crate || exit 1; done
+	@for crate in controller agent ctl; do $(CARGO) deb --no-build --locked --package $$crate || exit 1; done
 
 .PHONY: image
 image: build ## Pack the programs for `ctl image import`, into target/roadstead-image.tar
