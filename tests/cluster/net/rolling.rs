@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use itest::host::{Host, Lan};
 use itest::image::busybox_tree;
+use itest::wait;
 
 use super::hosts::Cluster;
 
@@ -79,6 +80,16 @@ fn request(
     Ok((!closes).then_some(connection))
 }
 
+/// Waits until the clients have had a hundred more answers, however slow the machine is.
+#[track_caller]
+fn wait_for_answers(served: &AtomicUsize) {
+    let before = served.load(Ordering::Relaxed);
+    wait::until("clients get answers", crate::SOON, || match served.load(Ordering::Relaxed) - before {
+        100.. => Ok(()),
+        few => Err(format!("{few} so far")),
+    });
+}
+
 /// Ten tasks that serve on port 8080 of every node.
 fn serve(cluster: &Cluster<'_>) {
     let mut tree = busybox_tree(&[]);
@@ -103,14 +114,15 @@ fn an_update_of_ten_tasks_fails_no_request() {
             client(&outside, address, number < 3, &stop, &served)
         })
         .collect();
+    wait_for_answers(&served);
     let before = cluster.tasks("web");
     cluster.controller.ctl(&["service", "update", "--env-add", "VERSION=2", "web"]);
     let after = cluster.tasks("web");
+    wait_for_answers(&served);
     stop.store(true, Ordering::Relaxed);
     let faults: Vec<String> =
         clients.into_iter().flat_map(|client| client.join().expect("a client ends")).collect();
     assert!(faults.is_empty(), "{} of {} failed: {faults:?}", faults.len(), served.load(Ordering::Relaxed));
-    assert!(served.load(Ordering::Relaxed) > 500, "the load was steady");
     assert_eq!(after.len(), 10);
     assert!(after.iter().all(|task| !before.iter().any(|old| old["id"] == task["id"])), "all are new");
     cluster.controller.ctl(&["service", "rm", "web"]);
@@ -129,17 +141,17 @@ fn a_restart_of_an_agent_fails_no_request() {
     let address = |number: usize| format!("{}:8080", hosts[number % 2].address());
     let clients: Vec<_> =
         (0..6).map(|number| client(&outside, address(number), false, &stop, &served)).collect();
+    wait_for_answers(&served);
     for _ in 0..4 {
         cluster.kill_agent(1);
         cluster.start_agent(1);
         cluster.wait_for_agent(1);
-        std::thread::sleep(Duration::from_millis(300));
+        wait_for_answers(&served);
     }
     stop.store(true, Ordering::Relaxed);
     let faults: Vec<String> =
         clients.into_iter().flat_map(|client| client.join().expect("a client ends")).collect();
     assert!(faults.is_empty(), "{} of {} failed: {faults:?}", faults.len(), served.load(Ordering::Relaxed));
-    assert!(served.load(Ordering::Relaxed) > 500, "the load was steady");
     cluster.controller.ctl(&["service", "rm", "web"]);
     cluster.end();
 }
