@@ -15,7 +15,7 @@ use std::sync::Arc;
 use proto::v1::GenericResource;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use crate::duties::Duties;
 use crate::identity::Identity;
@@ -80,6 +80,8 @@ impl Session {
     /// Keeps up a session until told to stop.
     pub async fn run(self) {
         let mut backoff = Backoff::new();
+        // An outage of days must not fill the log.
+        let mut logged = None;
         loop {
             let ended = tokio::select! {
                 ended = stream::hold(&self) => ended,
@@ -88,15 +90,20 @@ impl Session {
             if self.link.borrow().connected {
                 self.link.send_modify(|link| link.connected = false);
                 backoff.reset();
+                logged = None;
             }
             if ended.as_ref().is_err_and(SessionError::is_of_old_certificate) {
                 self.renew.notify_one();
             }
             let pause = backoff.pause();
             let milliseconds = pause.as_millis();
-            match ended {
+            match ended.map_err(|error| error.to_string()) {
                 Ok(()) => info!("the controller ended the session; again in {milliseconds} ms"),
-                Err(error) => warn!("no session with the controller ({error}); again in {milliseconds} ms"),
+                Err(error) if logged.as_ref() == Some(&error) => debug!(error, "still no session"),
+                Err(error) => {
+                    warn!("no session with the controller ({error}); again in {milliseconds} ms");
+                    logged = Some(error);
+                }
             }
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}

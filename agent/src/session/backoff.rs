@@ -1,11 +1,12 @@
-//! Pauses that double from 100 ms to 8 s, each shortened by a random part so
+//! Pauses that double from 100 ms to 2 s, each shortened by a random part so
 //! that the agents of a controller that comes back do not all come at once.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
 
 const FIRST: Duration = Duration::from_millis(100);
-const LAST: Duration = Duration::from_secs(8);
+/// Once half of the nodes have found a new leader, it waits four seconds for the others.
+const LAST: Duration = Duration::from_secs(2);
 
 /// The next pause.
 #[derive(Debug, Clone)]
@@ -45,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_grow_from_a_tenth_of_a_second_to_eight_and_begin_anew_after_success() {
+    fn pauses_grow_from_a_tenth_of_a_second_to_two_and_begin_anew_after_success() {
         let mut backoff = Backoff::new();
         let mut step = FIRST;
         for _ in 0..12 {
