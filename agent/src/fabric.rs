@@ -6,6 +6,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use agent_engine::Engine;
 use agent_engine::dns::Directory;
@@ -18,8 +19,10 @@ use crate::config::Config;
 use crate::error::describe;
 use crate::publish::Publisher;
 
+mod draining;
 mod known;
 
+use draining::Draining;
 use known::{Known, Touched};
 
 /// Where it is kept, in the agent's data directory.
@@ -50,6 +53,7 @@ struct Inner {
 #[derive(Debug, Default)]
 struct State {
     known: Known,
+    draining: Draining,
     /// This node, as the controller calls it.
     own: String,
     /// Something was refused: the next message makes the host as everything says, not only as it says.
@@ -75,35 +79,31 @@ impl Fabric {
     /// What the controller says to the node `own`: all there is, or what changes.
     pub async fn tell(&self, own: &str, message: Option<proto::v1::Fabric>, is_whole: bool) {
         let mut state = self.inner.state.lock().await;
-        let Some(message) =
+        let Some(mut message) =
             message.or_else(|| (is_whole && state.known != Known::default()).then(Default::default))
         else {
             return;
         };
         if is_whole {
             own.clone_into(&mut state.own);
+            state.draining = Draining::default();
             let before = std::mem::replace(&mut state.known, Known::new(message));
             self.inner.forget(&before, &state.known);
             self.inner.save(&state).await;
             self.inner.renew(&mut state).await;
             return;
         }
-        let mut touched = state.known.apply(message);
-        self.inner.save(&state).await;
-        let (names, removed) =
-            (std::mem::take(&mut touched.names), std::mem::take(&mut touched.removed_networks));
-        if touched.nodes || state.is_behind {
-            self.inner.renew(&mut state).await;
-        } else if let Err(error) = self.inner.change(&state.known, touched).await {
-            warn!(error = describe(&error), "the cluster's networks are not as they are to be");
-            state.is_behind = true;
+        let state = &mut *state;
+        if state.draining.rewrite(&state.known, &mut message, Instant::now()) {
+            let inner = Arc::downgrade(&self.inner);
+            tokio::spawn(async move {
+                tokio::time::sleep(draining::TIMEOUT).await;
+                if let Some(inner) = inner.upgrade() {
+                    inner.remove_drained().await;
+                }
+            });
         }
-        for ((network, service), names) in names {
-            self.inner.names.set_names(&network, &service, names);
-        }
-        for network in removed {
-            self.inner.names.remove_network(&network);
-        }
+        self.inner.apply(state, message).await;
     }
 
     /// By which other nodes know this one on encrypted networks; empty when it cannot be on any.
@@ -124,6 +124,35 @@ impl Inner {
             warn!(error = describe(error), "this node can be on no encrypted network");
         };
         PrivateKey::kept(&self.key).inspect_err(failed).ok()
+    }
+
+    /// Takes in what changes.
+    async fn apply(&self, state: &mut State, message: proto::v1::Fabric) {
+        let mut touched = state.known.apply(message);
+        self.save(state).await;
+        let (names, removed) =
+            (std::mem::take(&mut touched.names), std::mem::take(&mut touched.removed_networks));
+        if touched.nodes || state.is_behind {
+            self.renew(state).await;
+        } else if let Err(error) = self.change(&state.known, touched).await {
+            warn!(error = describe(&error), "the cluster's networks are not as they are to be");
+            state.is_behind = true;
+        }
+        for ((network, service), names) in names {
+            self.names.set_names(&network, &service, names);
+        }
+        for network in removed {
+            self.names.remove_network(&network);
+        }
+    }
+
+    async fn remove_drained(&self) {
+        let state = &mut *self.state.lock().await;
+        let mut message = proto::v1::Fabric::default();
+        state.draining.rewrite(&state.known, &mut message, Instant::now());
+        if !message.removed_tasks.is_empty() {
+            self.apply(state, message).await;
+        }
     }
 
     /// Makes the host as everything says that is known.

@@ -131,6 +131,11 @@ impl Known {
         self.nodes.get(node).map(number)
     }
 
+    /// The task with this id.
+    pub(super) fn task(&self, id: &str) -> Option<&FabricTask> {
+        self.tasks.get(id)
+    }
+
     /// The network with this id.
     pub(super) fn network(&self, id: &str) -> Option<&FabricNetwork> {
         self.networks.get(id)
