@@ -36,6 +36,8 @@ pub(crate) enum Fault {
     FullHost(usize),
     /// An operator removes a node, whatever runs there; later it joins again.
     Remove(usize),
+    /// The same while its agent is away, which then returns as the node it was.
+    RemoveAbsent(usize),
     /// A host is copied, certificate and all, and the copy is switched on.
     Twin(usize),
     /// A host gets an old copy of its disk.
@@ -100,6 +102,7 @@ impl Fault {
             Self::Holiday(_) => "holidays",
             Self::FullHost(_) => "full disks of hosts",
             Self::Remove(_) => "nodes removed",
+            Self::RemoveAbsent(_) => "removed nodes that return",
             Self::Twin(_) => "copied identities",
             Self::OldDisk(_) => "old disks restored",
             Self::Liar(_) => "agents that lie",
@@ -181,7 +184,8 @@ impl Plan {
             26 => Fault::HandOver,
             27..=28 => Fault::Holiday(rng.between(1, 60)),
             29..=30 => Fault::FullHost(host),
-            31..=32 => Fault::Remove(host),
+            31 => Fault::Remove(host),
+            32 => Fault::RemoveAbsent(host),
             33 => Fault::PowerCut((0..self.hosts).collect()),
             _ => Fault::Stranded(member),
         }

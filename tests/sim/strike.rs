@@ -50,6 +50,7 @@ impl World {
             }
             Fault::FullHost(host) => self.fill(host, true),
             Fault::Remove(host) => self.remove_node(host)?,
+            Fault::RemoveAbsent(host) => self.remove_absent_node(host)?,
             Fault::Twin(host) => {
                 let twin = self.plan.hosts;
                 if !self.hosts[twin].powered {
@@ -113,6 +114,7 @@ impl World {
             | Fault::Pause(_)
             | Fault::KillAgent(_)
             | Fault::PauseAgent(_)
+            | Fault::RemoveAbsent(_)
             | Fault::Liar(_)
             | Fault::Join(..)
             | Fault::Leave(_)

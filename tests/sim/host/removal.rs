@@ -14,6 +14,12 @@ impl World {
         self.propose(leader, &command, Purpose::Decision)
     }
 
+    /// The same while the agent restarts, so that no session tells it.
+    pub(crate) fn remove_absent_node(&mut self, host: usize) -> Result<(), Broken> {
+        self.kill_agent(host, true);
+        self.remove_node(host)
+    }
+
     /// A node that was removed joins again, as another one. What it ran before is nothing to the new one.
     pub(crate) fn join_again(&mut self, host: usize) -> Result<(), Broken> {
         let Some(leader) = self.leader() else { return Ok(()) };
