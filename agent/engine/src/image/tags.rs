@@ -13,7 +13,7 @@ impl Images {
         repository: &Reference,
         login: Option<&Credentials>,
     ) -> Result<Vec<Reference>, PullError> {
-        let access = Access { image: repository, login, mirrors: false, tell: &|_, _| {} };
+        let access = Access { image: repository, login, mirrors: true, tell: &|_, _| {} };
         let tags = self.inner.registry.tags(access).await?;
         match tags.is_empty() {
             true => Err(PullError::NotFound { image: repository.familiar_repository() }),

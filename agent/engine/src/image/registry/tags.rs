@@ -22,15 +22,34 @@ struct Page {
     tags: Option<Vec<String>>,
 }
 
-/// Every tag there, as names of images, in the registry's order.
+/// Every tag there, as names of images, in the registry's order. A mirror may have only some, so it is asked when the
+/// registry fails.
 pub(super) async fn list(registry: &Registry, access: Access<'_>) -> Result<Vec<Reference>, PullError> {
-    let target = registry.own(&access).await;
+    let targets = registry.readable(&access).await;
+    let Some((own, mirrors)) = targets.split_last() else { return Ok(Vec::new()) };
+    let listed = list_at(registry, own, access).await;
+    if listed.is_err() {
+        for mirror in mirrors {
+            match list_at(registry, mirror, access).await {
+                Ok(tags) => return Ok(tags),
+                Err(error) => registry.rest(mirror, &error),
+            }
+        }
+    }
+    listed
+}
+
+async fn list_at(
+    registry: &Registry,
+    target: &Target,
+    access: Access<'_>,
+) -> Result<Vec<Reference>, PullError> {
     let what = format!("the tags of {}", access.image.path());
     let mut path = format!("/v2/{}/tags/list?n={PAGE}", target.repository);
     let mut found = Vec::new();
     loop {
         let request = Request::get(&target.origin, &path, &what);
-        let attempt = || page(registry, &target, &request, access.image);
+        let attempt = || page(registry, target, &request, access.image);
         let (tags, next) = retry::run(registry.options(), &access, attempt).await?;
         for tag in &tags {
             let name = access.image.tagged(tag);
