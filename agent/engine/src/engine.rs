@@ -26,6 +26,7 @@ use crate::image::Images;
 use crate::keeper::Keeper;
 use crate::network::networks::Networks;
 use crate::network::{Network, NetworkError, PublishedPort};
+use crate::opaque::Opaque;
 use crate::records::{Records, Table};
 use crate::snapshot::Snapshots;
 use crate::volume::Volumes;
@@ -69,8 +70,10 @@ pub struct Engine {
 }
 
 /// What the verbs share.
+pub(crate) type Inner = Opaque<Parts>;
+
 #[derive(Debug)]
-pub(crate) struct Inner {
+pub(crate) struct Parts {
     pub(crate) config: EngineConfig,
     records: Records,
     boots: Boots,
@@ -127,7 +130,7 @@ impl Inner {
         entry.shown(self.networks.changes(), complete)
     }
 
-    fn resolve(&self, container: &str) -> Result<Arc<Entry>, EngineError> {
+    pub(crate) fn resolve(&self, container: &str) -> Result<Arc<Entry>, EngineError> {
         identity::resolve(&self.entries(), container)
     }
 

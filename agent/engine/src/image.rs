@@ -25,6 +25,7 @@ use tokio::sync::{Notify, RwLock, Semaphore, watch};
 use crate::caller::Caller;
 use crate::content::{ContentStore, Digest, LocalContent};
 use crate::events::Events;
+use crate::opaque::Opaque;
 use crate::records::Records;
 use crate::snapshot::{DiffId, Snapshots};
 
@@ -137,8 +138,10 @@ pub struct Images {
     inner: Arc<Inner>,
 }
 
+type Inner = Opaque<Parts>;
+
 #[derive(Debug)]
-struct Inner {
+struct Parts {
     content: Arc<dyn ContentStore>,
     snapshots: Snapshots,
     store: ImageStore,
@@ -185,7 +188,7 @@ impl Images {
     ) -> Self {
         let content: Arc<dyn ContentStore> = Arc::new(content);
         let store = ImageStore::new(records, Arc::clone(&content));
-        let inner = Inner {
+        let inner = Parts {
             content,
             snapshots,
             store,
@@ -206,7 +209,7 @@ impl Images {
             told: OnceLock::new(),
             unpacker: OnceLock::new(),
         };
-        Self { inner: Arc::new(inner) }
+        Self { inner: Arc::new(Inner::new(inner)) }
     }
 
     /// Has layers unpacked by processes of `program`, which runs [`unpack_main`] when its first argument is `unpack`.

@@ -22,6 +22,7 @@ pub mod host;
 pub mod image;
 mod keeper;
 pub mod network;
+mod opaque;
 pub mod records;
 mod recovery;
 pub mod snapshot;

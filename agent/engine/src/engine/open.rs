@@ -78,7 +78,7 @@ impl Engine {
         let entries: BTreeMap<_, _> =
             known.into_iter().map(|(id, record)| (id, Arc::new(Entry::new(record)))).collect();
         let awaits_services = AtomicBool::new(config.services_follow);
-        let inner = Arc::new(Inner {
+        let inner = Arc::new(Inner::new(super::Parts {
             awaits_services,
             keeper: Keeper::new(&config),
             attestor: Arc::default(),
@@ -103,7 +103,7 @@ impl Engine {
             events: broadcast::Sender::new(EVENTS),
             told,
             closing: AtomicBool::new(false),
-        });
+        }));
         let swept = match inner.recover_all().await {
             Ok(swept) => swept,
             Err(error) => {
