@@ -88,7 +88,13 @@ impl From<PullError> for ApiError {
 }
 
 impl ApiError {
-    /// The error with its causes, for a stream that has begun.
+    /// The last line of a stream of progress.
+    pub(crate) fn line(&self) -> serde_json::Value {
+        let message = self.message();
+        json!({ "errorDetail": { "message": message }, "error": message })
+    }
+
+    /// The error with its causes.
     pub(crate) fn message(&self) -> String {
         let ours = describe(self);
         match self {

@@ -178,10 +178,7 @@ async fn answer(
         let line = match line {
             Some(line) => line,
             None => match (&mut work.take()?.0).await {
-                Ok(Err(error)) => {
-                    let message = error.message();
-                    json!({ "errorDetail": { "message": message }, "error": message })
-                }
+                Ok(Err(error)) => error.line(),
                 _ => return None,
             },
         };

@@ -55,8 +55,12 @@ pub(crate) async fn load(
     body: Body,
 ) -> Result<Response, ApiError> {
     let platform = platform(&params)?;
-    let loaded = fed(body, async |archive| engine.load_images(archive, platform, |_| {}).await).await?;
-    let mut lines = String::new();
+    let loaded = fed(body, async |archive| engine.load_images(archive, platform, |_| {}).await).await;
+    let (loaded, mut lines) = match loaded.map_err(ApiError::from) {
+        Ok(loaded) => (loaded, String::new()),
+        // Clients look for it in the stream, where Docker has it.
+        Err(error) => (Vec::new(), format!("{}\r\n", error.line())),
+    };
     for image in loaded {
         let said: Vec<String> = match image.names.as_slice() {
             [] => vec![format!("Loaded image ID: {}\n", image.id)],

@@ -75,6 +75,18 @@ pub(crate) fn platform(params: &Params) -> Result<Option<Platform>, ApiError> {
     parsed.map(Some).map_err(|fault| ApiError::BadRequest(format!("invalid platform: {fault}")))
 }
 
+/// With the fields that Docker's API has even when they are empty; templates and scripts fail on a missing key.
+fn run_config(stored: Option<&Value>) -> Value {
+    let mut fields = stored.and_then(Value::as_object).cloned().unwrap_or_default();
+    for name in ["Cmd", "Entrypoint", "Env", "Labels", "OnBuild", "Volumes"] {
+        fields.entry(name).or_insert(Value::Null);
+    }
+    for name in ["User", "WorkingDir"] {
+        fields.entry(name).or_insert_with(|| json!(""));
+    }
+    Value::Object(fields)
+}
+
 fn inspected(found: &Description) -> Value {
     let (tags, digests) = names(&found.summary);
     let config = &found.config;
@@ -93,7 +105,7 @@ fn inspected(found: &Description) -> Value {
         "Created": text("created"),
         "DockerVersion": "",
         "Author": text("author"),
-        "Config": config.get("config").cloned().unwrap_or_else(|| json!({})),
+        "Config": run_config(config.get("config")),
         "Architecture": platform.architecture,
         "Variant": platform.variant,
         "Os": platform.os,
