@@ -121,7 +121,8 @@ pub(crate) fn size(params: &Params) -> Result<WindowSize, ApiError> {
 pub(crate) async fn remove(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
     if flag(&params, "link") {
         return Err(ApiError::BadRequest(
-            "there are no links between containers that could be removed".to_owned(),
+            "Conflict, cannot remove the default link name of the container: a link is named CONTAINER/ALIAS"
+                .to_owned(),
         ));
     }
     let container = find(&engine, &name)?;
@@ -135,6 +136,19 @@ pub(crate) async fn remove(State(engine): State<Engine>, Path(name): Path<String
         true => engine.remove_with_volumes(&container.id, flag(&params, "force")).await?,
         false => engine.remove(&container.id, flag(&params, "force")).await?,
     }
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// `DELETE /containers/{name}/{alias}`, which is `docker rm --link`.
+pub(crate) async fn unlink(
+    State(engine): State<Engine>,
+    Path((name, alias)): Path<(String, String)>,
+    params: Params,
+) -> Done {
+    if !flag(&params, "link") {
+        return Err(ApiError::NoSuchPage);
+    }
+    engine.unlink(&name, &alias).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

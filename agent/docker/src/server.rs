@@ -69,6 +69,11 @@ impl Scope {
     }
 }
 
+/// A client's connection of any kind. Behind this trait the HTTP server is compiled once, not once for each kind.
+trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection for S {}
+
 /// Serves the connections of `clients` until `shutdown` is ready; open ones then end.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     clients: impl Stream<Item = io::Result<S>>,
@@ -85,7 +90,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
             () = &mut shutdown => return,
             Some(accepted) = clients.next(), if connections.len() < CONNECTIONS => match accepted {
                 Ok(stream) => {
-                    connections.spawn(connection(stream, router.clone(), scope));
+                    connections.spawn(connection(Box::new(stream), router.clone(), scope));
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the docker socket cannot accept a connection");
@@ -143,6 +148,7 @@ fn containers() -> Router<Parts> {
         .route("/containers/create", post(create::create))
         .route("/containers/prune", post(lifecycle::prune))
         .route("/containers/{name}", delete(lifecycle::remove))
+        .route("/containers/{name}/{alias}", delete(lifecycle::unlink).fallback(unserved))
         .route("/containers/{name}/json", get(container::inspect))
         .route("/containers/{name}/start", post(lifecycle::start))
         .route("/containers/{name}/stop", post(lifecycle::stop))
@@ -264,11 +270,7 @@ pub(crate) async fn discard(mut pieces: BodyDataStream) {
     }
 }
 
-async fn connection(
-    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    router: (Router, Router),
-    scope: Scope,
-) {
+async fn connection(stream: Box<dyn Connection>, router: (Router, Router), scope: Scope) {
     let service = tower::service_fn(move |request: Request<Incoming>| {
         let router = router.clone();
         async move { Ok::<_, Infallible>(answer(router, scope, request.map(Body::new)).await) }

@@ -26,6 +26,7 @@ pub(crate) mod identity;
 pub mod isolation;
 pub(crate) mod lifecycle;
 mod lineage;
+mod link;
 pub mod logging;
 pub mod logs;
 mod memory_file;
@@ -92,6 +93,9 @@ pub struct ContainerConfig {
     pub hostname: String,
     /// Free text by key.
     pub labels: BTreeMap<String, String>,
+    /// Options that a client expects to read back as it wrote them, by its names for them. The engine only keeps them.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub verbatim: BTreeMap<String, String>,
     /// Limits on resources.
     pub limits: Limits,
     /// What is mounted into it; once it is made, in the order of mounting and with what the image and other

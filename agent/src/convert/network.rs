@@ -61,6 +61,7 @@ pub fn endpoint(given: v1::EndpointSpec) -> Result<EndpointSpec, Invalid> {
         ipv6: optional("ip6", &given.ipv6)?,
         mac: if given.mac.is_empty() { None } else { Some(hardware(&given.mac)?) },
         links: Vec::new(),
+        link_local: Vec::new(),
         gateway_priority: given.gateway_priority,
         options: given.options.into_iter().collect(),
     })

@@ -26,6 +26,7 @@ pub(super) fn host_config(container: &Container) -> Value {
         limits(container),
         throttles(&isolation.resources),
         devices(isolation),
+        json!(container.config.verbatim),
     ];
     let fields = parts.into_iter().filter_map(|part| match part {
         Value::Object(fields) => Some(fields),

@@ -85,6 +85,9 @@ fn addresses(asked: &EndpointSpec) -> Value {
     if let Some(address) = asked.ipv6 {
         fields.insert("IPv6Address".to_owned(), json!(address));
     }
+    if !asked.link_local.is_empty() {
+        fields.insert("LinkLocalIPs".to_owned(), json!(asked.link_local));
+    }
     if fields.is_empty() { Value::Null } else { Value::Object(fields) }
 }
 

@@ -50,15 +50,14 @@ impl Endpoint {
     /// As the engine takes it, on the network of that name.
     pub(crate) fn on(self, network: &str) -> Result<EndpointSpec, ApiError> {
         let wrong = |text: String| ApiError::BadRequest(format!("network {network}: {text}"));
-        if !self.addresses.link_local.is_empty() {
-            return Err(wrong("link-local addresses are not given; choose the others".to_owned()));
-        }
+        let link_local = self.addresses.link_local.iter().filter_map(|text| address(text).transpose());
         Ok(EndpointSpec {
             network: network.to_owned(),
             aliases: self.aliases,
             links: self.links.iter().map(|text| link(text)).collect(),
             ipv4: address(&self.addresses.ipv4).map_err(wrong)?,
             ipv6: address(&self.addresses.ipv6).map_err(wrong)?,
+            link_local: link_local.collect::<Result<_, _>>().map_err(wrong)?,
             mac: hardware(&self.mac_address).map_err(wrong)?,
             gateway_priority: self.gw_priority,
             options: self.driver_opts,

@@ -42,6 +42,7 @@ pub(super) struct HostConfig {
     publish_all_ports: bool,
     readonly_rootfs: bool,
     runtime: String,
+    isolation: String,
     #[serde(rename = "UTSMode")]
     uts_mode: String,
     userns_mode: String,
@@ -99,12 +100,27 @@ impl HostConfig {
         })
     }
 
-    /// Adds all of it but the network. `log_driver` is the socket's default.
-    pub(super) fn fill(self, config: &mut ContainerConfig, log_driver: &str) -> Result<(), ApiError> {
-        config.isolation.names.links.extend(self.links.iter().map(|text| endpoints::link(text)));
+    /// What `inspect` shows as it was written.
+    fn verbatim(&self) -> Result<BTreeMap<String, String>, ApiError> {
         if !matches!(self.runtime.as_str(), "" | "runc" | crate::system::RUNTIME) {
             return Err(wrong(format!("unknown or invalid runtime name: {}", self.runtime)));
         }
+        if !matches!(self.isolation.to_ascii_lowercase().as_str(), "" | "default") {
+            return Err(wrong(format!("invalid isolation {:?}: Linux has only \"default\"", self.isolation)));
+        }
+        let all = [
+            ("Runtime", &self.runtime),
+            ("Isolation", &self.isolation),
+            ("VolumeDriver", &self.volume_driver),
+        ];
+        let given = all.into_iter().filter(|(_, value)| !value.is_empty());
+        Ok(given.map(|(name, value)| (name.into(), value.clone())).collect())
+    }
+
+    /// Adds all of it but the network. `log_driver` is the socket's default.
+    pub(super) fn fill(self, config: &mut ContainerConfig, log_driver: &str) -> Result<(), ApiError> {
+        config.isolation.names.links.extend(self.links.iter().map(|text| endpoints::link(text)));
+        config.verbatim = self.verbatim()?;
         config.auto_remove = self.auto_remove;
         config.read_only_root = self.readonly_rootfs;
         config.restart = self.restart_policy.read()?;
@@ -233,6 +249,7 @@ mod tests {
     fn what_cannot_be_had_is_refused_by_name() {
         for (text, word) in [
             (r#"{"Runtime":"kata"}"#, "kata"),
+            (r#"{"Isolation":"hyperv"}"#, "hyperv"),
             (r#"{"PidMode":"odd"}"#, "PID"),
             (r#"{"Dns":["odd"]}"#, "odd"),
             (r#"{"RestartPolicy":{"Name":"maybe"}}"#, "maybe"),

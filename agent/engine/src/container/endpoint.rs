@@ -16,7 +16,7 @@ use crate::network::mac_text;
 use crate::network::spec::{Driver, EndpointInfo, EndpointSpec};
 
 /// The network of containers that ask for none.
-const DEFAULT: &str = "bridge";
+pub(super) const DEFAULT: &str = "bridge";
 /// Stands in a record for having been taken off every network.
 const NOWHERE: &str = "none";
 

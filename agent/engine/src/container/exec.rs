@@ -225,10 +225,11 @@ impl Inner {
 
     async fn exec_spec(
         &self,
-        record: Record,
+        mut record: Record,
         id: &str,
         config: &ExecConfig,
     ) -> Result<(ContainerSpec, ExecSpec), EngineError> {
+        self.add_link_variables(&mut record).await?;
         let mounts = self.snapshots.prepare(&record.id, &record.layers, record.ids()).await?;
         let identity = match config.user.is_empty() {
             true => record.identity.clone(),

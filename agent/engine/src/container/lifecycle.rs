@@ -131,7 +131,8 @@ impl Inner {
         self.claim_ports(entry).await?;
         step("publish ports", since);
         let since = Instant::now();
-        let record = entry.live().record.clone();
+        let mut record = entry.live().record.clone();
+        self.add_link_variables(&mut record).await?;
         let mounts = self.directories(entry, &record).await?;
         step("snapshot", since);
         let place = Place {

@@ -13,7 +13,7 @@ use crate::image::Image;
 use crate::network::{NetworkError, PublishedPort};
 
 /// Reads `80`, `80/tcp` or `53/udp`; what an image says otherwise exposes nothing.
-fn exposed(text: &str) -> Option<(u16, Protocol)> {
+pub(super) fn exposed(text: &str) -> Option<(u16, Protocol)> {
     let (number, protocol) = match text.split_once('/') {
         None | Some((_, "tcp")) => (text.trim_end_matches("/tcp"), Protocol::Tcp),
         Some((number, "udp")) => (number, Protocol::Udp),

@@ -38,7 +38,7 @@ impl Inner {
             live.address
         };
         let sender = |one: crate::network::interface::Interface| {
-            let addresses = one.addresses().map(|(address, _)| address).collect();
+            let addresses = one.all_addresses().map(|(address, _)| address).collect();
             Some((one.host_end?, Sender { mac: one.mac, addresses }))
         };
         match address.filter(|_| !self.networks.is_joined(&entry.id)) {

@@ -26,6 +26,16 @@ impl Engine {
         to_its_end(async move { inner.unpause(&entry).await }).await
     }
 
+    /// Removes the link by which a container calls another one `alias`.
+    ///
+    /// # Errors
+    /// When it has no such link.
+    pub async fn unlink(&self, container: &str, alias: &str) -> Result<(), EngineError> {
+        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
+        let alias = alias.to_owned();
+        to_its_end(async move { inner.unlink(&entry, &alias).await }).await
+    }
+
     /// Gives a container another name.
     ///
     /// # Errors

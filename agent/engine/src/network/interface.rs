@@ -34,6 +34,9 @@ pub(crate) struct Interface {
     pub(crate) ipv4: Option<Ipv4Net>,
     /// Its address, with the prefix of the network.
     pub(crate) ipv6: Option<Ipv6Net>,
+    /// Further addresses, which belong to no network.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) link_local: Vec<IpAddr>,
     /// What leads out of the network, if anything does.
     pub(crate) gateway_ipv4: Option<Ipv4Addr>,
     /// What leads out of the network, if anything does.
@@ -48,9 +51,13 @@ impl Interface {
         let ipv4 = self.ipv4.map(|net| (net.addr().into(), net.prefix_len()));
         ipv4.into_iter().chain(self.ipv6.map(|net| (net.addr().into(), net.prefix_len())))
     }
-}
 
-impl Interface {
+    /// The same and its link-local ones.
+    pub(crate) fn all_addresses(&self) -> impl Iterator<Item = (IpAddr, u8)> {
+        let prefixed = |address: &IpAddr| (*address, if address.is_ipv4() { 16 } else { 64 });
+        self.addresses().chain(self.link_local.iter().map(prefixed))
+    }
+
     /// Whether it is on a network of the cluster, on which packets are routed.
     pub(super) fn is_routed(&self) -> bool {
         self.host_end.as_ref().is_some_and(|name| name.starts_with(OVERLAY_PREFIX))
@@ -153,6 +160,7 @@ mod tests {
             ipv6: "fd00::2/64".parse().ok(),
             gateway_ipv4: gateway.map(Ipv4Addr::from),
             gateway_ipv6: None,
+            link_local: Vec::new(),
             priority,
         }
     }

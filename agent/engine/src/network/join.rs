@@ -29,6 +29,9 @@ use super::subnet::container_mac;
 /// Docker's option for what an interface is called in its container.
 const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
 
+/// Most link-local addresses of one interface.
+const MOST_LINK_LOCAL: usize = 64;
+
 /// An interface with what it has of its network.
 #[derive(Debug)]
 pub(super) struct Held {
@@ -99,6 +102,7 @@ impl Networks {
         if wanted.mac.is_some_and(|mac| mac[0] & 1 == 1 || mac == [0; 6]) {
             return Err(entry.refused("the hardware address is that of a group or of nobody"));
         }
+        check_link_local(entry, &wanted.link_local)?;
         let pools = &entry.spec().pools;
         for address in [wanted.ipv4.map(IpAddr::from), wanted.ipv6.map(IpAddr::from)].into_iter().flatten() {
             if !pools.iter().any(|pool| super::rules::is_usable(pool.subnet, address)) {
@@ -156,6 +160,7 @@ impl Networks {
             ipv6: None,
             gateway_ipv4: None,
             gateway_ipv6: None,
+            link_local: Vec::new(),
             priority: 0,
         };
         interface.place(&entry, &self.inner.host.endpoint(container, address).addresses());
@@ -211,6 +216,7 @@ impl Networks {
             ipv6: None,
             gateway_ipv4: None,
             gateway_ipv6: None,
+            link_local: spec.link_local.clone(),
             priority: spec.gateway_priority,
         };
         interface.place(entry, &addresses);
@@ -375,6 +381,25 @@ impl Networks {
     }
 }
 
+fn check_link_local(entry: &Entry, addresses: &[IpAddr]) -> Result<(), NetworkError> {
+    if addresses.len() > MOST_LINK_LOCAL {
+        return Err(entry.refused(format!("at most {MOST_LINK_LOCAL} link-local addresses are allowed")));
+    }
+    for address in addresses {
+        let rule = match address {
+            _ if entry.driver() == Driver::Overlay => {
+                "cannot be reached on an overlay network, which is routed"
+            }
+            IpAddr::V4(address) if !address.is_link_local() => "is not in 169.254.0.0/16",
+            IpAddr::V6(address) if !address.is_unicast_link_local() => "is not in fe80::/10",
+            IpAddr::V6(_) if !entry.spec().ipv6 => "needs a network with IPv6",
+            _ => continue,
+        };
+        return Err(entry.refused(format!("link-local address {address} {rule}")));
+    }
+    Ok(())
+}
+
 /// Brings the interfaces up inside, with their addresses and the way out.
 async fn set_up(netns: &Netns, interfaces: &[Interface]) -> Result<(), NetworkError> {
     if interfaces.iter().any(|one| one.ipv6.is_some()) {
@@ -382,7 +407,7 @@ async fn set_up(netns: &Netns, interfaces: &[Interface]) -> Result<(), NetworkEr
     }
     netns.set_up("lo", [])?;
     for interface in interfaces.iter().filter(|one| !one.is_routed()) {
-        netns.set_up(&interface.name, interface.addresses())?;
+        netns.set_up(&interface.name, interface.all_addresses())?;
     }
     let ways = [
         way_out(interfaces, |one| one.gateway_ipv4.map(IpAddr::from)),

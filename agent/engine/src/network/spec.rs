@@ -97,6 +97,9 @@ pub struct EndpointSpec {
     pub ipv4: Option<Ipv4Addr>,
     /// A fixed address; one that is free when `None`.
     pub ipv6: Option<Ipv6Addr>,
+    /// Further addresses, in 169.254.0.0/16 or fe80::/10; whoever asks for them keeps them apart.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub link_local: Vec<IpAddr>,
     /// A fixed hardware address.
     pub mac: Option<[u8; 6]>,
     /// The default route is by the network with the highest; among equals by the first.
