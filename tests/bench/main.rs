@@ -4,7 +4,7 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `layer`, `raft`.
+//! `lists`, `layer`, `raft`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod build;
@@ -13,6 +13,7 @@ mod floor;
 mod group;
 mod idle;
 mod images;
+mod lists;
 mod measure;
 mod memory;
 mod names;
@@ -55,7 +56,7 @@ fn main() {
     docker.import(&busybox);
     println!("{}", docker.version());
 
-    if ["run", "rate", "memory", "dns"].into_iter().any(is_wanted) {
+    if ["run", "rate", "memory", "lists", "dns"].into_iter().any(is_wanted) {
         let solo = Solo::start_with(&ours, &dir.path().join("solo"), &["--network-pool", "8"]);
         solo.ctl(&["container", "run", "--rm", &format!("{ADDRESS}/{IMAGE}"), "true"]);
         println!("{}", solo.ctl(&["--version"]).trim());
@@ -80,6 +81,9 @@ fn main() {
         if is_wanted("memory") {
             idle::print(&solo, &docker);
         }
+        if is_wanted("lists") {
+            lists::print(&solo);
+        }
         if is_wanted("dns") {
             names::print(dir.path(), (&ours, &solo), &theirs);
         }
@@ -98,13 +102,11 @@ fn main() {
     }
     if is_wanted("net") {
         let dev = Dev::start(&ours, &dir.path().join("net"), &[]);
-        println!("\nways through the network");
         net::print_ways(&dev, (&ours, &theirs), &docker);
         net::print_networks(&dev, &docker);
         net::print_services(&dev);
     }
     if is_wanted("layer") {
-        println!("\nthe network layer by itself, on hosts without daemons");
         net::print_layer(dir.path());
     }
 }

@@ -59,6 +59,7 @@ fn compare(what: &str, mut ours: Side, peer: &'static str, mut theirs: Side) {
 
 /// Prints the ways into a container.
 pub(crate) fn print_ways(dev: &Dev<'_>, hosts: (&Host, &Host), docker: &Docker<'_>) {
+    println!("\nways through the network");
     let published = format!("{PUBLISHED}:{PORT}");
     let image = format!("{ADDRESS}/{}", crate::IMAGE);
     dev.ctl(&["run", "-d", "--name", "net", "-p", &published, &image]);
@@ -88,6 +89,7 @@ pub(crate) fn print_ways(dev: &Dev<'_>, hosts: (&Host, &Host), docker: &Docker<'
 
 /// Prints what needs no daemon: the way to one of many services, what a change of one costs, and the ways between hosts.
 pub(crate) fn print_layer(dir: &Path) {
+    println!("\nthe network layer by itself, on hosts without daemons");
     head();
     services::print_all(dir);
     hosts::print_all(dir);
