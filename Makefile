@@ -79,9 +79,12 @@ sim-bugs: ## Plant one bug after the other and see that the simulator finds it
 	@tests/sim/bugs/run
 
 .PHONY: guest
-guest: ## Run the containers' tests on the kernels of Debian 12 and 13 (KERNELS="6.1 6.12"); emulated
-	@tests/install guest
-	@for kernel in $(or $(KERNELS),6.1 6.12); do GUEST_KERNEL=$$kernel tests/guest/run || exit 1; done
+guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12 and 13 (KERNELS="6.1 6.12"); emulated, takes hours
+	@tests/install guest && tests/deploy/install deb && tests/host/make > /dev/null
+	@ls tests/zoo/images/*/uses.toml | cut -d / -f 4 | xargs tests/zoo/build > /dev/null
+	@for kernel in $(or $(KERNELS),6.1 6.12); do export GUEST_KERNEL=$$kernel; \
+		tests/guest/run && tests/guest/run itest:host guide:: && \
+		ROADSTEAD_ZOO=$(or $(ZOO),all) ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture || exit 1; done
 
 .PHONY: upgrade
 upgrade: ## Upgrade a working cluster from the programs of an earlier commit (FROM); needs root

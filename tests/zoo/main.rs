@@ -26,8 +26,8 @@ use crate::client::Client;
 use crate::software::Software;
 use crate::table::Row;
 
-/// So many pieces of software at once: they wait more than they compute.
-const AT_ONCE: usize = 4;
+/// So many pieces of software at once for each core: they wait more than they compute.
+const PER_CORE: usize = 2;
 
 /// The pieces of software that were asked for.
 fn chosen() -> Vec<Software> {
@@ -76,13 +76,16 @@ fn software_works_as_its_users_use_it() {
         clients.retain(|client| client.name == name);
     }
     let (queue, done) = (Mutex::new(all.iter()), Mutex::new(Vec::new()));
+    let at_once = PER_CORE * std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
-        for _ in 0..AT_ONCE.min(all.len()) {
+        for _ in 0..at_once.min(all.len()) {
             scope.spawn(|| {
                 loop {
                     let next = queue.lock().expect("nobody panics with it").next();
                     let Some(software) = next else { break };
                     let rows = rows(&clients, software, dir.path());
+                    // An emulated machine takes an hour for the table.
+                    eprintln!("{}: done. {}", software.name, table::failures(&rows).join("\n"));
                     done.lock().expect("nobody panics with it").extend(rows);
                 }
             });

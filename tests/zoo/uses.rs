@@ -149,7 +149,8 @@ impl Trial<'_> {
                 let log = programs::said(&self.client.output(&["logs", "--tail", "8", name], b""));
                 return Err(format!("it is {state} after {:?}: {last}: {log}", begun.elapsed()));
             }
-            std::thread::sleep(Duration::from_millis(100));
+            // On a slow machine the asking must leave time for the starting.
+            std::thread::sleep(Duration::from_millis(100).max(begun.elapsed() / 4));
         }
         Ok(())
     }
