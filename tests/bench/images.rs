@@ -1,10 +1,13 @@
 //! Images of real size on their way: pulled and unpacked from a registry on loopback, pulled again after one layer
 //! changed, saved, loaded and pushed, by every side in turn.
+//!
+//! `ROADSTEAD_BEFORE` names a folder with an earlier `agent` and `ctl`, which then take the place of the peers.
 
 use std::path::Path;
 use std::time::Duration;
 
 use itest::host::Host;
+use itest::programs;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 
@@ -29,7 +32,19 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
     fill(dir, &solo);
     // The same files, where the others reach them.
     let _registry = Registry::start(theirs, dir);
-    let mut sides = side::all(dir, (ours, theirs), &solo, docker, podman);
+    let earlier = std::env::var_os("ROADSTEAD_BEFORE").map(|folder| {
+        programs::take("agent", Some(Path::new(&folder)));
+        let solo = Solo::start(theirs, &dir.join("before"));
+        programs::take("agent", None);
+        (Path::new(&folder).join("ctl"), solo)
+    });
+    let mut sides = match &earlier {
+        Some((ctl, earlier)) => vec![
+            Side::ours("ctl", &crate::ctl(), (ours, &solo), dir),
+            Side::ours("ctl before", ctl, (theirs, earlier), dir),
+        ],
+        None => side::all(dir, (ours, theirs), &solo, docker, podman),
+    };
     println!("images of {} MiB; ratios to the first row of each job", SIZE >> 20);
     for (what, image) in [("pull 1 layer", "one:1"), ("pull 20 layers", "many:1")] {
         pulls(what, &mut sides, &named(image));

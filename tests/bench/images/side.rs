@@ -74,6 +74,14 @@ impl Side {
         Self { name, program, verbs, shell, group }
     }
 
+    /// This `ctl` with that agent.
+    pub(super) fn ours(name: &'static str, ctl: &Path, (host, solo): (&Host, &Solo<'_>), dir: &Path) -> Self {
+        let ctl = format!("{} --agent-socket {}", ctl.display(), crate::socket(solo).display());
+        let side = Self::new(name, ctl, OURS, host, dir);
+        side.group.add(solo.agent_pid());
+        side
+    }
+
     /// Does it.
     pub(super) fn run(&mut self, verb: &str, image: &str) {
         let line = self.line(verb, image);
@@ -105,14 +113,12 @@ pub(super) fn all(
     docker: &Docker<'_>,
     podman: &Podman<'_>,
 ) -> Vec<Side> {
-    let ctl = format!("{} --agent-socket {}", crate::ctl().display(), crate::socket(solo).display());
     let mut sides = vec![
-        Side::new("ctl", ctl, OURS, ours, dir),
+        Side::ours("ctl", &crate::ctl(), (ours, solo), dir),
         Side::new("docker", docker.line(""), DOCKER, theirs, dir),
         Side::new("containerd", docker.containerd_line(), CONTAINERD, theirs, dir),
         Side::new("podman", podman.program(), PODMAN, theirs, dir),
     ];
-    sides[0].group.add(solo.agent_pid());
     docker.daemons().iter().for_each(|pid| sides[1].group.add(*pid));
     // The same containerd works for both, one after the other.
     let shared = sides[1].group.path();
