@@ -125,9 +125,9 @@ impl Inner {
         let _ = self.events.send(ContainerEvent { id: entry.id.clone(), task, kind });
     }
 
-    fn container(&self, entry: &Entry) -> Arc<Container> {
-        let complete = |container| Container { endpoints: self.endpoints(entry), ..container };
-        entry.shown(self.networks.changes(), complete)
+    fn container(&self, entry: &Entry) -> Container {
+        let container = entry.container();
+        Container { endpoints: self.endpoints(entry), ..container }
     }
 
     pub(crate) fn resolve(&self, container: &str) -> Result<Arc<Entry>, EngineError> {
@@ -288,14 +288,16 @@ impl Engine {
     /// When none or several match.
     pub fn inspect(&self, container: &str) -> Result<Container, EngineError> {
         let entry = self.inner.resolve(container)?;
-        Ok(Arc::unwrap_or_clone(self.inner.container(&entry)))
+        Ok(self.inner.container(&entry))
     }
 
     /// All containers, oldest first; not those that have ended and are just being removed.
     pub fn list(&self) -> Vec<Arc<Container>> {
         let entries: Vec<_> = self.inner.entries().values().cloned().collect();
         let stays = |entry: &&Arc<Entry>| !entry.live().is_leaving();
-        let mut all: Vec<_> = entries.iter().filter(stays).map(|entry| self.inner.container(entry)).collect();
+        let networks = self.inner.networks.changes();
+        let shown = |entry: &Arc<Entry>| entry.shown(networks, || self.inner.container(entry));
+        let mut all: Vec<_> = entries.iter().filter(stays).map(shown).collect();
         all.sort_by(|one, other| (one.created_at_ms, &one.id).cmp(&(other.created_at_ms, &other.id)));
         all
     }

@@ -260,19 +260,15 @@ impl Entry {
         self.state.subscribe()
     }
 
-    /// As callers see it: made anew by `complete` only if it or the networks, which have changed `networks` times, have
+    /// As lists have it: made anew by `make` only if it or the networks, which have changed `networks` times, have
     /// changed since the last time.
-    pub(crate) fn shown(
-        &self,
-        networks: u64,
-        complete: impl FnOnce(Container) -> Container,
-    ) -> Arc<Container> {
+    pub(crate) fn shown(&self, networks: u64, make: impl FnOnce() -> Container) -> Arc<Container> {
         let changes = (self.live.changes(), networks);
         let last = || self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(shown) = last().as_ref().filter(|shown| shown.changes == changes) {
             return Arc::clone(&shown.container);
         }
-        let container = Arc::new(complete(self.container()));
+        let container = Arc::new(make());
         *last() = Some(Shown { container: Arc::clone(&container), changes });
         container
     }
