@@ -186,7 +186,7 @@ async fn a_pull_that_is_dropped_leaves_nothing_and_can_be_repeated() {
     let host = Host::new().await;
     let image = Pushed::new(&[tar_of(&[("big", &noise(2_000_000))])]);
     let layer = image.layers[0].to_string();
-    let slow = Mutex::new(true);
+    let (first, slow) = (layer.clone(), Mutex::new(true));
     let server = Server::start(move |request| {
         let answer = properly(&image, request);
         let is_slow = request.path.ends_with(&layer) && std::mem::take(&mut *slow.lock().unwrap());
@@ -194,10 +194,19 @@ async fn a_pull_that_is_dropped_leaves_nothing_and_can_be_repeated() {
     })
     .await;
     let name = format!("{}/app", server.address);
-    let dropped = tokio::time::timeout(Duration::from_millis(700), host.pull(&name)).await;
-    assert!(dropped.is_err(), "it should still be waiting");
-    for _ in 0..200 {
-        if host.names("snapshots/incoming").is_empty() && host.names("content/ingest").is_empty() {
+    let requested = async {
+        while server.count(&first) == 0 || host.names("snapshots/incoming").is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::select! {
+        pulled = host.pull(&name) => panic!("it should still be waiting: {pulled:?}"),
+        () = requested => {}
+    }
+    // A half-made layer goes through the trash, so that is looked at last.
+    let temporary = ["content/ingest", "snapshots/incoming", "snapshots/trash"];
+    for _ in 0..3000 {
+        if temporary.iter().all(|path| host.names(path).is_empty()) {
             break;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
