@@ -449,18 +449,14 @@ fn only_one_keeper_serves_a_data_directory() {
 
 #[test]
 fn the_keeper_is_deaf_to_the_terminals_signals_and_sees_few_mounts() {
-    let scratch = Scratch::new();
+    let (scratch, _disk) = Scratch::prepared(|dir| full_disk::Disk::new(&dir.join("unrelated")));
     let pid = scratch.keeper.id().to_string();
     for signal in ["INT", "HUP", "TERM", "QUIT"] {
         assert!(Command::new("kill").args(["-s", signal, &pid]).status().unwrap().success());
     }
     assert_eq!(scratch.run("after", "exit 4").code, 4);
     let mounts = std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap();
-    let foreign = mounts.lines().filter(|line| {
-        let point = line.split(' ').nth(4).unwrap();
-        !["/", "/proc", "/sys", "/dev", "/dev/pts", "/dev/shm"].contains(&point)
-            && !point.starts_with("/sys/fs/cgroup")
-            && !"/tmp".starts_with(point)
-    });
-    assert_eq!(foreign.collect::<Vec<_>>(), Vec::<&str>::new());
+    // Which of the host's other mounts can be removed depends on the host: covered and locked ones cannot.
+    let points = mounts.lines().map(|line| Path::new(line.split(' ').nth(4).unwrap()));
+    assert_eq!(points.filter(|point| point.starts_with(scratch.dir.path())).count(), 0, "{mounts}");
 }

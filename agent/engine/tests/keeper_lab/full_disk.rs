@@ -11,12 +11,12 @@ use super::{Scratch, wait_for};
 const LINES: usize = 20_000;
 
 /// A small filesystem on a keeper's data directory.
-struct Disk {
+pub(super) struct Disk {
     at: PathBuf,
 }
 
 impl Disk {
-    fn new(at: &Path) -> Disk {
+    pub(super) fn new(at: &Path) -> Disk {
         std::fs::create_dir_all(at).unwrap();
         rustix::mount::mount("tmpfs", at, "tmpfs", MountFlags::empty(), c"size=512k").unwrap();
         Disk { at: at.to_owned() }
