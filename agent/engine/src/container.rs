@@ -122,6 +122,9 @@ pub struct ContainerConfig {
     /// the disk then, and a power cut before its end leaves nothing of it. A crash of the agent does.
     #[serde(default)]
     pub start_follows: bool,
+    /// It runs once, for a build that ends with this agent: nothing about it waits for the disk.
+    #[serde(skip)]
+    pub is_build_step: bool,
     /// Whether it is started again when it has ended.
     pub restart: restart::RestartPolicy,
     /// Ports of the host that lead to it.

@@ -84,6 +84,9 @@ pub enum Rootfs {
         upper: PathBuf,
         /// Overlayfs' scratch directory, on the same filesystem as `upper` and owned alike.
         work: PathBuf,
+        /// Neither `fsync` nor the unmount waits for the disk. Such an upper layer is mounted only once.
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        volatile: bool,
     },
     /// A directory used as it is: its owners must already fit the container's id mapping.
     Directory {

@@ -224,10 +224,11 @@ fn root_step(spec: &ContainerSpec, namespaces: &Namespaces) -> Result<HostStep, 
         Rootfs::Overlay { lower, .. } if lower.is_empty() => {
             Err(PlanError::new("rootfs", "an overlay needs at least one lower layer"))
         }
-        Rootfs::Overlay { lower, upper, work } => Ok(HostStep::OpenOverlay {
+        Rootfs::Overlay { lower, upper, work, volatile } => Ok(HostStep::OpenOverlay {
             lower: lower.clone(),
             upper: upper.clone(),
             work: work.clone(),
+            volatile: *volatile,
             mapped,
         }),
         Rootfs::Directory { path, read_only } => {

@@ -19,6 +19,7 @@ fn spec(ids: Option<IdRange>) -> ContainerSpec {
         id: "c1".to_owned(),
         oci,
         rootfs: Rootfs::Overlay {
+            volatile: false,
             lower: vec!["/l2".into(), "/l1".into()],
             upper: "/u".into(),
             work: "/w".into(),

@@ -262,7 +262,11 @@ impl Inner {
             live.record.noted = noted;
             live.mounts = Some(mounts);
         });
-        let durability = if record.is_fleeting() { Durability::Volatile } else { Durability::Synced };
+        let durability = if record.is_fleeting() || record.config.is_build_step {
+            Durability::Volatile
+        } else {
+            Durability::Synced
+        };
         if record.is_fleeting() {
             fleeting::note(&dir, &record)?;
         }

@@ -60,14 +60,14 @@ pub(crate) fn build(
     Ok(ContainerSpec {
         id: record.id.clone(),
         oci,
-        rootfs: Rootfs::Overlay { lower, upper, work },
+        rootfs: Rootfs::Overlay { lower, upper, work, volatile: config.is_build_step },
         state_dir: place.state_dir,
         terminal: config.terminal.then(|| config.window.unwrap_or(WindowSize { rows: 24, columns: 80 })),
         open_stdin: config.open_stdin,
         log: super::logging::policy(record)?,
         seccomp,
         init: config.isolation.init,
-        throw_away: config.auto_remove,
+        throw_away: config.auto_remove || config.is_build_step,
         host_files: None,
         traceparent,
     })

@@ -127,10 +127,11 @@ impl<'a> Host<'a> {
             }
             HostStep::SetLimitOfProcess { resource, soft, hard } => self.set_limit(*resource, *soft, *hard),
             HostStep::SetOomScore(score) => self.write_proc("oom_score_adj", &score.to_string()),
-            HostStep::OpenOverlay { lower, upper, work, mapped } => {
+            HostStep::OpenOverlay { lower, upper, work, volatile, mapped } => {
+                let options = [overlay::plain(), volatile.then_some("volatile").as_slice()].concat();
                 let userns = if *mapped { Some(self.userns()?) } else { None };
                 let writable = Some(Writable { upper, work });
-                let layers = Layers { lower, writable, userns, options: overlay::plain() };
+                let layers = Layers { lower, writable, userns, options: &options };
                 self.root = Some(overlay::open(&layers)?);
                 Ok(())
             }

@@ -221,6 +221,8 @@ pub enum HostStep {
         upper: PathBuf,
         /// Scratch directory.
         work: PathBuf,
+        /// Whether syncs are skipped.
+        volatile: bool,
         /// Lower layers are shown through the container's id map, device nodes do not open.
         mapped: bool,
     },

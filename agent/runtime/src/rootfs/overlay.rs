@@ -77,7 +77,16 @@ pub(crate) struct Writable<'a> {
 /// with a working directory that no other thread shares.
 pub(crate) fn open(layers: &Layers<'_>) -> io::Result<OwnedFd> {
     match open_named(layers, Naming::Descriptors) {
-        Err(error) if wants_names(&error) => open_named(layers, Naming::Names),
+        Err(error) if wants_names(&error) => {
+            // The first attempt may have got far enough to leave the mark that forbids a second mount.
+            if let Some(Writable { work, .. }) =
+                layers.writable.filter(|_| layers.options.contains(&"volatile"))
+            {
+                let mark = work.join("work/incompat/volatile");
+                let _ = rustix::fs::unlink(mark.join("dirty")).and_then(|()| rustix::fs::rmdir(mark));
+            }
+            open_named(layers, Naming::Names)
+        }
         other => other,
     }
 }

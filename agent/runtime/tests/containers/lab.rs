@@ -100,7 +100,7 @@ impl Lab {
         ContainerSpec {
             id: self.id.clone(),
             oci,
-            rootfs: Rootfs::Overlay { lower: vec![self.lower()], upper, work },
+            rootfs: Rootfs::Overlay { lower: vec![self.lower()], upper, work, volatile: false },
             state_dir: self.dir.path().join("state"),
             terminal: None,
             open_stdin: false,
