@@ -53,6 +53,8 @@ type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 pub struct Api {
     /// The containers.
     pub engine: Engine,
+    /// Image builds.
+    pub builder: agent_build::Builder,
     /// Missing images.
     pub fetcher: Fetcher,
     /// What is known of the cluster.

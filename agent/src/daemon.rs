@@ -201,10 +201,11 @@ async fn serve(
     let mut parts = JoinSet::new();
     parts.spawn(done(publisher.follow(stop.clone())));
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
-    let api = Api { engine: engine.clone(), fetcher, link: link_seen, shutdown: shutdown.clone() };
+    let builder = agent_build::Builder::new(engine.clone());
+    let api = Api { engine: engine.clone(), builder, fetcher, link: link_seen, shutdown: shutdown.clone() };
     let socket = config.agent_socket();
     let listener = server::bind_unix(&socket)?;
-    parts.spawn(done(DockerSockets::open(config)?.serve(engine.clone(), stop.clone())));
+    parts.spawn(done(DockerSockets::open(config)?.serve(engine.clone(), api.builder.clone(), stop.clone())));
     let unix_stop = stop.clone();
     let services = server::services(&api);
     parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });

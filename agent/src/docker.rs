@@ -183,20 +183,27 @@ impl DockerSockets {
     }
 
     /// Answers until told to end.
-    pub async fn serve(mut self, engine: Engine, stop: CancellationToken) {
+    pub async fn serve(mut self, engine: Engine, builder: agent_build::Builder, stop: CancellationToken) {
         let serve = std::mem::take(&mut self.open).into_iter().map(|(scope, door)| {
             let settings = Settings { scope, ..self.settings.clone() };
-            let (engine, stop) = (engine.clone(), stop.clone());
+            let (engine, builder, stop) = (engine.clone(), builder.clone(), stop.clone());
             async move {
                 let told = stop.clone().cancelled_owned();
                 match door {
                     Door::File(listener) => {
-                        agent_docker::serve(UnixListenerStream::new(listener), engine, settings, told).await;
+                        agent_docker::serve(
+                            UnixListenerStream::new(listener),
+                            engine,
+                            builder,
+                            settings,
+                            told,
+                        )
+                        .await;
                     }
                     Door::Network(listener, config) => {
                         let config = move || Ok::<_, Infallible>(Arc::clone(&config));
                         let clients = server::secured(listener, config, stop);
-                        agent_docker::serve(clients, engine, settings, told).await;
+                        agent_docker::serve(clients, engine, builder, settings, told).await;
                     }
                 }
             }

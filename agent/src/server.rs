@@ -102,7 +102,9 @@ fn remove_dead(path: &Path) -> io::Result<()> {
 
 /// All services of a node.
 pub fn services(api: &Api) -> Routes {
-    Routes::new(NodeControlServer::new(api.clone()))
+    api.builder
+        .routes()
+        .add_service(NodeControlServer::new(api.clone()))
         .add_service(EventsServer::new(api.clone()))
         .add_service(ExecServer::new(api.clone()))
         .add_service(ContainerFilesServer::new(api.clone()))

@@ -162,6 +162,7 @@ fn with_known_option(line: &[OsString], error: &clap::Error) -> Option<Vec<OsStr
 fn with_own_option(line: &[OsString]) -> Option<Vec<OsString>> {
     let has = |word: &str| line.iter().any(|one| one == word);
     let own = match () {
+        () if has("build") => "--export",
         () if has("save") || has("export") => "--file",
         () if has("create") && (has("network") || has("volume")) => "--opt",
         () => return None,

@@ -22,12 +22,6 @@ pub mod v1 {
         }
     }
 
-    impl std::fmt::Debug for BuildSecret {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.debug_struct("BuildSecret").field("id", &self.id).finish_non_exhaustive()
-        }
-    }
-
     impl std::fmt::Debug for GetKeysResponse {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
             f.debug_struct("GetKeysResponse").field("incarnation", &self.incarnation).finish_non_exhaustive()

@@ -5,12 +5,13 @@ use crate::manifests;
 use crate::tree::{File, Violation};
 
 /// Our own crates.
-const OURS: [&str; 14] = [
+const OURS: [&str; 15] = [
     "agent",
     "agent-build",
     "agent-docker",
     "agent-engine",
     "agent-runtime",
+    "buildkit",
     "cloudlog",
     "controller",
     "controller-core",
@@ -36,7 +37,7 @@ enum Others {
     Never(&'static [&'static str]),
 }
 
-const BOUNDARIES: [Boundary; 15] = [
+const BOUNDARIES: [Boundary; 16] = [
     // The brain: no IO, no clock, no async, no wire format in its reach.
     Boundary {
         manifest: "controller/core",
@@ -70,19 +71,20 @@ const BOUNDARIES: [Boundary; 15] = [
     },
     Boundary {
         manifest: "agent/docker",
-        ours: &["agent-build", "agent-engine", "dockerignore"],
+        ours: &["agent-build", "agent-engine", "buildkit"],
         others: Others::Never(&["raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {
         manifest: "agent/build",
-        ours: &["agent-engine", "dockerignore"],
-        others: Others::Never(&["tonic", "prost", "raft", "sled", "nix", "libc", "rustix"]),
+        ours: &["agent-engine", "buildkit", "dockerignore"],
+        others: Others::Never(&["raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {
         manifest: "agent",
         ours: &["agent-build", "agent-docker", "agent-engine", "disk", "proto", "template"],
         others: Others::Never(&["raft", "sled", "nix", "libc"]),
     },
+    Boundary { manifest: "agent/buildkit", ours: &[], others: Others::Never(&["nix", "libc", "rustix"]) },
     Boundary { manifest: "agent/cloudlog", ours: &[], others: Others::Never(&["tonic", "nix", "libc"]) },
     Boundary { manifest: "agent/dockerignore", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "agent/disk", ours: &[], others: Others::Only(&["rustix", "tracing"]) },
@@ -90,7 +92,7 @@ const BOUNDARIES: [Boundary; 15] = [
     Boundary { manifest: "agent/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
-        ours: &["dockerignore", "proto", "template"],
+        ours: &["buildkit", "dockerignore", "proto", "template"],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
     },
     Boundary { manifest: "proto", ours: &[], others: Others::Only(&["prost", "tonic", "tonic-prost"]) },

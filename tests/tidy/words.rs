@@ -23,6 +23,9 @@ const RUNTIME: &[&str] = &["agent/runtime/src/"];
 const UNSAFE: &[&str] = &["agent/runtime/src/sys/", "agent/runtime/src/process/", "tests/tidy/"];
 /// Pure functions outside the core.
 const PURE: &[&str] = &[
+    "agent/build/src/graph",
+    "agent/build/src/language",
+    "agent/build/src/plan",
     "agent/runtime/src/plan",
     "agent/runtime/src/attest/compare",
     "agent/runtime/src/attest/expected",
@@ -80,7 +83,7 @@ const RULES: &[Rule] = &[
     ),
     only_in(
         "protobuf::",
-        &["agent/docker/src/buildkit/", "controller/src/consensus", "tests/tidy/"],
+        &["agent/buildkit/", "controller/src/consensus", "tests/tidy/"],
         "the old protobuf stays behind the driver; BuildKit's messages have a module of that name",
     ),
     only_in("slog::", &["controller/src/consensus", "tests/tidy/"], "slog stays behind the driver"),
@@ -169,7 +172,13 @@ const RULES: &[Rule] = &[
     Rule {
         word: "println!",
         within: EVERYWHERE,
-        except: &["agent/hello/src/", "proto/build.rs", "agent/build.rs", "tests/"],
+        except: &[
+            "agent/hello/src/",
+            "agent/buildkit/build.rs",
+            "proto/build.rs",
+            "agent/build.rs",
+            "tests/",
+        ],
         in_tests: true,
         why: "only ctl's output module prints",
     },

@@ -1,48 +1,88 @@
-//! An image's history: how it was made, and when. An image that is built again without any change is the same one, so nothing in it
-//! may say when it was asked for: what made no layer has the time of what did.
+//! Records of finished builds, for `buildx history`: two files each, the record and the log. They are not synced to the
+//! disk, and one that cannot be read counts as absent.
 
-use serde_json::{Map, Value, json};
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
 
-/// Adds a line. `made_ms` is when its layer was made, in milliseconds since 1970; `None` if it has none.
-pub(crate) fn add(config: &mut Map<String, Value>, made_by: &str, made_ms: Option<u64>) {
-    let mut line = json!({"created_by": made_by, "comment": "buildkit.dockerfile.v0"});
-    match made_ms {
-        Some(made_ms) => line["created"] = time(made_ms),
-        None => line["empty_layer"] = json!(true),
+use agent_engine::content::Digest;
+use buildkit::control::{BuildHistoryRecord, StatusResponse};
+use prost::Message;
+
+/// Records that are kept, beside pinned ones.
+const KEPT: usize = 50;
+
+#[derive(Debug)]
+pub(crate) struct History(pub(crate) PathBuf);
+
+#[derive(Clone, Message)]
+pub(crate) struct Entry {
+    #[prost(message, required, tag = 1)]
+    pub(crate) record: BuildHistoryRecord,
+    /// The blob that the record names as its attestation.
+    #[prost(bytes, tag = 2)]
+    pub(crate) provenance: Vec<u8>,
+}
+
+#[derive(Message)]
+struct Log {
+    #[prost(message, repeated, tag = 1)]
+    events: Vec<StatusResponse>,
+}
+
+fn read<M: Message + Default>(path: &Path) -> Option<M> {
+    M::decode(std::fs::read(path).ok().filter(|bytes| !bytes.is_empty())?.as_slice()).ok()
+}
+
+impl History {
+    /// Clients choose the ids, so these are no file names.
+    fn path(&self, id: &str, extension: &str) -> PathBuf {
+        self.0.join(Digest::of(id.as_bytes()).hex()).with_extension(extension)
     }
-    let history = config.entry("history").or_insert_with(|| json!([]));
-    match history.as_array_mut() {
-        Some(lines) => lines.push(line),
-        None => *history = json!([line]),
+
+    fn paths(&self) -> Vec<PathBuf> {
+        let all = std::fs::read_dir(&self.0).into_iter().flatten().flatten().map(|file| file.path());
+        all.filter(|path| path.extension().is_some_and(|extension| extension == "record")).collect()
+    }
+
+    pub(crate) fn add(&self, entry: &Entry, events: Vec<StatusResponse>) -> io::Result<()> {
+        std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.0)?;
+        let mut paths = self.paths();
+        paths.sort_by_cached_key(|path| {
+            std::cmp::Reverse(path.metadata().and_then(|found| found.modified()).ok())
+        });
+        let is_pinned = |path: &Path| read::<Entry>(path).is_some_and(|entry| entry.record.pinned);
+        paths.iter().skip(KEPT - 1).filter(|path| !is_pinned(path)).for_each(|path| delete(path));
+        self.update(entry)?;
+        std::fs::write(self.path(&entry.record.r#ref, "log"), Log { events }.encode_to_vec())
+    }
+
+    pub(crate) fn update(&self, entry: &Entry) -> io::Result<()> {
+        std::fs::write(self.path(&entry.record.r#ref, "record"), entry.encode_to_vec())
+    }
+
+    pub(crate) fn remove(&self, id: &str) {
+        delete(&self.path(id, "record"));
+    }
+
+    pub(crate) fn get(&self, id: &str) -> Option<Entry> {
+        read(&self.path(id, "record"))
+    }
+
+    pub(crate) fn log(&self, id: &str) -> Option<Vec<StatusResponse>> {
+        read::<Log>(&self.path(id, "log")).map(|log| log.events)
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = Entry> {
+        self.paths().into_iter().filter_map(|path| read(&path))
     }
 }
 
-/// Gives lines without a time that of the next layer, or of the last one there is; the image has that of its last line. `all` is
-/// what new lines have instead, whenever they were made.
-pub(crate) fn date(config: &mut Map<String, Value>, all: Option<u64>) {
-    let lines =
-        config.get_mut("history").and_then(Value::as_array_mut).map(Vec::as_mut_slice).unwrap_or_default();
-    let known = |line: &Value| line.get("created").cloned();
-    let mut next = all.map(time).or_else(|| lines.iter().rev().find_map(known));
-    for line in lines.iter_mut().rev() {
-        match known(line) {
-            Some(time) => next = Some(time),
-            None => {
-                if let Some(next) = &next {
-                    line["created"] = next.clone();
-                }
-            }
-        }
+fn delete(record: &Path) {
+    for path in [&record.with_extension("log"), record] {
+        // Another build may have been quicker.
+        let _ = std::fs::remove_file(path);
     }
-    match lines.last().and_then(known) {
-        Some(time) => drop(config.insert("created".to_owned(), time)),
-        None => drop(config.remove("created")),
-    }
-}
-
-fn time(ms: u64) -> Value {
-    let time = i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-    json!(time.unwrap_or_default().to_string())
 }
 
 #[cfg(test)]
@@ -50,30 +90,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_makes_no_layer_has_the_time_of_what_does() {
-        let mut config = Map::new();
-        config
-            .insert("history".to_owned(), json!([{"created": "2020-01-01T00:00:00Z", "created_by": "base"}]));
-        for (made_by, made_ms) in [("ENV", None), ("RUN", Some(1_700_000_000_000)), ("CMD", None)] {
-            add(&mut config, made_by, made_ms);
+    fn old_records_go_unless_they_are_pinned() {
+        let folder = tempfile::tempdir().unwrap();
+        let history = History(folder.path().join("history"));
+        for number in 0..3 * KEPT {
+            let record = BuildHistoryRecord {
+                r#ref: format!("../{number}"),
+                pinned: number == 0,
+                ..Default::default()
+            };
+            history.add(&Entry { record, provenance: Vec::new() }, vec![StatusResponse::default()]).unwrap();
         }
-        date(&mut config, None);
-        let times: Vec<_> =
-            config["history"].as_array().unwrap().iter().map(|line| &line["created"]).collect();
-        let (base, run) = (json!("2020-01-01T00:00:00Z"), json!("2023-11-14T22:13:20Z"));
-        assert_eq!(times, [&base, &run, &run, &run]);
-        assert_eq!(config["created"], run);
-    }
-
-    #[test]
-    fn an_image_of_nothing_has_no_time_but_that_which_is_asked_for() {
-        let mut config = Map::new();
-        add(&mut config, "LABEL", None);
-        date(&mut config, None);
-        assert_eq!(config.get("created"), None);
-        let mut config = Map::new();
-        add(&mut config, "LABEL", None);
-        date(&mut config, Some(0));
-        assert_eq!(config["created"], "1970-01-01T00:00:00Z");
+        assert!((KEPT..=KEPT + 1).contains(&history.all().count()));
+        assert!(history.get("../0").is_some() && history.log(&format!("../{}", 3 * KEPT - 1)).is_some());
     }
 }

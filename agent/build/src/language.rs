@@ -1,6 +1,11 @@
 //! The language of Dockerfiles, pure: `lines` makes instructions of text, `words` fills in variables, `command` says what an
-//! instruction asks for, `mounts` reads its `--mount`, `stages` says which belong together, `mode` reads permissions.
+//! instruction asks for, `mounts` reads its `--mount`, `stages` says which belong together, `mode` reads permissions, `checks` warns.
 
+use std::sync::Arc;
+
+use crate::error::{Error, Location, SourceFile};
+
+pub(crate) mod checks;
 pub(crate) mod command;
 #[cfg(test)]
 mod damaged;
@@ -13,40 +18,29 @@ pub(crate) mod words;
 /// What is wrong with a Dockerfile, and where.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("dockerfile parse error on line {line}: {reason}")]
-pub struct Fault {
-    /// The line, from 1.
-    pub line: usize,
-    /// In words.
-    pub reason: String,
+pub(crate) struct Fault {
+    /// Where the instruction begins, from 1.
+    pub(crate) line: usize,
+    pub(crate) reason: String,
+    /// The part of the instruction that is wrong; empty for all of it.
+    word: String,
 }
 
 impl Fault {
     pub(crate) fn new(line: usize, reason: impl Into<String>) -> Self {
-        Self { line, reason: reason.into() }
+        Self { line, reason: reason.into(), word: String::new() }
     }
-}
 
-/// The lines around a place, as Docker's newer builder shows them.
-#[must_use]
-pub fn excerpt(text: &str, line: usize) -> String {
-    let first = line.saturating_sub(3);
-    let rule = "--------------------";
-    let shown = text.lines().enumerate().skip(first).take(line + 2 - first);
-    let shown = shown.map(|(index, text)| {
-        let mark = if index + 1 == line { ">>>" } else { "   " };
-        format!("{:4} | {mark} {text}\n", index + 1)
-    });
-    format!("{rule}\n{}{rule}\n", shown.collect::<String>())
-}
+    pub(crate) fn near(self, word: impl Into<String>) -> Self {
+        Self { word: word.into(), ..self }
+    }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_excerpt_points_at_its_line() {
-        let shown = excerpt("FROM a\nRUNN b\nRUN c\nRUN d\nRUN e\n", 2);
-        assert!(shown.contains("   2 | >>> RUNN b\n   3 |     RUN c\n"), "{shown}");
-        assert!(shown.contains("RUN d") && !shown.contains("RUN e"), "{shown}");
+    /// With the line and column of its word.
+    pub(crate) fn in_file(self, file: &Arc<SourceFile>) -> Error {
+        let mut lines = (1..).zip(file.text.lines()).skip(self.line.saturating_sub(1));
+        let found =
+            lines.find_map(|(line, text)| Some((line, text[..text.find(&self.word)?].chars().count() + 1)));
+        let (line, column) = found.unwrap_or((self.line, 1));
+        Error::invalid(self).at(Some(Location { file: Arc::clone(file), line, column }))
     }
 }

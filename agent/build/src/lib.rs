@@ -1,29 +1,38 @@
-//! Builds images from Dockerfiles.
+//! The image builder. It speaks BuildKit's protocol, and every build takes one road:
 //!
-//! [`language`] is pure and knows what stands in a file. [`build`] goes through the stages that the target needs, those that do not
-//! wait for each other side by side; `stage` carries out one instruction after the other on an image in the making; `copy` and `run`
-//! are those that change files. Each of them asks the cache first, by what goes into it: the layers below, the command, and the
-//! content of files, never their times.
+//! ```text
+//! Dockerfile ─▶ language ─▶ plan ─┐
+//! frontend image, LLB client ─────┴─▶ LLB ─▶ graph ─▶ solve ─▶ export
+//! ```
 //!
-//! What is somewhere else comes by `remote` and `repository`.
-//!
-//! Containers of steps are ordinary ones of the engine, as are layers and images. Who asked, by whatever protocol, hears of it
-//! through [`Progress`]. Deliberately absent: any protocol.
+//! `language`, `plan` and `graph` are pure. `frontend` gives the planner what it asks for, or runs a frontend image. `solve`
+//! runs steps in containers of the engine, unless `cache` has their result. Clients call `api`, and are called back over
+//! their `session` for files, secrets and logins. `classic` is for clients that have no session.
 #![forbid(unsafe_code)]
 
-mod build;
-mod copy;
+mod api;
+mod builder;
+mod cache;
+mod classic;
+mod error;
+mod export;
+mod frontend;
+mod graph;
 mod history;
 mod language;
+mod options;
+mod plan;
 mod progress;
-mod remote;
-mod repository;
-mod run;
 mod scratch;
-mod stage;
+mod session;
+mod solve;
+mod store;
 
-pub use build::{BuildError, Built, Client, Request, Source, bases, build, context_paths, platforms};
-pub use language::{Fault, excerpt};
-pub use progress::{Outcome, Progress, Reporter};
-pub use remote::{Remote, fetch_context};
-pub use repository::Repository;
+pub use builder::Builder;
+pub use classic::Classic;
+pub use error::Error;
+
+/// No data behind our locks is invalid between two statements, so a panic elsewhere poisons nothing.
+fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -100,8 +100,11 @@ fn names(image: &ImageSummary) -> (Vec<String>, Vec<String>) {
         let tag = name.tag().filter(|_| name.digest().is_none())?;
         Some(format!("{}:{tag}", name.familiar_repository()))
     };
-    let mut digests: Vec<String> =
-        image.names.iter().map(|name| format!("{}@{}", name.familiar_repository(), image.id)).collect();
+    let mut digests: Vec<String> = image
+        .names
+        .iter()
+        .map(|name| format!("{}@{}", name.familiar_repository(), image.repo_digest))
+        .collect();
     digests.dedup();
     (image.names.iter().filter_map(tag).collect(), digests)
 }

@@ -6,6 +6,7 @@ use std::future::Future;
 use std::io;
 use std::time::Duration;
 
+use agent_build::Builder;
 use agent_engine::Engine;
 use axum::Router;
 use axum::body::{Body, BodyDataStream};
@@ -23,7 +24,6 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::JoinSet;
 use tower::ServiceExt;
 
-use crate::buildkit::BuildKit;
 use crate::container::rows::Rows;
 use crate::error::ApiError;
 use crate::exec::{self, Execs};
@@ -78,11 +78,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin + Send> Connection for S {}
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     clients: impl Stream<Item = io::Result<S>>,
     engine: Engine,
+    builder: Builder,
     settings: Settings,
     shutdown: impl Future<Output = ()>,
 ) {
     let scope = settings.scope;
-    let router = router(engine, settings);
+    let router = router(engine, builder, settings);
     let mut connections = JoinSet::new();
     tokio::pin!(clients, shutdown);
     loop {
@@ -109,12 +110,12 @@ struct Parts {
     execs: Execs,
     rows: Rows,
     settings: Settings,
-    buildkit: BuildKit,
+    builder: Builder,
 }
 
-impl FromRef<Parts> for BuildKit {
+impl FromRef<Parts> for Builder {
     fn from_ref(parts: &Parts) -> Self {
-        parts.buildkit.clone()
+        parts.builder.clone()
     }
 }
 
@@ -175,9 +176,8 @@ fn containers() -> Router<Parts> {
 }
 
 /// What answers, and what does on connections that are gRPC from the beginning.
-fn router(engine: Engine, settings: Settings) -> (Router, Router) {
-    let buildkit = BuildKit::new(engine.clone());
-    let grpc = buildkit.routes();
+fn router(engine: Engine, builder: Builder, settings: Settings) -> (Router, Router) {
+    let grpc = builder.routes().into_axum_router();
     let router = Router::new()
         .route("/_ping", get(system::ping))
         .route("/version", get(system::version))
@@ -215,7 +215,7 @@ fn router(engine: Engine, settings: Settings) -> (Router, Router) {
         .merge(containers())
         .fallback(unserved)
         .method_not_allowed_fallback(unknown)
-        .with_state(Parts { buildkit, engine, execs: Execs::default(), rows: Rows::default(), settings });
+        .with_state(Parts { builder, engine, execs: Execs::default(), rows: Rows::default(), settings });
     (router, grpc)
 }
 

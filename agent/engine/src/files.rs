@@ -34,10 +34,11 @@ pub(crate) mod view;
 mod whole;
 
 pub use changes::{Change, ChangeKind};
-pub use compose::{LayerWriter, PackFault, Wanted, archive};
+pub use compose::{LayerWriter, PackFault, Wanted, archive, join};
 pub use copier::main as helper_main;
 pub use pack::Change as Rewrite;
 pub use session::CopyStep;
+pub(crate) use tree::chunks;
 pub use tree::{Found, Tree};
 
 /// What kind of thing a path leads to.

@@ -62,6 +62,7 @@ pub use self::reference::{Reference, ReferenceError};
 pub use self::registry::{Credentials, FoundRepository, RegistryOptions, RegistrySettings, SettingsError};
 pub use self::remove::{Removal, User};
 pub use self::space::{ImageSpace, Space};
+pub use self::staging::{Codec, Staging};
 pub(crate) use self::unpack::{ArchiveEntry, ArchiveName, ArchiveReader, EntryKind, attribute, holes};
 pub use self::unpack::{Limits, UnpackError, Unpacked, unpack, unpack_main};
 pub use self::variant::VariantKind;
@@ -93,6 +94,7 @@ mod remove;
 mod resolve;
 mod save;
 mod space;
+mod staging;
 mod store;
 mod tags;
 mod unfinished;
@@ -100,7 +102,7 @@ mod unpack;
 mod variant;
 
 /// An archive that arrives piece by piece, as a stream without its compression. For a thread that may block.
-pub(crate) fn plain_archive(
+pub fn plain_archive(
     pieces: tokio::sync::mpsc::Receiver<Option<bytes::Bytes>>,
 ) -> Result<Box<dyn std::io::BufRead>, String> {
     load::plain(load::Received::new(pieces), &unpack::Limits::default())
@@ -285,7 +287,7 @@ impl Images {
         options: &PushOptions,
         progress: impl Fn(PushProgress) + Send + Sync,
     ) -> Result<Pushed, PullError> {
-        let pushed = push::push(&self.inner, reference, options, &progress).boxed().await?;
+        let pushed = push::push(self, reference, options, &progress).boxed().await?;
         self.tell("push", &reference.to_string(), &reference.to_string());
         Ok(pushed)
     }

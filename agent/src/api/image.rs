@@ -183,7 +183,7 @@ fn filter(filters: Vec<v1::Filter>) -> Result<ImageFilter, Status> {
 
 /// An image as the wire has it.
 fn image(image: ImageSummary) -> v1::Image {
-    let pins = image.names.iter().map(|name| name.pinned(&image.id).to_string());
+    let pins = image.names.iter().map(|name| name.pinned(&image.repo_digest).to_string());
     let mut digests: Vec<String> = pins.collect();
     digests.dedup();
     let names: Vec<String> = image.names.iter().map(ToString::to_string).collect();

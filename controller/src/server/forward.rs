@@ -24,7 +24,8 @@ pub(super) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
 const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-containers-only");
 
 /// The gRPC services of an agent that people may use from afar.
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
+    "moby.buildkit.v1.Control",
     "roadstead.v1.NodeControl",
     "roadstead.v1.Registries",
     "roadstead.v1.Exec",

@@ -29,6 +29,8 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
         ("roadstead.v1.Users", "ListUsers" | "ListAudit") => UserRole::Admin,
         ("roadstead.v1.ContainerFiles", "StatFile" | "ListChanges") => UserRole::Viewer,
         ("roadstead.v1.ContainerFiles", "ReadFiles" | "WriteFiles" | "ExportContainer") => UserRole::Operator,
+        // The history of builds has their arguments and logs.
+        ("moby.buildkit.v1.Control", _) => UserRole::Admin,
         _ if looks => UserRole::Viewer,
         ("roadstead.v1.Secrets" | "roadstead.v1.Exec", _) => UserRole::Operator,
         ("roadstead.v1.NodeControl", "AttachContainer") => UserRole::Operator,
@@ -75,6 +77,7 @@ mod tests {
             ("ContainerFiles/ReadFiles", UserRole::Operator),
             ("Volumes/RemoveVolume", UserRole::Admin),
         ];
+        assert_eq!(needed("moby.buildkit.v1.Control", "ListenBuildHistory"), UserRole::Admin);
         for (call, role) in table {
             let (service, method) = call.split_once('/').unwrap();
             assert_eq!(needed(&format!("roadstead.v1.{service}"), method), role, "{call}");

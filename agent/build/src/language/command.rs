@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use super::Fault;
-use super::lines::{Heredoc, Instruction, Keyword, end_of_word};
+use super::lines::{Heredoc, Instruction, Keyword, end_of_word, with_heredocs};
 use super::mounts::{Mount, mount};
 use super::words::{Values, expand, expand_words};
 
@@ -66,6 +66,8 @@ pub(crate) struct Run {
     pub(crate) network: Option<String>,
     /// Without the usual confinement.
     pub(crate) insecure: bool,
+    /// CDI devices, and whether the step fails without them.
+    pub(crate) devices: Vec<(String, bool)>,
     pub(crate) heredocs: Vec<Heredoc>,
 }
 
@@ -75,7 +77,7 @@ pub(crate) struct Run {
 /// With its line, when it makes no sense.
 pub(crate) fn read(instruction: &Instruction, escape: char, values: Values<'_>) -> Result<Command, Fault> {
     let fault = |reason: String| Fault::new(instruction.line, reason);
-    check_flags(instruction).map_err(fault)?;
+    check_flags(instruction)?;
     let text = instruction.text.as_str();
     let word = |text: &str| expand(text, escape, values).map_err(fault);
     let pairs = || pairs(text, escape, values).map_err(fault);
@@ -118,7 +120,7 @@ pub(crate) fn read(instruction: &Instruction, escape: char, values: Values<'_>) 
                 "FROM" | "MAINTAINER" => {
                     return Err(fault(format!("{trigger} isn't allowed as an ONBUILD trigger")));
                 }
-                _ => Command::Onbuild(text.to_owned()),
+                _ => Command::Onbuild(with_heredocs(text, &instruction.heredocs)),
             }
         }
         Keyword::Healthcheck => Command::Healthcheck(health(instruction).map_err(fault)?),
@@ -147,7 +149,7 @@ fn is_marker(word: &str, doc: &Heredoc) -> bool {
 }
 
 /// The exec form, if it is one.
-fn words(text: &str) -> Option<Vec<String>> {
+pub(super) fn words(text: &str) -> Option<Vec<String>> {
     text.starts_with('[').then(|| serde_json::from_str(text).ok()).flatten()
 }
 
@@ -155,7 +157,7 @@ fn line(text: &str) -> Line {
     words(text).map_or_else(|| Line::Shell(text.to_owned()), Line::Words)
 }
 
-fn check_flags(instruction: &Instruction) -> Result<(), String> {
+fn check_flags(instruction: &Instruction) -> Result<(), Fault> {
     let known: &[&str] = match instruction.keyword {
         Keyword::Add => &["chown", "chmod", "link", "exclude", "checksum", "keep-git-dir", "unpack"],
         Keyword::Copy => &["from", "chown", "chmod", "link", "parents", "exclude"],
@@ -163,13 +165,14 @@ fn check_flags(instruction: &Instruction) -> Result<(), String> {
         Keyword::Healthcheck => &["interval", "timeout", "start-period", "start-interval", "retries"],
         _ => &[],
     };
-    match instruction.flags.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-        None => Ok(()),
-        Some((name, _)) if known.is_empty() => {
-            Err(format!("unknown flag: {name}; {} has none", instruction.keyword.name()))
-        }
-        Some((name, _)) => Err(format!("unknown flag: {name}; there are --{}", known.join(", --"))),
-    }
+    let Some((name, _)) = instruction.flags.iter().find(|(name, _)| !known.contains(&name.as_str())) else {
+        return Ok(());
+    };
+    let hint = match known {
+        [] => format!("{} has none", instruction.keyword.name()),
+        _ => format!("there are --{}", known.join(", --")),
+    };
+    Err(Fault::new(instruction.line, format!("unknown flag: {name}; {hint}")).near(format!("--{name}")))
 }
 
 pub(super) fn truth(name: &str, value: &str) -> Result<bool, String> {
@@ -206,15 +209,16 @@ fn copy(instruction: &Instruction, word: Word<'_>) -> Result<Copy, Fault> {
 }
 
 fn run(instruction: &Instruction, word: Word<'_>) -> Result<Run, Fault> {
-    let fault = |reason: String| Fault::new(instruction.line, reason);
     let mut run = Run {
         line: line(&instruction.text),
         mounts: Vec::new(),
         network: None,
         insecure: false,
+        devices: Vec::new(),
         heredocs: instruction.heredocs.clone(),
     };
     for (name, value) in &instruction.flags {
+        let fault = |reason: String| Fault::new(instruction.line, reason).near(format!("--{name}={value}"));
         match (name.as_str(), value.as_str()) {
             ("mount", value) => run.mounts.push(mount(&word(value)?).map_err(fault)?),
             ("network", "default" | "none" | "host") => run.network = Some(value.clone()),
@@ -230,10 +234,16 @@ fn run(instruction: &Instruction, word: Word<'_>) -> Result<Run, Fault> {
                     "security {other:?} is not valid: there are sandbox and insecure"
                 )));
             }
-            _ => {
-                return Err(fault(
-                    "--device is not taken in builds; use it with the container that needs it".to_owned(),
-                ));
+            (_, device) => {
+                let (name, option) = device.split_once(',').unwrap_or((device, ""));
+                let required = match option {
+                    "" | "required=false" => false,
+                    "required" | "required=true" => true,
+                    _ => {
+                        return Err(fault(format!("invalid device {device:?}: write NAME or NAME,required")));
+                    }
+                };
+                run.devices.push((name.strip_prefix("name=").unwrap_or(name).to_owned(), required));
             }
         }
     }
@@ -295,7 +305,8 @@ pub(crate) fn arguments(
 /// `80`, `53/udp` or `8000-8010`, as configurations have them.
 fn ports_of(text: &str) -> Result<Vec<String>, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = protocol.to_ascii_lowercase();
+    // Docker ignores a host address and port in front.
+    let (ports, protocol) = (ports.rsplit(':').next().unwrap_or(ports), protocol.to_ascii_lowercase());
     let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
     let number = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0);
     match (number(first), number(last)) {

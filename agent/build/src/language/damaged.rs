@@ -1,7 +1,6 @@
 //! Dockerfiles with something wrong in them, whatever it is, are read to an end.
 
-use super::{command, lines, stages};
-use crate::build::{bases, context_paths};
+use crate::plan::tests::planned;
 
 const FILE: &str = r#"# syntax=docker/dockerfile:1
 # escape=\
@@ -63,17 +62,6 @@ fn damage(letters: &mut Vec<char>, dice: &mut Dice) {
     }
 }
 
-fn read(text: &str) {
-    drop((bases(text), context_paths(text)));
-    let Ok(file) = lines::parse(text) else { return };
-    let values = |name: &str| (name != "unset").then(|| "value".to_owned());
-    let Ok(stages) = stages::group(&file, &values) else { return };
-    for instruction in stages.stages.iter().flat_map(|stage| &stage.instructions).skip(1) {
-        // It may well be refused.
-        let _ = command::read(instruction, file.escape, &values);
-    }
-}
-
 #[test]
 fn damaged_dockerfiles_are_read_to_an_end() {
     let count = std::env::var("ROADSTEAD_FUZZ").ok().and_then(|text| text.parse().ok()).unwrap_or(3_000);
@@ -85,7 +73,8 @@ fn damaged_dockerfiles_are_read_to_an_end() {
         }
         let text: String = letters.iter().collect();
         let began = std::time::Instant::now();
-        read(&text);
+        // It may well be refused.
+        let _ = planned(&text, "");
         assert!(began.elapsed() < std::time::Duration::from_secs(5), "{text}");
     }
 }

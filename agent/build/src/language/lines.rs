@@ -65,6 +65,11 @@ pub(crate) struct Heredoc {
     pub(crate) content: String,
 }
 
+/// A line with the heredocs that follow it, as it stood in the file.
+pub(crate) fn with_heredocs(line: &str, heredocs: &[Heredoc]) -> String {
+    heredocs.iter().fold(line.to_owned(), |text, doc| format!("{text}\n{}{}", doc.content, doc.name))
+}
+
 /// One instruction.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Instruction {
@@ -76,6 +81,8 @@ pub(crate) struct Instruction {
     pub(crate) heredocs: Vec<Heredoc>,
     /// The line it begins on, from 1.
     pub(crate) line: usize,
+    /// The line it ends on, without its heredocs.
+    pub(crate) last_line: usize,
     /// As it stands in the file, on one line.
     pub(crate) original: String,
 }
@@ -83,8 +90,6 @@ pub(crate) struct Instruction {
 /// A whole file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Dockerfile {
-    /// `# syntax=`
-    pub(crate) syntax: Option<String>,
     /// What continues lines and takes the meaning from the next character.
     pub(crate) escape: char,
     pub(crate) instructions: Vec<Instruction>,
@@ -100,12 +105,13 @@ pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
     }
     let text = text.trim_start_matches('\u{feff}');
     let lines: Vec<&str> = text.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).collect();
-    let (syntax, escape) = directives(&lines)?;
+    let escape = escape(text)?;
     let mut reader = Lines { lines: &lines, next: 0, escape };
     let mut instructions = Vec::new();
     while let Some((line, logical)) = reader.logical() {
         let mut instruction = instruction(&logical, line, escape)?;
-        if matches!(instruction.keyword, Keyword::Add | Keyword::Copy | Keyword::Run) {
+        instruction.last_line = reader.next;
+        if matches!(instruction.keyword, Keyword::Add | Keyword::Copy | Keyword::Run | Keyword::Onbuild) {
             for (name, expand, chomp) in heredoc_words(&instruction.text, escape) {
                 let content = reader.heredoc(&name, chomp).ok_or_else(|| {
                     Fault::new(line, format!("unterminated heredoc: a line with {name} alone ends it"))
@@ -117,39 +123,38 @@ pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
     }
     match instructions.is_empty() {
         true => Err(Fault::new(1, "file with no instructions")),
-        false => Ok(Dockerfile { syntax, escape, instructions }),
+        false => Ok(Dockerfile { escape, instructions }),
     }
 }
 
 /// `# name=value` in the first lines. The first line that is none ends them.
-fn directives(lines: &[&str]) -> Result<(Option<String>, char), Fault> {
-    let (mut syntax, mut escape) = (None, None);
-    for (index, line) in lines.iter().enumerate() {
-        let Some((name, value)) = line.trim_start().strip_prefix('#').and_then(|rest| rest.split_once('='))
-        else {
-            break;
-        };
-        let (name, value) = (name.trim().to_ascii_lowercase(), value.trim());
-        match name.as_str() {
-            "syntax" => syntax = Some(value.to_owned()),
-            "escape" if escape.is_some() => {
-                return Err(Fault::new(index + 1, "only one escape parser directive can be used"));
-            }
-            "escape" => match value {
-                "\\" => escape = Some('\\'),
-                "`" => escape = Some('`'),
-                _ => {
-                    return Err(Fault::new(
-                        index + 1,
-                        format!("invalid escape token '{value}' does not match ` or \\"),
-                    ));
-                }
-            },
-            "check" => {}
-            _ => break,
+fn directives(text: &str) -> impl Iterator<Item = (&'static str, &str)> {
+    let lines = text.trim_start_matches('\u{feff}').lines().skip_while(|line| line.starts_with("#!"));
+    lines.map_while(|line| {
+        let (name, value) = line.trim_start().strip_prefix('#')?.split_once('=')?;
+        let name = ["syntax", "escape", "check"]
+            .into_iter()
+            .find(|known| name.trim().eq_ignore_ascii_case(known))?;
+        Some((name, value.trim()))
+    })
+}
+
+/// The value of a directive. The rest of the file need not be a Dockerfile.
+pub(crate) fn directive<'t>(text: &'t str, name: &str) -> Option<&'t str> {
+    directives(text).find(|(known, _)| *known == name).map(|(_, value)| value)
+}
+
+fn escape(text: &str) -> Result<char, Fault> {
+    let mut all = (1..).zip(directives(text)).filter(|(_, (name, _))| *name == "escape").fuse();
+    match (all.next(), all.next()) {
+        (_, Some((line, _))) => Err(Fault::new(line, "only one escape parser directive can be used")),
+        (None | Some((_, (_, "\\"))), _) => Ok('\\'),
+        (Some((_, (_, "`"))), _) => Ok('`'),
+        (Some((line, (_, value))), _) => {
+            Err(Fault::new(line, format!("invalid escape token '{value}' does not match ` or \\"))
+                .near(value))
         }
     }
-    Ok((syntax, escape.unwrap_or('\\')))
 }
 
 struct Lines<'t> {
@@ -216,7 +221,7 @@ fn continued(line: &str, escape: char) -> (String, bool) {
     }
 }
 
-pub(crate) fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, Fault> {
+fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, Fault> {
     let logical = logical.trim();
     let (word, rest) = logical.split_once(char::is_whitespace).unwrap_or((logical, ""));
     let upper = word.to_ascii_uppercase();
@@ -224,7 +229,9 @@ pub(crate) fn instruction(logical: &str, line: usize, escape: char) -> Result<In
         let near = KEYWORDS.iter().map(|(name, _)| (distance(name, &upper), *name)).min();
         let hint =
             near.filter(|(distance, _)| *distance <= 2).map(|(_, name)| format!(" (did you mean {name}?)"));
-        return Err(Fault::new(line, format!("unknown instruction: {word}{}", hint.unwrap_or_default())));
+        return Err(
+            Fault::new(line, format!("unknown instruction: {word}{}", hint.unwrap_or_default())).near(word)
+        );
     };
     let (flags, text) = flags(rest.trim(), escape);
     if text.is_empty() && !matches!(keyword, Keyword::Cmd | Keyword::Entrypoint) {
@@ -243,6 +250,7 @@ pub(crate) fn instruction(logical: &str, line: usize, escape: char) -> Result<In
         text,
         heredocs: Vec::new(),
         line,
+        last_line: line,
         original: original.trim().to_owned(),
     })
 }
@@ -349,8 +357,9 @@ mod tests {
 
     #[test]
     fn directives_stand_before_everything_else() {
-        let read = parse("# syntax = docker/dockerfile:1\n# Escape=`\nFROM a\nRUN b `\n c\\\n").unwrap();
-        assert_eq!((read.syntax.as_deref(), read.escape), (Some("docker/dockerfile:1"), '`'));
+        let text = "# syntax = docker/dockerfile:1\n# Escape=`\nFROM a\nRUN b `\n c\\\n";
+        let read = parse(text).unwrap();
+        assert_eq!((directive(text, "syntax"), read.escape), (Some("docker/dockerfile:1"), '`'));
         assert_eq!(read.instructions[1].text, "b  c\\");
         assert_eq!(parse("# a comment\n# escape=`\nFROM a").unwrap().escape, '\\');
         assert!(parse("# escape=x\nFROM a").is_err());

@@ -1,7 +1,4 @@
-//! Instructions to stages: where each begins, what it is called, and which others it needs. Those that the target does not need are
-//! not built.
-
-use std::collections::BTreeSet;
+//! Instructions to stages: where each begins, what it is called and what it is based on.
 
 use super::Fault;
 use super::command::arguments;
@@ -22,8 +19,6 @@ pub(crate) struct Stage {
     pub(crate) name: Option<String>,
     pub(crate) base: Base,
     pub(crate) platform: Option<String>,
-    /// Other stages that it copies from or mounts; always earlier ones.
-    pub(crate) needs: BTreeSet<usize>,
     /// FROM itself first.
     pub(crate) instructions: Vec<Instruction>,
 }
@@ -77,10 +72,6 @@ pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, Faul
     if stages.is_empty() {
         return Err(Fault::new(1, "no build stage in current context: there is no FROM"));
     }
-    for number in 0..stages.len() {
-        let needs = needs(&stages, number);
-        stages[number].needs = needs;
-    }
     let arguments = declared.into_iter().map(|(name, value)| {
         let value = given(&name).or(value);
         (name, value)
@@ -108,7 +99,7 @@ fn begin(from: &Instruction, earlier: &[Stage], escape: char, values: Values<'_>
             && name.chars().all(|letter| {
                 letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-_.".contains(letter)
             });
-        if !is_name || name == "scratch" {
+        if !is_name {
             return Err(fault(format!(
                 "invalid name for build stage: {name:?}, name can't start with a number or contain symbols"
             )));
@@ -130,7 +121,7 @@ fn begin(from: &Instruction, earlier: &[Stage], escape: char, values: Values<'_>
         Some(number) => Base::Stage(number),
         None => Base::Image(image),
     };
-    Ok(Stage { name, base, platform, needs: BTreeSet::new(), instructions: vec![from.clone()] })
+    Ok(Stage { name, base, platform, instructions: vec![from.clone()] })
 }
 
 /// The last stage of that name.
@@ -139,40 +130,20 @@ fn number_of(name: &str, stages: &[Stage]) -> Option<usize> {
     stages.iter().rposition(|stage| stage.name.as_ref() == Some(&name))
 }
 
-/// The stage that `--from` or `from=` means, by name or number; an image is none.
-pub(crate) fn meant(from: &str, stages: &[Stage], current: usize) -> Option<usize> {
-    let earlier = stages.get(..current).unwrap_or_default();
-    number_of(from, earlier).or_else(|| from.parse().ok().filter(|number| *number < current))
-}
-
-fn needs(stages: &[Stage], current: usize) -> BTreeSet<usize> {
-    let mut needs = BTreeSet::new();
-    if let Base::Stage(base) = stages[current].base {
-        needs.insert(base);
-    }
-    for instruction in &stages[current].instructions {
-        for (name, value) in &instruction.flags {
-            let from = match name.as_str() {
-                "from" => Some(value.as_str()),
-                "mount" => value.split(',').find_map(|field| field.strip_prefix("from=")),
-                _ => None,
-            };
-            needs.extend(from.and_then(|from| meant(from, stages, current)));
-        }
-    }
-    needs
-}
-
 impl Stages {
+    /// A stage by its name or number.
+    pub(crate) fn find(&self, name: &str) -> Option<usize> {
+        number_of(name, &self.stages)
+            .or_else(|| name.parse().ok().filter(|number| *number < self.stages.len()))
+    }
+
     /// The stage that is wanted, by name or number; the last one when none is named.
     pub(crate) fn target(&self, wanted: &str) -> Result<usize, Fault> {
         let last = self.stages.len() - 1;
         if wanted.is_empty() {
             return Ok(last);
         }
-        let found =
-            number_of(wanted, &self.stages).or_else(|| wanted.parse().ok().filter(|number| *number <= last));
-        found.ok_or_else(|| {
+        self.find(wanted).ok_or_else(|| {
             let names: Vec<&str> = self.stages.iter().filter_map(|stage| stage.name.as_deref()).collect();
             let known = if names.is_empty() {
                 "none has a name".to_owned()
@@ -181,17 +152,6 @@ impl Stages {
             };
             Fault::new(1, format!("target stage {wanted:?} could not be found; {known}"))
         })
-    }
-
-    /// A stage with all that it needs, in the order of the file.
-    pub(crate) fn needed(&self, target: usize) -> BTreeSet<usize> {
-        let (mut needed, mut waiting) = (BTreeSet::new(), vec![target]);
-        while let Some(stage) = waiting.pop() {
-            if needed.insert(stage) {
-                waiting.extend(&self.stages[stage].needs);
-            }
-        }
-        needed
     }
 }
 
@@ -210,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stage_needs_its_base_and_what_it_copies_or_mounts() {
+    fn a_base_is_an_image_or_an_earlier_stage() {
         let read = read(
             "ARG V=1\nARG W=w$V\nFROM a:$V-$W AS Build\nRUN x\nFROM b-$TARGETARCH\nFROM build\nCOPY --from=1 /x /y\n\
              FROM scratch\nRUN --mount=from=build,target=/x y\nFROM c\n",
@@ -218,17 +178,9 @@ mod tests {
         .unwrap();
         assert_eq!(read.stages[0].base, Base::Image("a:9-w9".into()));
         assert_eq!(read.stages[1].base, Base::Image("b-amd64".into()));
-        assert_eq!(read.stages[2].needs, BTreeSet::from([0, 1]));
-        assert_eq!((&read.stages[3].base, read.stages[3].needs.len()), (&Base::Scratch, 1));
-        assert_eq!(read.needed(2), BTreeSet::from([0, 1, 2]));
+        assert_eq!((&read.stages[2].base, &read.stages[3].base), (&Base::Stage(0), &Base::Scratch));
         assert_eq!((read.target(""), read.target("BUILD"), read.target("1")), (Ok(4), Ok(0), Ok(1)));
         assert!(read.target("bild").unwrap_err().reason.contains("there are build"));
-    }
-
-    #[test]
-    fn a_stage_never_needs_itself_or_a_later_one() {
-        let read = read("FROM a AS x\nCOPY --from=x /a /b\nCOPY --from=7 /a /b\n").unwrap();
-        assert!(read.stages[0].needs.is_empty());
     }
 
     #[test]

@@ -20,6 +20,28 @@ pub(crate) fn expand(word: &str, escape: char, values: Values<'_>) -> Result<Str
     Ok(text)
 }
 
+/// The text of a heredoc: its variables filled in, its quotes left as they are.
+///
+/// # Errors
+/// As [`expand`].
+pub(crate) fn expand_text(text: &str, escape: char, values: Values<'_>) -> Result<String, String> {
+    let (mut reader, mut text) =
+        (Reader { letters: text.chars().collect(), at: 0, escape, values }, String::new());
+    while let Some(letter) = reader.next() {
+        match (letter, reader.peek()) {
+            _ if text.len() > super::lines::MOST => {
+                return Err("a heredoc becomes larger than a Dockerfile may be".to_owned());
+            }
+            ('$', _) => text.push_str(&reader.variable(0)?),
+            (_, Some(next)) if letter == escape && (next == '$' || next == escape) => {
+                text.extend(reader.next())
+            }
+            _ => text.push(letter),
+        }
+    }
+    Ok(text)
+}
+
 /// Text as words: split at white space outside of quotes, that of variables' values included.
 ///
 /// # Errors

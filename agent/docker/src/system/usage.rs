@@ -13,7 +13,7 @@ use crate::{container, image};
 
 /// `POST /build/prune`: steps of builds that are kept. A step that is needed by another one is no more than that here.
 pub(crate) async fn prune_builds(
-    State(engine): State<Engine>,
+    State(builder): State<agent_build::Builder>,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
     let filters = Filters::of(
@@ -27,7 +27,7 @@ pub(crate) async fn prune_builds(
     let number = |name: &str| text(&params, name).and_then(|text| text.parse::<u64>().ok());
     let keep = ["reserved-space", "max-used-space", "keep-storage"].into_iter().filter_map(number).max();
     let filter = CacheFilter { unused_since_ms: until, keep_bytes: keep.unwrap_or_default() };
-    let gone = engine.prune_builds(filter).await?;
+    let gone = builder.prune(filter).await?;
     let bytes: u64 = gone.iter().filter_map(|(_, step)| step.layer.as_ref()).map(DraftLayer::size).sum();
     let ids: Vec<String> = gone.iter().map(|(key, _)| id_of(key)).collect();
     Ok(Json(

@@ -1,9 +1,8 @@
 //! What building images needs of an engine: images to go on from, containers for their steps, and layers of what those changed or
 //! somebody wrote. What steps are, and which there are, is not the engine's business.
 
-use std::io::Write;
 use std::os::fd::AsFd as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
@@ -19,9 +18,9 @@ use crate::container::record::MountedImage;
 use crate::container::{ContainerConfig, identity, user};
 use crate::content::Digest;
 use crate::files::changes::Layers;
-use crate::files::{PackFault, Rewrite, Tree, archive, layer};
+use crate::files::{FileKind, Rewrite, Tree, archive, layer};
 use crate::image::{
-    CacheFilter, CachedStep, Draft, DraftLayer, Hold, Image, Limits, Platform, PullError, Reference,
+    CacheFilter, CachedStep, Draft, DraftLayer, Image, Limits, Platform, PullError, Reference, Staging,
     plain_archive, unpack,
 };
 use crate::snapshot::{DiffId, view};
@@ -40,12 +39,13 @@ const COPY: &str = "it";
 /// One build. What it relies on stays as long as this does; when it is dropped, work under way is given up.
 #[derive(Debug)]
 pub struct Building {
-    inner: Arc<Inner>,
-    hold: Hold,
-    caller: Caller,
+    engine: Engine,
+    staging: Staging,
     _waiting: Waiting,
     /// Trees that are part of no image.
     own: Mutex<Vec<DiffId>>,
+    /// Volumes of writable mounts.
+    volumes: Mutex<Vec<String>>,
 }
 
 impl Engine {
@@ -53,8 +53,25 @@ impl Engine {
     #[must_use]
     pub fn building(&self) -> Building {
         let (caller, waiting) = Caller::new();
-        let hold = self.inner.images.hold();
-        Building { inner: Arc::clone(&self.inner), hold, caller, _waiting: waiting, own: Mutex::default() }
+        let staging = Staging { images: self.inner.images.clone(), hold: self.inner.images.hold(), caller };
+        Building {
+            engine: self.clone(),
+            staging,
+            _waiting: waiting,
+            own: Mutex::default(),
+            volumes: Mutex::default(),
+        }
+    }
+
+    /// Keeps the build cache within its part of the disk, the least recently used going first, and removes what builds wrote
+    /// but neither an image nor the cache has.
+    pub async fn trim_builds(&self) {
+        let (images, room) = (&self.inner.images, Room::on(&self.inner.config.data_dir));
+        let keep_bytes = room.map_or(u64::MAX, |room| room.total / PART).max(LEAST);
+        if let Err(error) = images.forget_steps(CacheFilter { unused_since_ms: None, keep_bytes }).await {
+            tracing::warn!(%error, "cannot trim the build cache");
+        }
+        self.inner.collect_quietly().await;
     }
 
     /// Forgets steps of builds and takes away what only they kept; answers which they were. Without any filter caches that steps
@@ -101,21 +118,6 @@ impl Inner {
             }
         }
     }
-
-    /// Forgets what builds have needed least, when what is kept for them takes more than its part of the disk.
-    async fn limit_builds(&self) {
-        let limit = Room::on(&self.config.data_dir).map_or(u64::MAX, |room| room.total / PART).max(LEAST);
-        let steps = self.images.cached_steps().await.unwrap_or_default();
-        let taken: u64 = steps.iter().filter_map(|(_, step)| step.layer.as_ref()).map(DraftLayer::size).sum();
-        if taken <= limit {
-            return;
-        }
-        match self.images.forget_steps(CacheFilter { unused_since_ms: None, keep_bytes: limit / 4 * 3 }).await
-        {
-            Ok(_) => self.collect_quietly().await,
-            Err(error) => tracing::warn!(%error, "the cache of builds grows beyond its limit"),
-        }
-    }
 }
 
 impl Building {
@@ -124,7 +126,7 @@ impl Building {
     /// # Errors
     /// When it is not whole here.
     pub async fn base(&self, image: &Image) -> Result<Draft, EngineError> {
-        Ok(self.inner.images.draft_of(image, &self.hold).await?)
+        Ok(self.engine.inner.images.draft_of(image, &self.staging.hold).await?)
     }
 
     /// The variant of an image for a platform; `None` when it has not been pulled.
@@ -135,7 +137,7 @@ impl Building {
         if image.unpacked && *platform == Platform::host() {
             return Ok(Some(image));
         }
-        Ok(self.inner.images.variant_for(image, platform, &self.hold).await?)
+        Ok(self.engine.inner.images.variant_for(image, platform, &self.staging.hold).await?)
     }
 
     /// Layers as they look together; `None` when there are none.
@@ -157,7 +159,7 @@ impl Building {
 
     /// Topmost first.
     fn paths(&self, layers: &[DiffId]) -> Vec<PathBuf> {
-        layers.iter().rev().map(|layer| self.inner.snapshots.layer_path(layer)).collect()
+        layers.iter().rev().map(|layer| self.engine.inner.snapshots.layer_path(layer)).collect()
     }
 
     /// Takes in a tree that is part of no image, as an archive, compressed or not: the context of a build, or an archive that is
@@ -168,8 +170,8 @@ impl Building {
     pub async fn take_in(&self, archive: mpsc::Receiver<Option<Bytes>>) -> Result<DiffId, EngineError> {
         let name = identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let name = Digest::of(name.as_bytes());
-        self.hold.digest(&name);
-        let (snapshots, tree) = (self.inner.snapshots.clone(), name.clone());
+        self.staging.hold.digest(&name);
+        let (snapshots, tree) = (self.engine.inner.snapshots.clone(), name.clone());
         blocking(move || {
             let refuse = |reason: String| PullError::Archive { reason };
             let incoming = snapshots.begin_layer()?;
@@ -194,7 +196,7 @@ impl Building {
         mut gone: Vec<Vec<u8>>,
         archive: Option<mpsc::Receiver<Option<Bytes>>>,
     ) -> Result<(), EngineError> {
-        let path = self.inner.snapshots.layer_path(tree);
+        let path = self.engine.inner.snapshots.layer_path(tree);
         blocking(move || {
             let refuse = |reason: String| PullError::Archive { reason };
             let root = std::fs::File::open(&path).map_err(|error| EngineError::file("open", &path, error))?;
@@ -212,21 +214,10 @@ impl Building {
         .await
     }
 
-    /// Takes in a layer, an uncompressed archive that `write` writes.
-    ///
-    /// # Errors
-    /// What `write` says, or when it cannot be kept.
-    pub async fn layer(
-        &self,
-        write: impl FnOnce(&mut dyn Write) -> Result<(), PackFault> + Send + 'static,
-    ) -> Result<DraftLayer, EngineError> {
-        let write = |sink: &mut dyn Write| {
-            write(sink).map_err(|fault| PullError::Import {
-                image: "the step".to_owned(),
-                reason: fault.to_string(),
-            })
-        };
-        Ok(self.inner.images.draft_layer(write, &self.hold, self.caller.clone()).await?)
+    /// Its blobs, its layers and the build cache.
+    #[must_use]
+    pub fn staging(&self) -> &Staging {
+        &self.staging
     }
 
     /// Makes a container of what an image is so far. Mounts of type `image` find their layers in `trees` by their sources.
@@ -239,11 +230,12 @@ impl Building {
         mut config: ContainerConfig,
         trees: &[(String, Vec<DiffId>)],
     ) -> Result<String, EngineError> {
-        self.inner.check_open()?;
+        self.engine.inner.check_open()?;
         let name: Reference =
             config.image.parse().map_err(|error| EngineError::invalid("image", format!("{error}")))?;
         let image = draft.image(name)?;
         config.labels.insert(STEP.to_owned(), String::new());
+        config.is_build_step = true;
         // With copies that steps may write to.
         config.remove_volumes = true;
         let known = trees.iter().map(|(source, layers)| MountedImage {
@@ -251,51 +243,42 @@ impl Building {
             manifest: Digest::of(source.as_bytes()),
             layers: layers.clone(),
         });
-        let (inner, known) = (Arc::clone(&self.inner), known.collect());
+        let (inner, known) = (Arc::clone(&self.engine.inner), known.collect());
         super::to_its_end(async move { inner.create_of(config, Some((image, known))).await }).await
     }
 
-    /// The volume of a cache that steps mount; it outlives builds. A new one gets this owner and mode.
+    /// The volume of a cache mount, which outlives builds. An empty one becomes a copy of `seed`, a directory of a tree.
     ///
     /// # Errors
     /// When it cannot be made.
-    pub async fn cache(&self, name: &str, owner: (u32, u32), mode: u32) -> Result<String, EngineError> {
+    pub async fn cache(&self, name: &str, seed: Option<(Tree, Vec<u8>)>) -> Result<String, EngineError> {
         let volume = format!("build-cache-{}", &Digest::of(name.as_bytes()).hex()[..12]);
         let labels = [(CACHE.to_owned(), name.to_owned())].into();
         let config = VolumeConfig { name: volume.clone(), labels, ..VolumeConfig::default() };
-        let path = self.inner.volumes.create(config).await?.mountpoint;
-        let is_new = std::fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
-        if is_new {
-            let failed = |source| EngineError::file("set the owner of", &path, source);
-            std::os::unix::fs::chown(&path, Some(owner.0), Some(owner.1)).map_err(failed)?;
-            let mode = std::os::unix::fs::PermissionsExt::from_mode(mode);
-            std::fs::set_permissions(&path, mode).map_err(failed)?;
+        let _seeding = self.lock(&format!("seed {volume}")).await;
+        let path = self.engine.inner.volumes.create(config).await?.mountpoint;
+        let is_empty = std::fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
+        if let Some((tree, source)) = seed.filter(|_| is_empty) {
+            blocking(move || copy_into(&path, "", tree, source)).await?;
         }
         Ok(volume)
     }
 
-    /// A mount at `target` of what is under a path of a tree, copied: what a step writes there goes with its container.
+    /// A mount of a copy of a path of a tree, without its target, and where the copy is on the host. It goes with its container.
     ///
     /// # Errors
     /// When it cannot be copied.
-    pub async fn writable(&self, tree: Tree, path: Vec<u8>, target: String) -> Result<Mount, EngineError> {
+    pub async fn writable(&self, tree: Tree, path: Vec<u8>) -> Result<(Mount, PathBuf), EngineError> {
         let name = identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let labels = [(STEP.to_owned(), String::new())].into();
         let config = VolumeConfig { name: name.clone(), labels, anonymous: true, ..VolumeConfig::default() };
-        let volume = self.inner.volumes.create(config).await?.mountpoint;
-        let archive = archive(tree, path, COPY.as_bytes().to_vec(), |_| true);
-        blocking(move || {
-            let refuse = |reason: String| PullError::Archive { reason };
-            let root =
-                std::fs::File::open(&volume).map_err(|error| EngineError::file("open", &volume, error))?;
-            let source = plain_archive(archive).map_err(refuse)?;
-            unpack(source, root.as_fd(), &Limits::default()).map_err(|fault| refuse(fault.to_string()))?;
-            Ok(())
-        })
-        .await?;
+        self.volumes.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
+        let volume = self.engine.inner.volumes.create(config).await?.mountpoint;
+        let copy = volume.join(COPY);
+        blocking(move || copy_into(&volume, COPY, tree, path)).await?;
         let volume = VolumeOptions { no_copy: true, ..VolumeOptions::default() };
         let subpath = COPY.to_owned();
-        Ok(Mount { source: name, target, subpath, volume, anonymous: true, ..Mount::default() })
+        Ok((Mount { source: name, subpath, volume, anonymous: true, ..Mount::default() }, copy))
     }
 
     /// What a container changed, as a layer; without what was only made for something to be mounted at `stubs`. Files that are
@@ -309,20 +292,20 @@ impl Building {
         stubs: &[String],
         latest: Option<i64>,
     ) -> Result<DraftLayer, EngineError> {
-        let entry = self.inner.resolve(container)?;
-        let (mounts, ids) = self.inner.layers_of(&entry).await?;
+        let entry = self.engine.inner.resolve(container)?;
+        let (mounts, ids) = self.engine.inner.layers_of(&entry).await?;
         let layers = entry.live().record.layers.clone();
         let tree = if stubs.is_empty() { None } else { self.tree(&layers).await? };
         let resolve = |path: &String| tree.as_ref()?.resolve(path.as_bytes()).ok();
         let stubs: Vec<Vec<u8>> = stubs.iter().filter_map(resolve).collect();
         let rewrite = Rewrite { latest, ..Rewrite::default() };
-        self.layer(move |sink| {
+        let written = self.staging.layer(move |sink| {
             let layers = Layers::open(&mounts.lower)?;
             crate::files::stubs::remove(&mounts.upper, &layers, &stubs);
             layer::write(&mounts.upper, &layers, ids, rewrite, sink)?;
             Ok(())
-        })
-        .await
+        });
+        Ok(written.await?)
     }
 
     /// Owner and group that a text means in an image, names among them: `user[:group]`. A number alone is both.
@@ -343,49 +326,35 @@ impl Building {
 
     /// Waits until no step of any build holds this name, and holds it until the guard is dropped.
     pub async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
-        self.inner.build_locks.lock(name).await
+        self.engine.inner.build_locks.lock(name).await
     }
+}
 
-    /// What the step with this key made, if it was done before.
-    ///
-    /// # Errors
-    /// When the records cannot be read.
-    pub async fn cached(&self, key: &str) -> Result<Option<CachedStep>, EngineError> {
-        Ok(self.inner.images.cached_step(key, &self.hold).await?)
-    }
-
-    /// Keeps what a step made for the next time; answers when that was, in milliseconds since 1970.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
-    pub async fn remember(
-        &self,
-        key: &str,
-        what: &str,
-        layer: Option<DraftLayer>,
-    ) -> Result<u64, EngineError> {
-        Ok(self.inner.images.cache_step(key, what, layer).await?)
-    }
-
-    /// Makes an image of one draft for each platform, with these names or with none; answers its id.
-    ///
-    /// # Errors
-    /// When it cannot be written.
-    pub async fn finish(&self, drafts: &[Draft], names: &[Reference]) -> Result<Digest, EngineError> {
-        let id = self.inner.images.finish_draft(drafts, names, &self.hold).await?;
-        let inner = Arc::clone(&self.inner);
-        tokio::spawn(async move { inner.limit_builds().await });
-        Ok(id)
-    }
+/// Copies a path of a tree to `name` in a volume, or to the volume itself. Blocking.
+fn copy_into(volume: &Path, name: &str, tree: Tree, source: Vec<u8>) -> Result<(), EngineError> {
+    let refuse = |reason: String| PullError::Archive { reason };
+    let failed = |error| EngineError::file("fill", volume, error);
+    let directory = tree.look(&source, false)?.filter(|found| found.info.kind == FileKind::Directory);
+    let root = std::fs::File::open(volume).map_err(failed)?;
+    let archive = plain_archive(archive(tree, source, name.into(), |_| true)).map_err(refuse)?;
+    unpack(archive, root.as_fd(), &Limits::default()).map_err(|fault| refuse(fault.to_string()))?;
+    let Some(found) = directory else { return Ok(()) };
+    std::os::unix::fs::chown(volume.join(name), Some(found.uid), Some(found.gid)).map_err(failed)?;
+    let mode = std::os::unix::fs::PermissionsExt::from_mode(found.info.mode & 0o7777);
+    std::fs::set_permissions(volume.join(name), mode).map_err(failed)
 }
 
 impl Drop for Building {
     fn drop(&mut self) {
         let own = std::mem::take(self.own.get_mut().unwrap_or_else(PoisonError::into_inner));
-        let snapshots = self.inner.snapshots.clone();
-        if let Ok(runtime) = tokio::runtime::Handle::try_current()
-            && !own.is_empty()
-        {
+        let snapshots = self.engine.inner.snapshots.clone();
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        for name in self.volumes.get_mut().unwrap_or_else(PoisonError::into_inner).drain(..) {
+            let engine = self.engine.clone();
+            // Only those whose container was never created are still there and unused.
+            runtime.spawn(async move { drop(engine.remove_volume(&name).await) });
+        }
+        if !own.is_empty() {
             runtime.spawn_blocking(move || {
                 for tree in own {
                     if let Err(error) = snapshots.delete_layer(&tree) {

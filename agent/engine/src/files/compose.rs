@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufWriter, Write};
 use std::os::fd::AsFd as _;
+use std::rc::Rc;
 
 use bytes::Bytes;
 use rustix::fs::{FileType, fstat};
@@ -51,11 +52,11 @@ impl<'s> LayerWriter<'s> {
         self.packer.change = change;
     }
 
-    /// Sees to it that a directory is there, with those on the way: as they are below, or new ones that belong to `owner`.
+    /// Sees to it that a directory is there, with those on the way: as they are below, or new ones with this owner and mode.
     ///
     /// # Errors
     /// When something else is in the way.
-    pub fn directory(&mut self, path: &[u8], owner: (u32, u32)) -> Result<(), PackFault> {
+    pub fn directory(&mut self, path: &[u8], owner: (u32, u32), mode: u32) -> Result<(), PackFault> {
         let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
         for end in ends.chain([path.len()]) {
             let part = path.get(..end).unwrap_or_default();
@@ -71,7 +72,7 @@ impl<'s> LayerWriter<'s> {
                 Some(_) => {
                     return Err(FilesError::refused(part, "it is there already and no directory").into());
                 }
-                None => self.packer.directory(part, 0o755, owner, self.now)?,
+                None => self.packer.directory(part, mode, owner, self.now)?,
             }
         }
         Ok(())
@@ -81,15 +82,37 @@ impl<'s> LayerWriter<'s> {
     ///
     /// # Errors
     /// When the layer cannot be written.
-    pub fn file(
-        &mut self,
-        path: &[u8],
-        mode: u32,
-        mtime: Option<i64>,
-        content: &[u8],
-    ) -> Result<(), PackFault> {
-        let mtime = mtime.map_or(self.now, |seconds| (seconds, 0));
-        Ok(self.packer.text(path, mode, mtime, content)?)
+    pub fn file(&mut self, path: &[u8], mode: u32, content: &[u8]) -> Result<(), PackFault> {
+        self.check_place(path, false)?;
+        Ok(self.packer.text(path, mode, self.now, content)?)
+    }
+
+    /// Writes a symbolic link.
+    ///
+    /// # Errors
+    /// When the layer cannot be written.
+    pub fn symlink(&mut self, path: &[u8], target: &[u8]) -> Result<(), PackFault> {
+        self.check_place(path, false)?;
+        Ok(self.packer.symlink(path, target, self.now)?)
+    }
+
+    /// Deletes a path of the layers below.
+    ///
+    /// # Errors
+    /// When the layer cannot be written.
+    pub fn whiteout(&mut self, path: &[u8]) -> Result<(), PackFault> {
+        Ok(self.packer.marker(&super::layer::whiteout(path))?)
+    }
+
+    /// Copies one entry of a tree in place of whatever is at `target`; a directory without its content.
+    ///
+    /// # Errors
+    /// When it cannot be read.
+    pub fn entry(&mut self, tree: &Tree, source: &[u8], target: &[u8]) -> Result<(), PackFault> {
+        let marked = tree.mark(source, false)?;
+        let stat = fstat(&marked).map_err(|fault| FilesError::system("read", source, fault))?;
+        self.made.insert(target.to_vec());
+        Ok(self.packer.one(marked.as_fd(), &stat, target)?)
     }
 
     /// Copies what is under `source` in a tree, a link at its end not followed, to the path `target`. A directory comes with all
@@ -104,24 +127,21 @@ impl<'s> LayerWriter<'s> {
         target: &[u8],
         wanted: Wanted<'_>,
     ) -> Result<(), PackFault> {
-        let marked = tree.mark(source, false)?;
-        // Their places in the tree, below what is copied and in the layer, and how deep they lie.
-        let mut waiting = vec![(marked, Vec::new(), 0)];
-        while let Some((marked, below, depth)) = waiting.pop() {
+        // An entry's directory, its name, its path below `source`, its depth, and whether `over` has its directory.
+        // Entries are opened in their turn: a directory may have more of them than a process has descriptors.
+        let mut waiting = vec![(Rc::new(tree.mark(source, false)?), Vec::new(), Vec::new(), 0, true)];
+        while let Some((parent, name, below, depth, may_collide)) = waiting.pop() {
             let failed = |fault| FilesError::system("read", &below, fault);
+            let marked =
+                if depth == 0 { parent } else { Rc::new(child(parent.as_fd(), &name).map_err(failed)?) };
             let stat = fstat(&marked).map_err(failed)?;
-            let join = |first: &[u8], last: &[u8]| match (first, last) {
-                (first, b"") => first.to_vec(),
-                (b"", last) => last.to_vec(),
-                (first, last) => [first, b"/", last].concat(),
-            };
             let path = join(target, &below);
             let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
-            self.check_place(&path, is_directory)?;
+            let exists = may_collide && self.check_place(&path, is_directory)?;
             // Only what is in a directory is copied: its target is the one that was there, or a new one.
             if is_directory && below.is_empty() {
                 let owner = self.packer.change.owner.unwrap_or_default();
-                self.directory(&path, owner)?;
+                self.directory(&path, owner, 0o755)?;
             } else if !is_directory || self.made.insert(path.clone()) {
                 self.packer.one(marked.as_fd(), &stat, &path)?;
             }
@@ -136,21 +156,16 @@ impl<'s> LayerWriter<'s> {
             for name in tree.names(&join(source, &below))?.into_iter().rev() {
                 let inside = join(&below, &name);
                 if wanted(&inside) {
-                    let marked = child(marked.as_fd(), &name);
-                    waiting.push((
-                        marked.map_err(|fault| FilesError::system("read", &inside, fault))?,
-                        inside,
-                        depth + 1,
-                    ));
+                    waiting.push((Rc::clone(&marked), name, inside, depth + 1, exists));
                 }
             }
         }
         Ok(())
     }
 
-    /// A directory takes no file's place, nor the other way round.
-    fn check_place(&self, path: &[u8], is_directory: bool) -> Result<(), FilesError> {
-        let Some(over) = self.over.as_ref().filter(|_| !path.is_empty()) else { return Ok(()) };
+    /// A directory takes no file's place, nor the other way round. Answers whether the path exists below.
+    fn check_place(&self, path: &[u8], is_directory: bool) -> Result<bool, FilesError> {
+        let Some(over) = &self.over else { return Ok(false) };
         match over.look(path, false)? {
             Some(found) if (found.info.kind == FileKind::Directory) != is_directory => {
                 let reason = match is_directory {
@@ -159,17 +174,25 @@ impl<'s> LayerWriter<'s> {
                 };
                 Err(FilesError::refused(path, reason))
             }
-            _ => Ok(()),
+            found => Ok(found.is_some()),
         }
     }
 
-    /// Ends the layer; answers whether there is anything in it.
+    /// Ends the layer.
     ///
     /// # Errors
     /// When it cannot be written.
-    pub fn finish(self) -> Result<bool, PackFault> {
-        let (_, copied) = self.packer.finish()?;
-        Ok(copied.entries > 0)
+    pub fn finish(self) -> Result<(), PackFault> {
+        Ok(self.packer.finish().map(drop)?)
+    }
+}
+
+/// Joins two relative paths, either of which may be empty.
+#[must_use]
+pub fn join(first: &[u8], last: &[u8]) -> Vec<u8> {
+    match (first, last) {
+        (only, b"") | (b"", only) => only.to_vec(),
+        _ => [first, b"/", last].concat(),
     }
 }
 
@@ -258,7 +281,7 @@ mod tests {
         let trees = [&source, &over].map(|folder| Tree::open(folder.path()).unwrap());
         let [source, over] = trees;
         let copy = |writer: &mut LayerWriter<'_>| {
-            writer.directory(b"tmp/new", (3, 4)).unwrap();
+            writer.directory(b"tmp/new", (3, 4), 0o755).unwrap();
             writer.copy(&source, b"a", b"tmp/new/a", &|path| path != b"left").unwrap();
         };
         let change = Change { owner: Some((5, 6)), ..Change::default() };

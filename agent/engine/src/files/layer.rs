@@ -41,7 +41,7 @@ pub(crate) fn write<W: Write>(
     Ok(packer.finish()?)
 }
 
-fn whiteout(path: &[u8]) -> Vec<u8> {
+pub(super) fn whiteout(path: &[u8]) -> Vec<u8> {
     match path.iter().rposition(|byte| *byte == b'/') {
         Some(slash) => {
             let (parent, name) = path.split_at(slash + 1);

@@ -73,8 +73,8 @@ pub struct Change {
     pub mode_text: String,
     /// Seconds since 1970: what is younger gets this time.
     pub latest: Option<i64>,
-    /// Everything gets the time 0: to compare content.
-    pub timeless: bool,
+    /// Seconds since 1970: everything gets this time.
+    pub time: Option<i64>,
 }
 
 impl Change {
@@ -90,8 +90,8 @@ impl Change {
         if let Some(latest) = self.latest.filter(|latest| entry.mtime.0 >= *latest) {
             entry.mtime = (latest, 0);
         }
-        if self.timeless {
-            entry.mtime = (0, 0);
+        if let Some(time) = self.time {
+            entry.mtime = (time, 0);
         }
     }
 }
@@ -286,7 +286,7 @@ impl<W: Write> Packer<W> {
     ) -> io::Result<()> {
         let path = [path, b"/"].concat();
         let mut entry = Entry { path: &path, mode, uid: owner.0, gid: owner.1, mtime, ..Entry::default() };
-        entry.mtime = if self.change.timeless { (0, 0) } else { entry.mtime };
+        entry.mtime = self.change.time.map_or(mtime, |time| (time, 0));
         self.writer.entry(EntryType::Directory, &entry, io::empty())?;
         self.copied.entries += 1;
         Ok(())
@@ -307,6 +307,13 @@ impl<W: Write> Packer<W> {
         self.copied.entries += 1;
         self.copied.bytes += size;
         Ok(())
+    }
+
+    /// Writes a symbolic link.
+    pub(crate) fn symlink(&mut self, path: &[u8], link: &[u8], mtime: (i64, u32)) -> io::Result<()> {
+        let mut entry = Entry { path, link, mode: 0o120_777, mtime, ..Entry::default() };
+        self.change.apply(&mut entry);
+        self.writer.entry(EntryType::Symlink, &entry, io::empty()).map(drop)
     }
 
     /// Writes an empty file that means something by its name.

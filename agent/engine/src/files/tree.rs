@@ -1,7 +1,7 @@
 //! Trees that images are made of: the layers of an image as they look together, or a directory of the host. They are only read,
 //! by descriptors: whatever links are in one lead nowhere outside it.
 
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Seek as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::path::Path;
 use std::sync::Arc;
@@ -111,41 +111,30 @@ impl Tree {
     /// # Errors
     /// When it cannot be opened.
     pub fn pieces(&self, path: &[u8]) -> Result<mpsc::Receiver<Option<Bytes>>, FilesError> {
-        let (mut file, (sender, pieces)) = (self.file(path)?, mpsc::channel(PIECES));
-        tokio::task::spawn_blocking(move || {
-            loop {
-                let mut piece = vec![0; PIECE];
-                let piece = match file.read(&mut piece) {
-                    Ok(0) => return,
-                    Ok(length) => {
-                        piece.truncate(length);
-                        Some(Bytes::from(piece))
-                    }
-                    Err(_) => None,
-                };
-                let is_last = piece.is_none();
-                if sender.blocking_send(piece).is_err() || is_last {
-                    return;
-                }
-            }
-        });
-        Ok(pieces)
+        Ok(chunks(self.file(path)?))
     }
 
-    /// The first bytes of a regular file, at most `length`.
+    /// At most `length` bytes of a regular file, from `offset` on.
     ///
     /// # Errors
     /// When it cannot be read.
-    pub fn beginning(&self, path: &[u8], length: u64) -> Result<Vec<u8>, FilesError> {
-        let mut bytes = Vec::new();
-        let read = self.file(path)?.take(length).read_to_end(&mut bytes);
+    pub fn range(&self, path: &[u8], offset: u64, length: u64) -> Result<Vec<u8>, FilesError> {
+        let (mut file, mut bytes) = (self.file(path)?, Vec::new());
+        let read =
+            file.seek(io::SeekFrom::Start(offset)).and_then(|_| file.take(length).read_to_end(&mut bytes));
         read.map_err(|fault| FilesError::refused(path, fault.to_string()))?;
         Ok(bytes)
     }
 
     /// A regular file, opened for reading.
-    pub(super) fn file(&self, path: &[u8]) -> Result<std::fs::File, FilesError> {
+    ///
+    /// # Errors
+    /// When there is none.
+    pub fn file(&self, path: &[u8]) -> Result<std::fs::File, FilesError> {
         let marked = self.mark(path, true)?;
+        if !fstat(&marked).is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file()) {
+            return Err(FilesError::refused(path, "it is no regular file"));
+        }
         reopen(marked.as_fd()).map(Into::into).map_err(|fault| FilesError::system("open", path, fault))
     }
 
@@ -197,6 +186,29 @@ impl Tree {
         }
         Ok(done.join(&b'/'))
     }
+}
+
+/// Reads on a blocking thread; `None` in the stream is a read error.
+pub(crate) fn chunks(mut file: impl io::Read + Send + 'static) -> mpsc::Receiver<Option<Bytes>> {
+    let (sender, pieces) = mpsc::channel(PIECES);
+    tokio::task::spawn_blocking(move || {
+        loop {
+            let mut piece = vec![0; PIECE];
+            let piece = match file.read(&mut piece) {
+                Ok(0) => return,
+                Ok(length) => {
+                    piece.truncate(length);
+                    Some(Bytes::from(piece))
+                }
+                Err(_) => None,
+            };
+            let is_last = piece.is_none();
+            if sender.blocking_send(piece).is_err() || is_last {
+                return;
+            }
+        }
+    });
+    pieces
 }
 
 fn relative(path: &[u8]) -> &[u8] {

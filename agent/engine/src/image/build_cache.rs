@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::draft::{DraftLayer, Hold};
-use super::{Images, PullError};
+use super::draft::DraftLayer;
+use super::{Images, PullError, Staging};
 use crate::container::create::now_ms;
 use crate::content::Digest;
 use crate::records::{Batch, Durability, Records, RecordsError, Table};
@@ -19,12 +19,14 @@ const SAME_USE: u64 = 60_000;
 pub(super) struct BuildCache {
     records: Records,
     table: Table,
+    /// Other names of steps, which are quicker to compute than their keys.
+    aliases: Table,
 }
 
 /// A step that was done once.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CachedStep {
-    /// What it made; nothing when it changed no file.
+    /// What it made; nothing for a cache mount.
     pub layer: Option<DraftLayer>,
     /// The step, for people.
     pub what: String,
@@ -54,7 +56,11 @@ pub struct CacheFilter {
 
 impl BuildCache {
     pub(super) fn new(records: &Records) -> Self {
-        Self { records: records.clone(), table: records.table("build-cache") }
+        Self {
+            records: records.clone(),
+            table: records.table("build-cache"),
+            aliases: records.table("build-aliases"),
+        }
     }
 
     /// What it keeps from being collected.
@@ -65,46 +71,47 @@ impl BuildCache {
     }
 }
 
-impl Images {
-    /// What the step with this key made, if it was done and is here.
-    ///
-    /// # Errors
-    /// When the records cannot be read.
-    pub(crate) async fn cached_step(&self, key: &str, hold: &Hold) -> Result<Option<CachedStep>, PullError> {
-        let cache = &self.inner.builds;
-        let Some(mut step) = cache.table.get::<CachedStep>(key).await? else { return Ok(None) };
-        if let Some(layer) = &step.layer {
-            hold.layer(layer);
-            let blob = layer.blob().map(|blob| self.inner.content.size(&blob)).transpose()?.flatten();
-            if blob.is_none() || !self.inner.snapshots.has_layer(&layer.diff_id) {
-                cache.table.delete(key, Durability::Volatile).await?;
-                return Ok(None);
-            }
+impl Staging {
+    /// The step with this key, if its layer is still here.
+    pub async fn cached(&self, key: &str) -> Result<Option<CachedStep>, PullError> {
+        let table = &self.images.inner.builds.table;
+        let Some(mut step) = table.get::<CachedStep>(key).await? else { return Ok(None) };
+        if !step.layer.as_ref().map_or(Ok(false), |layer| self.has_layer(layer))? {
+            return Ok(None);
         }
         let now = now_ms();
         if now.saturating_sub(step.used_ms) > SAME_USE || step.uses == 0 {
             (step.used_ms, step.uses) = (now, step.uses + 1);
-            cache.table.put(key, &step, Durability::Volatile).await?;
+            table.put(key, &step, Durability::Volatile).await?;
         }
         Ok(Some(step))
     }
 
-    /// Keeps what a step made; answers when that was.
-    ///
-    /// # Errors
-    /// When the records cannot be written.
-    pub(crate) async fn cache_step(
+    /// Adds a step to the cache, durably.
+    pub async fn remember(
         &self,
         key: &str,
         what: &str,
-        layer: Option<DraftLayer>,
-    ) -> Result<u64, PullError> {
-        let (now, what) = (now_ms(), what.chars().take(500).collect());
-        let step = CachedStep { layer, what, created_ms: now, used_ms: now, uses: 0 };
-        self.inner.builds.table.put(key, &step, Durability::Volatile).await?;
-        Ok(now)
+        layer: DraftLayer,
+        created_ms: u64,
+    ) -> Result<(), PullError> {
+        let what = what.chars().take(500).collect();
+        let step = CachedStep { layer: Some(layer), what, created_ms, used_ms: now_ms(), uses: 0 };
+        Ok(self.images.inner.builds.table.put(key, &step, Durability::Synced).await?)
     }
 
+    /// The key that an alias stands for.
+    pub async fn alias(&self, alias: &str) -> Result<Option<String>, PullError> {
+        Ok(self.images.inner.builds.aliases.get(alias).await?)
+    }
+
+    /// Gives a key an alias, until its step is pruned.
+    pub async fn set_alias(&self, alias: &str, key: &str) -> Result<(), PullError> {
+        Ok(self.images.inner.builds.aliases.put(alias, &key, Durability::Volatile).await?)
+    }
+}
+
+impl Images {
     /// Every step that is kept, the last used first.
     ///
     /// # Errors
@@ -132,6 +139,12 @@ impl Images {
         }
         let mut batch = Batch::default();
         gone.iter().for_each(|(key, _)| batch.delete(&self.inner.builds.table, key));
+        let keys: BTreeSet<&String> = gone.iter().map(|(key, _)| key).collect();
+        for (alias, key) in self.inner.builds.aliases.scan::<String>().await? {
+            if keys.contains(&key) {
+                batch.delete(&self.inner.builds.aliases, &alias);
+            }
+        }
         if !gone.is_empty() {
             self.inner.builds.records.commit(batch, Durability::Volatile).await?;
         }

@@ -20,6 +20,8 @@ use super::{Images, Inner, PullError, Reference, find, graph};
 pub struct ImageSummary {
     /// The digest of what its names stand for.
     pub id: Digest,
+    /// Its digest in registries: the id, unless a push had to compress its layers.
+    pub repo_digest: Digest,
     /// Its names, in their order; none for a dangling image.
     pub names: Vec<Reference>,
     /// The manifest that is run on this host; of an image for others, theirs.
@@ -177,6 +179,7 @@ fn all(
         let mut names: Vec<Reference> = records.iter().filter_map(|record| record.name.clone()).collect();
         names.sort_by_key(Reference::full);
         images.push(ImageSummary {
+            repo_digest: record.pushed.unwrap_or_else(|| id.clone()),
             id,
             names,
             manifest: record.manifest,

@@ -98,6 +98,7 @@ fn build(
         unpacked: parsed.architecture == host_architecture() && parsed.os == "linux",
         origin: Origin::Here,
         named_at_ms: 0,
+        pushed: None,
         manifest: manifest_digest,
         config: config_digest,
         layers: diff_ids,
@@ -151,7 +152,7 @@ pub(super) fn below(
 
 const NO_DIGEST: &str = "the image below names a blob without a digest";
 
-fn digest_of(value: Option<&Value>) -> Option<Digest> {
+pub(super) fn digest_of(value: Option<&Value>) -> Option<Digest> {
     value?.get("digest")?.as_str()?.parse().ok()
 }
 
@@ -169,7 +170,7 @@ pub(super) fn rename_type(layer: &mut Value) {
 
 /// Streams the layer into the content store, then unpacks it from there. Answers its digest, its diff id and the bytes it
 /// has there.
-pub(super) fn take_in(
+fn take_in(
     inner: &Inner,
     write: impl FnOnce(&mut dyn Write) -> Result<(), PullError>,
     lease: &Lease,

@@ -1,25 +1,16 @@
 //! Images in the making: what a build has of one between two of its steps. Layers are kept and unpacked as those of every image
 //! are, only that no name leads to them yet: a [`Hold`] keeps them until the image is finished, and the build cache after that.
 
-use std::collections::BTreeSet;
-use std::io::Write;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::commit::{self, NewImage};
-use super::import::add_blob;
 use super::lease::Lease;
-use super::manifest::{GZIP_LAYER, OWN_CONFIG, OWN_MANIFEST};
-use super::platform::Platform;
-use super::store::{ImageRecord, Origin};
-use super::{Image, ImageConfig, Images, PullError, Reference, variant};
-use crate::caller::Caller;
-use crate::content::{ContentStore, Digest};
+use super::{Image, ImageConfig, Images, PullError, Reference};
+use crate::content::Digest;
 use crate::snapshot::DiffId;
-
-const INDEX: &str = "application/vnd.oci.image.index.v1+json";
 
 /// What an image is so far.
 #[derive(Debug, Clone, Default)]
@@ -72,38 +63,6 @@ impl Draft {
         Value::Object(config)
     }
 
-    /// The platform that its configuration names.
-    #[must_use]
-    pub fn platform(&self) -> Platform {
-        let text = |name| self.config.get(name).and_then(Value::as_str).unwrap_or_default().to_owned();
-        Platform { os: text("os"), architecture: text("architecture"), variant: text("variant") }
-    }
-
-    /// Writes a platform into its configuration.
-    pub fn set_platform(&mut self, platform: &Platform) {
-        self.config.remove("variant");
-        if let Value::Object(fields) = json!(platform) {
-            self.config.extend(fields);
-        }
-    }
-
-    /// Writes configuration and manifest; answers the manifest's digest, and its entry for an index. Blocking.
-    fn store(&self, content: &dyn ContentStore, hold: &Hold) -> Result<(Digest, Value), PullError> {
-        let config = self.document().to_string().into_bytes();
-        let digest = add_blob(content, &config, &hold.0)?;
-        let layers: Vec<&Value> = self.layers.iter().map(|layer| &layer.descriptor).collect();
-        let manifest = json!({
-            "schemaVersion": 2,
-            "mediaType": OWN_MANIFEST,
-            "config": {"mediaType": OWN_CONFIG, "digest": digest.to_string(), "size": config.len()},
-            "layers": layers,
-        });
-        let manifest = manifest.to_string();
-        let digest = add_blob(content, manifest.as_bytes(), &hold.0)?;
-        let entry = json!({"mediaType": OWN_MANIFEST, "digest": digest, "size": manifest.len(), "platform": self.platform()});
-        Ok((digest, entry))
-    }
-
     /// As containers are made of it: without what only matters to those who run the finished image.
     pub(crate) fn image(&self, name: Reference) -> Result<Image, PullError> {
         let document = self.document().to_string();
@@ -130,7 +89,7 @@ impl Draft {
 
 /// Keeps what it was given from being collected, for as long as it lives.
 #[derive(Debug, Clone)]
-pub(crate) struct Hold(Arc<Lease>);
+pub(crate) struct Hold(pub(super) Arc<Lease>);
 
 impl Hold {
     pub(crate) fn layer(&self, layer: &DraftLayer) {
@@ -177,61 +136,5 @@ impl Images {
             Ok(Draft { config, layers: layers.collect() })
         };
         tokio::task::spawn_blocking(read).await?
-    }
-
-    /// Takes in a layer, an uncompressed archive that `write` writes.
-    ///
-    /// # Errors
-    /// When it cannot be written, or unpacked again.
-    pub(crate) async fn draft_layer(
-        &self,
-        write: impl FnOnce(&mut dyn Write) -> Result<(), PullError> + Send + 'static,
-        hold: &Hold,
-        caller: Caller,
-    ) -> Result<DraftLayer, PullError> {
-        let (inner, hold) = (Arc::clone(&self.inner), hold.clone());
-        let take = move || {
-            let (blob, diff_id, size) = commit::take_in(&inner, write, &hold.0, &caller)?;
-            let descriptor = json!({"mediaType": GZIP_LAYER, "digest": blob.to_string(), "size": size});
-            Ok(DraftLayer { diff_id, descriptor })
-        };
-        tokio::task::spawn_blocking(take).await?
-    }
-
-    /// Makes an image with these names or none, and answers its id. Several drafts become the variants of an index.
-    ///
-    /// # Errors
-    /// When it cannot be written.
-    pub(crate) async fn finish_draft(
-        &self,
-        drafts: &[Draft],
-        names: &[Reference],
-        hold: &Hold,
-    ) -> Result<Digest, PullError> {
-        let (inner, hold, drafts) = (Arc::clone(&self.inner), hold.clone(), drafts.to_vec());
-        let write = move || {
-            let content = inner.content.as_ref();
-            let stored = drafts.iter().map(|draft| draft.store(content, &hold));
-            let (digests, manifests): (Vec<Digest>, Vec<Value>) = stored.collect::<Result<_, _>>()?;
-            let root = match digests.as_slice() {
-                [only] => only.clone(),
-                _ => {
-                    let index = json!({"schemaVersion": 2, "mediaType": INDEX, "manifests": manifests});
-                    add_blob(content, index.to_string().as_bytes(), &hold.0)?
-                }
-            };
-            variant::describe(&inner, &root, &Platform::host(), Origin::Here)
-        };
-        let record: ImageRecord = tokio::task::spawn_blocking(write).await??;
-        let id = record.id().clone();
-        let names: BTreeSet<&Reference> = names.iter().collect();
-        if names.is_empty() {
-            self.inner.store.put(record.clone()).await?;
-        }
-        for name in names {
-            self.inner.store.put(ImageRecord { name: Some(name.clone()), ..record.clone() }).await?;
-            self.tell("tag", &id.to_string(), &name.to_string());
-        }
-        Ok(id)
     }
 }

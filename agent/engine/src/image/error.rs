@@ -12,6 +12,12 @@ use super::unpack::UnpackError;
 /// A failure to pull, import, look up or collect images.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PullError {
+    /// A layer of a build.
+    #[error("cannot write the layer: {reason}")]
+    Layer {
+        /// Why.
+        reason: String,
+    },
     /// The registry does not have it.
     #[error("image {image} not found in the registry")]
     NotFound {

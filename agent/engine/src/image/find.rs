@@ -103,7 +103,9 @@ fn by_name(records: &[ImageRecord], wanted: &Reference) -> Option<(Digest, Refer
             record.name.as_ref().is_some_and(|name| {
                 (name.domain(), name.path()) == (wanted.domain(), wanted.path())
                     && (wanted.tag().is_none() || wanted.tag() == name.tag())
-                    && (record.id() == digest || record.manifest == *digest)
+                    && (record.id() == digest
+                        || record.manifest == *digest
+                        || record.pushed.as_ref() == Some(digest))
             })
         })
     };
@@ -151,6 +153,7 @@ mod tests {
             unpacked: true,
             origin: Origin::Here,
             named_at_ms: 0,
+            pushed: None,
         }
     }
 

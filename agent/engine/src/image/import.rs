@@ -92,6 +92,7 @@ fn build(
         unpacked: true,
         origin: Origin::Here,
         named_at_ms: 0,
+        pushed: None,
     })
 }
 

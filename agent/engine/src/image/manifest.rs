@@ -181,7 +181,7 @@ fn manifest(raw: Raw) -> Result<Manifest, String> {
     Ok(Manifest { config, layers: layers.collect::<Result<_, String>>()? })
 }
 
-fn compression(media_type: &str) -> Result<Compression, String> {
+pub(super) fn compression(media_type: &str) -> Result<Compression, String> {
     match media_type {
         GZIP_LAYER | "application/vnd.docker.image.rootfs.diff.tar.gzip" => Ok(Compression::Gzip),
         OWN_LAYER | "application/vnd.docker.image.rootfs.diff.tar" => Ok(Compression::None),

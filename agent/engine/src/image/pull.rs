@@ -30,8 +30,8 @@ mod attestation;
 mod layer;
 pub(super) mod progress;
 pub(super) mod share;
-mod small;
-mod take_in;
+pub(super) mod small;
+pub(super) mod take_in;
 
 /// Indexes within indexes, and the manifest.
 const DEPTH: usize = 4;
@@ -130,6 +130,7 @@ async fn bring(inner: &Arc<Inner>, asked: Asked<'_>, lease: &Lease) -> Result<Im
         unpacked: true,
         origin: Origin::Registry,
         named_at_ms: 0,
+        pushed: None,
     };
     let layers = manifest.layers.into_iter().zip(diff_ids);
     let layers = layers.map(|((blob, compression), diff_id)| Layer { blob, compression, diff_id });

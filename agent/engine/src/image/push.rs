@@ -8,6 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use crate::caller::Caller;
 use crate::content::Digest;
 use futures::{StreamExt as _, TryStreamExt as _};
 
@@ -16,7 +17,8 @@ use super::lease::Lease;
 use super::manifest::{MAX_MANIFEST, OCI_INDEX, OWN_MANIFEST};
 use super::platform::Platform;
 use super::registry::{Access, Brought, Credentials, Sent};
-use super::{Inner, PullError, Reference};
+use super::store::ImageRecord;
+use super::{Images, Inner, PullError, Reference, Staging};
 
 /// Blobs that are sent at the same time.
 const SIDE_BY_SIDE: usize = 3;
@@ -92,16 +94,38 @@ struct Whole {
 }
 
 pub(super) async fn push(
-    inner: &Arc<Inner>,
+    images: &Images,
     name: &Reference,
     options: &PushOptions,
     listener: &(dyn Fn(PushProgress) + Send + Sync),
 ) -> Result<Pushed, PullError> {
-    let record = inner.store.record(name).await?;
+    let (store, (caller, _waiting)) = (&images.inner.store, Caller::new());
+    let record = store.record(name).await?;
     let record = record.ok_or_else(|| PullError::Absent { image: name.to_string() })?;
-    let root = record.id().clone();
+    let staging = Staging { images: images.clone(), hold: images.hold(), caller };
+    let root = staging.compress_image(record.id()).await?;
+    let pushed =
+        upload(&images.inner, name, root.clone(), record.manifest.clone(), options, listener).await?;
+    if root != *record.id() {
+        let _writing = store.exclusively().await;
+        if let Some(now) = store.record(name).await?.filter(|now| now.id() == record.id()) {
+            store.put_locked(ImageRecord { pushed: Some(root), ..now }, true).await?;
+        }
+    }
+    Ok(pushed)
+}
+
+/// Pushes `root`, or `manifest` if not all of `root` is here.
+pub(super) async fn upload(
+    inner: &Arc<Inner>,
+    name: &Reference,
+    root: Digest,
+    manifest: Digest,
+    options: &PushOptions,
+    listener: &(dyn Fn(PushProgress) + Send + Sync),
+) -> Result<Pushed, PullError> {
     let elsewhere = elsewhere(inner, name).await?;
-    let (worker, shown, manifest) = (Arc::clone(inner), name.to_string(), record.manifest.clone());
+    let (worker, shown) = (Arc::clone(inner), name.to_string());
     let (platform, lease) = (options.platform.clone(), inner.leases.begin());
     let gathering = move || {
         let gathered =

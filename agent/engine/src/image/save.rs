@@ -20,6 +20,7 @@ use super::graph::{self, Link};
 use super::lease::Lease;
 use super::manifest::OCI_INDEX;
 use super::platform::Platform;
+use super::store::ImageRecord;
 use super::variant::{self, Run};
 use super::{Images, Inner, PullError, Reference, find};
 
@@ -76,18 +77,36 @@ impl Images {
             let name = one.names.first().map_or_else(|| one.root.digest.to_string(), ToString::to_string);
             self.tell("save", &one.root.digest.to_string(), &name);
         }
-        let (pieces, archive) = mpsc::channel(WAITING);
-        let inner = Arc::clone(&self.inner);
-        tokio::task::spawn_blocking(move || {
-            let sink = io::BufWriter::with_capacity(PIECE, Pieces(pieces.clone()));
-            if let Err(error) = write(&inner, &chosen, sink) {
-                // A reader that has gone does not want to know.
-                let _ = pieces.blocking_send(Err(error));
-            }
-            drop(lease);
-        });
-        Ok(archive)
+        Ok(stream(Arc::clone(&self.inner), chosen, lease))
     }
+}
+
+/// The archive of an image whose record is not in the store.
+pub(super) async fn unregistered(
+    inner: Arc<Inner>,
+    record: ImageRecord,
+    names: Vec<Reference>,
+) -> Result<mpsc::Receiver<Result<Bytes, PullError>>, PullError> {
+    tokio::task::spawn_blocking(move || {
+        let found = find::Found { id: record.id().clone(), name: None, records: vec![record] };
+        let lease = inner.leases.begin();
+        let chosen = choose(&inner, &found, names, None, &lease)?;
+        Ok(stream(inner, vec![chosen], lease))
+    })
+    .await?
+}
+
+fn stream(inner: Arc<Inner>, chosen: Vec<Chosen>, lease: Lease) -> mpsc::Receiver<Result<Bytes, PullError>> {
+    let (pieces, archive) = mpsc::channel(WAITING);
+    tokio::task::spawn_blocking(move || {
+        let sink = io::BufWriter::with_capacity(PIECE, Pieces(pieces.clone()));
+        if let Err(error) = write(&inner, &chosen, sink) {
+            // A reader that has gone does not want to know.
+            let _ = pieces.blocking_send(Err(error));
+        }
+        drop(lease);
+    });
+    archive
 }
 
 /// What of an image is written; holds all of it.

@@ -54,6 +54,9 @@ pub(super) struct ImageRecord {
     /// When the name came to stand for it, in milliseconds since 1970.
     #[serde(default)]
     pub(super) named_at_ms: u64,
+    /// Its digest in registries, if a push had to compress its layers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) pushed: Option<Digest>,
 }
 
 fn yes() -> bool {
@@ -160,6 +163,9 @@ impl ImageStore {
         record.target = Some(record.id().clone());
         record.named_at_ms = crate::container::create::now_ms();
         let known = self.records().await?;
+        let pushed =
+            known.iter().filter(|other| other.id() == record.id()).find_map(|other| other.pushed.clone());
+        record.pushed = record.pushed.or(pushed);
         let mut batch = Batch::default();
         let former = known.iter().find(|former| record.name.is_some() && former.name == record.name);
         if let Some(former) = former.filter(|former| keep_former && former.id() != record.id()) {

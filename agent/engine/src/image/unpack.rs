@@ -28,7 +28,7 @@ pub use self::error::UnpackError;
 pub(crate) use self::job::{Fault as WorkFault, Job};
 pub use self::limits::Limits;
 pub(crate) use self::name::Name as ArchiveName;
-pub(crate) use self::worker::Unpacker;
+pub(crate) use self::worker::{Unpacker, Worker};
 
 mod archive;
 pub(crate) mod attribute;

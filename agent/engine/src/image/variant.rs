@@ -184,6 +184,7 @@ pub(super) fn describe(
         unpacked,
         origin,
         named_at_ms: 0,
+        pushed: None,
     })
 }
 

@@ -39,7 +39,11 @@ pub(super) async fn ensure(
     }
 }
 
-async fn fetch(inner: &Arc<Inner>, access: Access<'_>, wanted: Wanted<'_>) -> Result<(), PullError> {
+pub(in crate::image) async fn fetch(
+    inner: &Arc<Inner>,
+    access: Access<'_>,
+    wanted: Wanted<'_>,
+) -> Result<(), PullError> {
     let (sink, mut pieces) = mpsc::channel::<Bytes>(WAITING);
     let expected = Expected { digest: Some(wanted.digest.clone()), size: Some(wanted.size) };
     let worker = Arc::clone(inner);

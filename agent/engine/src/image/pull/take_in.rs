@@ -61,12 +61,8 @@ fn stages(inner: &Inner, layer: &Layer, source: Source, caller: &Caller) -> Resu
         Source::Network(ingest, pieces) => store(inner, layer, ingest, pieces, feed),
         Source::Stored => replay(inner, blob, feed, caller),
     }?;
-    let done = worker.finish(incoming.directory(), caller).map_err(|fault| match fault {
-        _ if caller.has_gone() => PullError::Interrupted,
-        WorkFault::Inflate(reason) => PullError::Inflate { layer: blob.clone(), reason },
-        WorkFault::Unpack(fault) => PullError::Unpack { layer: blob.clone(), fault },
-        WorkFault::Helper(reason) => failed(reason),
-    })?;
+    let done =
+        worker.finish(incoming.directory(), caller).map_err(|fault| unpack_error(fault, blob, caller))?;
     if done.diff_id != layer.diff_id {
         return Err(PullError::WrongLayer {
             layer: blob.clone(),
@@ -78,7 +74,17 @@ fn stages(inner: &Inner, layer: &Layer, source: Source, caller: &Caller) -> Resu
     Ok(incoming.commit(&layer.diff_id)?)
 }
 
-fn unpacker(inner: &Inner) -> Unpacker {
+pub(in crate::image) fn unpack_error(fault: WorkFault, blob: &Digest, caller: &Caller) -> PullError {
+    let layer = blob.clone();
+    match fault {
+        _ if caller.has_gone() => PullError::Interrupted,
+        WorkFault::Inflate(reason) => PullError::Inflate { layer, reason },
+        WorkFault::Unpack(fault) => PullError::Unpack { layer, fault },
+        WorkFault::Helper(reason) => PullError::Helper { layer, reason },
+    }
+}
+
+pub(in crate::image) fn unpacker(inner: &Inner) -> Unpacker {
     let given = inner.unpacker.get().cloned();
     #[cfg(test)]
     let given = given.or(Some(Unpacker::Thread));

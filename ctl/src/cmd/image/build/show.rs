@@ -1,78 +1,160 @@
-//! A build on its way, step by step, on standard error.
+//! The progress of a build, on standard error: a line for each step on a terminal, all output with step numbers in a log.
 
-use std::collections::BTreeMap;
-use std::time::Instant;
+use std::collections::{HashMap, VecDeque};
+use std::time::{Duration, Instant};
 
-use proto::v1::{BuildOutcome, BuildOutput, BuildStep};
+use buildkit::control::{StatusResponse, Vertex};
+use indicatif::{DecimalBytes, MultiProgress, ProgressBar, ProgressStyle};
 
+use super::args::{Args, Style};
 use crate::output;
 
-/// Steps that are shown, and since when they run.
-#[derive(Debug)]
-pub(super) struct Steps {
-    quiet: bool,
-    begun: BTreeMap<u32, Instant>,
-    /// The step of the line that was shown last.
-    last: u32,
-    /// Ends of lines that have not come yet.
-    open: BTreeMap<(u32, bool), Vec<u8>>,
+/// Lines of a step that are repeated when it fails.
+const TAIL: usize = 20;
+/// Bytes after which output without a line feed is a line.
+const MAX_LINE: usize = 16 << 10;
+
+pub(super) struct Display {
+    style: Style,
+    bars: MultiProgress,
+    steps: HashMap<String, Step>,
+    failed: Option<String>,
+    warnings: Vec<String>,
 }
 
-impl Steps {
-    pub(super) fn new(quiet: bool) -> Self {
-        Self { quiet, begun: BTreeMap::new(), last: 0, open: BTreeMap::new() }
+struct Step {
+    /// Only in the plain style.
+    number: Option<usize>,
+    name: String,
+    started: Instant,
+    bar: ProgressBar,
+    unfinished: Vec<u8>,
+    tail: VecDeque<String>,
+}
+
+/// What a build prints cannot move the cursor or retitle the window.
+fn printable(text: &str) -> String {
+    let mut parts = text.trim_end().rsplit('\r').next().unwrap_or_default().split("\x1b[");
+    let first = parts.next();
+    let rest =
+        parts.map(|part| part.split_once(|letter: char| letter.is_ascii_alphabetic()).unwrap_or_default().1);
+    first
+        .into_iter()
+        .chain(rest)
+        .flat_map(str::chars)
+        .filter(|letter| *letter == '\t' || !letter.is_control())
+        .collect()
+}
+
+impl Step {
+    fn say(&self, text: &str) {
+        if let Some(number) = self.number {
+            output::note(&format!("#{number} {text}"));
+        }
     }
 
-    /// One line of a step; those of several take turns, so each says whose it is.
-    fn line(&mut self, step: u32, text: &str) {
-        if self.quiet {
-            return;
-        }
-        if self.last != 0 && self.last != step {
-            output::note("");
-        }
-        self.last = step;
-        output::note(&format!("#{step} {text}"));
-    }
-
-    pub(super) fn step(&mut self, step: &BuildStep) {
-        let number = step.number;
-        if !step.name.is_empty() {
-            self.begun.insert(number, Instant::now());
-            self.line(number, &step.name);
-        }
-        if !step.note.is_empty() {
-            self.line(number, &step.note);
-        }
-        let outcome = step.outcome();
-        if outcome == BuildOutcome::Unspecified {
-            return;
-        }
-        for stderr in [false, true] {
-            if let Some(rest) = self.open.remove(&(number, stderr)).filter(|rest| !rest.is_empty()) {
-                self.line(number, &String::from_utf8_lossy(&rest));
+    fn write(&mut self, data: &[u8]) {
+        for part in data.split_inclusive(|byte| *byte == b'\n') {
+            self.unfinished.extend_from_slice(part);
+            if part.ends_with(b"\n") || self.unfinished.len() > MAX_LINE {
+                let line = printable(&String::from_utf8_lossy(&std::mem::take(&mut self.unfinished)));
+                self.say(&format!("{:.3} {line}", self.started.elapsed().as_secs_f64()));
+                self.bar.set_message(format!("{:.50}  {line}", self.name));
+                self.tail.drain(..self.tail.len().saturating_sub(TAIL - 1));
+                self.tail.push_back(line);
             }
         }
-        let took = self.begun.remove(&number).map_or(0.0, |begun| begun.elapsed().as_secs_f64());
-        match outcome {
-            BuildOutcome::Cached => self.line(number, "CACHED"),
-            BuildOutcome::Failed => self.line(number, &format!("ERROR: {}", step.error)),
-            _ => self.line(number, &format!("DONE {took:.1}s")),
+    }
+}
+
+impl Display {
+    pub(super) fn new(args: &Args) -> Self {
+        let style = match args.progress {
+            _ if args.quiet => Style::Quiet,
+            Style::Auto | Style::Tty if output::is_drawable(&std::io::stderr()) => Style::Tty,
+            Style::Auto | Style::Tty => Style::Plain,
+            other => other,
+        };
+        Self { style, bars: MultiProgress::new(), steps: HashMap::new(), failed: None, warnings: Vec::new() }
+    }
+
+    pub(super) fn update(&mut self, event: StatusResponse) {
+        event.vertexes.into_iter().for_each(|vertex| {
+            if vertex.completed.is_some() { self.end(vertex) } else { self.begin(vertex) }
+        });
+        for log in event.logs {
+            self.steps.entry(log.vertex).and_modify(|step| step.write(&log.msg));
+        }
+        for status in event.statuses {
+            let size = if status.id.ends_with(':') {
+                format!(" {}", DecimalBytes(status.current.unsigned_abs()))
+            } else {
+                String::new()
+            };
+            self.steps.entry(status.vertex).and_modify(|step| step.say(&(printable(&status.id) + &size)));
+        }
+        self.warnings
+            .extend(event.warnings.iter().map(|warning| printable(&String::from_utf8_lossy(&warning.short))));
+    }
+
+    fn begin(&mut self, vertex: Vertex) {
+        let (name, mut bar) = (printable(&vertex.name), ProgressBar::hidden());
+        if let (Style::Tty, Ok(style)) = (self.style, ProgressStyle::with_template("{elapsed:>8} {wide_msg}"))
+        {
+            bar = self.bars.add(bar.with_style(style).with_message(name.clone()));
+            bar.enable_steady_tick(Duration::from_millis(200));
+        }
+        let number = (self.style == Style::Plain).then_some(self.steps.len() + 1);
+        let step = Step {
+            number,
+            name,
+            started: Instant::now(),
+            bar,
+            unfinished: Vec::new(),
+            tail: VecDeque::new(),
+        };
+        step.say(&step.name);
+        self.steps.insert(vertex.digest, step);
+    }
+
+    fn end(&mut self, vertex: Vertex) {
+        let Some(step) = self.steps.get_mut(&vertex.digest) else { return };
+        if !step.unfinished.is_empty() {
+            step.write(b"\n");
+        }
+        let (word, detail) = match vertex.error.as_str() {
+            "" if vertex.cached => ("CACHED", String::new()),
+            "" => ("DONE", format!(" {:.1}s", step.started.elapsed().as_secs_f64())),
+            "context canceled" => ("CANCELED", String::new()),
+            error => {
+                self.failed = Some(vertex.digest);
+                ("ERROR", format!(": {}", printable(error)))
+            }
+        };
+        step.say(&format!("{word}{detail}"));
+        step.bar.finish_and_clear();
+        if self.style == Style::Tty && (word == "ERROR" || !step.name.starts_with("[internal]")) {
+            self.bars.suspend(|| output::note(&format!("{word:>8} {:.100}{detail:.200}", step.name)));
         }
     }
 
-    pub(super) fn output(&mut self, output: &BuildOutput) {
-        let key = (output.step, output.stderr);
-        let mut text = self.open.remove(&key).unwrap_or_default();
-        text.extend_from_slice(&output.data);
-        let mut lines: Vec<&[u8]> = text.split(|byte| *byte == b'\n').collect();
-        let rest = lines.pop().unwrap_or_default().to_vec();
-        let took = self.begun.get(&output.step).map_or(0.0, |begun| begun.elapsed().as_secs_f64());
-        let lines: Vec<String> = lines
-            .iter()
-            .map(|line| format!("{took:.3} {}", String::from_utf8_lossy(line).trim_end_matches('\r')))
-            .collect();
-        lines.iter().for_each(|line| self.line(output.step, line));
-        self.open.insert(key, rest);
+    pub(super) fn finish(self, has_failed: bool) {
+        if self.style != Style::Quiet {
+            output::warnings(&self.warnings);
+        }
+        if let Some(step) =
+            self.failed.and_then(|id| self.steps.get(&id)).filter(|step| has_failed && !step.tail.is_empty())
+        {
+            output::note(&format!("\nlast lines of {}:", step.name));
+            step.tail.iter().for_each(|line| output::note(&format!("  {line}")));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn output_stays_text() {
+        assert_eq!(super::printable("10%\r\x1b[1;31mred\x1b[0m \x1b]0;title\x07\r\n"), "red ]0;title");
     }
 }

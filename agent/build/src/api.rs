@@ -1,0 +1,42 @@
+//! BuildKit's gRPC services. `control` starts builds and manages the cache; `gateway` is for frontends, of which buildx is
+//! one; `records` has the history.
+
+mod capabilities;
+mod control;
+mod gateway;
+mod records;
+
+use buildkit::content::content_server::ContentServer;
+use buildkit::control::control_server::ControlServer;
+use buildkit::{Connection, MAX_MESSAGE, serve};
+use tonic::service::Routes;
+
+pub(crate) use self::gateway::Gateway;
+use crate::builder::Builder;
+
+impl Builder {
+    /// Its services, to which a server may add others.
+    #[must_use]
+    pub fn routes(&self) -> Routes {
+        Routes::new(ControlServer::new(self.clone()).max_decoding_message_size(MAX_MESSAGE))
+            .add_service(Gateway::ByHeader(self.clone()).server())
+            .add_service(ContentServer::new(self.clone()))
+    }
+
+    /// Answers the calls on a connection, until it closes.
+    pub fn serve(&self, connection: Box<dyn Connection>) {
+        tokio::spawn(serve(self.routes(), connection));
+    }
+
+    /// Takes a connection as a client's session, until it closes.
+    pub fn open_session(&self, id: String, shared_key: String, connection: Box<dyn Connection>) {
+        self.0.sessions.open(id, shared_key, |ours| async {
+            let ((mut requests, mut to_us), (mut replies, mut to_client)) =
+                (tokio::io::split(ours), tokio::io::split(connection));
+            tokio::select! {
+                _ = tokio::io::copy(&mut requests, &mut to_client) => {}
+                _ = tokio::io::copy(&mut replies, &mut to_us) => {}
+            }
+        });
+    }
+}

@@ -1,0 +1,97 @@
+//! Builds for clients without BuildKit. The graph is the same, solved one instruction after the other, so that its log reads
+//! as that of Docker's classic builder: `Step 1/9 : FROM debian`.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use agent_engine::Building;
+use agent_engine::content::Digest;
+use agent_engine::image::Credentials;
+use buildkit::control::{SolveRequest, StatusResponse};
+use buildkit::{Replies, gateway};
+use futures::future::{BoxFuture, FutureExt as _};
+
+use crate::builder::Builder;
+use crate::error::Result;
+use crate::export::{Exports, Response};
+use crate::frontend::context::{Contexts, Project};
+use crate::frontend::{Bridge, CONFIG, dockerfile};
+use crate::graph::Graph;
+use crate::progress::Progress;
+use crate::solve::{Build, Client, Files};
+
+/// A build whose Dockerfile has been found.
+#[derive(Debug)]
+pub struct Classic {
+    bridge: Bridge,
+    project: Project,
+}
+
+impl Classic {
+    /// `context` is what a [`Building`] has taken in; without one the request names a remote context.
+    pub fn new(
+        builder: &Builder,
+        request: SolveRequest,
+        context: Option<(Digest, Building)>,
+        logins: BTreeMap<String, Credentials>,
+    ) -> BoxFuture<'_, Result<Self>> {
+        Box::pin(async move {
+            let context = context.map(|(id, owner)| Arc::new(Files::new(id, owner)));
+            let client = Client::Classic { context: context.clone(), logins };
+            let bridge = Bridge::new(Build::new(builder, request, client, Progress::default())?);
+            let project = contexts(&bridge).project().await?;
+            // Clients send these two even if .dockerignore names them.
+            if let (Some(files), Ok(ignored)) = (context, dockerignore::Patterns::new(&project.ignored)) {
+                let hidden = [&project.dockerfile.name, ".dockerignore"]
+                    .into_iter()
+                    .filter(|path| ignored.exclude(path));
+                let hidden = hidden.map(Vec::from).collect();
+                files.owner.amend(&files.id, hidden, None).await?;
+            }
+            Ok(Self { bridge, project })
+        })
+    }
+
+    /// All that is to be printed is in the logs of these events.
+    #[must_use]
+    pub fn progress(&self) -> Replies<StatusResponse> {
+        self.bridge.build.progress.follow()
+    }
+
+    /// Runs the build, and answers its metadata. Dropping the future cancels it.
+    pub fn run(self) -> BoxFuture<'static, Result<Response>> {
+        Box::pin(async move {
+            let outcome = self.steps().await;
+            self.bridge.build.progress.close();
+            outcome
+        })
+    }
+
+    async fn steps(&self) -> Result<Response> {
+        let (build, started) = (&self.bridge.build, jiff::Timestamp::now());
+        let exports = Exports::of(build)?;
+        build.import_caches(&[]).boxed().await;
+        let (_, plan) =
+            dockerfile::plans(contexts(&self.bridge), &self.project).await?.pop().unwrap_or_default();
+        let (graph, log, mut seen) =
+            (Graph::load(&plan.definition)?, build.progress.task("steps"), HashSet::new());
+        for (number, (instruction, edge)) in (1..).zip(&plan.steps) {
+            log.say(&format!("Step {number}/{} : {instruction}", plan.steps.len()));
+            let Some(output) = graph.state(edge)? else { continue };
+            if build.node(&output.node).await?.is_cached && seen.insert(output.id()) {
+                log.say(" ---> Using cache");
+            }
+            log.say(&format!(" ---> {:.12}", output.node.id.trim_start_matches("sha256:")));
+        }
+        let metadata = [(CONFIG.to_owned(), serde_json::to_vec(&plan.config.0)?)].into();
+        let result = Some(gateway::result::Result::Ref(self.bridge.register(plan.definition)?));
+        exports
+            .run(&self.bridge, gateway::Result { metadata, result, ..Default::default() }, started)
+            .boxed()
+            .await
+    }
+}
+
+fn contexts(bridge: &Bridge) -> Contexts<'_> {
+    Contexts { build: &bridge.build, options: &bridge.build.options, inputs: &bridge.inputs }
+}

@@ -1,0 +1,111 @@
+//! `--cache-to`: the steps of the result, or with `mode=max` those of all its stages.
+
+use std::collections::{BTreeMap, HashSet};
+use std::sync::Arc;
+
+use agent_engine::image::Draft;
+use futures::future::try_join_all;
+use serde_json::{Map, Value, json};
+
+use super::image::Format;
+use super::{Response, Variant};
+use crate::cache::{Entry, RECORDS, store};
+use crate::error::Result;
+use crate::options::Options;
+use crate::solve::Build;
+use crate::store::Blob;
+
+/// Some registries accept only the types they know. BuildKit finds no records of its own in it.
+const CONFIG: &str = "application/vnd.buildkit.cacheconfig.v0";
+
+fn targets(build: &Build) -> Vec<(&str, Options)> {
+    build
+        .request
+        .cache
+        .iter()
+        .flat_map(|cache| &cache.exports)
+        .map(|one| (one.r#type.as_str(), Options::new(&one.attrs)))
+        .collect()
+}
+
+pub(super) fn check(build: &Build) -> Result<()> {
+    let mut needed = targets(build)
+        .into_iter()
+        .filter(|(kind, options)| *kind != "inline" && !options.is_on("ignore-error"));
+    needed.try_for_each(|(kind, options)| store(kind, &options, "dest").map(drop))
+}
+
+/// The steps that made layers of these variants; all steps without any.
+fn entries(build: &Build, of: Option<&[Variant]>) -> Vec<Entry> {
+    let layers: Option<HashSet<_>> = of.map(|all| {
+        all.iter().flat_map(|variant| &variant.layers).map(|layer| &layer.stored.diff_id).collect()
+    });
+    let is_wanted =
+        |entry: &&Entry| layers.as_ref().is_none_or(|layers| layers.contains(&entry.layer.diff_id));
+    crate::lock(&build.cache.used).values().filter(is_wanted).cloned().collect()
+}
+
+fn records(build: &Build, entries: &[Entry]) -> (String, Value) {
+    let record = |entry: &Entry| {
+        let created_ms = build.epoch.map_or(entry.created_ms, |seconds| seconds.unsigned_abs() * 1000);
+        json!(Entry { created_ms, ..entry.with(&entry.layer.diff_id) })
+    };
+    (RECORDS.to_owned(), entries.iter().map(record).collect())
+}
+
+/// The member for an image's configuration, if the build asks for an inline cache.
+pub(super) fn inline(build: &Build, variant: &Variant) -> Option<(String, Value)> {
+    let is_wanted = build.options.is_on("build-arg:BUILDKIT_INLINE_CACHE")
+        || targets(build).iter().any(|(kind, _)| *kind == "inline");
+    is_wanted.then(|| records(build, &entries(build, Some(std::slice::from_ref(variant)))))
+}
+
+pub(super) async fn export(build: &Arc<Build>, variants: &[Variant]) -> Result<Response> {
+    let mut response = Response::new();
+    for (kind, options) in targets(build) {
+        if kind == "inline" {
+            continue;
+        }
+        let vertex = build.progress.task(&format!(
+            "exporting cache to {}",
+            options.get("ref").or(options.get("dest")).unwrap_or(kind)
+        ));
+        match vertex.end(write(build, kind, &options, variants).await) {
+            // The client enters it into the directory's index.json.
+            Ok(descriptor) if kind == "local" => {
+                drop(response.insert("cache.manifest".to_owned(), descriptor.to_string()));
+            }
+            Err(error) if !options.is_on("ignore-error") => {
+                return Err(error.context("failed to export the cache"));
+            }
+            _ => {}
+        }
+    }
+    Ok(response)
+}
+
+async fn write(build: &Arc<Build>, kind: &str, options: &Options, variants: &[Variant]) -> Result<Value> {
+    let (store, is_max) = (store(kind, options, "dest")?, options.get("mode") == Some("max"));
+    if is_max {
+        // Stages that this build could skip must stay in the cache for the next one.
+        let (mut waiting, mut nodes): (Vec<_>, _) =
+            (variants.iter().flat_map(|variant| &variant.state).collect(), BTreeMap::new());
+        while let Some(output) = waiting.pop() {
+            nodes.entry(&output.node.id).or_insert_with(|| {
+                waiting.extend(output.node.kind.inputs().into_iter().flatten());
+                build.node(&output.node)
+            });
+        }
+        try_join_all(Vec::from_iter(nodes.into_values())).await?;
+    }
+    let entries = entries(build, (!is_max).then_some(variants));
+    let layers: BTreeMap<_, _> =
+        entries.iter().map(|entry| (&entry.layer.diff_id, entry.layer.clone())).collect();
+    let format = Format { build, options, names: &[], is_pushed: false, leaves_host: true };
+    let layers = format.compress(&Vec::from_iter(layers.into_values())).await?;
+    let descriptor = format
+        .manifest(&Draft { config: Map::from_iter([records(build, &entries)]), layers }, CONFIG, Map::new())
+        .await?;
+    store.upload(build, &Blob::of(&descriptor)?).await?;
+    Ok(descriptor)
+}

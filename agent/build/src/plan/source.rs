@@ -1,0 +1,97 @@
+//! Addresses as people write them, as source operations.
+
+use agent_engine::image::{Platform, Reference};
+use buildkit::pb::SourceOp;
+
+use crate::options::Options;
+
+/// Attributes with empty values are left out.
+pub(crate) fn source(identifier: String, attributes: &[(&str, &str)]) -> SourceOp {
+    let given = attributes.iter().filter(|(_, value)| !value.is_empty());
+    SourceOp { identifier, attrs: given.map(|&(key, value)| (key.to_owned(), value.to_owned())).collect() }
+}
+
+pub(crate) fn is_web(address: &str) -> bool {
+    address.starts_with("https://") || address.starts_with("http://")
+}
+
+/// `https://host/name.git#reference:directory` or `git@host:name`; `None` for anything else.
+pub(crate) fn git(text: &str, keep_git: bool, checksum: &str) -> Option<SourceOp> {
+    let (address, fragment) = text.split_once('#').unwrap_or((text, ""));
+    let (url, query) = address.split_once('?').unwrap_or((address, ""));
+    let is_git = ["git://", "ssh://"].iter().any(|scheme| url.starts_with(scheme))
+        || url.starts_with("git@") && url.contains(':');
+    if !(is_git || is_web(url) && url.trim_end_matches('/').ends_with(".git")) {
+        return None;
+    }
+    let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
+    let query = Options::from_list(&query.replace('&', ","));
+    let reference =
+        ["ref", "branch", "tag", "commit"].iter().find_map(|key| query.get(key)).unwrap_or(reference);
+    let attributes = [
+        ("git.fullurl", url),
+        ("git.keepgitdir", if query.flag("keep-git-dir").unwrap_or(keep_git) { "true" } else { "" }),
+        ("git.checksum", query.get("checksum").or(query.get("commit")).unwrap_or(checksum)),
+        ("git.authtokensecret", "GIT_AUTH_TOKEN"),
+        ("git.authheadersecret", "GIT_AUTH_HEADER"),
+        ("git.mountsshsock", "default"),
+    ];
+    let shown = redacted(url);
+    let remote = shown.split_once("://").map_or(shown.as_str(), |(_, rest)| rest);
+    Some(source(
+        format!("git://{remote}#{reference}:{}", query.get("subdir").unwrap_or(directory)),
+        &attributes,
+    ))
+}
+
+/// A URL without its user and password.
+pub(crate) fn redacted(url: &str) -> String {
+    let Some((scheme, rest)) = url.split_once("://").filter(|_| is_web(url)) else { return url.to_owned() };
+    let login = rest.split('/').next().and_then(|host| host.rfind('@'));
+    format!("{scheme}://{}", &rest[login.map_or(0, |at| at + 1)..])
+}
+
+/// The last part of a URL's path.
+pub(crate) fn file_name(url: &str) -> &str {
+    let path = url.split(['?', '#']).next().and_then(|url| url.splitn(4, '/').nth(3)).unwrap_or_default();
+    path.rsplit('/').find(|part| !matches!(*part, "" | "." | "..")).unwrap_or("download")
+}
+
+/// What `--build-context` says that a name stands for.
+pub(crate) fn named<'a>(options: &'a Options, name: &str, platform: &Platform) -> Option<&'a str> {
+    let familiar =
+        name.parse::<Reference>().map_or_else(|_| name.to_owned(), |reference| reference.to_string());
+    [familiar.trim_end_matches(":latest"), &familiar, name].into_iter().find_map(|name| {
+        options
+            .get(&format!("context:{name}::{platform}"))
+            .or_else(|| options.get(&format!("context:{name}")))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repositories_are_written_as_for_docker() {
+        for (text, identifier) in [
+            ("https://me:secret@a.b/c.git", "git://a.b/c.git#:"),
+            ("https://a.b/c.git#v1:sub/dir", "git://a.b/c.git#v1:sub/dir"),
+            ("https://a.b/c.git?ref=main&subdir=x", "git://a.b/c.git#main:x"),
+            ("git@a.b:c/d.git#main", "git://git@a.b:c/d.git#main:"),
+        ] {
+            assert_eq!(git(text, false, "").unwrap().identifier, identifier);
+        }
+        for other in ["https://a.b/c.tar.gz", "./a.git", "https://a.b/c.gitx", "git@.service"] {
+            assert_eq!(git(other, false, ""), None, "{other}");
+        }
+    }
+
+    #[test]
+    fn a_download_is_named_by_its_path() {
+        assert_eq!(
+            ["http://a/b/c.txt?d=/e", "http://a", "http://a/.."].map(file_name),
+            ["c.txt", "download", "download"]
+        );
+    }
+}

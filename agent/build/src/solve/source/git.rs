@@ -1,0 +1,137 @@
+//! Repositories. The host's `git` fetches them, with the client's token or SSH agent.
+
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use agent_engine::files::{FileKind, Tree, archive};
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use buildkit::pb::SshOpt;
+use tokio::process::Command;
+
+use crate::error::{Error, Result};
+use crate::options::Options;
+use crate::plan::source::{is_web, redacted};
+use crate::scratch::Scratch;
+use crate::solve::{Build, Files};
+
+/// `address` is `host/path#reference:directory`.
+pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -> Result<Files> {
+    let (remote, fragment) = address.split_once('#').unwrap_or((address, ""));
+    let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
+    let url = options.get("git.fullurl").map_or_else(|| format!("https://{remote}"), str::to_owned);
+    let (url, shown) = (url.split('#').next().unwrap_or_default(), redacted(&url));
+    if url.starts_with('-') || reference.starts_with('-') {
+        return Err(Error::invalid(format!("invalid repository {shown}#{reference}")));
+    }
+    let scratch = Scratch::new(build.engine())?;
+    let mut git =
+        Git { directory: scratch.path().to_owned(), variables: authorization(build, url, options).await? };
+    let agent = match (options.get("git.mountsshsock"), build.session()) {
+        (Some(id), Ok(session)) => {
+            session
+                .ssh_socket(build.engine(), &SshOpt { id: id.to_owned(), mode: 0o600, ..SshOpt::default() })
+                .await?
+        }
+        _ => None,
+    };
+    git.variables.extend(agent.as_ref().map(|socket| ("SSH_AUTH_SOCK", socket.path.clone().into())));
+    let commit = git
+        .fetch(url, if reference.is_empty() { "HEAD" } else { reference })
+        .await
+        .map_err(|error| error.context(&shown))?;
+    if let Some(expected) = options.get("git.checksum").filter(|expected| !commit.starts_with(expected)) {
+        return Err(Error::failed(format!(
+            "checksum mismatch: {shown} is at commit {commit}, not {expected}"
+        )));
+    }
+    crate::lock(&build.materials).insert(format!("{shown}#{reference}"), format!("sha1:{commit}"));
+    let tree = Tree::open(scratch.path())?;
+    let path = tree.resolve(directory.as_bytes())?;
+    if !tree.look(&path, false)?.is_some_and(|found| found.info.kind == FileKind::Directory) {
+        return Err(Error::failed(format!("{shown} has no directory {directory}")));
+    }
+    let keeps_git = options.is_on("git.keepgitdir");
+    let wanted = move |path: &[u8]| keeps_git || path != b".git" && !path.ends_with(b"/.git");
+    Files::unpack(build.engine(), archive(tree, path, Vec::new(), wanted)).await
+}
+
+/// Variables that make git send a secret to this repository's host and to no other. Arguments would show in `ps`.
+async fn authorization(build: &Build, url: &str, options: &Options) -> Result<Vec<(&'static str, OsString)>> {
+    let origin = redacted(url).split('/').take(3).collect::<Vec<_>>().join("/");
+    for suffix in [format!(".{}", origin.rsplit('/').next().unwrap_or_default()), String::new()] {
+        for (key, is_token) in [("git.authheadersecret", false), ("git.authtokensecret", true)] {
+            let Some(name) = options.get(key).filter(|_| is_web(url)) else { continue };
+            let Some(secret) = build.secret(&format!("{name}{suffix}")).await? else { continue };
+            let secret = String::from_utf8_lossy(secret.trim_ascii());
+            let value = if is_token {
+                format!("Basic {}", BASE64_STANDARD.encode(format!("x-access-token:{secret}")))
+            } else {
+                secret.into()
+            };
+            return Ok(vec![
+                ("GIT_CONFIG_COUNT", "1".into()),
+                ("GIT_CONFIG_KEY_0", format!("http.{origin}/.extraHeader").into()),
+                ("GIT_CONFIG_VALUE_0", format!("Authorization: {value}").into()),
+            ]);
+        }
+    }
+    Ok(Vec::new())
+}
+
+struct Git {
+    directory: PathBuf,
+    variables: Vec<(&'static str, OsString)>,
+}
+
+impl Git {
+    /// Checks a reference out, with its submodules, and answers the commit.
+    async fn fetch(&self, url: &str, reference: &str) -> Result<String> {
+        self.run(&["init", "--quiet"]).await?;
+        self.run(&["remote", "add", "origin", url]).await?;
+        let fetched =
+            match self.run(&["fetch", "--quiet", "--depth=1", "--no-tags", "origin", reference]).await {
+                Ok(_) => "FETCH_HEAD",
+                // Some servers give out only commits that have a name.
+                Err(_) if reference.len() >= 7 && reference.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                    self.run(&["fetch", "--quiet", "--tags", "origin"]).await.map(|_| reference)?
+                }
+                Err(error) => return Err(error),
+            };
+        self.run(&["checkout", "--quiet", fetched]).await?;
+        if self.directory.join(".gitmodules").exists() {
+            self.run(&["submodule", "--quiet", "update", "--init", "--recursive", "--depth=1"]).await?;
+        }
+        // A `.git` that is kept has no password, and no times that would defeat the cache.
+        self.run(&["remote", "set-url", "origin", &redacted(url)]).await?;
+        self.run(&["read-tree", "HEAD"]).await?;
+        self.run(&["rev-parse", "HEAD"]).await
+    }
+
+    async fn run(&self, arguments: &[&str]) -> Result<String> {
+        let mut command = Command::new("git");
+        command
+            .current_dir(&self.directory)
+            .args(["-c", "core.hooksPath=/dev/null", "-c", "core.logAllRefUpdates=false"])
+            .args(arguments)
+            // Nothing of this host's file system, and no helper programs.
+            .env("GIT_ALLOW_PROTOCOL", "http:https:git:ssh")
+            .env("GIT_TERMINAL_PROMPT", "0")
+            .env(
+                "GIT_SSH_COMMAND",
+                "ssh -o BatchMode=yes -o IdentityFile=none -o StrictHostKeyChecking=accept-new",
+            )
+            .envs(self.variables.iter().cloned())
+            .stdin(Stdio::null())
+            .kill_on_drop(true);
+        let output = command.output().await.map_err(|error| {
+            Error::failed(format!("cannot run git: {error}; install it on the agent's host"))
+        })?;
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
+        if output.status.success() {
+            Ok(text(&output.stdout))
+        } else {
+            Err(Error::failed(text(&output.stderr)))
+        }
+    }
+}

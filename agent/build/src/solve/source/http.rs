@@ -1,0 +1,57 @@
+//! A download, or a client's standard input, as a directory of one file.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use agent_engine::content::{Algorithm, Digest, Hasher};
+use agent_engine::files::{Tree, archive};
+use agent_engine::web;
+use buildkit::upload::upload_client::UploadClient;
+use futures::{StreamExt as _, stream};
+use tokio::io::AsyncWriteExt as _;
+use tokio_stream::wrappers::ReceiverStream;
+
+use crate::error::{Error, Result};
+use crate::options::Options;
+use crate::plan::source::{file_name, redacted};
+use crate::scratch::Scratch;
+use crate::session::request;
+use crate::solve::{Build, Files};
+
+pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Result<Files> {
+    let (expected, shown) = (options.parse::<Digest>("http.checksum")?, redacted(url));
+    let (mut chunks, modified) =
+        match url.strip_prefix(buildkit::UPLOADS).filter(|path| path.starts_with('/')) {
+            Some(path) => {
+                let upload = UploadClient::new(build.session()?.channel.clone())
+                    .pull(request(stream::empty(), "urlpath", path))
+                    .await?;
+                (upload.into_inner().map(|message| Some(message.ok()?.data.into())).boxed(), None)
+            }
+            None => web::download(url)
+                .await
+                .map(|found| (ReceiverStream::new(found.pieces).boxed(), found.modified))?,
+        };
+    let scratch = Scratch::new(build.engine())?;
+    let mut file = tokio::fs::File::create(scratch.path().join("file")).await?;
+    let mut hasher = Hasher::new(expected.as_ref().map_or(Algorithm::Sha256, Digest::algorithm));
+    while let Some(chunk) = chunks.next().await {
+        let chunk: bytes::Bytes =
+            chunk.ok_or_else(|| Error::failed(format!("the download of {shown} broke off")))?;
+        hasher.update(&chunk);
+        file.write_all(&chunk).await?;
+    }
+    file.flush().await?;
+    let (digest, file) = (hasher.finish(), file.into_std().await);
+    if let Some(expected) = expected.filter(|expected| *expected != digest) {
+        return Err(Error::failed(format!("digest mismatch: {shown} has {digest}, not {expected}")));
+    }
+    crate::lock(&build.materials).insert(shown, digest.to_string());
+    let mode = options.get("http.perm").and_then(|mode| u32::from_str_radix(mode, 8).ok());
+    file.set_permissions(std::fs::Permissions::from_mode(mode.unwrap_or(0o600) & 0o777))?;
+    let modified = modified.and_then(|text| jiff::fmt::rfc2822::parse(&text).ok());
+    let seconds = modified.map_or(0, |time| time.timestamp().as_second().max(0).unsigned_abs());
+    file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds))?;
+    let name = options.get("http.filename").unwrap_or(file_name(url));
+    Files::unpack(build.engine(), archive(Tree::open(scratch.path())?, "file".into(), name.into(), |_| true))
+        .await
+}

@@ -1,0 +1,146 @@
+//! Images as sources: of this host, of a registry, or of an OCI layout that the client has.
+
+use std::sync::Arc;
+
+use agent_engine::content::Digest;
+use agent_engine::image::{Draft, LayerStep, Platform, PullOptions, PullProgress, Reference};
+use buildkit::gateway::ResolveSourceImageResponse;
+use buildkit::pb::SourceOp;
+use futures::future::try_join_all;
+
+use crate::error::{Error, Result};
+use crate::options::{Options, parse};
+use crate::plan::Config;
+use crate::progress::Vertex;
+use crate::solve::{Build, Layer};
+use crate::store::Store;
+
+/// An image whose layers are on this host.
+#[derive(Debug)]
+pub(crate) struct Resolved {
+    /// The source with the digest in its name: it means this image for the rest of the build.
+    pub(crate) pinned: SourceOp,
+    pub(crate) digest: Digest,
+    pub(crate) config: Config,
+    pub(crate) layers: Vec<Layer>,
+}
+
+impl Resolved {
+    pub(crate) fn metadata(&self) -> Result<ResolveSourceImageResponse> {
+        let (digest, config) = (self.digest.to_string(), serde_json::to_vec(&self.config.0)?);
+        Ok(ResolveSourceImageResponse { digest, config, attestation_chain: None })
+    }
+}
+
+impl Build {
+    pub(crate) async fn resolve(
+        self: &Arc<Self>,
+        source: SourceOp,
+        platform: &Platform,
+    ) -> Result<Arc<Resolved>> {
+        let (build, platform) = (Arc::clone(self), platform.clone());
+        let resolving = self.images.get((source.identifier.clone(), platform.clone()), async move {
+            let name = source.identifier.trim_start_matches("docker-image://");
+            let vertex = build.progress.task(&format!("[internal] load metadata for {name}"));
+            let loaded = match Box::pin(super::policy::admit(&build, &source, &platform, &vertex)).await {
+                Ok(source) => load(&build, &source, &platform, &vertex).await,
+                Err(denied) => Err(denied),
+            };
+            vertex.end(loaded.map(Arc::new))
+        });
+        resolving.await
+    }
+
+    /// An image by the name that a person wrote, pulled anew if the build has `--pull`.
+    pub(crate) async fn image(self: &Arc<Self>, name: &str, platform: &Platform) -> Result<Arc<Resolved>> {
+        // Policies match on full names. An image id has none.
+        let is_id = name.trim_start_matches("sha256:").bytes().all(|byte| byte.is_ascii_hexdigit());
+        let name = if is_id { name.to_owned() } else { parse::<Reference>("image name", name)?.full() };
+        let mode = self.options.get("image-resolve-mode").unwrap_or_default();
+        self.resolve(
+            crate::plan::source::source(format!("docker-image://{name}"), &[("image.resolvemode", mode)]),
+            platform,
+        )
+        .await
+    }
+}
+
+pub(super) async fn load(
+    build: &Build,
+    source: &SourceOp,
+    platform: &Platform,
+    vertex: &Vertex,
+) -> Result<Resolved> {
+    let (scheme, name) = source.identifier.split_once("://").unwrap_or_default();
+    let (options, (repository, pin)) =
+        (Options::new(&source.attrs), name.split_once('@').unwrap_or((name, "")));
+    let (digest, draft) = match scheme {
+        "oci-layout" => {
+            let store = Store::Client(format!("oci:{}", options.get("oci.store").unwrap_or_default()));
+            let digest = parse("digest", pin)?;
+            let draft = store.image(build, Some(&digest), platform).await?;
+            try_join_all(draft.layers.iter().map(|layer| store.fetch_layer(build, layer))).await?;
+            (digest, draft)
+        }
+        _ => {
+            let wants_newest = pin.is_empty() && options.get("image.resolvemode") == Some("pull");
+            let here = if wants_newest {
+                None
+            } else {
+                find(build, if pin.is_empty() { name } else { pin }, platform).await?
+            };
+            match here {
+                Some(found) => found,
+                None => pull(build, &parse("image name", name)?, platform, vertex).await?,
+            }
+        }
+    };
+    if let Ok(name) = repository.parse::<Reference>() {
+        let platform = platform.to_string().replace('/', "%2F");
+        let uri = format!(
+            "pkg:docker/{}@{}?platform={platform}",
+            name.familiar_repository(),
+            name.tag().unwrap_or("latest")
+        );
+        crate::lock(&build.materials).insert(uri, digest.to_string());
+    }
+    Ok(Resolved {
+        pinned: SourceOp {
+            identifier: format!("{scheme}://{repository}@{digest}"),
+            attrs: source.attrs.clone(),
+        },
+        digest,
+        config: Config(serde_json::from_value(draft.document())?),
+        layers: draft.layers.into_iter().map(|layer| Layer::new(layer, 0)).collect(),
+    })
+}
+
+/// An image of this host.
+pub(crate) async fn find(build: &Build, name: &str, platform: &Platform) -> Result<Option<(Digest, Draft)>> {
+    let Some(image) = build.engine().images().get_found(name).await? else { return Ok(None) };
+    let Some(image) = build.building.variant(image, platform).await? else { return Ok(None) };
+    Ok(Some((image.id.clone(), build.building.base(&image).await?)))
+}
+
+async fn pull(
+    build: &Build,
+    name: &Reference,
+    platform: &Platform,
+    vertex: &Vertex,
+) -> Result<(Digest, Draft)> {
+    vertex.say(&format!("pulling {name}"));
+    let report = |event| {
+        if let PullProgress::Layer { digest, step: LayerStep::Done } = event {
+            vertex.done(digest.to_string(), 0);
+        }
+    };
+    let options = PullOptions {
+        login: build.login(name).await,
+        platform: Some(platform.clone()),
+        ..PullOptions::default()
+    };
+    let image = build.engine().images().pull(name, &options, report).await?;
+    find(build, &image.id.to_string(), platform)
+        .await?
+        .ok_or_else(|| Error::failed(format!("{name} has no variant for {platform}")))
+}

@@ -1,0 +1,130 @@
+//! Directories of the client. A copy is kept from one build to the next, so that only changed files travel.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::{Arc, Mutex};
+
+use buildkit::fsutil::Stat;
+use buildkit::transfer::Filter;
+use tokio::sync::mpsc;
+
+use crate::error::{Error, Result};
+use crate::lock;
+use crate::options::Options;
+use crate::progress::Vertex;
+use crate::session::receive::size;
+use crate::solve::{Build, Client, Files};
+
+const MAX_PATTERNS: usize = 5000;
+const MAX_COPIES: usize = 8;
+
+/// The copies, the least recently used first.
+#[derive(Debug, Default)]
+pub(crate) struct Copies(Mutex<VecDeque<Copy>>);
+
+/// Its key, its files, and the list that they were made from.
+type Copy = (String, Arc<Files>, Vec<Stat>);
+
+impl Copies {
+    /// One that no build is using.
+    fn take(&self, key: &str) -> Option<(Files, Vec<Stat>)> {
+        let mut all = lock(&self.0);
+        let place =
+            all.iter().rposition(|(known, files, _)| known == key && Arc::strong_count(files) == 1)?;
+        all.remove(place).and_then(|(_, files, listing)| Some((Arc::into_inner(files)?, listing)))
+    }
+
+    fn keep(&self, key: String, files: &Arc<Files>, listing: Vec<Stat>) {
+        let mut all = lock(&self.0);
+        if all.len() == MAX_COPIES {
+            all.pop_front();
+        }
+        all.push_back((key, Arc::clone(files), listing));
+    }
+
+    pub(crate) fn clear(&self) {
+        lock(&self.0).clear();
+    }
+}
+
+pub(super) async fn sync(
+    build: &Build,
+    name: &str,
+    options: &Options,
+    vertex: &Vertex,
+) -> Result<Arc<Files>> {
+    if let Client::Classic { context: Some(files), .. } = &build.client {
+        return Ok(Arc::clone(files));
+    }
+    // `bake` lets one build use the directories of another.
+    let other = options.get("local.session").and_then(|id| build.builder.0.sessions.get(id));
+    let session = other.as_ref().map_or_else(|| build.session(), Ok)?;
+    let list = |key| serde_json::from_str(options.get(key).unwrap_or("[]"));
+    let (follow, include, exclude) =
+        (list("local.followpaths")?, list("local.includepattern")?, list("local.excludepatterns")?);
+    let filter = Filter { directory: name.to_owned(), follow, include, exclude };
+    if filter.follow.len() + filter.include.len() + filter.exclude.len() > MAX_PATTERNS {
+        return Err(Error::invalid(format!(".dockerignore may have at most {MAX_PATTERNS} patterns")));
+    }
+    let (listing, transfer) = session.list(&filter).await?;
+
+    let (copies, hint) = (&build.builder.0.copies, options.get("local.sharedkeyhint").unwrap_or_default());
+    let is_kept = !session.shared_key.is_empty() && options.get("local.differ") != Some("none");
+    let key = is_kept.then(|| format!("{}\n{name}\n{hint}", session.shared_key));
+    let (copy, before) = key.as_deref().and_then(|key| copies.take(key)).unzip();
+    let (changed, gone) = compare(&before.unwrap_or_default(), &listing);
+    let (sender, archive) = mpsc::channel(8);
+    let update = async {
+        match copy {
+            None => Files::unpack(build.engine(), archive).await,
+            Some(same) if changed.is_empty() && gone.is_empty() => Ok(same),
+            Some(Files { id, owner, .. }) => {
+                owner.amend(&id, gone, Some(archive)).await?;
+                Ok::<_, Error>(Files::new(id, owner))
+            }
+        }
+    };
+    // Both run to their end, so that a half-made copy has an owner who removes it.
+    let (received, files) = tokio::join!(transfer.receive(&changed, sender), update);
+    let files = Arc::new(received.and(files)?);
+    vertex.done(
+        format!("transferring {name}:"),
+        changed.iter().fold(0, |sum, (_, stat)| size(stat).saturating_add(sum)),
+    );
+    if let Some(key) = key {
+        copies.keep(key, &files, listing);
+    }
+    Ok(files)
+}
+
+/// The entries to transfer, with their positions, and the paths to remove. A hard link changes with its target.
+fn compare<'a>(before: &[Stat], now: &'a [Stat]) -> (Vec<(u32, &'a Stat)>, Vec<Vec<u8>>) {
+    let mut known: HashMap<&str, &Stat> = before.iter().map(|stat| (stat.path.as_str(), stat)).collect();
+    let mut paths = HashSet::new();
+    for stat in now.iter().filter(|stat| known.remove(stat.path.as_str()) != Some(stat)) {
+        paths.extend([&stat.path, &stat.linkname].into_iter().filter(|path| !path.is_empty()));
+    }
+    let changed =
+        (0..).zip(now).filter(|(_, stat)| paths.contains(&stat.path) || paths.contains(&stat.linkname));
+    (changed.collect(), known.into_keys().map(|path| path.trim_matches('/').into()).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_differs_travels_with_its_hard_links() {
+        let stat = |path: &str, mod_time, link: &str| Stat {
+            path: path.into(),
+            mod_time,
+            linkname: link.into(),
+            ..Stat::default()
+        };
+        let before =
+            [stat("a", 1, ""), stat("b", 1, ""), stat("c", 1, "a"), stat("d", 1, "b"), stat("e", 1, "")];
+        let now =
+            [stat("a", 1, ""), stat("b", 2, ""), stat("c", 1, "a"), stat("d", 1, "b"), stat("f", 1, "")];
+        let (changed, gone) = compare(&before, &now);
+        assert_eq!((changed.iter().map(|(id, _)| *id).collect(), gone), (vec![1, 3, 4], vec![b"e".to_vec()]));
+    }
+}

@@ -1,0 +1,60 @@
+//! Build policies (`Dockerfile.rego`). The client evaluates them: it is asked about each source before that is used.
+
+use agent_engine::image::Platform;
+use buildkit::control::sourcepolicy::PolicyAction;
+use buildkit::gateway::ResolveSourceMetaResponse;
+use buildkit::pb::SourceOp;
+use buildkit::policy::{self, Question};
+
+use super::image;
+use crate::error::{Error, Result};
+use crate::graph::platform_to;
+use crate::progress::Vertex;
+use crate::solve::Build;
+
+/// Requests for details and replacements, of one source.
+const MAX_ROUNDS: usize = 10;
+
+/// Answers the source to use, which a policy may have pinned or replaced.
+pub(super) async fn admit(
+    build: &Build,
+    source: &SourceOp,
+    platform: &Platform,
+    vertex: &Vertex,
+) -> Result<SourceOp> {
+    let (id, mut source, mut image) = (&build.request.source_policy_session, source.clone(), None);
+    if id.is_empty() {
+        return Ok(source);
+    }
+    let session = build.builder.0.sessions.wait_for(id).await?;
+    for _ in 0..MAX_ROUNDS {
+        let has_details = image.is_some();
+        let known = ResolveSourceMetaResponse {
+            source: Some(source.clone()),
+            image: image.take(),
+            git: None,
+            http: None,
+        };
+        let question = Question { platform: Some(platform_to(platform)), source: Some(known) };
+        match policy::ask(session.channel.clone(), question).await? {
+            Some(decision) if decision.action == PolicyAction::Allow as i32 => return Ok(source),
+            Some(decision) if decision.action == PolicyAction::Convert as i32 => {
+                source = decision.update.unwrap_or_default();
+            }
+            Some(decision) => {
+                let reasons: String =
+                    decision.reasons.iter().flat_map(|reason| [": ", &reason.text]).collect();
+                return Err(Error::failed(format!(
+                    "source {:?} not allowed by policy{reasons}",
+                    source.identifier
+                )));
+            }
+            None if has_details || !source.identifier.starts_with("docker-image://") => break,
+            None => image = Some(Box::pin(image::load(build, &source, platform, vertex)).await?.metadata()?),
+        }
+    }
+    Err(Error::failed(format!(
+        "the build policy needs more about {} than is known here: names and URLs, and digests and configurations of images",
+        source.identifier
+    )))
+}

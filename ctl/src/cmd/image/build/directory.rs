@@ -1,0 +1,142 @@
+//! The list of a directory's files that the builder asks for.
+
+use std::io;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+use buildkit::fsutil::Stat;
+use buildkit::transfer::Filter;
+use dockerignore::{Patterns, fits};
+
+/// Links that lead to links.
+const MAX_LINKS: usize = 40;
+
+/// Sorted, each directory before its content. No link is followed: its target is listed too, if it is in the directory.
+pub(super) fn list(root: &Path, filter: &Filter) -> io::Result<Vec<Stat>> {
+    let patterns = |all| Patterns::new(all).map_err(io::Error::other);
+    let mut walk = Walk {
+        root,
+        include: patterns(&filter.include)?,
+        exclude: patterns(&filter.exclude)?,
+        follow: filter.follow.iter().map(|path| parts(path)).collect(),
+        files: Vec::new(),
+    };
+    for _ in 0..MAX_LINKS {
+        walk.files.clear();
+        walk.enter("")?;
+        let mut more = walk.link_targets();
+        more.retain(|path| !walk.follow.contains(path));
+        if more.is_empty() {
+            break;
+        }
+        walk.follow.extend(more);
+    }
+    Ok(walk.files)
+}
+
+fn parts(path: &str) -> Vec<String> {
+    let cleaned = dockerignore::lines(&format!("/{path}")).concat();
+    cleaned.split_terminator('/').map(str::to_owned).collect()
+}
+
+/// Whether one of the two is the other, or lies below it.
+fn overlaps(wanted: &[String], path: &str) -> bool {
+    wanted.iter().zip(path.split('/')).all(|(pattern, name)| pattern == name || fits(pattern, name))
+}
+
+struct Walk<'a> {
+    root: &'a Path,
+    include: Patterns,
+    exclude: Patterns,
+    follow: Vec<Vec<String>>,
+    files: Vec<Stat>,
+}
+
+impl Walk<'_> {
+    fn enter(&mut self, prefix: &str) -> io::Result<()> {
+        let directory = self.root.join(prefix);
+        let named =
+            |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", directory.display()));
+        let mut entries =
+            directory.read_dir().and_then(Iterator::collect::<io::Result<Vec<_>>>).map_err(named)?;
+        entries.sort_by_cached_key(std::fs::DirEntry::file_name);
+        for entry in entries {
+            let path = format!("{prefix}{}", entry.file_name().display());
+            let is_excluded = self.exclude.exclude(&path);
+            let is_followed =
+                self.follow.is_empty() || self.follow.iter().any(|wanted| overlaps(wanted, &path));
+            if !is_followed || is_excluded && !self.exclude.have_exceptions() {
+                continue;
+            }
+            let is_wanted = !is_excluded && (self.include.is_empty() || self.include.exclude(&path));
+            let (found, place) = (entry.metadata().map_err(named)?, self.files.len());
+            let inside = found.is_dir().then(|| format!("{path}/"));
+            self.files.push(Stat {
+                path,
+                mode: buildkit::mode::to_wire(found.mode()),
+                size: if found.is_file() { found.len().cast_signed() } else { 0 },
+                mod_time: found.mtime().saturating_mul(1_000_000_000).saturating_add(found.mtime_nsec()),
+                linkname: if found.is_symlink() {
+                    entry.path().read_link()?.display().to_string()
+                } else {
+                    String::new()
+                },
+                ..Stat::default()
+            });
+            // People ignore directories because they cannot read them, such as a database's.
+            inside
+                .map_or(Ok(()), |inside| self.enter(&inside))
+                .or_else(|error| if is_excluded { Ok(()) } else { Err(error) })?;
+            if !is_wanted && self.files.len() == place + 1 {
+                self.files.pop();
+            }
+        }
+        Ok(())
+    }
+
+    /// Where the followed paths go on behind the links that have been listed.
+    fn link_targets(&self) -> Vec<Vec<String>> {
+        let mut targets = Vec::new();
+        for Stat { path, linkname, .. } in self.files.iter().filter(|stat| !stat.linkname.is_empty()) {
+            let target = parts(&if linkname.starts_with('/') {
+                linkname.clone()
+            } else {
+                format!("{path}/../{linkname}")
+            });
+            let rests = self
+                .follow
+                .iter()
+                .filter(|wanted| overlaps(wanted, path))
+                .filter_map(|wanted| wanted.get(path.split('/').count()..));
+            targets.extend(rests.map(|rest| [&target, rest].concat()));
+        }
+        targets
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_are_followed_within_the_directory_and_exceptions_keep_their_parents() {
+        let folder = tempfile::tempdir().unwrap();
+        let script = "mkdir -p a/b c; touch a/b/one a/b/two c/three; ln -s ../a/b c/link; ln -s /etc out; ln -s loop loop";
+        assert!(
+            std::process::Command::new("sh")
+                .args(["-ec", script])
+                .current_dir(&folder)
+                .status()
+                .unwrap()
+                .success()
+        );
+        let listed = |follow: &str, exclude: &str| {
+            let [follow, exclude] =
+                [follow, exclude].map(|all| all.split_whitespace().map(str::to_owned).collect());
+            let files = list(folder.path(), &Filter { follow, exclude, ..Filter::default() }).unwrap();
+            files.into_iter().map(|stat| stat.path).collect::<Vec<_>>().join(" ")
+        };
+        assert_eq!(listed("c/link/o* out/passwd loop", ""), "a a/b a/b/one c c/link loop out");
+        assert_eq!(listed("", "* !a/b/two"), "a a/b a/b/two");
+    }
+}
