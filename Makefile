@@ -35,9 +35,10 @@ zoo: ## Use real software in 24 images by ctl and docker (ZOO=redis,nginx: these
 
 .PHONY: clients
 clients: ## Use real clients of Docker's: compose, buildx, libraries, Testcontainers, act, dev containers, Traefik; needs root
-	@tests/install test
+	@tests/install clients
 	@$(CARGO) build --locked --workspace --bins
 	@tests/clients/run
+	@ROADSTEAD_PLUGINS=$(CURDIR)/target/clients/plugins $(CARGO) test --locked --workspace --test conformance build::
 
 .PHONY: operations
 operations: ## Count failed requests during updates, kills and outages, at 250 a second; needs root

@@ -196,6 +196,10 @@ fn containers_are_reached_by_their_nodes_name(controller: &Controller<'_>) {
     let here = controller.json(&["container", "ls", "--node", "one"]).to_string();
     assert!(!here.contains("\"far\""), "{here}");
     controller.ctl(&["container", "rm", "--force", "--node", "two", "far"]);
+    let context = tempfile::tempdir().expect("a directory");
+    std::fs::write(context.path().join("Dockerfile"), "FROM scratch\nCOPY . /").expect("it is writable");
+    let built = controller.json(&["build", "--cluster", "--tag", "far", &context.path().to_string_lossy()]);
+    controller.ctl(&["image", "rm", "--node", built["node"].as_str().expect("a node"), "far"]);
     let unknown = controller.attempt(&["container", "ls", "--node", "three"]);
     assert!(programs::said(&unknown).contains("there is no node \"three\""), "{unknown:?}");
 }

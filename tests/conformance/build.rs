@@ -1,7 +1,8 @@
 //! Dockerfiles built here and by Docker's own builder: the same files, modes, owners, links and configuration must come out.
 //!
 //! `build/cases.txt` has them, and what may differ, with the reason. Each is built by `docker build` with BuildKit and without, and by
-//! `ctl build`. `ROADSTEAD_BUILD=name` builds one.
+//! `ctl build`. `ROADSTEAD_BUILD=name` builds one. With `ROADSTEAD_PLUGINS`, a folder that `make clients` fills, buildx and compose
+//! build them too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
@@ -13,7 +14,7 @@ use itest::host::Host;
 use itest::image::Tree;
 use itest::programs;
 use itest::solo::Solo;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::beside::Dockerd;
 use crate::scratch;
@@ -86,6 +87,22 @@ fn archive() -> Vec<u8> {
 }
 
 impl Case {
+    /// Its options as a project of compose.
+    fn compose_file(&self, context: &Path) -> Value {
+        let (mut build, mut secrets) = (json!({"context": context}), json!({}));
+        for [flag, text] in self.options.as_chunks().0 {
+            let (key, value) = text.rsplit_once('=').unwrap_or_default();
+            match flag.as_str() {
+                "--build-arg" => build["args"][key] = json!(value),
+                "--label" => build["labels"][key] = json!(value),
+                "--secret" => (build["secrets"], secrets["key"]["file"]) = (json!(["key"]), json!(value)),
+                "-f" => build["dockerfile"] = json!(text),
+                other => build[other.trim_start_matches('-')] = json!(text),
+            }
+        }
+        json!({"services": {"app": {"image": format!("{}:compose", self.name), "build": build}}, "secrets": secrets})
+    }
+
     /// Writes the context.
     fn lay_out(&self, folder: &Path) {
         for (title, content) in &self.files {
@@ -192,6 +209,15 @@ impl Docker {
         found
     }
 
+    /// Layers and configuration, without the labels that compose adds.
+    fn identity(&self, image: &str) -> Value {
+        let text = programs::succeed(&mut self.command(&["image", "inspect", image]));
+        let [mut image]: [Value; 1] = serde_json::from_str(&text).expect("it is JSON");
+        let mut labels = image["Config"]["Labels"].take().as_object().cloned().unwrap_or_default();
+        labels.retain(|name, _| !name.starts_with("com.docker.compose."));
+        json!([image["RootFS"], image["Config"], labels])
+    }
+
     /// What containers of the image start from.
     fn config(&self, image: &str) -> BTreeMap<String, Value> {
         let text = programs::succeed(&mut self.command(&["image", "inspect", image]));
@@ -261,11 +287,14 @@ impl Beside<'_> {
         if !options.contains(&"--secret") && !case.allowed.contains("classic") {
             others.push(("classic", build(&self.here, "classic", "0")));
         }
-        let layers = |by: &str| {
-            let tag = name(by);
-            let inspect = ["image", "inspect", "--format", "{{json .RootFS.Layers}} {{json .Config}}", &tag];
-            programs::succeed(&mut self.here.command(&inspect))
-        };
+        if self.here.config.join("cli-plugins").exists() {
+            let (tag, compose) = (name("buildx"), case.compose_file(context).to_string());
+            let words = [&["buildx", "build", "--tag", &tag], &options[..], &["."]].concat();
+            others.push(("buildx", programs::output(self.here.command(&words).current_dir(context))));
+            let mut command = self.here.command(&["compose", "--file", "-", "build"]);
+            others.push(("compose", programs::output_of(command.current_dir(context), compose.as_bytes())));
+        }
+        let layers = |by: &str| self.here.identity(&name(by));
         let (first, mut broken) = (layers("kit"), Vec::new());
         for (by, output) in others {
             match fault(by, &output) {
@@ -311,6 +340,11 @@ fn dockerfiles_become_what_they_become_in_docker() {
     let solo = Solo::start(&ours, dir.path());
     let (_dockerd, engine) = Dockerd::start(&theirs, dir.path());
     let config = dir.path().join("config");
+    if let Some(plugins) = std::env::var_os("ROADSTEAD_PLUGINS") {
+        std::fs::create_dir_all(&config)
+            .and_then(|()| symlink(plugins, config.join("cli-plugins")))
+            .expect("a link");
+    }
     let here = Docker { socket: solo.root().join("data/run/docker.sock"), config: config.clone() };
     let there = Docker { socket: engine.socket, config };
     let base = dir.path().join("base.tar.gz");

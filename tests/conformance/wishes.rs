@@ -133,6 +133,9 @@ fn steps_reach_the_keys_of_whoever_builds() {
     let output = programs::output(build.env("SSH_AUTH_SOCK", &socket));
     let said = programs::said(&output);
     assert!(output.status.success() && said.contains("my-key (ED25519)"), "{said}");
+    let by_ctl = ["build", "--no-cache", "--ssh", &format!("default={}", socket.display()), &context];
+    let said = programs::said(&bench.solo.try_ctl(&by_ctl));
+    assert!(said.contains("my-key (ED25519)"), "{said}");
     agent.kill().expect("it is our child");
     agent.wait().expect("it is our child");
 }
@@ -268,4 +271,57 @@ fn one_build_makes_a_variant_for_each_platform() {
         let made = bench.solo.ctl(&["run", "--rm", "--platform", architecture, image, "cat", "/made"]);
         assert_eq!(made, format!("amd64 {architecture}\n"));
     }
+}
+
+/// Runs a script of `tests/clients/build` with `ctl build`.
+fn script(name: &str) {
+    let host = Host::new(&format!("wi{name:.2}x"));
+    let bench = Bench::new(&host);
+    let programs = programs::ours("ctl").with_file_name("");
+    let mut command = host.command(format!("{}/clients/build/{name}.sh", env!("CARGO_MANIFEST_DIR")));
+    command
+        .envs([("BUILD", "ctl build"), ("IMAGE", "busybox:1")])
+        .envs([("HOME", bench.dir.path()), ("SCRATCH", bench.dir.path())])
+        .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
+        .env("ROADSTEAD_AGENT", bench.docker.socket.with_file_name("agent.sock"))
+        .env("DOCKER_HOST", format!("unix://{}", bench.docker.socket.display()));
+    let output = command.stdin(Stdio::null()).output().expect("the script starts");
+    assert!(output.status.success(), "{}", programs::said(&output));
+}
+
+#[test]
+fn caches_travel_inline_by_registry_and_by_directory() {
+    script("cache");
+}
+
+#[test]
+fn results_go_to_registries_archives_and_directories() {
+    script("outputs");
+}
+
+#[test]
+fn sources_are_directories_archives_downloads_and_repositories() {
+    script("sources");
+}
+
+#[test]
+fn steps_are_confined_and_failures_are_explained() {
+    script("steps");
+}
+
+#[test]
+fn a_killed_agent_loses_no_finished_step() {
+    let host = Host::new("wisd");
+    let mut bench = Bench::new(&host);
+    let text = "FROM busybox:1\nRUN echo ran $((1+1)) | tee /one\nARG WAIT=0\nRUN sleep $WAIT\n";
+    let context = bench.context("killed", &[("Dockerfile", text)]);
+    let mut build = bench.solo.command(&["build", "--build-arg", "WAIT=1000", &context]);
+    let mut client = build.stderr(Stdio::piped()).spawn().expect("ctl starts");
+    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(client.stderr.take().expect("a pipe")));
+    assert!(lines.any(|line| line.expect("text").contains("RUN sleep")));
+    bench.solo.kill_agent();
+    assert!(!client.wait().expect("it is our child").success());
+    bench.solo.start_again();
+    let said = bench.said(&[&context]);
+    assert!(said.contains("CACHED") && !said.contains("ran 2"), "{said}");
 }

@@ -52,6 +52,11 @@ fn work(solo: &Solo<'_>, round: u64) -> BTreeSet<String> {
         let script = "dd if=/dev/zero of=/big bs=1k count=200; sleep 1000";
         attempt(format!("container {name}"), &["run", "-d", "--name", &name, &busybox, "sh", "-c", script]);
         attempt(format!("image mine:{name}"), &["container", "commit", &name, &format!("mine:{name}")]);
+        let (context, built) = (scratch(), format!("built:{name}"));
+        let dockerfile =
+            format!("FROM {busybox}\nCOPY . /{name}\nRUN dd if=/dev/urandom of=/big bs=1k count=20");
+        std::fs::write(context.path().join("Dockerfile"), dockerfile).expect("another disk has room");
+        attempt(format!("image {built}"), &["build", "--tag", &built, &context.path().to_string_lossy()]);
         let image = format!("{ADDRESS}/more{number}:{round}");
         attempt(format!("image {image}"), &["image", "pull", &image]);
     }
@@ -88,7 +93,10 @@ fn what_a_full_disk_interrupts_starts_again_with_all_that_was_acknowledged() {
         assert_eq!(solo.ctl(&["run", "--rm", &format!("{ADDRESS}/busybox:1"), "echo", "works"]), "works\n");
         let made: Vec<String> =
             found.iter().filter_map(|one| one.strip_prefix("container ")).map(str::to_owned).collect();
-        made.iter().for_each(|name| _ = solo.ctl(&["container", "rm", "--force", name]));
+        // The agent removes those of builds by itself.
+        for name in made.iter().filter(|name| name.starts_with(&format!("r{left}-"))) {
+            solo.ctl(&["container", "rm", "--force", name]);
+        }
         solo.ctl(&["image", "prune", "--all", "--force"]);
     }
     assert!(all > 10, "{all}");

@@ -71,8 +71,20 @@ fn devices_come_from_specifications_and_from_requests_only() {
     a_specification_may_be_yaml(&bench);
     what_cannot_be_had_is_refused(&bench, dir.path());
     an_image_asks_for_nothing(&bench);
+    a_build_gets_the_devices_it_is_allowed(&bench);
     a_specification_is_read_at_each_start(&bench, &specifications);
     info_shows_them(&bench, &specifications);
+}
+
+fn a_build_gets_the_devices_it_is_allowed(bench: &Bench<'_>) {
+    let dir = scratch();
+    let dockerfile =
+        format!("FROM {}\nRUN --device=example.com/gpu=0,required test -c /dev/card0", bench.image);
+    fs::write(dir.path().join("Dockerfile"), dockerfile).expect("a file");
+    let context = dir.path().to_string_lossy();
+    bench.solo.ctl(&["build", "--allow", "device=example.com/gpu=0", &context]);
+    let (_, said) = bench.solo.refused(&["build", "--allow", "device=example.com/gpu=1", &context]);
+    assert!(said.contains("--allow device=example.com/gpu=0"), "{said}");
 }
 
 /// An image that says everywhere what it would like to have.

@@ -1,0 +1,50 @@
+#!/bin/sh
+# Where files come from.
+. "$(dirname "$0")/common.sh"
+steps 'COPY . /all'
+mkdir many was-directory
+(cd many && seq 10000 | split -l 1 -a 4)
+echo 1 > was-directory/file
+echo 1 > was-file
+build .
+rm -r was-directory was-file many/xaaab
+mkdir was-file
+touch was-directory was-file/inner
+echo changed > many/xaaaa
+build --tag synced .
+said 'transferring context: 8 ?B'
+same "$(inside synced 'cd /all; find . | sort | md5sum; cat many/xaaaa')" "$(find . | LC_ALL=C sort | md5sum; echo changed)" "the copy"
+rm -r many was-*
+
+mkdir -p src/a src/b
+for file in src/a/one.c src/a/one.h src/b/two.c grüße über; do echo "$file" > "$file"; done
+printf '\357\273\277über\r\n' > .dockerignore
+steps 'COPY --parents src/./**/*.c /t/parents/' 'COPY --exclude=**/*.c --chmod=go-r src /t/rest' 'COPY --link --chown=7:8 *e *r /t/link/'
+build --tag flags .
+same "$(inside flags 'cd /t; find * -type f | sort | xargs stat -c %n:%a:%u' | xargs)" \
+    "link/.dockerignore:644:7 link/Dockerfile:644:7 link/grüße:644:7 parents/a/one.c:644:0 parents/b/two.c:644:0 rest/a/one.h:600:0" "flags of COPY"
+
+steps 'COPY src/b/two.c /'
+tar -czf ../context.tar.gz .
+web=http://127.0.0.1:8000
+serve $web busybox httpd -f -p 127.0.0.1:8000 -h "$work"
+for context in - $web/context.tar.gz; do
+    build --tag archive $context < ../context.tar.gz
+    same "$(inside archive 'cat /two.c')" src/b/two.c "the context $context"
+done
+build --file - . < Dockerfile
+sum=$(sha256sum < ../context.tar.gz | cut -c 1-64)
+steps "ADD --checksum=sha256:$sum $web/context.tar.gz /" "ADD --unpack $web/context.tar.gz /unpacked"
+build --tag added - < Dockerfile
+same "$(inside added 'stat -c %a /context.tar.gz; cat /unpacked/src/b/two.c' | xargs)" "600 src/b/two.c" "downloads"
+echo >> ../context.tar.gz
+refused 'digest mismatch' .
+
+publish_repository
+printf '%s\n' 'FROM renamed' 'COPY --from=code two.c /' "ADD --keep-git-dir --checksum=$(git rev-parse HEAD) git://127.0.0.1/app.git /app" > Dockerfile
+for turn in 1 2; do
+    build --build-context "renamed=docker-image://$IMAGE" --build-context code=git://127.0.0.1/app.git#:src/b --iidfile ../id$turn .
+done
+same "$(inside "$(cat ../id1)" 'stat -c %a /two.c /app/src; cat /two.c /app/.git/HEAD' | xargs)" "644 755 src/b/two.c $(git rev-parse HEAD)" "a repository"
+same "$(cat ../id1)" "$(cat ../id2)" "the same commit again"
+echo "ok build/sources"
