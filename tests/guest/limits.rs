@@ -76,3 +76,18 @@ fn a_paused_container_stands_still_until_it_goes_on() {
         });
     });
 }
+
+/// As systemd and Docker do in a container.
+#[test]
+fn exec_works_after_the_first_process_has_moved_into_a_child_cgroup() {
+    crate::on_a_host("nested", |solo, image| {
+        let script = "cd /sys/fs/cgroup; mkdir init; echo 1 > init/cgroup.procs; echo +pids > cgroup.subtree_control; echo moved; sleep 1000";
+        solo.ctl(&["run", "-d", "--privileged", "--name", "nested", image, "sh", "-ec", script]);
+        itest::wait::until("it has moved", std::time::Duration::from_secs(60), || {
+            let log = solo.ctl(&["logs", "nested"]);
+            if log == "moved\n" { Ok(()) } else { Err(log) }
+        });
+        assert_eq!(solo.ctl(&["exec", "nested", "cat", "/proc/self/cgroup"]), "0::/init\n");
+        solo.ctl(&["rm", "--force", "nested"]);
+    });
+}

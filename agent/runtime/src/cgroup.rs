@@ -178,6 +178,27 @@ impl Cgroup {
         Ok(())
     }
 
+    /// Where a further process goes: with version 2, beside the container's first one. systemd and Docker move that into a
+    /// child cgroup, and the kernel admits no process to a cgroup whose children have controllers.
+    pub(crate) fn beside(&self, first: i32) -> Cgroup {
+        let child = || {
+            let file =
+                rustix::fs::open(format!("/proc/{first}/cgroup"), OFlags::CLOEXEC, Mode::empty()).ok()?;
+            let text = read_text(&file).ok()?;
+            let path = text.lines().find_map(|line| line.strip_prefix("0::"))?;
+            Cgroup::open_in(Arc::clone(&self.layout), path)
+                .ok()
+                .filter(|found| Path::new(&found.path).starts_with(&self.path))
+        };
+        self.layout
+            .hierarchies()
+            .iter()
+            .all(Hierarchy::is_v2)
+            .then(child)
+            .flatten()
+            .unwrap_or_else(|| self.clone())
+    }
+
     /// Its version 2 directory, for `CLONE_INTO_CGROUP`.
     pub(crate) fn v2_directory(&self) -> Option<io::Result<OwnedFd>> {
         let hierarchy = self.layout.v2()?;

@@ -100,7 +100,7 @@ impl Inner {
 /// Kills what lives in a cgroup and removes it; absent is fine.
 pub(crate) fn end_cgroup(path: &str) -> Result<(), EngineError> {
     let cgroup = Cgroup::open(path)?;
-    if !cgroup.processes().is_empty() {
+    if !cgroup.all_processes().is_empty() {
         cgroup.kill_all()?;
     }
     Ok(cgroup.remove()?)

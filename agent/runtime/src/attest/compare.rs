@@ -108,12 +108,14 @@ fn namespaces(expected: &Expected, observed: &Observed, host: &HostView, found: 
 fn cgroups(expected: &Expected, observed: &Observed, host: &HostView, found: &mut Vec<Mismatch>) {
     let mut checked = 0;
     for (hierarchy, path) in &observed.cgroups {
+        // A child cgroup has the limits of its parent.
+        let is_below = hierarchy.is_empty() && path.starts_with(&format!("{}/", expected.cgroup));
         if !host.has_hierarchy(hierarchy) {
             // Mounted nowhere, so nobody could be put anywhere in it.
             continue;
         }
         checked += 1;
-        if *path != expected.cgroup {
+        if *path != expected.cgroup && !is_below {
             let name = if hierarchy.is_empty() { "unified" } else { hierarchy };
             found.push(Mismatch::new(format!("cgroup {name}"), &expected.cgroup, path));
         }

@@ -81,7 +81,7 @@ impl Runtime {
         let seccomp = record.spec.linux().as_ref().and_then(|linux| linux.seccomp().as_ref());
         let filter = filter::plan(seccomp)?;
         let joined = Joined::open(&record).map_err(cannot("open the container's namespaces"))?;
-        let cgroup = record.cgroup()?;
+        let cgroup = record.cgroup()?.beside(record.pid);
         let (ours, theirs) = channel::pair().map_err(cannot("open a channel"))?;
         let entering = Entering {
             joined: &joined,

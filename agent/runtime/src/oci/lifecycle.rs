@@ -114,7 +114,7 @@ impl Runtime {
 
     /// The ids of its processes, as the host sees them.
     pub fn processes(&self, id: &str) -> Result<Vec<i32>, OciError> {
-        Ok(self.load(id)?.cgroup()?.processes())
+        Ok(self.load(id)?.cgroup()?.all_processes())
     }
 
     /// Removes a container that has stopped, or with `force` any, and returns what its hooks complained about.
@@ -186,13 +186,13 @@ fn signal_all(cgroup: &Cgroup, signal: i32) -> io::Result<()> {
     if signal == KILL {
         return cgroup.kill_all().map_err(io::Error::other);
     }
-    for pid in cgroup.processes() {
+    for pid in cgroup.all_processes() {
         let Some(id) = rustix::process::Pid::from_raw(pid) else { continue };
         let Ok(process) = rustix::process::pidfd_open(id, rustix::process::PidfdFlags::empty()) else {
             continue;
         };
         // One that is in the cgroup no more is not the one meant.
-        if cgroup.processes().contains(&pid) {
+        if cgroup.all_processes().contains(&pid) {
             crate::sys::signal::send(process.as_fd(), signal)?;
         }
     }

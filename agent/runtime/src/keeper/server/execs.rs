@@ -64,7 +64,8 @@ impl Server {
         }
         let held = self.containers.get_mut(container).ok_or_else(|| Refused::not_found(container))?;
         let state = held.state();
-        let (cgroup, namespaces, container) = (held.cgroup.clone(), held.namespaces.clone(), held.id.clone());
+        let (cgroup, namespaces, container) =
+            (held.cgroup.beside(held.pid), held.namespaces.clone(), held.id.clone());
         let alive = held.alive().filter(|_| state == ContainerState::Running);
         let init = alive.ok_or_else(|| in_state(&container, state))?.process.fd.as_fd();
         let failed = |error: &dyn std::fmt::Display| Refused::new(ErrorKind::Failed, error.to_string());
