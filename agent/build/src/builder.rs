@@ -134,8 +134,12 @@ impl Builder {
 
     async fn run(&self, request: SolveRequest, running: &mut Running<'_>) -> Result<Response> {
         crate::frontend::refuse_policies(request.source_policy.as_slice())?;
-        let (started, session) = (jiff::Timestamp::now(), self.0.sessions.wait_for(&request.session).await?);
-        let build = Build::new(self, request, Client::Session(session), running.progress.clone())?;
+        let started = jiff::Timestamp::now();
+        let client = match request.session.as_str() {
+            "" => Client::Classic { context: None, logins: Default::default() },
+            id => Client::Session(self.0.sessions.wait_for(id).await?),
+        };
+        let build = Build::new(self, request, client, running.progress.clone())?;
         let (exports, bridge, request) =
             (Exports::of(&build)?, Arc::new(Bridge::new(Arc::clone(&build))), &build.request);
         running.announce(Arc::downgrade(&bridge));

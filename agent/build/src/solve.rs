@@ -31,6 +31,9 @@ use crate::options::Options;
 use crate::progress::Progress;
 use crate::session::Session;
 
+/// Each merge can double the layers, and overlayfs stacks no more than this.
+const MAX_MERGED: usize = 500;
+
 /// One build. All that it has made or found stays on the host as long as it lives.
 #[derive(Debug)]
 pub(crate) struct Build {
@@ -189,7 +192,11 @@ impl Build {
             Kind::Step(step) => return step::solve(self, node, step).await,
             Kind::Source(source) => source::fetch(self, node, source).await?,
             Kind::Merge(all) => {
-                Snapshot::Layers(try_join_all(all.iter().map(|state| self.layers(state))).await?.concat())
+                let stacks = try_join_all(all.iter().map(|state| self.layers(state))).await?;
+                if stacks.iter().map(Vec::len).sum::<usize>() > MAX_MERGED {
+                    return Err(Error::invalid(format!("a merge has at most {MAX_MERGED} layers")));
+                }
+                Snapshot::Layers(stacks.concat())
             }
             Kind::Diff(lower, upper) => {
                 let (lower, upper) = tokio::try_join!(self.layers(lower), self.layers(upper))?;

@@ -34,7 +34,7 @@ pub(crate) fn expand_text(text: &str, escape: char, values: Values<'_>) -> Resul
             }
             ('$', _) => text.push_str(&reader.variable(0)?),
             (_, Some(next)) if letter == escape && (next == '$' || next == escape) => {
-                text.extend(reader.next())
+                text.extend(reader.next());
             }
             _ => text.push(letter),
         }
