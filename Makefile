@@ -83,8 +83,9 @@ sim-bugs: ## Plant one bug after the other and see that the simulator finds it
 guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12 and 13 (KERNELS="6.1 6.12"); emulated, takes hours
 	@tests/install guest && tests/deploy/install deb && tests/host/make > /dev/null
 	@ls tests/zoo/images/*/uses.toml | cut -d / -f 4 | xargs tests/zoo/build > /dev/null
+	@$(CARGO) build --locked --workspace --bins && $(CARGO) test --locked --workspace --test host guide::
 	@printf '%s\n' $(or $(KERNELS),6.1 6.12) | xargs -P "$$(nproc)" -I KERNEL-SERIES env GUEST_KERNEL=KERNEL-SERIES sh -c \
-		'tests/guest/run && export GUEST_CPUS=1 && tests/guest/run itest:host guide:: && \
+		'tests/guest/run && export GUEST_CPUS=1 ROADSTEAD_PACKAGES=$(CURDIR)/target/debug/packages-of-tests && tests/guest/run itest:host guide:: && \
 		ROADSTEAD_ZOO=$(or $(ZOO),all) ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture'
 
 .PHONY: upgrade

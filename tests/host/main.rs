@@ -23,8 +23,17 @@ struct Packages {
     next: Vec<PathBuf>,
 }
 
-/// Packed once for all tests, into a folder that the next run empties.
+/// Packed once for all tests, into a folder that the next run empties. Packing takes an emulated machine too long:
+/// there `ROADSTEAD_PACKAGES` names such a folder.
 static PACKAGES: LazyLock<Packages> = LazyLock::new(|| {
+    if let Some(folder) = std::env::var_os("ROADSTEAD_PACKAGES").map(PathBuf::from) {
+        let [now, next] = [folder.join("debs"), folder].map(|folder| {
+            let files =
+                fs::read_dir(folder).expect("these tests have run before").flatten().map(|file| file.path());
+            files.filter(|path| path.extension().is_some_and(|kind| kind == "deb")).collect()
+        });
+        return Packages { now, next };
+    }
     let folder = programs::ours("agent").with_file_name("packages-of-tests");
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("the folder of programs is writable");
