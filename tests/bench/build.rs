@@ -77,12 +77,13 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
     let (ten, small, copy) =
         (context("ten", TEN, 0), context("small", SMALL, 0), context("copy", COPY, MANY));
     let stages = context("stages", STAGES, 0);
-    compare("ten steps, all done before", (&own, &peers), |side, _| side.build("", &ten));
-    compare("one step that runs `true`", (&own, &peers), |side, _| side.build("--no-cache", &small));
-    compare("four stages that compute", (&own, &peers), |side, _| side.build("--no-cache", &stages));
-    compare("COPY of 20,000 files", (&own, &peers), |side, _| side.build("--no-cache", &copy));
-    compare("the same, one of them changed", (&own, &peers), |side, turn| {
-        std::fs::write(copy.join("d7/f7"), format!("{} {turn}", side.name)).expect("it is ours");
+    compare("ten steps, all done before", (&own, &peers), |side| side.build("", &ten));
+    compare("one step that runs `true`", (&own, &peers), |side| side.build("--no-cache", &small));
+    compare("four stages that compute", (&own, &peers), |side| side.build("--no-cache", &stages));
+    compare("COPY of 20,000 files", (&own, &peers), |side| side.build("--no-cache", &copy));
+    compare("the same, one of them changed", (&own, &peers), |side| {
+        std::fs::write(copy.join("d7/f7"), format!("{:?}", std::time::SystemTime::now()))
+            .expect("it is ours");
         side.build("", &copy)
     });
     let target: PathBuf = dir.join("build/copied");
@@ -101,22 +102,11 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
 }
 
 /// Every side once without being counted, then in turns.
-fn compare(what: &str, (own, peers): (&Side<'_>, &[Side<'_>]), job: impl Fn(&Side<'_>, usize) -> Duration) {
+fn compare(what: &str, (own, peers): (&Side<'_>, &[Side<'_>]), job: impl Fn(&Side<'_>) -> Duration) {
     for peer in peers {
-        let (mut first, mut second) = (0, 0);
-        job(own, TURNS);
-        job(peer, TURNS);
-        let (ours, theirs) = measure::turns(
-            TURNS,
-            || {
-                first += 1;
-                job(own, first - 1)
-            },
-            || {
-                second += 1;
-                job(peer, second - 1)
-            },
-        );
+        job(own);
+        job(peer);
+        let (ours, theirs) = measure::turns(TURNS, || job(own), || job(peer));
         measure::print(&Row { what: what.to_owned(), ours, peer: peer.name, theirs });
     }
 }
