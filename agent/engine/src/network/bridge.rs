@@ -15,6 +15,7 @@ use rtnetlink::packet_route::{
 use rtnetlink::{LinkBridge, LinkMessageBuilder, LinkUnspec, RouteMessageBuilder};
 
 use super::error::NetworkError;
+use super::inside::skip_duplicate_detection;
 use super::link::{Links, request};
 use super::sysctl;
 
@@ -95,8 +96,9 @@ impl Links {
         address: IpAddr,
         prefix: u8,
     ) -> Result<(), NetworkError> {
-        let add = self.handle().address().add(index, address, prefix).replace().execute();
-        request(|| format!("give bridge '{name}' address {address}"), add).await
+        let mut add = self.handle().address().add(index, address, prefix).replace();
+        skip_duplicate_detection(add.message_mut());
+        request(|| format!("give bridge '{name}' address {address}"), add.execute()).await
     }
 
     /// Lets answers to connections from `::1` come back over a bridge, as `route_localnet` does for 127.0.0.1: the kernel takes

@@ -6,7 +6,11 @@ use std::{io, net::IpAddr, os::fd::OwnedFd};
 use rtnetlink::{
     AddressMessageBuilder, LinkUnspec, RouteMessageBuilder,
     packet_core::{NLM_F_ACK, NLM_F_CREATE, NLM_F_REPLACE, NLM_F_REQUEST, NetlinkMessage},
-    packet_route::{RouteNetlinkMessage, link::LinkMessage},
+    packet_route::{
+        RouteNetlinkMessage,
+        address::{AddressHeaderFlags, AddressMessage},
+        link::LinkMessage,
+    },
 };
 use rustix::{
     io::Errno,
@@ -37,7 +41,7 @@ pub(super) fn up(name: &str) -> Step {
 
 /// The interface with this index is to have this address.
 pub(super) fn address(index: u32, address: IpAddr, prefix: u8) -> Step {
-    let message = match address {
+    let mut message = match address {
         IpAddr::V4(address) => {
             AddressMessageBuilder::<std::net::Ipv4Addr>::new().index(index).address(address, prefix).build()
         }
@@ -45,7 +49,16 @@ pub(super) fn address(index: u32, address: IpAddr, prefix: u8) -> Step {
             AddressMessageBuilder::<std::net::Ipv6Addr>::new().index(index).address(address, prefix).build()
         }
     };
+    skip_duplicate_detection(&mut message);
     Step("give a container an address", RouteNetlinkMessage::NewAddress(message))
+}
+
+/// Makes a new IPv6 address usable at once. Otherwise it is tentative until a worker of the kernel has run, even with
+/// `accept_dad` off: `bind` fails meanwhile, and a connection gets another source address and keeps it.
+pub(super) fn skip_duplicate_detection(message: &mut AddressMessage) {
+    if message.header.family == rtnetlink::packet_route::AddressFamily::Inet6 {
+        message.header.flags |= AddressHeaderFlags::Nodad;
+    }
 }
 
 /// This gateway is to be the way to everything else.

@@ -4,6 +4,7 @@ use std::{
     collections::BTreeMap,
     io::ErrorKind,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket},
+    process::Command,
     time::{Duration, Instant},
 };
 
@@ -57,6 +58,24 @@ fn the_loopback_address_of_ipv6_leads_to_containers() {
 #[test]
 fn the_loopback_address_of_ipv6_leads_to_containers_where_the_kernel_drops_answers() {
     loopback6("1");
+}
+
+/// Whether an address is still tentative is a race with the kernel; the flag that rules it out is not.
+#[test]
+fn ipv6_addresses_are_usable_at_once() {
+    on_fresh_host(|lab| async move {
+        let config = NetworkConfig { ipv6: Some("fd00:213::/64".parse().unwrap()), ..lab.config() };
+        let network = Network::open(config).await.unwrap();
+        let one = network.attach(&id(1)).await.unwrap();
+        for namespace in [lab.host.try_clone().unwrap(), inside(&one)] {
+            let listed = within(&namespace, || {
+                Command::new("ip").args(["-6", "address", "show", "scope", "global"]).output().unwrap()
+            });
+            let listed = String::from_utf8_lossy(&listed.stdout);
+            assert!(listed.contains(" nodad") && !listed.contains("tentative"), "{listed}");
+        }
+        network.remove_all().await.unwrap();
+    });
 }
 
 /// Aside: a task of the network may carry the connection.
