@@ -114,9 +114,10 @@ impl Reserve {
     }
 }
 
-/// Tries to allocate some room in `dir`. The figures do not tell: how much a file system holds back depends on its size, on the
-/// kernel and on who writes.
-fn refuses_writes(dir: &Path) -> bool {
+/// Whether an allocation of 2 MiB in `dir` fails for lack of room. The figures do not tell: how much a file system holds back
+/// depends on its size, on the kernel and on who writes.
+#[must_use]
+pub fn refuses_writes(dir: &Path) -> bool {
     let file = open(dir, OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC, Mode::WUSR);
     let allocated = file.and_then(|file| fallocate(file, FallocateFlags::empty(), 0, PIECE / 2));
     matches!(allocated, Err(Errno::NOSPC | Errno::DQUOT))

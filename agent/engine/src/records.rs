@@ -10,13 +10,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, PoisonError};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Semaphore, oneshot};
 
-use self::writer::{Message, Operation, Request, Writer};
+use self::writer::{Message, Operation, Request, Slot, Writer};
 
 pub use self::error::RecordsError;
 
@@ -50,7 +50,7 @@ pub struct Records {
 struct Inner {
     dir: PathBuf,
     /// Emptied by the writer when it ends, so that a closed database can be opened again.
-    database: Arc<Mutex<Option<sled::Db>>>,
+    database: Slot,
     queue: std::sync::mpsc::Sender<Message>,
     waiting: Arc<Semaphore>,
     syncs: Arc<AtomicU64>,
@@ -98,7 +98,7 @@ impl Records {
     /// Performs a batch.
     ///
     /// # Errors
-    /// [`RecordsError::Write`] when the disk refuses; the database then takes no further writes.
+    /// [`RecordsError::Write`] when the disk refuses. After a full disk writes work again as soon as there is room.
     pub async fn commit(&self, batch: Batch, durability: Durability) -> Result<(), RecordsError> {
         let permit =
             Arc::clone(&self.inner.waiting).acquire_owned().await.map_err(|_| RecordsError::Closed)?;
@@ -130,12 +130,8 @@ impl Records {
     {
         let inner = Arc::clone(&self.inner);
         tokio::task::spawn_blocking(move || {
-            let database = match inner.database.lock() {
-                Ok(slot) => slot.clone(),
-                Err(_) => None,
-            };
-            let database = database.ok_or(RecordsError::Closed)?;
-            read(&database)
+            let database = inner.database.read().unwrap_or_else(PoisonError::into_inner);
+            read(database.as_ref().ok_or(RecordsError::Closed)?)
                 .map_err(|fault| RecordsError::Read { dir: inner.dir.clone(), reason: fault.to_string() })
         })
         .await
@@ -223,7 +219,7 @@ impl Batch {
         if bytes.len() > MAX_VALUE {
             return Err(RecordsError::TooLarge { table: table.name, key: key.to_owned(), size: bytes.len() });
         }
-        self.operations.push(Operation { key: full_key(table.name, key), value: Some(bytes) });
+        self.operations.push(Operation { key: full_key(table.name, key), value: Some(bytes.into()) });
         Ok(())
     }
 

@@ -27,7 +27,7 @@ pub enum RecordsError {
         /// What the system or sled said.
         reason: String,
     },
-    /// A write or its sync failed. Nothing after it is accepted, since what is on the disk is no longer known.
+    /// A write or its sync failed. Unless a full disk was the reason, no later write is accepted.
     #[error("cannot write the records in {}: {reason}", dir.display())]
     Write {
         /// The directory of the records.

@@ -1,14 +1,17 @@
 //! The one thread that writes: it takes what has queued up, applies it, flushes and syncs once, then answers all.
 //!
 //! Fed by the queue in [`super::Records`]; ends when the last handle is dropped, or when asked to. It owns the lock
-//! on the directory. A failed flush or sync is final: afterwards nobody knows what is on the disk.
+//! on the directory. After a failed write sled takes no other. If a full disk was the reason, the database is opened again once there
+//! is room, and set to what was acknowledged. Any other failure is final: afterwards nobody knows what is on the disk.
 
+use std::collections::BTreeMap;
 use std::fs::{DirBuilder, File};
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use disk::Reserve;
@@ -25,12 +28,17 @@ const LAZY: Duration = Duration::from_millis(500);
 const CACHE_BYTES: u64 = 4 << 20;
 /// Pieces that are kept for a full disk.
 const RESERVE: u8 = 8;
+/// How long sled's own threads may hold the lock of a database that was dropped.
+const UNLOCK: Duration = Duration::from_secs(2);
+
+/// Where the database is for as long as it is open.
+pub(super) type Slot = Arc<RwLock<Option<sled::Db>>>;
 
 /// One write; `None` removes the key.
 #[derive(Debug)]
 pub(super) struct Operation {
     pub(super) key: Vec<u8>,
-    pub(super) value: Option<Vec<u8>>,
+    pub(super) value: Option<sled::IVec>,
 }
 
 /// Writes that belong together, and who waits for them.
@@ -48,15 +56,22 @@ pub(super) enum Message {
     Close(oneshot::Sender<()>),
 }
 
+/// Why no write is taken.
+struct Failure {
+    error: RecordsError,
+    is_disk_full: bool,
+}
+
 pub(super) struct Writer {
     dir: PathBuf,
-    slot: Arc<Mutex<Option<sled::Db>>>,
-    database: sled::Db,
+    slot: Slot,
     syncer: Syncer,
     reserve: Reserve,
     /// When volatile writes have to be on the disk.
     due: Option<Instant>,
-    failed: Option<RecordsError>,
+    /// The last acknowledged value of each key that was written since the last sync.
+    unsynced: BTreeMap<Vec<u8>, Option<sled::IVec>>,
+    failed: Option<Failure>,
     /// Released last, when everything above is closed.
     lock: File,
 }
@@ -72,24 +87,14 @@ impl Writer {
             .map_err(|fault| failed(fault.to_string()))?;
         let lock = lock::take(dir)?;
         let reserve = Reserve::open(dir.join("reserve"), RESERVE);
-        let path = dir.join("sled");
-        remove_begun(&path).map_err(|fault| failed(fault.to_string()))?;
-        let database = sled::Config::new()
-            .path(&path)
-            .cache_capacity(CACHE_BYTES)
-            .mode(sled::Mode::LowSpace)
-            // Only this thread flushes, so that every flush is followed by its sync.
-            .flush_every_ms(None)
-            .open()
-            .map_err(|fault| failed(fault.to_string()))?;
-        database.flush().map_err(|fault| failed(fault.to_string()))?;
-        let syncer = Syncer::new(&path).map_err(|fault| failed(fault.to_string()))?;
-        let slot = Arc::new(Mutex::new(Some(database.clone())));
-        Ok(Self { dir: dir.to_path_buf(), slot, database, syncer, reserve, due: None, failed: None, lock })
+        let database = open_database(dir).map_err(|fault| failed(fault.to_string()))?;
+        let syncer = Syncer::new(&dir.join("sled")).map_err(|fault| failed(fault.to_string()))?;
+        let (slot, unsynced) = (Arc::new(RwLock::new(Some(database))), BTreeMap::new());
+        Ok(Self { dir: dir.to_path_buf(), slot, syncer, reserve, due: None, unsynced, failed: None, lock })
     }
 
-    /// Where readers find the database for as long as it is open.
-    pub(super) fn database(&self) -> Arc<Mutex<Option<sled::Db>>> {
+    /// Where readers find the database.
+    pub(super) fn database(&self) -> Slot {
         Arc::clone(&self.slot)
     }
 
@@ -140,69 +145,134 @@ impl Writer {
 
     fn perform(&mut self, group: Vec<Request>) {
         self.reserve.make_room();
+        self.recover();
         let mut applied = Vec::with_capacity(group.len());
-        let mut wanted = false;
         for request in group {
-            match self.apply(request.operations) {
-                Ok(()) => {
-                    wanted |= request.durability == Durability::Synced;
-                    applied.push(request.done);
-                }
+            match self.apply(&request.operations) {
+                Ok(()) => applied.push(request),
                 Err(fault) => {
                     // The caller may have stopped waiting; here and below that is its own business.
                     let _ = request.done.send(Err(fault));
                 }
             }
         }
+        let wanted = applied.iter().any(|request| request.durability == Durability::Synced);
         let outcome = if wanted { self.sync() } else { Ok(()) };
-        if !wanted && !applied.is_empty() {
-            self.due.get_or_insert_with(|| Instant::now() + LAZY);
-        }
-        for done in applied {
+        for Request { operations, done, .. } in applied {
+            if !wanted {
+                self.due.get_or_insert_with(|| Instant::now() + LAZY);
+                self.unsynced.extend(operations.into_iter().map(|one| (one.key, one.value)));
+            }
             let _ = done.send(outcome.clone());
         }
     }
 
-    fn apply(&mut self, operations: Vec<Operation>) -> Result<(), RecordsError> {
-        if let Some(fault) = &self.failed {
-            return Err(fault.clone());
-        }
-        let mut batch = sled::Batch::default();
-        for Operation { key, value } in operations {
-            match value {
-                Some(value) => batch.insert(key, value),
-                None => batch.remove(key),
+    fn apply(&mut self, operations: &[Operation]) -> Result<(), RecordsError> {
+        let database = self.writable()?;
+        for Operation { key, .. } in operations {
+            if !self.unsynced.contains_key(key) {
+                let before = database.get(key).map_err(|fault| self.fail(&fault))?;
+                self.unsynced.insert(key.clone(), before);
             }
         }
-        self.database.apply_batch(batch).map_err(|fault| self.poison(fault.to_string()))
+        let batch = batch(operations.iter().map(|one| (&one.key, &one.value)));
+        database.apply_batch(batch).map_err(|fault| self.fail(&fault))
     }
 
     fn sync(&mut self) -> Result<(), RecordsError> {
         self.due = None;
-        if let Some(fault) = &self.failed {
-            return Err(fault.clone());
-        }
-        self.database.flush().map_err(|fault| self.poison(fault.to_string()))?;
-        self.syncer.after_flush().map_err(|fault| self.poison(fault.to_string()))
+        self.writable()?.flush().map_err(|fault| self.fail(&fault))?;
+        self.syncer.after_flush().map_err(|fault| self.fail(&fault.into()))?;
+        self.unsynced.clear();
+        Ok(())
     }
 
-    fn poison(&mut self, reason: String) -> RecordsError {
-        let fault = RecordsError::Write { dir: self.dir.clone(), reason };
-        tracing::error!(error = %fault, "the records take no further writes");
-        self.failed = Some(fault.clone());
-        fault
+    fn writable(&self) -> Result<sled::Db, RecordsError> {
+        match &self.failed {
+            Some(failure) => Err(failure.error.clone()),
+            None => {
+                self.slot.read().unwrap_or_else(PoisonError::into_inner).clone().ok_or(RecordsError::Closed)
+            }
+        }
+    }
+
+    fn fail(&mut self, fault: &sled::Error) -> RecordsError {
+        let is_disk_full = matches!(fault, sled::Error::Io(cause)
+            if matches!(cause.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded));
+        let reason = match is_disk_full {
+            true => "no space left on device; free some space and try again".to_owned(),
+            false => format!("{fault}; check the disk and restart the agent"),
+        };
+        let error = RecordsError::Write { dir: self.dir.clone(), reason };
+        tracing::error!(%error, "the records take no writes");
+        self.failed = Some(Failure { error: error.clone(), is_disk_full });
+        error
+    }
+
+    /// Opens the database again if a full disk had stopped it and there is room now. Until then the old one still serves reads.
+    fn recover(&mut self) {
+        if !self.failed.as_ref().is_some_and(|failure| failure.is_disk_full)
+            || disk::refuses_writes(&self.dir)
+        {
+            return;
+        }
+        match self.reopen() {
+            Ok(()) => {
+                self.failed = None;
+                if self.sync().is_ok() {
+                    tracing::info!("the disk has free space again, and the records take writes");
+                }
+            }
+            Err(error) => tracing::warn!(%error, "cannot open the records again; the next write retries"),
+        }
+    }
+
+    /// Readers wait meanwhile.
+    fn reopen(&self) -> sled::Result<()> {
+        let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
+        *slot = None;
+        let deadline = Instant::now() + UNLOCK;
+        let database = loop {
+            match open_database(&self.dir) {
+                Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(20)),
+                opened => break opened?,
+            }
+        };
+        slot.insert(database).apply_batch(batch(self.unsynced.iter()))
     }
 
     fn close(mut self) {
-        // Errors were logged by poison(), and there is nobody left to tell.
+        self.recover();
+        // Errors were logged by fail(), and there is nobody left to tell.
         let _ = self.sync();
-        let Self { slot, database, lock, .. } = self;
-        if let Ok(mut slot) = slot.lock() {
-            slot.take();
-        }
-        drop(database);
-        drop(lock);
+        self.slot.write().unwrap_or_else(PoisonError::into_inner).take();
+        drop(self.lock);
     }
+}
+
+fn batch<'a>(values: impl Iterator<Item = (&'a Vec<u8>, &'a Option<sled::IVec>)>) -> sled::Batch {
+    let mut batch = sled::Batch::default();
+    for (key, value) in values {
+        match value {
+            Some(value) => batch.insert(key.as_slice(), value),
+            None => batch.remove(key.as_slice()),
+        }
+    }
+    batch
+}
+
+fn open_database(dir: &Path) -> sled::Result<sled::Db> {
+    let path = dir.join("sled");
+    remove_begun(&path)?;
+    let database = sled::Config::new()
+        .path(&path)
+        .cache_capacity(CACHE_BYTES)
+        .mode(sled::Mode::LowSpace)
+        // Only this thread flushes, so that every flush is followed by its sync.
+        .flush_every_ms(None)
+        .open()?;
+    database.flush()?;
+    Ok(database)
 }
 
 /// Removes snapshots that sled began and could not write: it would take an empty one for a damaged database.
