@@ -22,49 +22,51 @@ use crate::identity::JoinToken;
 /// The file of registries when none is named.
 const REGISTRIES: &str = "/etc/roadstead/registries.toml";
 
-/// Runs containers on this host, by itself or as a node of a cluster.
+/// Run containers on this host, standalone or as a node of a cluster.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "agent", version, disable_help_subcommand = true)]
 pub struct Config {
     /// What to do instead of running containers.
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// Images, containers, logs and the node's certificate; survives a reboot
+    /// Directory for persistent data: images, containers, logs and the node's certificate
     #[arg(long, value_name = "DIR", default_value = "/var/lib/roadstead/agent")]
     pub data_dir: PathBuf,
-    /// Sockets and network namespaces; empty after a reboot
+    /// Directory for sockets and network namespaces; empty after a reboot
     #[arg(long, value_name = "DIR", default_value = "/run/roadstead")]
     pub run_dir: PathBuf,
-    /// Where controllers reach this node's API, once it has joined a cluster
+    /// Address on which the node's API listens for controllers, once the node has joined a cluster
     #[arg(long, value_name = "IP:PORT", default_value = "0.0.0.0:7444")]
     pub listen: SocketAddr,
-    /// The same as others see it [default: --listen, or the address that leads to the controller]
+    /// Address that controllers and other nodes use to reach this node's API [default: --listen, or the local
+    /// address that routes to the controller]
     #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
     pub advertise: Option<String>,
-    /// Where packets between containers of different nodes reach this one [default: the address of --advertise, or that
-    /// which leads to the controller]
+    /// Address on which this node receives overlay network traffic from other nodes [default: the address of
+    /// --advertise, or the local address that routes to the controller]
     #[arg(long, value_name = "IP")]
     pub data_address: Option<IpAddr>,
-    /// The UDP port for these packets, the same on all nodes
+    /// UDP port for overlay network traffic; must be the same on all nodes
     #[arg(long, value_name = "PORT", default_value_t = DATA_PORT, value_parser = clap::value_parser!(u16).range(1..))]
     pub data_port: u16,
-    /// Name of this node in the cluster [default: the host's name]
+    /// Name of this node in the cluster [default: the hostname]
     #[arg(long, value_name = "NODE")]
     pub name: Option<String>,
-    /// Addresses for this host's containers
+    /// IPv4 subnet for this host's containers
     #[arg(long, value_name = "CIDR", default_value = "10.213.0.0/16")]
     pub subnet: String,
-    /// Addresses of IPv6 for them as well; `auto` is a private range of this host's own [default: none]
+    /// IPv6 subnet for this host's containers; `auto` picks a private range unique to this host
+    /// [default: none]
     #[arg(long, value_name = "CIDR")]
     pub ipv6_subnet: Option<String>,
-    /// The bridge that containers are attached to; made when missing
+    /// Bridge interface that containers are attached to; created if missing
     #[arg(long, value_name = "NAME", default_value = "roadstead0")]
     pub bridge: String,
-    /// The address of this host that serves published ports of plain containers which name none [default: all of them]
+    /// Default host address for the published ports of standalone containers [default: all addresses]
     #[arg(long, value_name = "ADDRESS")]
     pub publish_address: Option<IpAddr>,
-    /// Whether programs such as sudo are kept from gaining privileges in containers of ctl and of services that do not say
-    /// (--security-opt no-new-privileges)
+    /// Default of --security-opt no-new-privileges for services and for containers created with ctl; true
+    /// stops programs such as sudo from gaining privileges
     #[arg(
         long,
         value_name = "true|false",
@@ -73,17 +75,18 @@ pub struct Config {
         default_value_t = true
     )]
     pub no_new_privileges: bool,
-    /// A label of this node, for placement constraints; may be repeated
+    /// Set a node label for placement constraints; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE")]
     pub labels: Vec<Label>,
-    /// What this node has for tasks of services that ask for it: so many of a kind, or units by name; a device's name gives
-    /// the task that device; may be repeated
+    /// Advertise a generic resource that tasks can request, as a count or a list of named units; a unit named
+    /// after a device gives the task that device; may be repeated
     #[arg(long = "generic-resource", alias = "node-generic-resource", value_name = "KIND=NUMBER|NAME,NAME")]
     pub generic_resources: Vec<Stock>,
-    /// A controller; needed once, with --token, to join its cluster
+    /// Join the cluster of the controller at this address; needed only once, together with --token
     #[arg(long, value_name = "HOST:PORT", value_parser = host_port)]
     pub join: Option<String>,
-    /// A token of `ctl cluster token`; used once, the node's certificate replaces it
+    /// Join token from `ctl cluster token`; used once, after which the node authenticates with its
+    /// certificate
     #[arg(
         long,
         value_name = "RDST1-...",
@@ -92,17 +95,19 @@ pub struct Config {
         requires = "join"
     )]
     pub token: Option<JoinToken>,
-    /// Mirrors, certificates and other settings of registries (TOML) [default: /etc/roadstead/registries.toml, if it is there]
+    /// TOML file with registry mirrors, certificates and other registry settings
+    /// [default: /etc/roadstead/registries.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     pub registries: Option<PathBuf>,
-    /// A registry, or a range of addresses, that needs no certificate and no TLS; may be repeated
+    /// Allow plain HTTP and unverified certificates for this registry or address range; may be repeated
     #[arg(long = "insecure-registry", value_name = "HOST:PORT")]
     pub insecure_registries: Vec<String>,
-    /// A directory of vendors' device specifications (CDI), the last first; may be repeated
-    /// [default: /etc/cdi and /var/run/cdi]
+    /// Directory of Container Device Interface (CDI) specifications; may be repeated, and later directories
+    /// take precedence [default: /etc/cdi and /var/run/cdi]
     #[arg(long = "cdi-spec-dir", value_name = "DIR")]
     pub cdi_spec_dirs: Vec<PathBuf>,
-    /// Make so many containers' networks in advance, once a container has wanted one; 0 for none
+    /// Number of container networks to set up in advance, once the first container has needed one; 0 disables
+    /// the pool
     #[arg(
         long,
         value_name = "NUMBER",
@@ -111,46 +116,49 @@ pub struct Config {
         value_parser = clap::value_parser!(u8).range(..=64)
     )]
     pub network_pool: u8,
-    /// Remove unused images that can be pulled again when the file system is so full, in percent; 0 for never
-    /// [default: 85 in a cluster, else 0]
+    /// Disk usage, in percent, at which garbage collection starts to remove unused images that can be pulled
+    /// again; 0 disables it [default: 85 in a cluster, otherwise 0]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]
     pub image_gc_high: Option<u8>,
-    /// Until it is only so full, in percent
+    /// Disk usage, in percent, at which image garbage collection stops
     #[arg(long, value_name = "PERCENT", default_value_t = 80, value_parser = clap::value_parser!(u8).range(..=100))]
     pub image_gc_low: u8,
-    /// How often that is looked at, in seconds
+    /// Seconds between disk usage checks for image garbage collection
     #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u32).range(1..))]
     pub image_gc_interval: u32,
-    /// Images stay that were pulled or used within so many seconds
+    /// Exempt images from garbage collection for this many seconds after they were last pulled or used
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     pub image_gc_spare: u32,
-    /// Send layers of services' images to so many other nodes at once; 0: send none, and fetch none from them
+    /// Maximum number of layers of service images sent to other nodes at once; 0 disables both sending layers
+    /// to other nodes and fetching layers from them
     #[arg(long, value_name = "NUMBER", default_value_t = 16, value_parser = clap::value_parser!(u16).range(..=1024))]
     pub peer_streams: u16,
-    /// So many MiB a second of all of them together
+    /// Rate limit for all layers sent to other nodes combined, in MiB per second
     #[arg(long, value_name = "MIB", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
     pub peer_rate: u32,
-    /// Leave the host's cgroup option favordynmods as it is; starts wait some milliseconds for the kernel then
+    /// Do not set the host's cgroup mount option favordynmods; without it, containers take a few milliseconds
+    /// longer to start
     #[arg(long)]
     pub no_favor_dynmods: bool,
-    /// Where Docker's clients are answered, instead of docker.sock in the run directory. With ",scope=read" they can only
-    /// look; with ",optional" it is beside the others, and left to another engine that answers there;
-    /// tcp://IP:PORT,certs=DIR is for clients with a certificate; may be repeated
+    /// Serve the Docker API on this socket instead of docker.sock in the run directory; may be repeated.
+    /// ",scope=read" makes the socket read-only. ",optional" adds it to the other sockets, unless another
+    /// engine already listens there. tcp://IP:PORT,certs=DIR serves clients that have a TLS certificate
     #[arg(long = "docker-socket", value_name = "PATH[,OPTIONS]")]
     pub docker_sockets: Vec<DockerSocket>,
-    /// The group whose members may use these sockets, which is as good as being root
+    /// Group whose members may use the Docker API sockets; this access is equivalent to root
     #[arg(long, value_name = "NAME", default_value = "docker")]
     pub docker_group: String,
-    /// The log driver of containers that Docker's clients make without naming one
+    /// Default log driver for containers created through the Docker API
     #[arg(long, value_name = "DRIVER", default_value = "json-file", value_parser = ["journald", "json-file", "local", "none", "syslog"])]
     pub docker_log_driver: String,
-    /// Keep programs such as sudo from gaining privileges in containers that Docker's clients create, too
+    /// Apply no-new-privileges to containers created through the Docker API, which stops programs such as
+    /// sudo from gaining privileges
     #[arg(long)]
     pub docker_no_new_privileges: bool,
-    /// End when standard input ends
+    /// Exit when standard input is closed
     #[arg(long)]
     pub exit_with_stdin: bool,
-    /// On the way out stop all containers and their keeper; without it they go on
+    /// Stop all containers and their keeper process when the agent exits; by default they keep running
     #[arg(long)]
     pub stop_containers_on_exit: bool,
 }
@@ -214,8 +222,8 @@ impl Config {
 /// What the program does instead, with the options of the agent that is meant.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::Subcommand)]
 pub enum Command {
-    /// Stop all containers of this host, then its agent, and wait for that; with the agent's next start those with a restart
-    /// policy run again
+    /// Stop all containers on this host, then the agent, and wait until they have exited; containers with a
+    /// restart policy start again when the agent next starts
     Shutdown,
 }
 

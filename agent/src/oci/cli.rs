@@ -4,26 +4,26 @@ use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
-/// Runs containers from OCI bundles.
+/// Run containers from OCI bundles.
 #[derive(Debug, Parser)]
 #[command(name = "agent-oci", version = concat!(env!("CARGO_PKG_VERSION"), "\nspec: 1.2.0"))]
 pub(super) struct Cli {
-    /// Where containers are recorded
+    /// Directory for container state
     #[arg(long, global = true, value_name = "DIR", default_value = "/run/agent-oci")]
     pub(super) root: PathBuf,
-    /// A file that complaints are also appended to
+    /// Also append errors and warnings to this log file
     #[arg(long, global = true, value_name = "FILE")]
     pub(super) log: Option<PathBuf>,
-    /// How they are written there
+    /// Format of the log file
     #[arg(long, global = true, value_parser = ["text", "json"], value_name = "FORMAT")]
     pub(super) log_format: Option<String>,
-    /// Write there what is done, too
+    /// Include debug messages in the log
     #[arg(long, global = true)]
     pub(super) debug: bool,
-    /// Refused: cgroups are managed as files
+    /// Not supported: cgroups are managed directly through the cgroup file system
     #[arg(long, global = true)]
     pub(super) systemd_cgroup: bool,
-    /// Accepted and without meaning: whether there is a user namespace is up to the bundle
+    /// Ignored: the bundle determines whether a user namespace is used
     #[arg(long, global = true, value_name = "auto|true|false", num_args = 1, hide = true)]
     pub(super) rootless: Option<String>,
     #[command(subcommand)]
@@ -32,75 +32,75 @@ pub(super) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum Verb {
-    /// Make a container from a bundle, and let it wait for `start`
+    /// Create a container from a bundle; its process does not run until `start`
     Create(Making),
-    /// Run the program of a container that was made
+    /// Start the process of a created container
     Start {
-        /// The container
+        /// Container ID
         id: String,
     },
     /// Print a container's state
     State {
-        /// The container
+        /// Container ID
         id: String,
     },
     /// Send a signal to a container's process
     Kill {
-        /// The container
+        /// Container ID
         id: String,
-        /// Name or number
+        /// Signal name or number
         #[arg(default_value = "TERM")]
         signal: String,
-        /// To all of its processes
+        /// Send the signal to all processes in the container
         #[arg(long, short)]
         all: bool,
     },
-    /// Remove a container that has stopped
+    /// Remove a stopped container
     Delete {
-        /// The container
+        /// Container ID
         id: String,
-        /// Kill it first if it runs; absence is no mistake
+        /// Kill the container first if it is running, and succeed if it does not exist
         #[arg(long, short)]
         force: bool,
     },
-    /// Make a container, start it, wait for its end and remove it
+    /// Create and start a container, wait for it to exit, then remove it
     Run(Running),
-    /// Run a further process in a container
+    /// Run an additional process in a container
     Exec(Executing),
-    /// List the containers
+    /// List containers
     List {
-        /// How
+        /// Output format
         #[arg(long, short, value_enum, default_value = "table")]
         format: Format,
-        /// Print ids only
+        /// Print only IDs
         #[arg(long, short)]
         quiet: bool,
     },
     /// List a container's processes
     Ps {
-        /// The container
+        /// Container ID
         id: String,
-        /// How
+        /// Output format
         #[arg(long, short, value_enum, default_value = "table")]
         format: Format,
     },
-    /// Freeze a container's processes
+    /// Pause all processes in a container
     Pause {
-        /// The container
+        /// Container ID
         id: String,
     },
-    /// Let them go on
+    /// Resume all processes in a paused container
     Resume {
-        /// The container
+        /// Container ID
         id: String,
     },
-    /// Change the resources of a container
+    /// Change the resource limits of a container
     Update(Updating),
-    /// Print what this runtime can do
+    /// Print the features that this runtime supports
     Features,
-    /// Write a configuration to start from
+    /// Write a default config.json for a bundle
     Spec {
-        /// Into this directory
+        /// Bundle directory to write config.json to
         #[arg(long, short, value_name = "DIR")]
         bundle: Option<PathBuf>,
     },
@@ -114,24 +114,24 @@ pub(super) enum Format {
 
 #[derive(Debug, Args)]
 pub(super) struct Making {
-    /// The new container's id
+    /// ID for the new container
     pub(super) id: String,
-    /// The bundle's directory
+    /// Path of the bundle directory
     #[arg(long, short, value_name = "DIR", default_value = ".")]
     pub(super) bundle: PathBuf,
-    /// A unix socket that takes the terminal
+    /// Unix socket that receives the master end of the container's pseudo-terminal
     #[arg(long, value_name = "SOCKET")]
     pub(super) console_socket: Option<PathBuf>,
-    /// Gets the process id
+    /// Write the process ID to this file
     #[arg(long, value_name = "FILE")]
     pub(super) pid_file: Option<PathBuf>,
-    /// How many descriptors from 3 on the process keeps
+    /// Number of extra file descriptors to pass to the process, starting at 3
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(super) preserve_fds: u32,
-    /// Refused: it would leave a way out of the root filesystem
+    /// Not supported: without pivot_root, processes could escape the root file system
     #[arg(long)]
     pub(super) no_pivot: bool,
-    /// Accepted: no session keyring is made
+    /// Ignored: a session keyring is never created
     #[arg(long)]
     pub(super) no_new_keyring: bool,
 }
@@ -140,88 +140,88 @@ pub(super) struct Making {
 pub(super) struct Running {
     #[command(flatten)]
     pub(super) making: Making,
-    /// Do not wait
+    /// Run the container in the background
     #[arg(long, short)]
     pub(super) detach: bool,
-    /// Leave the container when it has stopped
+    /// Do not remove the container after it exits
     #[arg(long)]
     pub(super) keep: bool,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Executing {
-    /// The container
+    /// Container ID
     pub(super) id: String,
-    /// The program and its arguments, unless --process says it
+    /// Command and arguments, unless --process is given
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(super) args: Vec<String>,
-    /// A file with the `process` of a configuration
+    /// JSON file with the `process` object of an OCI configuration
     #[arg(long, short, value_name = "FILE")]
     pub(super) process: Option<PathBuf>,
-    /// Do not wait
+    /// Run the process in the background
     #[arg(long, short)]
     pub(super) detach: bool,
-    /// With a terminal
+    /// Allocate a pseudo-terminal (TTY)
     #[arg(long, short)]
     pub(super) tty: bool,
-    /// A unix socket that takes the terminal
+    /// Unix socket that receives the master end of the container's pseudo-terminal
     #[arg(long, value_name = "SOCKET")]
     pub(super) console_socket: Option<PathBuf>,
-    /// Gets the process id
+    /// Write the process ID to this file
     #[arg(long, value_name = "FILE")]
     pub(super) pid_file: Option<PathBuf>,
-    /// The working directory
+    /// Working directory inside the container
     #[arg(long, value_name = "DIR")]
     pub(super) cwd: Option<PathBuf>,
-    /// A variable of the environment; may be repeated
+    /// Set an environment variable; may be repeated
     #[arg(long, short, value_name = "NAME=VALUE")]
     pub(super) env: Vec<String>,
-    /// The user, and the group behind a colon, as numbers
+    /// Run as this numeric user ID and, optionally, group ID
     #[arg(long, short, value_name = "UID[:GID]")]
     pub(super) user: Option<String>,
-    /// A further group, as a number; may be repeated
+    /// Add a supplementary group ID; may be repeated
     #[arg(long, short = 'g', value_name = "GID")]
     pub(super) additional_gids: Vec<u32>,
-    /// Gain no privileges
+    /// Stop the process from gaining new privileges
     #[arg(long)]
     pub(super) no_new_privs: bool,
-    /// How many descriptors from 3 on the process keeps
+    /// Number of extra file descriptors to pass to the process, starting at 3
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(super) preserve_fds: u32,
 }
 
 #[derive(Debug, Args)]
 pub(super) struct Updating {
-    /// The container
+    /// Container ID
     pub(super) id: String,
-    /// A file with `linux.resources` of a configuration, `-` is standard input
+    /// JSON file with the `linux.resources` object of an OCI configuration, or `-` for standard input
     #[arg(long, short, value_name = "FILE")]
     pub(super) resources: Option<PathBuf>,
-    /// Bytes of memory
+    /// Memory limit, in bytes
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
     pub(super) memory: Option<i64>,
-    /// Bytes of memory and swap together
+    /// Limit on memory plus swap, in bytes
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
     pub(super) memory_swap: Option<i64>,
-    /// Bytes of memory that stay with it in need
+    /// Soft memory limit, in bytes: the amount the container keeps when the host is low on memory
     #[arg(long, value_name = "BYTES", allow_hyphen_values = true)]
     pub(super) memory_reservation: Option<i64>,
-    /// Share of processor time beside others
+    /// CPU weight relative to other containers
     #[arg(long, alias = "cpu-share", value_name = "SHARES")]
     pub(super) cpu_shares: Option<u64>,
-    /// Microseconds of processor time in a period
+    /// CPU time allowed per --cpu-period, in microseconds
     #[arg(long, value_name = "US", allow_hyphen_values = true)]
     pub(super) cpu_quota: Option<i64>,
-    /// Length of a period in microseconds
+    /// Length of the period for --cpu-quota, in microseconds
     #[arg(long, value_name = "US")]
     pub(super) cpu_period: Option<u64>,
-    /// Processors it may run on
+    /// CPUs the container may run on
     #[arg(long, value_name = "LIST")]
     pub(super) cpuset_cpus: Option<String>,
-    /// Memory nodes it may use
+    /// NUMA memory nodes the container may use
     #[arg(long, value_name = "LIST")]
     pub(super) cpuset_mems: Option<String>,
-    /// Processes it may have
+    /// Maximum number of processes
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     pub(super) pids_limit: Option<i64>,
 }
