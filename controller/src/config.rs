@@ -12,9 +12,9 @@ use controller_core::Subnet;
 
 use crate::keys;
 
-/// The controller of a Roadstead cluster: keeps its state and decides what runs where.
+/// Run a Roadstead controller, which stores the cluster state and schedules tasks on nodes.
 ///
-/// Without a command it goes on with what is in its data directory, and founds a cluster if that is empty.
+/// Without a command, it resumes from its data directory, or creates a new cluster if the directory is empty.
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "controller",
@@ -34,17 +34,21 @@ pub struct Cli {
 /// How a controller begins.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
-    /// Found a cluster in an empty data directory, and run
+    /// Create a new cluster in an empty data directory and run the controller
     Init(Config),
-    /// Join a cluster with a token of `ctl cluster token --role controller`, and run. Goes on when it has joined before
+    /// Join a cluster with a token from `ctl cluster token --role controller` and run the controller; resumes
+    /// if it has already joined
     Join(Join),
-    /// Make a cluster of one out of this controller, which must not run, because most of the others are lost for good
+    /// Turn this controller into a single-controller cluster after quorum is permanently lost; the controller
+    /// must be stopped
     Recover(Recover),
-    /// Fill an empty data directory from a file of `ctl cluster backup`
+    /// Restore a backup from `ctl cluster backup` into an empty data directory
     Restore(Restore),
-    /// Bring the unlock key to the controller that waits for it; asks for it, or reads it from standard input
+    /// Unlock a controller that is waiting for the unlock key; prompts for the key or reads it from standard
+    /// input
     Unlock(Place),
-    /// Keys that are made before any controller runs, for places that nobody carries a token to
+    /// Manage keys generated before any controller runs, for automated deployments where nobody can hand out
+    /// join tokens
     #[command(subcommand)]
     Keys(keys::Command),
 }
@@ -52,10 +56,10 @@ pub enum Command {
 /// How to join.
 #[derive(Debug, Clone, Args)]
 pub struct Join {
-    /// The token, or @FILE to read it from
+    /// Join token, or @FILE to read it from a file
     #[arg(long, value_name = "TOKEN")]
     pub token: String,
-    /// Controllers of the cluster
+    /// Addresses of existing controllers of the cluster
     #[arg(required = true, value_name = "HOST:PORT", value_parser = host_and_port)]
     pub controllers: Vec<String>,
     /// How to run.
@@ -66,7 +70,7 @@ pub struct Join {
 /// Which controller is meant.
 #[derive(Debug, Clone, Args)]
 pub struct Place {
-    /// Its data directory
+    /// Data directory of the controller
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
 }
@@ -77,7 +81,7 @@ pub struct Recover {
     /// Which controller is to go on.
     #[command(flatten)]
     pub place: Place,
-    /// A file that holds the unlock key, if the cluster's keys are locked
+    /// File containing the unlock key, if the cluster has autolock enabled
     #[arg(long, value_name = "FILE")]
     pub unlock_key_file: Option<PathBuf>,
 }
@@ -85,13 +89,14 @@ pub struct Recover {
 /// What to restore.
 #[derive(Debug, Clone, Args)]
 pub struct Restore {
-    /// The backup; of a directory, the newest in it
+    /// Backup file, or a directory to restore the newest backup from
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// A file that holds the passphrase
+    /// File containing the backup's passphrase
     #[arg(long, value_name = "FILE")]
     pub passphrase_file: PathBuf,
-    /// Succeed and change nothing when the data directory holds a cluster already: for places that run it before each start
+    /// Succeed without changes if the data directory already contains a cluster; for deployments that run
+    /// restore before every start
     #[arg(long)]
     pub if_empty: bool,
     /// Which controller is to go on from it.
@@ -102,7 +107,7 @@ pub struct Restore {
 /// How a controller runs.
 #[derive(Debug, Clone, Parser)]
 pub struct Config {
-    /// Directory for the log, the snapshots and the keys of the cluster; made when missing.
+    /// Directory for the Raft log, the snapshots and the cluster's keys; created if missing.
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
 
@@ -110,37 +115,42 @@ pub struct Config {
     #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:7443")]
     pub listen: SocketAddr,
 
-    /// Address under which agents, clients and other controllers reach this one, if it is not the one it listens on.
+    /// Address that agents, clients and other controllers use to reach this controller, if it differs from
+    /// --listen.
     #[arg(long, value_name = "HOST:PORT", value_parser = host_and_port)]
     pub advertise: Option<String>,
 
-    /// Ranges that networks get their addresses from when they name none: "10.64.0.0/10", "fd00:64::/48". May be given
-    /// several times; must not overlap with what the hosts can reach, nor with their own bridges.
+    /// Address pool for networks created without a subnet, such as "10.64.0.0/10" or "fd00:64::/48"; may be
+    /// repeated. Must not overlap with networks that the hosts can reach, or with the hosts' own bridges.
     #[arg(long, value_name = "CIDR")]
     pub network_pool: Vec<Subnet>,
 
-    /// What people call this controller; the name of the host when it is not given.
+    /// Name of this controller [default: the hostname]
     #[arg(long)]
     pub name: Option<String>,
 
-    /// Remove a controller that has been silent for this many seconds, if three others are left that vote; 0: never.
+    /// Remove a controller that has been unreachable for this many seconds, if at least three other voting
+    /// controllers remain; 0 disables removal.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     pub remove_dead_after: u64,
 
-    /// Keys of `controller keys make`: found the cluster with them if that is this controller's part and nobody answers,
-    /// else try to join until it succeeds; and keep their tokens valid
+    /// Key file from `controller keys make`. Create the cluster with it if this controller is the founder and
+    /// no other controller responds; otherwise retry joining until it succeeds. Also keeps the file's join
+    /// tokens valid
     #[arg(long, value_name = "FILE")]
     pub keys: Option<PathBuf>,
 
-    /// Answer /livez, /startupz and /readyz here, over plain HTTP [default: nowhere]
+    /// Serve the health checks /livez, /startupz and /readyz on this address, over plain HTTP
+    /// [default: disabled]
     #[arg(long, value_name = "IP:PORT")]
     pub health: Option<SocketAddr>,
 
-    /// A file that holds the unlock key, if the cluster's keys are locked [default: wait for `controller unlock`]
+    /// File containing the unlock key, if the cluster has autolock enabled [default: wait for
+    /// `controller unlock`]
     #[arg(long, value_name = "FILE")]
     pub unlock_key_file: Option<PathBuf>,
 
-    /// End gracefully when standard input is closed, so that this process never outlives its parent.
+    /// Shut down gracefully when standard input is closed, so that the controller never outlives its parent.
     #[arg(long)]
     pub exit_with_stdin: bool,
 }

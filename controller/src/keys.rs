@@ -36,25 +36,25 @@ const TOKEN: &str = "token";
 /// What can be done with keys that are not a controller's own.
 #[derive(Debug, Clone, Subcommand)]
 pub enum Command {
-    /// Make the keys of a new cluster and keep them in Secrets of Kubernetes, unless they are there
+    /// Generate the keys of a new cluster and store them in Kubernetes Secrets, unless these already exist
     Make(Make),
-    /// Print these Secrets as they should be now, with new tokens, for `kubectl replace -f -`: after the root certificate
-    /// was replaced, or the cluster restored from a backup
+    /// Print updated Kubernetes Secrets with new tokens, for `kubectl replace -f -`; use after rotating the
+    /// root certificate or restoring the cluster from a backup
     Renew(Renew),
-    /// Write a certificate of the administrator that is valid for a day
+    /// Write an administrator certificate that is valid for one day
     Admin(Admin),
 }
 
 /// Where new keys go.
 #[derive(Debug, Clone, Args)]
 pub struct Make {
-    /// The controller that may found the cluster, within an hour
+    /// Name of the controller that may create the cluster; it must do so within an hour
     #[arg(long, value_name = "NAME")]
     pub founder: String,
     /// Which.
     #[command(flatten)]
     pub secrets: Secrets,
-    /// Print them for `kubectl create -f -`, instead of making them as a pod with a service account can
+    /// Print the Secrets for `kubectl create -f -` instead of creating them with the pod's service account
     #[arg(long)]
     pub print: bool,
 }
@@ -62,7 +62,7 @@ pub struct Make {
 /// Of which cluster.
 #[derive(Debug, Clone, Args)]
 pub struct Renew {
-    /// The data directory of one of its controllers, which may be running
+    /// Data directory of one of the cluster's controllers, which may be running
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
     /// Which.
@@ -73,10 +73,10 @@ pub struct Renew {
 /// The names of the Secrets.
 #[derive(Debug, Clone, Args)]
 pub struct Secrets {
-    /// The Secret for controllers: whoever reads it can do everything
+    /// Name of the Secret for controllers; anyone who can read it has full control of the cluster
     #[arg(long, value_name = "SECRET")]
     pub controllers: String,
-    /// The Secret for agents, with a token that lets nodes join
+    /// Name of the Secret for agents, which contains a join token for nodes
     #[arg(long, value_name = "SECRET")]
     pub agents: String,
 }
@@ -84,10 +84,10 @@ pub struct Secrets {
 /// Whose certificate is wanted.
 #[derive(Debug, Clone, Args)]
 pub struct Admin {
-    /// The file of keys
+    /// Key file from `controller keys make`
     #[arg(long, value_name = "FILE")]
     pub keys: PathBuf,
-    /// The directory for root.pem, cert.pem and key.pem
+    /// Directory to write root.pem, cert.pem and key.pem to
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
 }
