@@ -47,61 +47,61 @@ pub use run::Args as RunArgs;
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// Single containers on this host
+/// Manage standalone containers on this host
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Run a program in a new container
+    /// Run a command in a new container
     Run(Box<run::Args>),
-    /// Create a container, to be started later
+    /// Create a container without starting it
     Create(Box<create::Args>),
-    /// Run a program in a running container
+    /// Run a command in a running container
     Exec(Box<exec::Args>),
-    /// Be the terminal of a running container again
+    /// Attach to the standard input, output and error of a running container
     Attach(attach::Args),
-    /// Start containers that do not run
+    /// Start stopped containers
     Start(start::Args),
     /// List containers
     #[command(visible_alias = "list", visible_alias = "ps")]
     Ls(list::Args),
-    /// Show what running containers use
+    /// Show live resource usage of running containers
     Stats(stats::Args),
-    /// Print what a container wrote
+    /// Show the logs of a container
     Logs(logs::Args),
-    /// Copy files between a container and this machine
+    /// Copy files between a container and the local machine
     Cp(copy::Args),
-    /// Show what a container changed in its files
+    /// List the files that a container has added, changed or deleted
     Diff(diff::Args),
-    /// Write a container's files as an archive
+    /// Export a container's file system as a tar archive
     Export(export::Args),
-    /// Make an image of a container's changes
+    /// Create an image from a container's changes
     Commit(commit::Args),
-    /// Stop containers: their stop signal, a pause, SIGKILL
+    /// Stop containers: send the stop signal, then SIGKILL after a timeout
     Stop(stop::Args),
-    /// Stop containers that run, and start them all
+    /// Restart running containers, and start stopped ones
     Restart(stop::Args),
     /// Send a signal to running containers
     Kill(kill::Args),
-    /// Let the processes of containers stand still
+    /// Pause all processes in containers
     Pause(pause::Args),
-    /// Let paused containers go on
+    /// Resume paused containers
     Unpause(pause::Args),
-    /// Wait until containers have ended, and print their exit codes
+    /// Wait for containers to exit, then print their exit codes
     Wait(wait::Args),
-    /// Give a container another name
+    /// Rename a container
     Rename(rename::Args),
-    /// Change what containers may use, at once
+    /// Change the resource limits or restart policy of containers, with immediate effect
     Update(Box<update::Args>),
-    /// Show everything about containers, as JSON
+    /// Show details of containers as JSON
     Inspect(inspect::Args),
-    /// Show the processes of a running container
+    /// List the processes of a running container
     Top(top::Args),
-    /// Show which ports of the host lead to a container
+    /// List the published ports of a container
     Port(port::Args),
-    /// Let ports of this machine lead into a container, wherever it runs
+    /// Forward local ports to a container, on whichever node it runs
     PortForward(forward::Args),
-    /// Show what happens to containers, as it happens
+    /// Stream container events in real time
     Events(events::Args),
-    /// Remove all containers that do not run
+    /// Remove all stopped containers
     Prune(prune::Args),
     /// Remove containers
     #[command(visible_alias = "remove")]

@@ -15,22 +15,22 @@ const LONGEST: usize = 1 << 20;
 /// Which lines, and what is shown with each.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Which {
-    /// Go on with what is written from now on
+    /// Keep streaming new log output
     #[arg(long, short = 'f')]
     pub(super) follow: bool,
-    /// Only the last lines, or all
+    /// Number of lines to show from the end of the log, or all (the default)
     #[arg(long, short = 'n', value_name = "LINES", value_parser = tail, allow_negative_numbers = true, default_value = "all", hide_default_value = true)]
     pub(super) tail: Tail,
-    /// Only lines from then on: how long ago (10m), a time, or seconds since 1970
+    /// Show logs since this time: a duration (10m), a timestamp or Unix time in seconds
     #[arg(long, value_name = "WHEN", value_parser = moment::when)]
     pub(super) since: Option<u64>,
-    /// Only lines up to then
+    /// Show logs up to this time: a duration (10m), a timestamp or Unix time in seconds
     #[arg(long, value_name = "WHEN", value_parser = moment::when)]
     pub(super) until: Option<u64>,
-    /// Show when each line was written
+    /// Show a timestamp on each line
     #[arg(long, short = 't')]
     pub(super) timestamps: bool,
-    /// Show the labels and variables that --log-opt chose
+    /// Show the labels and environment variables selected with --log-opt
     #[arg(long)]
     pub(super) details: bool,
 }

@@ -9,11 +9,12 @@ use proto::v1;
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Logs")]
 pub struct Logging {
-    /// Log driver: local (the default), json-file or none; for containers also journald, syslog, gelf, fluentd, awslogs,
-    /// gcplogs or splunk
+    /// Log driver: local (the default), json-file or none; standalone containers also support journald,
+    /// syslog, gelf, fluentd, awslogs, gcplogs and splunk
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
-    /// An option of that: max-size, max-file, compress, mode, max-buffer-size, labels, labels-regex, env, env-regex, tag
+    /// Set a log driver option, such as max-size, max-file, compress, mode, max-buffer-size, labels,
+    /// labels-regex, env, env-regex or tag
     #[arg(long, value_name = "NAME=VALUE", value_parser = option)]
     log_opt: Vec<(String, String)>,
 }

@@ -31,23 +31,23 @@ pub(super) const RETRY: Duration = Duration::from_millis(200);
 /// The exit code of a program that SIGKILL ended.
 const KILLED: i32 = 137;
 
-/// Be the terminal of a running container again
+/// Attach to the standard input, output and error of a running container
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Do not send standard input
+    /// Do not attach standard input
     #[arg(long)]
     no_stdin: bool,
-    /// Pass signals on; without it Ctrl-C leaves and the container goes on
+    /// Forward signals to the container; if false, Ctrl-C detaches and leaves the container running
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true)]
     #[arg(default_missing_value = "true", action = clap::ArgAction::Set)]
     sig_proxy: bool,
-    /// Keys that leave a terminal
+    /// Key sequence that detaches from the container's terminal
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: Keys,
-    /// CONTAINER is the id of a process that `container exec` started
+    /// Treat CONTAINER as the ID of a process started by `container exec`
     #[arg(long)]
     exec: bool,
-    /// Id, unique beginning of it, or name
+    /// Container name, ID or unique ID prefix
     pub(super) container: String,
 }
 

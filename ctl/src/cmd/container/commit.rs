@@ -9,20 +9,20 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output;
 
-/// Make an image of a container's changes
+/// Create an image from a container's changes
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Who made it
+    /// Author of the new image
     #[arg(long, short = 'a', default_value = "", hide_default_value = true)]
     author: String,
-    /// Change the image's configuration by an instruction: CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME
-    /// or WORKDIR
+    /// Apply a Dockerfile instruction to the new image: CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, ONBUILD, USER,
+    /// VOLUME or WORKDIR
     #[arg(long, short = 'c', value_name = "INSTRUCTION")]
     change: Vec<String>,
-    /// What it is for
+    /// Commit message for the new image
     #[arg(long, short = 'm', default_value = "", hide_default_value = true)]
     message: String,
-    /// Hold the container still while its files are read
+    /// Pause the container during the commit
     #[arg(
         long,
         short = 'p',
@@ -33,9 +33,9 @@ pub struct Args {
         require_equals = true
     )]
     pause: bool,
-    /// Name or id of the container
+    /// Container name or ID
     container: String,
-    /// Name of the image
+    /// Name for the new image
     image: String,
 }
 

@@ -25,21 +25,21 @@ pub(super) use outward::{pass_on, refuse_terminal};
 
 type Files = ContainerFilesClient<Host>;
 
-/// Copy files between a container and this machine
+/// Copy files between a container and the local machine
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Keep owners and groups
+    /// Preserve file owners and groups
     #[arg(long, short = 'a')]
     archive: bool,
-    /// Copy what a link at SOURCE leads to, not the link
+    /// If SOURCE is a symbolic link, copy its target instead of the link
     #[arg(long, short = 'L')]
     follow_link: bool,
-    /// Say nothing when it succeeds
+    /// Do not print progress or a summary
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// CONTAINER:PATH, a path of this machine, or - for an archive on standard input
+    /// Copy from CONTAINER:PATH, a local path, or - for a tar archive on standard input
     source: OsString,
-    /// CONTAINER:PATH, a path of this machine, or - for an archive on standard output
+    /// Copy to CONTAINER:PATH, a local path, or - for a tar archive on standard output
     destination: OsString,
 }
 

@@ -12,12 +12,12 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output::{self, Format};
 
-/// Show what a container changed in its files
+/// List the files that a container has added, changed or deleted
 ///
-/// A: added, C: changed, D: deleted. What lies in volumes is not part of it.
+/// A: added, C: changed, D: deleted. Files in volumes are not included.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or id of the container
+    /// Container name or ID
     pub(super) container: String,
 }
 

@@ -14,19 +14,20 @@ use crate::output::rows::{self, EventRow};
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Format};
 
-/// Show what happens, as it happens
+/// Stream events in real time
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also what has happened since: how long ago (10m), a time, or seconds since 1970
+    /// Include past events since this time: a duration (10m), a timestamp or Unix time in seconds
     #[arg(long, value_name = "WHEN", value_parser = moment::when)]
     since: Option<u64>,
-    /// End at this time, which may have passed
+    /// Stop at this time, which may be in the past
     #[arg(long, value_name = "WHEN", value_parser = moment::when)]
     until: Option<u64>,
-    /// Only these: container, daemon, event, image, label, network, scope, type, volume (KEY=VALUE)
+    /// Filter events by container, daemon, event, image, label, network, scope, type or volume (KEY=VALUE)
     #[arg(long, short = 'f', value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
-    /// json, or a template with Docker's names, such as '{{.Type}} {{.Action}} {{.Actor.Attributes.name}}'
+    /// Output format: json, or a Go template with Docker's field names such as '{{.Type}} {{.Action}}
+    /// {{.Actor.Attributes.name}}'
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

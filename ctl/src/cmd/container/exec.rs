@@ -29,37 +29,38 @@ use crate::{output, terminal};
 
 type Client = ExecClient<Host>;
 
-/// Run a program in a running container
+/// Run a command in a running container
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Keep standard input open
     #[arg(long, short = 'i')]
     interactive: bool,
-    /// Give it a terminal
+    /// Allocate a pseudo-terminal (TTY)
     #[arg(long, short = 't')]
     tty: bool,
-    /// Print the id of the process and do not wait
+    /// Run the command in the background and print its exec ID
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Set a variable: NAME=VALUE
+    /// Set an environment variable: NAME=VALUE
     #[arg(long, short = 'e', value_name = "VARIABLE", value_parser = super::options::notation::env)]
     env: Vec<String>,
-    /// Set the variables in this file, one NAME=VALUE in a line
+    /// Read environment variables from a file, one NAME=VALUE per line
     #[arg(long, value_name = "FILE")]
     env_file: Vec<std::path::PathBuf>,
-    /// Run as this user: UID[:GID] or a name of the container
+    /// Run as this user: UID[:GID], or a user name defined in the container
     #[arg(long, short = 'u', default_value = "", hide_default_value = true)]
     user: String,
-    /// Start in this directory
+    /// Working directory inside the container
     #[arg(long, short = 'w', default_value = "", hide_default_value = true)]
     workdir: String,
-    /// Give it every capability in the container, and no system call filter
+    /// Give the command all capabilities inside the container and disable seccomp
     #[arg(long)]
     privileged: bool,
-    /// Keys that leave a terminal
+    /// Key sequence that detaches from the container's terminal
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: Keys,
-    /// Name, id or unique beginning of the id, then program and arguments: what follows the name is not read as an option
+    /// Container name, ID or unique ID prefix, then the command and its arguments; options after the
+    /// container go to the command
     #[arg(value_names = ["CONTAINER", "COMMAND"], num_args = 2.., required = true, trailing_var_arg = true)]
     pub(super) container: Vec<String>,
 }

@@ -14,13 +14,13 @@ use crate::cli::Global;
 use crate::error::{CommandError, Kind};
 use crate::output;
 
-/// Write a container's files as an archive
+/// Export a container's file system as a tar archive
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Write to this file instead of standard output (also -o)
     #[arg(long, short = 'f', value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Name or id of the container
+    /// Container name or ID
     pub(super) container: String,
 }
 

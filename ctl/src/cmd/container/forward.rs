@@ -19,15 +19,15 @@ use crate::output;
 /// The most bytes in one message.
 const PIECE: usize = 32 * 1024;
 
-/// Let ports of this machine lead into a container until Ctrl-C
+/// Forward local ports to a container until Ctrl-C
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Listen on this address of this machine
+    /// Local address to listen on
     #[arg(long, default_value = "127.0.0.1")]
     address: std::net::IpAddr,
-    /// Name or id of the container, or a task such as web.1
+    /// Container name or ID, or a task name such as web.1
     pub(super) container: String,
-    /// [LOCAL:]PORT; a LOCAL of 0 chooses a free one
+    /// Ports to forward: [LOCAL:]PORT; a LOCAL of 0 picks a free port
     #[arg(required = true, value_name = "PORT", value_parser = ports)]
     ports: Vec<(u16, u16)>,
 }

@@ -11,13 +11,13 @@ use crate::client::Node;
 use crate::error::CommandError;
 use crate::output::shape::{self, Shape};
 
-/// Show everything about containers, as JSON
+/// Show details of containers as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also how much they have written: looks at every file
+    /// Include the size of each container's writable layer (scans every file)
     #[arg(long, short = 's')]
     size: bool,
-    /// json, or a template for each container, such as '{{.State.Status}}'
+    /// Output format: json, or a Go template applied to each container, such as '{{.State.Status}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
     /// Which containers.

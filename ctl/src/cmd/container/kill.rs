@@ -11,7 +11,7 @@ use crate::error::CommandError;
 /// Send a signal to running containers
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or number of the signal
+    /// Signal to send, by name or number
     #[arg(long, short = 's', default_value = "KILL")]
     signal: String,
     /// Which containers.

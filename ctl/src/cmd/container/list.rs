@@ -14,29 +14,30 @@ use crate::output::shape::{self, Shape};
 /// List containers
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also those that do not run
+    /// Include containers that are not running
     #[arg(long, short = 'a')]
     all: bool,
-    /// Only ids
+    /// Print only IDs
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Only the newest so many, running or not
+    /// Show only this many of the newest containers, running or not
     #[arg(long, short = 'n', value_name = "COUNT", value_parser = count, default_value = "0")]
     #[arg(hide_default_value = true)]
     last: u32,
-    /// Only the newest, running or not
+    /// Show only the newest container, running or not
     #[arg(long, short = 'l', conflicts_with = "last")]
     latest: bool,
-    /// Also how much each has written: looks at every file
+    /// Show the size of each container's writable layer (scans every file)
     #[arg(long, short = 's')]
     size: bool,
-    /// Show ids and commands in full
+    /// Do not truncate IDs and commands
     #[arg(long)]
     no_trunc: bool,
-    /// Only those with name, id, label, status, ancestor, publish, volume, health ... (KEY=VALUE)
+    /// Filter by name, id, label, status, ancestor, publish, volume, health and more (KEY=VALUE)
     #[arg(long, short = 'f', value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
-    /// table, json, a template with Docker's names such as '{{.ID}} {{.Names}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.ID}} {{.Names}}', or
+    /// table TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

@@ -10,13 +10,13 @@ use crate::cmd::lines::{Joiner, JsonLine, Which};
 use crate::error::CommandError;
 use crate::output::{self, Format};
 
-/// Print what a container wrote
+/// Show the logs of a container
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Which lines.
     #[command(flatten)]
     which: Which,
-    /// Name or id of the container
+    /// Container name or ID
     pub(super) container: String,
 }
 

@@ -33,25 +33,26 @@ use crate::output;
 /// What a new container is to be.
 #[derive(Debug, clap::Args)]
 pub(super) struct Options {
-    /// Name of the container; one is made if it has none
+    /// Name of the container; generated if omitted
     #[arg(long, default_value = "", hide_default_value = true)]
     name: String,
-    /// Remove the container when it has ended
+    /// Remove the container when it exits
     #[arg(long)]
     pub(super) rm: bool,
-    /// When to fetch the image
+    /// When to pull the image
     #[arg(long, value_enum, default_value_t = Pull::Missing)]
     pull: Pull,
-    /// Do not show how the image is fetched
+    /// Do not show pull progress
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Run the image for this platform, such as linux/arm64; a foreign one needs an emulator on the host
+    /// Run the image for this platform, such as linux/arm64; a non-native platform needs an emulator on the
+    /// host
     #[arg(long, value_name = "OS/ARCHITECTURE")]
     platform: Option<String>,
-    /// Show only this of what it writes, or send it standard input: stdin, stdout or stderr
+    /// Attach only to the given streams: stdin, stdout or stderr
     #[arg(long, short = 'a', value_name = "STREAM", ignore_case = true)]
     pub(super) attach: Vec<Stream>,
-    /// Write the container's id to this file, which must not exist
+    /// Write the container ID to this file, which must not exist
     #[arg(long, value_name = "FILE")]
     cidfile: Option<PathBuf>,
     /// Print help
@@ -93,7 +94,8 @@ pub(super) struct Options {
     /// Where its output goes.
     #[command(flatten)]
     logging: crate::cmd::logging::Logging,
-    /// The image, then program and arguments instead of its own: what follows the image's name is not read as an option
+    /// Image, then an optional command and arguments that replace its default command; options after the
+    /// image go to the command
     #[arg(value_names = ["IMAGE", "COMMAND"], num_args = 1.., required = true, trailing_var_arg = true)]
     #[arg(help_heading = "Arguments")]
     image: Vec<String>,

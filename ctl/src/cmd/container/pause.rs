@@ -8,7 +8,7 @@ use super::several::{Containers, each};
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// Let the processes of containers stand still, or go on
+/// Pause or resume all processes in containers
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Which containers.

@@ -8,12 +8,12 @@ use crate::cli::Global;
 use crate::error::{CommandError, Kind};
 use crate::output::{self, rows::PortRow};
 
-/// Show which ports of the host lead to a container
+/// List the published ports of a container
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or id of the container
+    /// Container name or ID
     pub(super) container: String,
-    /// Only those that lead to this port of it: PORT[/udp]
+    /// Show only the mappings of this container port: PORT[/udp]
     #[arg(value_parser = target)]
     port: Option<(u32, Protocol)>,
 }

@@ -12,10 +12,10 @@ use crate::error::CommandError;
 /// Remove containers
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Kill those that still run
+    /// Kill and remove containers that are still running
     #[arg(long, short = 'f')]
     force: bool,
-    /// Also remove the volumes without a name that only they have
+    /// Also remove their anonymous volumes, unless another container uses them
     #[arg(long, short = 'v')]
     volumes: bool,
     /// What is known and not taken.

@@ -8,12 +8,12 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output;
 
-/// Give a container another name
+/// Rename a container
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or id of the container
+    /// Container name or ID
     container: String,
-    /// Its new name
+    /// New name for the container
     name: String,
 }
 

@@ -21,13 +21,13 @@ use crate::{output, terminal};
 #[derive(Debug, clap::Args)]
 #[command(disable_help_flag = true)]
 pub struct Args {
-    /// Print the id and do not wait
+    /// Run the container in the background and print its ID
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Keys that leave a terminal
+    /// Key sequence that detaches from the container's terminal
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: Keys,
-    /// Pass signals on; without it Ctrl-C leaves and the container goes on
+    /// Forward signals to the container; if false, Ctrl-C detaches and leaves the container running
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true)]
     #[arg(default_missing_value = "true", action = clap::ArgAction::Set)]
     sig_proxy: bool,

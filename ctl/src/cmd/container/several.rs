@@ -9,7 +9,7 @@ use crate::output;
 /// Names or ids of containers.
 #[derive(Debug, clap::Args)]
 pub(super) struct Containers {
-    /// Names, ids or unique beginnings of ids of containers
+    /// Container names, IDs or unique ID prefixes
     #[arg(required = true, value_name = "CONTAINER")]
     pub(super) containers: Vec<String>,
 }

@@ -12,16 +12,16 @@ use super::several::{Containers, each};
 use crate::cli::Global;
 use crate::error::{CommandError, Kind};
 
-/// Start containers that do not run
+/// Start stopped containers
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Print what it writes, and exit with its exit code
+    /// Attach to the container's output and exit with its exit code
     #[arg(long, short = 'a')]
     attach: bool,
-    /// Also send it standard input
+    /// Attach to the container's standard input as well as its output
     #[arg(long, short = 'i')]
     interactive: bool,
-    /// Keys that leave a terminal
+    /// Key sequence that detaches from the container's terminal
     #[arg(long, value_name = "KEYS", default_value = "ctrl-p,ctrl-q")]
     detach_keys: Keys,
     /// What is known and not taken.

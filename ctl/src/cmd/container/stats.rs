@@ -19,22 +19,23 @@ const ROUND: Duration = Duration::from_secs(1);
 /// A rate needs two looks; so long between them when only one answer is wanted.
 const GLANCE: Duration = Duration::from_millis(500);
 
-/// Show what running containers use
+/// Show live resource usage of running containers
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also containers that do not run
+    /// Include containers that are not running
     #[arg(long, short = 'a')]
     all: bool,
-    /// Look once, and end
+    /// Print one sample and exit
     #[arg(long)]
     no_stream: bool,
-    /// Show whole ids
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
-    /// table, json, a template with Docker's names such as '{{.Name}} {{.CPUPerc}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.Name}} {{.CPUPerc}}',
+    /// or table TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
-    /// Only these: names, ids, or the beginning of ids
+    /// Show only these containers: names, IDs or ID prefixes
     containers: Vec<String>,
 }
 

@@ -8,10 +8,11 @@ use super::several::{Containers, each};
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// Stop containers: their stop signal, a pause, SIGKILL
+/// Stop containers: send the stop signal, then SIGKILL after a timeout
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Seconds before SIGKILL, -1 for never (default: what the container was made with, or 10)
+    /// Seconds to wait before sending SIGKILL; -1 waits indefinitely (default: the container's
+    /// --stop-timeout, or 10)
     #[arg(
         long = "timeout",
         short = 't',
@@ -21,7 +22,7 @@ pub struct Args {
         allow_negative_numbers = true
     )]
     timeout: Option<i64>,
-    /// The first signal (default: what the container was made with, or TERM)
+    /// Signal to send first (default: the container's stop signal, or TERM)
     #[arg(long, short = 's', default_value = "", hide_default_value = true)]
     signal: String,
     /// Which containers.

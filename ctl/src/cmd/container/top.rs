@@ -8,12 +8,12 @@ use crate::cli::Global;
 use crate::error::{CommandError, Kind};
 use crate::output::{self, rows::ProcessRow};
 
-/// Show the processes of a running container, as the host numbers them
+/// List the processes of a running container, with their PIDs on the host
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or id of the container
+    /// Container name or ID
     pub(super) container: String,
-    /// Options of ps, which Docker takes: known, and refused.
+    /// Options for ps, as in Docker; not supported.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
     options: Vec<String>,
 }

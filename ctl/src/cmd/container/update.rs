@@ -11,49 +11,49 @@ use crate::cli::Global;
 use crate::cmd::service::spec;
 use crate::error::{CommandError, Kind};
 
-/// Change what containers may use, at once
+/// Change the resource limits or restart policy of containers, with immediate effect
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Memory limit, such as 64m; 0 for none
+    /// Memory limit, such as 64m; 0 for no limit
     #[arg(long, short = 'm', value_name = "SIZE", value_parser = spec::size)]
     memory: Option<u64>,
-    /// Memory and swap together, or -1 for no limit of swap
+    /// Limit on memory plus swap, or -1 for unlimited swap
     #[arg(long, value_name = "SIZE", value_parser = notation::size_or_unlimited, allow_hyphen_values = true)]
     memory_swap: Option<i64>,
-    /// What it keeps when memory is short; 0 for nothing
+    /// Soft memory limit: the amount the container keeps when the host is low on memory; 0 for none
     #[arg(long, value_name = "SIZE", value_parser = spec::size)]
     memory_reservation: Option<u64>,
-    /// Processors, such as 0.5
+    /// CPU limit in cores, such as 0.5
     #[arg(long, value_name = "CORES", value_parser = spec::cpus)]
     cpus: Option<u64>,
-    /// Weight beside other containers; 0 for the ordinary 1024
+    /// CPU weight relative to other containers; 0 for the default, 1024
     #[arg(long, short = 'c', value_name = "WEIGHT")]
     cpu_shares: Option<u64>,
-    /// Length of a period, in microseconds
+    /// Length of the period for --cpu-quota, in microseconds
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_period: Option<u64>,
-    /// Processor time in each period, in microseconds; -1 for no limit
+    /// CPU time allowed per --cpu-period, in microseconds; -1 for no limit
     #[arg(long, value_name = "MICROSECONDS", allow_hyphen_values = true)]
     cpu_quota: Option<i64>,
-    /// Microseconds in each period for processes of real-time priority; 0 for none (cgroup version 1)
+    /// CPU time allowed for real-time processes per --cpu-rt-period, in microseconds; 0 for none (cgroup v1)
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_rt_runtime: Option<u64>,
-    /// Length of that period; 0 for the default, 1000000
+    /// Length of the period for --cpu-rt-runtime, in microseconds; 0 for the default, 1000000
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_rt_period: Option<u64>,
-    /// Weight of its disk accesses, 10 to 1000; 0 for the ordinary one
+    /// Block I/O weight relative to other containers, 10 to 1000; 0 for the default
     #[arg(long, value_name = "WEIGHT")]
     blkio_weight: Option<u32>,
-    /// Processors it may run on, such as 0-3,7
+    /// CPUs the container may run on, such as 0-3,7
     #[arg(long, value_name = "LIST")]
     cpuset_cpus: Option<String>,
-    /// Memory nodes it may use
+    /// NUMA memory nodes the container may use
     #[arg(long, value_name = "LIST")]
     cpuset_mems: Option<String>,
-    /// Most processes and threads; -1 for no limit, 0 for the default
+    /// Maximum number of processes and threads; -1 for no limit, 0 for the default
     #[arg(long, value_name = "COUNT", allow_hyphen_values = true)]
     pids_limit: Option<i64>,
-    /// Start it again when it has ended: no, on-failure[:TIMES], always, unless-stopped
+    /// Restart policy for when the container exits: no, on-failure[:TIMES], always or unless-stopped
     #[arg(long, value_name = "POLICY")]
     restart: Option<String>,
     /// What is known and not taken.

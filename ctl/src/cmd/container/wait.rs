@@ -9,7 +9,7 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output;
 
-/// Wait until containers have ended, and print their exit codes
+/// Wait for containers to exit, then print their exit codes
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Which containers.

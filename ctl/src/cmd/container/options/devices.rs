@@ -9,14 +9,14 @@ use crate::error::{CommandError, Kind};
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Devices")]
 pub(super) struct Devices {
-    /// A device of the host, or a directory of them: PATH[:PATH IN THE CONTAINER][:rwm]; or, by its CDI name,
+    /// Add a host device or a directory of devices: PATH[:PATH IN THE CONTAINER][:rwm], or a CDI device:
     /// VENDOR/CLASS=NAME
     #[arg(long, value_name = "DEVICE")]
     device: Vec<String>,
-    /// Allow devices by number, such as "c 10:200 rwm"
+    /// Add a device cgroup rule that allows devices by number, such as "c 10:200 rwm"
     #[arg(long, value_name = "RULE")]
     device_cgroup_rule: Vec<String>,
-    /// Graphics processors: all, a number, or device=ID
+    /// GPUs to add to the container: all, a count, or device=ID
     #[arg(long, value_name = "GPUS", allow_hyphen_values = true)]
     gpus: Option<String>,
 }

@@ -14,19 +14,20 @@ const MOST: usize = 64;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Network")]
 pub(super) struct Endpoints {
-    /// A network it is on, or none, host or container:NAME; name=NETWORK,alias=NAME,ip=ADDRESS,... says how it is
+    /// Connect to a network, or use the mode none, host or container:NAME; long form:
+    /// name=NETWORK,alias=NAME,ip=ADDRESS,...
     #[arg(long, visible_alias = "net", value_name = "NETWORK", value_parser = network)]
     network: Vec<EndpointSpec>,
-    /// A further name by which others on the network find it
+    /// Add a DNS alias for the container on the network
     #[arg(long, visible_alias = "net-alias", value_name = "NAME")]
     network_alias: Vec<String>,
-    /// A fixed address
+    /// Static IPv4 address of the container
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<Ipv4Addr>,
-    /// A fixed address of IPv6
+    /// Static IPv6 address of the container
     #[arg(long, value_name = "ADDRESS")]
     ip6: Option<Ipv6Addr>,
-    /// A fixed hardware address, such as 02:42:ac:11:00:02
+    /// Static MAC address of the container, such as 02:42:ac:11:00:02
     #[arg(long, value_name = "ADDRESS", default_value = "", hide_default_value = true)]
     mac_address: String,
 }

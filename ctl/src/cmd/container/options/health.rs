@@ -11,25 +11,25 @@ use crate::error::CommandError;
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Health")]
 pub(in crate::cmd) struct Checks {
-    /// Check its health with this line of shell
+    /// Shell command to run as the health check
     #[arg(long, value_name = "LINE", conflicts_with = "no_healthcheck")]
     health_cmd: Option<String>,
-    /// Between two checks (default 30s)
+    /// Time between health checks (default 30s)
     #[arg(long, value_name = "TIME", value_parser = notation::duration)]
     health_interval: Option<Duration>,
-    /// When a check that has not ended has failed (default 30s)
+    /// Timeout for each health check (default 30s)
     #[arg(long, value_name = "TIME", value_parser = notation::duration)]
     health_timeout: Option<Duration>,
-    /// So many failures in a row make it unhealthy (default 3)
+    /// Consecutive failed health checks after which the container is unhealthy (default 3)
     #[arg(long, value_name = "NUMBER")]
     health_retries: Option<u32>,
-    /// How long after its start failures do not count (default 0s)
+    /// Time after the container starts during which failed health checks do not count (default 0s)
     #[arg(long, value_name = "TIME", value_parser = notation::duration)]
     health_start_period: Option<Duration>,
-    /// Between two checks within the start period (default 5s)
+    /// Time between health checks during the start period (default 5s)
     #[arg(long, value_name = "TIME", value_parser = notation::duration)]
     health_start_interval: Option<Duration>,
-    /// Do not check its health, whatever the image says
+    /// Disable health checks, even if the image defines one
     #[arg(long)]
     no_healthcheck: bool,
 }
@@ -41,7 +41,7 @@ pub(super) struct Health {
     /// The checks.
     #[command(flatten)]
     checks: Checks,
-    /// End it when it is unhealthy, and let --restart bring it back
+    /// Stop the container when it becomes unhealthy, so that the --restart policy restarts it
     #[arg(long, conflicts_with = "no_healthcheck")]
     restart_unhealthy: bool,
 }

@@ -17,22 +17,22 @@ use crate::output;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Mounts")]
 pub(super) struct Mounts {
-    /// Mount a volume or a path of the host: [SOURCE:]TARGET[:OPTIONS]
+    /// Mount a volume or bind-mount a host path: [SOURCE:]TARGET[:OPTIONS]
     #[arg(long, short = 'v', value_name = "VOLUME")]
     volume: Vec<String>,
-    /// Mount something: type=bind|volume|tmpfs|image,source=...,target=...[,readonly]...
+    /// Add a mount: type=bind|volume|tmpfs|image,source=...,target=...[,readonly]...
     #[arg(long, value_name = "MOUNT")]
     mount: Vec<String>,
-    /// Mount a file system in memory: TARGET[:OPTIONS]
+    /// Mount a tmpfs (in-memory file system): TARGET[:OPTIONS]
     #[arg(long, value_name = "TARGET")]
     tmpfs: Vec<String>,
-    /// Mount what another container has mounted: CONTAINER[:ro]
+    /// Mount the volumes of another container: CONTAINER[:ro]
     #[arg(long, value_name = "CONTAINER")]
     volumes_from: Vec<String>,
-    /// Driver of the volumes that --volume makes; local is the only one
+    /// Driver for volumes created by --volume; only local is supported
     #[arg(long, value_name = "DRIVER", default_value = "", hide_default_value = true)]
     volume_driver: String,
-    /// Take write access from the container's root file system
+    /// Make the container's root file system read-only
     #[arg(long)]
     read_only: bool,
 }

@@ -8,20 +8,21 @@ use crate::error::CommandError;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Namespaces")]
 pub(super) struct Namespaces {
-    /// host: see the processes of the host; container:NAME: those of another container, with its users
+    /// PID namespace: host to see the host's processes, or container:NAME to share another container's
+    /// processes and user namespace
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     pid: String,
-    /// private, none (no /dev/shm), shareable, host or container:NAME
+    /// IPC namespace: private, none (no /dev/shm), shareable, host or container:NAME
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     ipc: String,
-    /// host: have the name of the host
+    /// UTS namespace: host to share the host's hostname
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     uts: String,
-    /// private or host
+    /// Cgroup namespace: private or host
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     cgroupns: String,
-    /// private (default, but with --network host), container:NAME: users count as those of another container; host:
-    /// root in the container is root on the host
+    /// User namespace: private (the default, except with --network host), container:NAME to share another
+    /// container's user IDs, or host to make root in the container root on the host
     #[arg(long, value_name = "MODE", default_value = "", hide_default_value = true)]
     userns: String,
 }

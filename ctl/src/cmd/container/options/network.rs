@@ -10,31 +10,31 @@ use crate::error::CommandError;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Network")]
 pub(super) struct Network {
-    /// Publish a port on this host: [[ADDRESS:]PUBLISHED:]TARGET[/udp], or ranges of them
+    /// Publish a port or port range on the host: [[ADDRESS:]PUBLISHED:]TARGET[/udp]
     #[arg(long, short = 'p', value_name = "PORTS", value_parser = publish::read)]
     publish: Vec<PublishedPort>,
-    /// Publish every exposed port on a free port of this host
+    /// Publish all exposed ports on free host ports
     #[arg(long, short = 'P')]
     publish_all: bool,
-    /// A port that it serves, beside those of its image: PORT[/udp]
+    /// Expose a port in addition to those that the image exposes: PORT[/udp]
     #[arg(long, value_name = "PORT")]
     expose: Vec<String>,
-    /// Host name of the container
+    /// Hostname of the container
     #[arg(long, short = 'h', default_value = "", hide_default_value = true)]
     hostname: String,
     /// NIS domain name of the container
     #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
     domainname: String,
-    /// Add a line to /etc/hosts: NAME:ADDRESS, where host-gateway is this host
+    /// Add an entry to /etc/hosts: NAME:ADDRESS; the address host-gateway stands for the host
     #[arg(long, value_name = "HOST", value_parser = notation::extra_host)]
     add_host: Vec<String>,
-    /// Ask this name server instead of the host's
+    /// Use this DNS server instead of the host's
     #[arg(long, value_name = "ADDRESS")]
     dns: Vec<std::net::IpAddr>,
-    /// Search this domain instead of the host's; . searches none
+    /// Use this DNS search domain instead of the host's; "." for none
     #[arg(long, value_name = "DOMAIN")]
     dns_search: Vec<String>,
-    /// Option of the resolver
+    /// Add a DNS resolver option to /etc/resolv.conf
     #[arg(long, value_name = "OPTION", visible_alias = "dns-opt")]
     dns_option: Vec<String>,
 }

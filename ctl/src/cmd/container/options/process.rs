@@ -12,48 +12,48 @@ use crate::terminal;
 
 /// What runs in the container.
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Program")]
+#[command(next_help_heading = "Process")]
 pub(in crate::cmd::container) struct Process {
     /// Keep standard input open
     #[arg(long, short = 'i')]
     pub(in crate::cmd::container) interactive: bool,
-    /// Give it a terminal
+    /// Allocate a pseudo-terminal (TTY)
     #[arg(long, short = 't')]
     pub(in crate::cmd::container) tty: bool,
-    /// Set a variable: NAME=VALUE
+    /// Set an environment variable: NAME=VALUE
     #[arg(long, short = 'e', value_name = "VARIABLE", value_parser = notation::env)]
     env: Vec<String>,
-    /// Set the variables that a file lists, one a line
+    /// Read environment variables from a file, one per line
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
-    /// Run as this user: UID[:GID] or a name of the image
+    /// Run as this user: UID[:GID], or a user name defined in the image
     #[arg(long, short = 'u', default_value = "", hide_default_value = true)]
     user: String,
-    /// Add the program to a group: a name of the image, or a number
+    /// Add a supplementary group: a GID, or a group name defined in the image
     #[arg(long, value_name = "GROUP")]
     group_add: Vec<String>,
-    /// Start in this directory
+    /// Working directory inside the container
     #[arg(long, short = 'w', default_value = "", hide_default_value = true)]
     workdir: String,
-    /// Run this program instead of the image's entrypoint
+    /// Override the image's entrypoint
     #[arg(long)]
     entrypoint: Option<String>,
-    /// The signal that asks it to end (default: the image's, else SIGTERM)
+    /// Signal that stops the container (default: the image's stop signal, or SIGTERM)
     #[arg(long, value_name = "SIGNAL", default_value = "", hide_default_value = true)]
     stop_signal: String,
-    /// How long it may take to end before it is killed (default 10); -1 for as long as it likes
+    /// Seconds to wait for the container to stop before killing it (default 10); -1 waits indefinitely
     #[arg(long, value_name = "SECONDS", value_parser = notation::grace, allow_hyphen_values = true)]
     stop_timeout: Option<u32>,
-    /// Run a small process 1 that reaps what is left to it and passes signals on
+    /// Run an init process as PID 1 that reaps zombies and forwards signals
     #[arg(long)]
     init: bool,
     /// Set a label: KEY=VALUE
     #[arg(long, short = 'l', value_parser = spec::label)]
     label: Vec<(String, String)>,
-    /// Set the labels that a file lists, one a line
+    /// Read labels from a file, one per line
     #[arg(long, value_name = "FILE")]
     label_file: Vec<PathBuf>,
-    /// Note something for other tools: KEY=VALUE
+    /// Set an annotation for other tools to read: KEY=VALUE
     #[arg(long, value_parser = spec::label)]
     annotation: Vec<(String, String)>,
 }

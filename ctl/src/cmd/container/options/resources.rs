@@ -13,76 +13,77 @@ pub(super) struct Resources {
     /// Memory limit, such as 64m
     #[arg(long, short = 'm', value_name = "SIZE", value_parser = spec::size)]
     memory: Option<u64>,
-    /// Memory and swap together, or -1 for no limit; without it a limited container has no swap
+    /// Limit on memory plus swap, or -1 for unlimited swap; by default a container with a memory limit gets
+    /// no swap
     #[arg(long, value_name = "SIZE", value_parser = notation::size_or_unlimited, allow_hyphen_values = true)]
     memory_swap: Option<i64>,
-    /// What it keeps when memory is short
+    /// Soft memory limit: the amount the container keeps when the host is low on memory
     #[arg(long, value_name = "SIZE", value_parser = spec::size)]
     memory_reservation: Option<u64>,
-    /// How eagerly its memory is swapped out, 0 to 100 (cgroup version 1)
+    /// Swappiness of the container's memory, 0 to 100 (cgroup v1)
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     memory_swappiness: Option<i64>,
-    /// Let it wait for memory instead of killing it (cgroup version 1)
+    /// Disable the OOM killer, so that the container waits for memory instead (cgroup v1)
     #[arg(long)]
     oom_kill_disable: bool,
-    /// How eagerly it is killed when the host is out of memory, -1000 to 1000
+    /// Adjust the OOM score, -1000 to 1000; a higher score is killed first when the host is out of memory
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     oom_score_adj: Option<i32>,
-    /// Processors, such as 0.5
+    /// CPU limit in cores, such as 0.5
     #[arg(long, value_name = "CORES", value_parser = spec::cpus)]
     cpus: Option<u64>,
-    /// Weight beside other containers, 1024 for an ordinary one
+    /// CPU weight relative to other containers; the default weight is 1024
     #[arg(long, short = 'c', value_name = "WEIGHT")]
     cpu_shares: Option<u64>,
-    /// Length of a period, in microseconds
+    /// Length of the period for --cpu-quota, in microseconds
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_period: Option<u64>,
-    /// Processor time in each period, in microseconds
+    /// CPU time allowed per --cpu-period, in microseconds
     #[arg(long, value_name = "MICROSECONDS", allow_hyphen_values = true)]
     cpu_quota: Option<i64>,
-    /// Microseconds in each period for processes of real-time priority (cgroup version 1)
+    /// CPU time allowed for real-time processes per --cpu-rt-period, in microseconds (cgroup v1)
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_rt_runtime: Option<u64>,
-    /// Length of that period (default 1000000)
+    /// Length of the period for --cpu-rt-runtime, in microseconds (default 1000000)
     #[arg(long, value_name = "MICROSECONDS")]
     cpu_rt_period: Option<u64>,
-    /// Processors it may run on, such as 0-3,7
+    /// CPUs the container may run on, such as 0-3,7
     #[arg(long, value_name = "LIST", default_value = "", hide_default_value = true)]
     cpuset_cpus: String,
-    /// Memory nodes it may use
+    /// NUMA memory nodes the container may use
     #[arg(long, value_name = "LIST", default_value = "", hide_default_value = true)]
     cpuset_mems: String,
-    /// Most processes and threads (default half of what the host can have), or -1 for no limit
+    /// Maximum number of processes and threads, or -1 for no limit (default: half of the host's maximum)
     #[arg(long, value_name = "COUNT", allow_hyphen_values = true)]
     pids_limit: Option<i64>,
-    /// Weight of its disk accesses, 10 to 1000
+    /// Block I/O weight relative to other containers, 10 to 1000
     #[arg(long, value_name = "WEIGHT")]
     blkio_weight: Option<u32>,
-    /// The same for one disk
+    /// Block I/O weight for one device, 10 to 1000
     #[arg(long, value_name = "DEVICE:WEIGHT", value_parser = notation::device_number)]
     blkio_weight_device: Vec<DeviceValue>,
-    /// Bytes read from a disk per second
+    /// Limit reads from a device, in bytes per second
     #[arg(long, value_name = "DEVICE:SIZE", value_parser = notation::device_rate)]
     device_read_bps: Vec<DeviceValue>,
-    /// Bytes written to a disk per second
+    /// Limit writes to a device, in bytes per second
     #[arg(long, value_name = "DEVICE:SIZE", value_parser = notation::device_rate)]
     device_write_bps: Vec<DeviceValue>,
-    /// Reads from a disk per second
+    /// Limit reads from a device, in operations per second
     #[arg(long, value_name = "DEVICE:COUNT", value_parser = notation::device_number)]
     device_read_iops: Vec<DeviceValue>,
-    /// Writes to a disk per second
+    /// Limit writes to a device, in operations per second
     #[arg(long, value_name = "DEVICE:COUNT", value_parser = notation::device_number)]
     device_write_iops: Vec<DeviceValue>,
-    /// A limit of its processes: NAME=SOFT[:HARD]
+    /// Set a ulimit: NAME=SOFT[:HARD]
     #[arg(long, value_name = "LIMIT", value_parser = notation::ulimit)]
     ulimit: Vec<Ulimit>,
     /// Size of /dev/shm (default 64m)
     #[arg(long, value_name = "SIZE", value_parser = spec::size)]
     shm_size: Option<u64>,
-    /// size=SIZE: how much its root file system may grow by; needs project quotas
+    /// Limit the size of the container's writable layer: size=SIZE; requires project quotas
     #[arg(long, value_name = "OPTION", value_parser = notation::storage)]
     storage_opt: Option<u64>,
-    /// Make its cgroup below this one, an absolute path
+    /// Parent cgroup of the container, as an absolute path
     #[arg(long, value_name = "PATH", default_value = "", hide_default_value = true)]
     cgroup_parent: String,
 }

@@ -8,7 +8,7 @@ use crate::error::CommandError;
 #[derive(Debug, clap::Args)]
 #[command(next_help_heading = "Restarts")]
 pub(super) struct Restart {
-    /// Start it again when it has ended: no, on-failure[:TIMES], always, unless-stopped
+    /// Restart policy for when the container exits: no, on-failure[:TIMES], always or unless-stopped
     #[arg(long, value_name = "POLICY", default_value = "no", conflicts_with = "rm")]
     restart: String,
 }

@@ -7,21 +7,22 @@ use crate::error::{CommandError, Kind};
 
 /// Confinement.
 #[derive(Debug, clap::Args)]
-#[command(next_help_heading = "Confinement")]
+#[command(next_help_heading = "Security")]
 pub(super) struct Security {
-    /// Add a capability, or ALL
+    /// Add a Linux capability, or ALL
     #[arg(long, value_name = "CAPABILITY")]
     cap_add: Vec<String>,
-    /// Take a capability away, or ALL
+    /// Drop a Linux capability, or ALL
     #[arg(long, value_name = "CAPABILITY")]
     cap_drop: Vec<String>,
-    /// Confine it in nothing: all capabilities and devices, the host's users, no filter
+    /// Turn off isolation: all capabilities and devices, the host's user namespace, no seccomp filter
     #[arg(long)]
     privileged: bool,
-    /// no-new-privileges=false, seccomp=unconfined, seccomp=FILE or systempaths=unconfined
+    /// Set a security option: no-new-privileges=false, seccomp=unconfined, seccomp=FILE or
+    /// systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<String>,
-    /// Set a kernel parameter of its namespaces: NAME=VALUE
+    /// Set a namespaced kernel parameter (sysctl): NAME=VALUE
     #[arg(long, value_name = "NAME=VALUE", value_parser = spec::label)]
     sysctl: Vec<(String, String)>,
 }
