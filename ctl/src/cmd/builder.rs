@@ -11,22 +11,22 @@ use crate::cmd::service::spec::size;
 use crate::error::CommandError;
 use crate::output::{self, Row, time};
 
-/// The cache of builds
+/// Manage the build cache
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the steps that are kept, and what they take of the disk
+    /// List cached build steps and their disk usage
     Du,
-    /// Forget steps, and free what only they kept
+    /// Remove cached build steps and free the disk space that only they use
     Prune(PruneArgs),
 }
 
 /// Which steps are forgotten.
 #[derive(Debug, clap::Args)]
 pub struct PruneArgs {
-    /// Only those that no build has needed for so long, such as 24h
+    /// Remove only steps that no build has used for this long, such as 24h
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     unused_for: Option<u64>,
-    /// Keep so much of the latest ones
+    /// Keep up to this much of the most recent cache
     #[arg(long, value_name = "SIZE", value_parser = size)]
     keep: Option<u64>,
 }

@@ -28,34 +28,34 @@ use crate::error::CommandError;
 pub use list::Args as ListArgs;
 pub use remove::Args as RemoveArgs;
 
-/// Images on this host
+/// Manage images on this host
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Build an image from a Dockerfile
     Build(Box<build::Args>),
-    /// List the images
+    /// List images
     #[command(visible_alias = "list")]
     Ls(list::Args),
-    /// Fetch an image from its registry
+    /// Pull an image from a registry
     Pull(pull::Args),
-    /// Bring an image to the registry that its name says
+    /// Push an image to a registry
     Push(push::Args),
-    /// Show all there is to know about images
+    /// Show details of images as JSON
     Inspect(inspect::Args),
-    /// Show how an image was made
+    /// Show the build history of an image
     History(history::Args),
-    /// Give an image a further name
+    /// Add a tag to an image
     Tag(tag::Args),
-    /// Remove images, or names of images
+    /// Remove or untag images
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
-    /// Write images as an archive
+    /// Save images to a tar archive
     Save(save::Args),
-    /// Take images from an archive
+    /// Load images from a tar archive
     Load(load::Args),
-    /// Make an image of an archive of files
+    /// Create an image from a tar archive of a file system
     Import(import::Args),
-    /// Remove images that no container uses
+    /// Remove dangling images, or all unused images with --all
     Prune(prune::Args),
 }
 

@@ -16,7 +16,7 @@ use crate::output::{self, Format};
 /// How long a controller may take: the host's answer is there already.
 const PATIENCE: Duration = Duration::from_secs(2);
 
-/// Show what a host is, has and lacks
+/// Show system information about a host, including missing features
 #[derive(Debug, clap::Args)]
 pub struct Args {}
 

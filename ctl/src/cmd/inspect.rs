@@ -10,19 +10,19 @@ use crate::cli::Global;
 use crate::error::{CommandError, Kind};
 use crate::output::shape::{self, Shape};
 
-/// Show everything about containers, images, networks or volumes, as JSON
+/// Show details of containers, images, networks or volumes as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Only objects of this kind
+    /// Inspect only objects of this type
     #[arg(long = "type", value_enum, value_name = "KIND")]
     sort: Option<Sort>,
-    /// Also how much a container has written: looks at every file
+    /// Include the size of a container's writable layer (scans every file)
     #[arg(long, short = 's')]
     size: bool,
-    /// json, or a template for each object, such as '{{.State.Status}}'
+    /// Output format: json, or a Go template applied to each object, such as '{{.State.Status}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
-    /// Names or ids
+    /// Names or IDs of the objects
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
 }

@@ -18,15 +18,15 @@ const MAX_PASSWORD: u64 = 64 << 10;
 /// Who to be, and where.
 #[derive(Debug, clap::Args)]
 pub struct LoginArgs {
-    /// The registry [default: docker.io]
+    /// Registry address [default: docker.io]
     registry: Option<String>,
-    /// The user; asked for when missing
+    /// User name; prompted for if omitted
     #[arg(long, short)]
     username: Option<String>,
     /// Read the password from standard input
     #[arg(long, conflicts_with = "password", requires = "username")]
     password_stdin: bool,
-    /// The password; everybody on this machine may see it here
+    /// Password; visible to other users of this machine when given on the command line
     #[arg(long, short, hide = true, requires = "username")]
     password: Option<String>,
 }
@@ -34,7 +34,7 @@ pub struct LoginArgs {
 /// Where to be nobody again.
 #[derive(Debug, clap::Args)]
 pub struct LogoutArgs {
-    /// The registry [default: docker.io]
+    /// Registry address [default: docker.io]
     registry: Option<String>,
 }
 

@@ -16,7 +16,7 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output::rows::NetworkRow;
 
-/// Networks of this host and of the cluster
+/// Manage the networks of this host and of the cluster
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Create a network
@@ -24,16 +24,16 @@ pub enum Command {
     /// List networks
     #[command(visible_alias = "list")]
     Ls(list::Args),
-    /// Show all there is to know about networks
+    /// Show details of networks as JSON
     Inspect(inspect::Args),
     /// Remove networks
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
-    /// Remove all networks that no container is on
+    /// Remove all unused networks
     Prune(prune::Args),
-    /// Put a container on one more network
+    /// Connect a container to a network
     Connect(Box<connect::Args>),
-    /// Take a container off a network
+    /// Disconnect a container from a network
     Disconnect(disconnect::Args),
 }
 

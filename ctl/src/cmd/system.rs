@@ -9,14 +9,14 @@ use std::process::ExitCode;
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// The disk of this host
+/// Show disk usage and remove unused data on this host
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Show what images, containers and volumes take of the disk
+    /// Show the disk usage of images, containers and volumes
     Df(df::Args),
-    /// Pass standard input and output on to the socket for Docker's clients; `docker -H ssh://HOST` runs it
+    /// Proxy standard input and output to the Docker API socket; used by `docker -H ssh://HOST`
     DialStdio,
-    /// Remove what is not used
+    /// Remove stopped containers, unused networks and dangling images
     Prune(prune::Args),
 }
 

@@ -16,7 +16,7 @@ use crate::client::Host;
 use crate::error::{CommandError, Kind};
 use crate::output::rows::VolumeRow;
 
-/// Volumes on this host
+/// Manage volumes on this host
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Create a volume
@@ -24,12 +24,12 @@ pub enum Command {
     /// List volumes
     #[command(visible_alias = "list")]
     Ls(list::Args),
-    /// Show all there is to know about volumes
+    /// Show details of volumes as JSON
     Inspect(inspect::Args),
-    /// Remove volumes and what is in them
+    /// Remove volumes and their data
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
-    /// Remove the anonymous volumes that no container has
+    /// Remove unused anonymous volumes
     Prune(prune::Args),
 }
 

@@ -10,22 +10,23 @@ use crate::output;
 use crate::output::rows::{HistoryRow, short_digest};
 use crate::output::shape::{self, Shape};
 
-/// Show how an image was made, the last step first
+/// Show the build history of an image, newest step first
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Print everything in full
+    /// Do not truncate the output
     #[arg(long)]
     no_trunc: bool,
-    /// Print the digests of layers only
+    /// Print only layer digests
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Of the variant for this platform instead of what is run on this host
+    /// Show the history for this platform instead of the host's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
-    /// table, json, a template with Docker's names such as '{{.CreatedBy}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.CreatedBy}}', or table
+    /// TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape, conflicts_with = "quiet")]
     format: Option<Shape>,
-    /// Name or id of the image
+    /// Image name or ID
     image: String,
 }
 

@@ -11,22 +11,22 @@ use crate::cli::Global;
 use crate::error::{CommandError, Kind};
 use crate::output;
 
-/// Make an image of an archive of files, as `container export` writes it, plain or compressed with gzip
+/// Create an image from a tar archive of a file system (plain or gzip), as written by `container export`
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Change the image's configuration by an instruction: CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, ONBUILD, USER, VOLUME
-    /// or WORKDIR
+    /// Apply a Dockerfile instruction to the new image: CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, ONBUILD, USER,
+    /// VOLUME or WORKDIR
     #[arg(long, short = 'c', value_name = "INSTRUCTION")]
     change: Vec<String>,
-    /// What it is for
+    /// Commit message for the new image
     #[arg(long, short = 'm', default_value = "", hide_default_value = true)]
     message: String,
-    /// What it is made for, if not for this host's platform
+    /// Platform of the new image (default: the host's)
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
-    /// The archive, - for standard input
+    /// Tar archive to import, or - for standard input
     file: PathBuf,
-    /// Name of the image
+    /// Name for the new image
     #[arg(default_value = "", hide_default_value = true)]
     image: String,
 }

@@ -11,16 +11,16 @@ use crate::client::Host;
 use crate::error::CommandError;
 use crate::output::shape::{self, Shape};
 
-/// Show all there is to know about images, as JSON
+/// Show details of images as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The variant for this platform instead of what is run on this host
+    /// Inspect the variant for this platform instead of the host's
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
-    /// json, or a template for each image, such as '{{.Config.Cmd}}'
+    /// Output format: json, or a Go template applied to each image, such as '{{.Config.Cmd}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
-    /// Names or ids of images
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
 }

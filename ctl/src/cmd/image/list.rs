@@ -12,28 +12,29 @@ use crate::output::rows::{DigestRow, ImageRow, VariantRow};
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Format};
 
-/// List the images
+/// List images
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Print ids only
+    /// Print only IDs
     #[arg(long, short = 'q', conflicts_with = "tree")]
     quiet: bool,
-    /// Print ids and names in full
+    /// Do not truncate IDs and names
     #[arg(long)]
     no_trunc: bool,
-    /// Also show the digest under which a registry has it
+    /// Show each image's registry digest
     #[arg(long)]
     digests: bool,
-    /// Show what each image consists of: its platforms, and what of them is here
+    /// Show each image's platforms as a tree, and which of them are available locally
     #[arg(long)]
     tree: bool,
-    /// Only those with: dangling=true, reference=PATTERN, label=KEY[=VALUE], before=IMAGE, since=IMAGE, until=24h
+    /// Filter by dangling=true, reference=PATTERN, label=KEY[=VALUE], before=IMAGE, since=IMAGE or until=24h
     #[arg(long, short = 'f', value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
-    /// table, json, a template with Docker's names such as '{{.Repository}}:{{.Tag}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as
+    /// '{{.Repository}}:{{.Tag}}', or table TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape, conflicts_with_all = ["tree", "quiet"])]
     format: Option<Shape>,
-    /// Only those of this name, or of names like this pattern
+    /// Show only images that match this name or pattern
     name: Option<String>,
 }
 

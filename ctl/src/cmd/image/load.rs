@@ -12,16 +12,16 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output::{self, Format, rows};
 
-/// Take images from an archive, as `save` and `docker save` write it, plain or compressed with gzip
+/// Load images from a tar archive (plain or gzip), as written by `save` or `docker save`
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Read this file instead of standard input
     #[arg(long, short = 'i', value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Only the variants for this platform
+    /// Load only the variants for this platform
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
-    /// Do not tell what is being unpacked
+    /// Do not show progress
     #[arg(long, short = 'q')]
     quiet: bool,
 }

@@ -11,16 +11,16 @@ use crate::error::{CommandError, Kind};
 use crate::output::{self, Format, rows, time};
 use crate::{moment, terminal};
 
-/// Remove images without a name that no container uses
+/// Remove dangling images: untagged images that no container uses
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also those with a name
+    /// Remove all unused images, including tagged ones
     #[arg(long, short = 'a')]
     all: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(long, short = 'f')]
     force: bool,
-    /// Only those built before (until=24h), with a label (label=KEY[=VALUE]) or without it (label!=...)
+    /// Filter by minimum age (until=24h), by label (label=KEY[=VALUE]) or by missing label (label!=...)
     #[arg(long, value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
 }

@@ -13,15 +13,15 @@ use crate::{credentials, output};
 /// What to pull, and how.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The image, for example localhost:5000/web:1
+    /// Image to pull, such as localhost:5000/web:1
     image: String,
-    /// Every tag that the registry has of the image; it is named without one
+    /// Pull all tags of the repository; give the image name without a tag
     #[arg(long, short)]
     all_tags: bool,
-    /// Not this host's platform but this one, such as linux/arm64
+    /// Pull for this platform instead of the host's, such as linux/arm64
     #[arg(long, value_name = "OS/ARCH[/VARIANT]", default_value = "", hide_default_value = true)]
     platform: String,
-    /// Show no progress, only the digest
+    /// Do not show progress; print only the digest
     #[arg(long, short)]
     quiet: bool,
 }

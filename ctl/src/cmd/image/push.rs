@@ -15,15 +15,15 @@ use crate::{cmd, credentials};
 /// What to push, and how.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The image; its name says to which registry, for example localhost:5000/web:1
+    /// Image to push; its name determines the registry, as in localhost:5000/web:1
     image: String,
-    /// Every tag of the repository that is here
+    /// Push all local tags of the repository
     #[arg(long, short)]
     all_tags: bool,
-    /// Of an index only what it has for this platform, such as linux/arm64
+    /// Push only this platform of a multi-platform image, such as linux/arm64
     #[arg(long, value_name = "OS/ARCH[/VARIANT]", default_value = "", hide_default_value = true)]
     platform: String,
-    /// Show no progress, only the digests
+    /// Do not show progress; print only the digests
     #[arg(long, short)]
     quiet: bool,
 }

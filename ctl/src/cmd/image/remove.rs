@@ -9,13 +9,13 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output::{self, Format};
 
-/// Remove images, or names of images: an image goes with its last name
+/// Remove or untag images; an image is removed along with its last tag
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// All names of an image at once, also of one that containers use, and do not mind what is not there
+    /// Remove images that have several tags, untag images that containers use, and ignore missing images
     #[arg(long, short = 'f')]
     force: bool,
-    /// Names or ids of images
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
 }

@@ -11,16 +11,16 @@ use crate::cli::Global;
 use crate::error::{CommandError, Kind};
 use crate::output;
 
-/// Write images as an archive: an OCI image layout that `docker load` reads, too
+/// Save images to a tar archive in OCI image layout, which `docker load` can also read
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Write to this file instead of standard output (also -o)
     #[arg(long, short = 'f', value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Only the variant for this platform
+    /// Save only the variant for this platform
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
-    /// Names or ids of images
+    /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
 }

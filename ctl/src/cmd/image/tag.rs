@@ -7,12 +7,12 @@ use proto::v1::TagImageRequest;
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// Give an image a further name; another image that has it loses it
+/// Add a tag to an image; if another image has that tag, the tag is moved
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or id of the image
+    /// Image name or ID
     image: String,
-    /// The further name
+    /// New name for the image, with an optional tag
     name: String,
 }
 

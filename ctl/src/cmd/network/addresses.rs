@@ -11,16 +11,16 @@ use crate::error::{CommandError, Kind};
 #[derive(Debug, Default, clap::Args)]
 #[command(next_help_heading = "Addresses")]
 pub(super) struct Addresses {
-    /// All of them, such as 10.5.0.0/16; without it a range that is free
+    /// Subnet in CIDR notation, such as 10.5.0.0/16 (default: a free range)
     #[arg(long, value_name = "RANGE")]
     subnet: Vec<IpNet>,
-    /// The host's; without it the first of the subnet
+    /// Gateway address, which the host takes (default: the first address of the subnet)
     #[arg(long, value_name = "ADDRESS")]
     gateway: Vec<IpAddr>,
-    /// The part of the subnet that containers get theirs from
+    /// Allocate container addresses from this part of the subnet
     #[arg(long, value_name = "RANGE")]
     ip_range: Vec<IpNet>,
-    /// One that no container gets: NAME=ADDRESS
+    /// Reserve an address so that no container gets it: NAME=ADDRESS
     #[arg(long, value_name = "NAME=ADDRESS", value_parser = reserved)]
     aux_address: Vec<(String, IpAddr)>,
 }

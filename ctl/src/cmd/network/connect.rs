@@ -10,19 +10,19 @@ use crate::cmd::container::refused::{LINK_LOCAL, List, Refusal, Refused, valued}
 use crate::cmd::volume::pair;
 use crate::error::CommandError;
 
-/// Put a container on one more network
+/// Connect a container to a network
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// A further name by which others on the network find it
+    /// Add a DNS alias for the container on the network
     #[arg(long, value_name = "NAME")]
     alias: Vec<String>,
-    /// A fixed address
+    /// Static IPv4 address of the container
     #[arg(long, value_name = "ADDRESS")]
     ip: Option<Ipv4Addr>,
-    /// A fixed address of IPv6
+    /// Static IPv6 address of the container
     #[arg(long, value_name = "ADDRESS")]
     ip6: Option<Ipv6Addr>,
-    /// The default route is by the network with the highest of these; 0 without it
+    /// Gateway priority: the network with the highest priority provides the default route (default 0)
     #[arg(
         long,
         value_name = "NUMBER",
@@ -31,15 +31,15 @@ pub struct Args {
         allow_negative_numbers = true
     )]
     gw_priority: i32,
-    /// An option of the driver: KEY=VALUE
+    /// Set a network driver option: KEY=VALUE
     #[arg(long, value_name = "OPTION", value_parser = pair)]
     driver_opt: Vec<(String, String)>,
     /// What is known and not taken.
     #[command(flatten)]
     refused: Refused<OfConnect>,
-    /// Name or id of the network
+    /// Network name or ID
     network: String,
-    /// Name or id of the container
+    /// Container name or ID
     container: String,
 }
 

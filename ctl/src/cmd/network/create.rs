@@ -15,28 +15,28 @@ use crate::output;
 /// Create a network
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Its name
+    /// Name for the new network
     name: String,
-    /// bridge or macvlan for this host, overlay for all hosts of the cluster
+    /// Network driver: bridge or macvlan for this host, overlay for the whole cluster
     #[arg(long, short = 'd', default_value = "bridge", value_name = "DRIVER")]
     driver: String,
-    /// Also addresses of IPv6
+    /// Enable IPv6
     #[arg(long)]
     ipv6: bool,
-    /// --ipv4=false: no addresses of IPv4
+    /// Enable IPv4 (the default); --ipv4=false disables it
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_value_t = true)]
     #[arg(default_missing_value = "true", action = clap::ArgAction::Set, hide_default_value = true)]
     ipv4: bool,
-    /// Nothing outside of it can be reached from it
+    /// Block traffic from the network to the outside
     #[arg(long)]
     internal: bool,
-    /// Of an overlay: containers outside of services may join, too
+    /// Allow standalone containers to connect to this overlay network
     #[arg(long)]
     attachable: bool,
-    /// Attach a label: KEY=VALUE
+    /// Set a label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = pair)]
     label: Vec<(String, String)>,
-    /// An option of the driver (or -o), such as com.docker.network.driver.mtu=1400, parent=eth0 or encrypted
+    /// Set a driver option (also -o), such as com.docker.network.driver.mtu=1400, parent=eth0 or encrypted
     #[arg(long, value_name = "OPTION", value_parser = pair)]
     opt: Vec<(String, String)>,
     /// Its addresses.

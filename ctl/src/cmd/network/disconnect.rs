@@ -7,15 +7,15 @@ use proto::v1::DisconnectNetworkRequest;
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// Take a container off a network
+/// Disconnect a container from a network
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also when the container is not there any more
+    /// Disconnect even if the container no longer exists
     #[arg(long, short = 'f')]
     force: bool,
-    /// Name or id of the network
+    /// Network name or ID
     network: String,
-    /// Name or id of the container
+    /// Container name or ID
     container: String,
 }
 

@@ -7,13 +7,14 @@ use crate::error::CommandError;
 use crate::output::rows::NetworkRow;
 use crate::output::shape::{self, Shape};
 
-/// Show all there is to know about networks, as JSON
+/// Show details of networks as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Names or ids of networks
+    /// Network names or IDs
     #[arg(required = true)]
     networks: Vec<String>,
-    /// json, or a template for each network, such as '{{range .IPAM.Config}}{{.Subnet}}{{end}}'
+    /// Output format: json, or a Go template applied to each network, such as '{{range
+    /// .IPAM.Config}}{{.Subnet}}{{end}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

@@ -11,16 +11,17 @@ use crate::output::{self, rows::NetworkRow};
 /// List networks
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Only ids
+    /// Print only IDs
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Show ids in full
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
-    /// Only those with: dangling, driver, id, label, name, scope, type (KEY=VALUE)
+    /// Filter by dangling, driver, id, label, name, scope or type (KEY=VALUE)
     #[arg(long, short = 'f', value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
-    /// table, json, a template with Docker's names such as '{{.Name}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.Name}}', or table
+    /// TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

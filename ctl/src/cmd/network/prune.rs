@@ -11,13 +11,13 @@ use crate::error::{CommandError, Kind};
 use crate::output::{self, Format};
 use crate::terminal;
 
-/// Remove all networks that no container is on
+/// Remove all unused networks
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(long, short = 'f')]
     force: bool,
-    /// Only those made before (until=24h), with a label (label=KEY[=VALUE]) or without it (label!=...)
+    /// Filter by minimum age (until=24h), by label (label=KEY[=VALUE]) or by missing label (label!=...)
     #[arg(long, value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
 }

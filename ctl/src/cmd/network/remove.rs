@@ -13,10 +13,10 @@ use crate::output;
 /// Remove networks
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Do not mind networks that are not there
+    /// Ignore networks that do not exist
     #[arg(long, short = 'f')]
     force: bool,
-    /// Names or ids of networks
+    /// Network names or IDs
     #[arg(required = true)]
     networks: Vec<String>,
 }

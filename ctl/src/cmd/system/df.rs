@@ -11,13 +11,14 @@ use crate::output::rows::{ContainerSpaceRow, ImageSpaceRow, SpaceRow, VolumeSpac
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Format};
 
-/// Show what images, containers and volumes take of the disk
+/// Show the disk usage of images, containers and volumes
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Each image, container and volume
+    /// Show the disk usage of each image, container and volume
     #[arg(long, short = 'v')]
     verbose: bool,
-    /// table, json, a template with Docker's names such as '{{.Type}} {{.Size}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.Type}} {{.Size}}', or
+    /// table TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape, conflicts_with = "verbose")]
     format: Option<Shape>,
 }

@@ -15,19 +15,19 @@ use crate::error::{CommandError, Kind};
 use crate::output::{self, Format, rows};
 use crate::terminal;
 
-/// Remove containers that do not run, and networks and images that no container uses
+/// Remove stopped containers, unused networks and dangling images
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also images with a name
+    /// Remove all unused images, including tagged ones
     #[arg(long, short = 'a')]
     all: bool,
-    /// Also anonymous volumes that no container has
+    /// Also remove unused anonymous volumes
     #[arg(long)]
     volumes: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(long, short = 'f')]
     force: bool,
-    /// Only what was made before (until=24h), or has a label (label=KEY[=VALUE]) or has it not (label!=...)
+    /// Filter by minimum age (until=24h), by label (label=KEY[=VALUE]) or by missing label (label!=...)
     #[arg(long, value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
 }

@@ -11,15 +11,15 @@ use crate::output;
 /// Create a volume
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Its name; without one a name is made, and the volume is anonymous
+    /// Name for the new volume; if omitted, the volume is anonymous and gets a generated name
     name: Option<String>,
-    /// What provides it; local is the only driver
+    /// Volume driver; only local is supported
     #[arg(long, short = 'd', default_value = "local", value_name = "DRIVER")]
     driver: String,
-    /// Attach a label: KEY=VALUE
+    /// Set a label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = super::pair)]
     label: Vec<(String, String)>,
-    /// An option of the driver: type=, device=, o= as `mount` has them, or size=
+    /// Set a driver option: type=, device= and o= as for `mount`, or size=
     #[arg(long, visible_alias = "option", value_name = "OPTION", value_parser = super::pair)]
     opt: Vec<(String, String)>,
 }

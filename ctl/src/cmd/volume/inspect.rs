@@ -9,13 +9,13 @@ use crate::error::CommandError;
 use crate::output::rows::VolumeRow;
 use crate::output::shape::{self, Shape};
 
-/// Show all there is to know about volumes, as JSON
+/// Show details of volumes as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Names of volumes
+    /// Volume names
     #[arg(required = true)]
     volumes: Vec<String>,
-    /// json, or a template for each volume, such as '{{.Mountpoint}}'
+    /// Output format: json, or a Go template applied to each volume, such as '{{.Mountpoint}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

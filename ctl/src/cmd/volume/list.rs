@@ -12,13 +12,14 @@ use crate::output::{self, rows::VolumeRow};
 /// List volumes
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Print names only
+    /// Print only names
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Only those with: dangling=true, driver=NAME, label=KEY[=VALUE], name=PART
+    /// Filter by dangling=true, driver=NAME, label=KEY[=VALUE] or name=SUBSTRING
     #[arg(long, short = 'f', value_name = "FILTER", value_parser = filter)]
     filter: Vec<Filter>,
-    /// table, json, a template with Docker's names such as '{{.Name}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.Name}}', or table
+    /// TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

@@ -9,13 +9,13 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output;
 
-/// Remove the anonymous volumes that no container has
+/// Remove unused anonymous volumes
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also those with a name that somebody chose
+    /// Remove all unused volumes, including named ones
     #[arg(long, short = 'a')]
     all: bool,
-    /// Do not ask
+    /// Do not prompt for confirmation
     #[arg(long, short = 'f')]
     force: bool,
 }

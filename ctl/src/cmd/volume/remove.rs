@@ -9,13 +9,13 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output;
 
-/// Remove volumes and what is in them
+/// Remove volumes and their data
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Do not mind volumes that are not there
+    /// Ignore volumes that do not exist
     #[arg(long, short = 'f')]
     force: bool,
-    /// Names of volumes
+    /// Volume names
     #[arg(required = true)]
     volumes: Vec<String>,
 }

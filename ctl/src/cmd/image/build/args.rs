@@ -7,10 +7,11 @@ use crate::cmd::service::spec::size;
 /// Build an image from a Dockerfile
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The build context: a directory, a Git repository, or a tar archive or Dockerfile by URL or on standard input
+    /// The build context: a directory, a Git repository, or a tar archive or Dockerfile by URL or on standard
+    /// input
     #[arg(value_name = "PATH|URL|-")]
     pub(super) path: String,
-    /// A name for the image; may be repeated
+    /// Name and optional tag for the image; may be repeated
     #[arg(long, short, value_name = "NAME[:TAG]")]
     pub(super) tag: Vec<String>,
     /// The Dockerfile, or - for standard input [default: PATH/Dockerfile]
@@ -19,7 +20,7 @@ pub struct Args {
     /// The stage to build [default: the last one]
     #[arg(long, value_name = "STAGE")]
     pub(super) target: Option<String>,
-    /// Set an ARG; without a value, to that of the environment variable
+    /// Set a build argument (ARG); without a value, it is taken from the environment variable of that name
     #[arg(long, value_name = "NAME[=VALUE]")]
     pub(super) build_arg: Vec<String>,
     /// Add a named context: a directory, a URL, docker-image://IMAGE or oci-layout://DIRECTORY[:TAG]
@@ -28,7 +29,7 @@ pub struct Args {
     /// Add a label to the image
     #[arg(long, value_name = "NAME=VALUE")]
     pub(super) label: Vec<String>,
-    /// Add an annotation to the image's manifest, or with index: to its index
+    /// Add an annotation to the image's manifest, or to its index with the prefix "index:"
     #[arg(long, value_name = "[LEVEL:]NAME=VALUE")]
     pub(super) annotation: Vec<String>,
     /// Build for these platforms, such as linux/amd64,linux/arm64
@@ -46,7 +47,8 @@ pub struct Args {
     /// Import a cache: IMAGE, type=registry,ref=IMAGE or type=local,src=DIRECTORY
     #[arg(long, value_name = "SOURCE")]
     pub(super) cache_from: Vec<String>,
-    /// Export the cache: type=inline, type=registry,ref=IMAGE or type=local,dest=DIRECTORY; mode=max includes all stages
+    /// Export the cache: type=inline, type=registry,ref=IMAGE or type=local,dest=DIRECTORY; mode=max includes
+    /// all stages
     #[arg(long, value_name = "DESTINATION")]
     pub(super) cache_to: Vec<String>,
     /// Write the result to a directory, or as type=local|tar|oci|docker,dest=PATH; -o and --output work too
@@ -67,10 +69,10 @@ pub struct Args {
     /// Attach an attestation: type=provenance or type=sbom, with its options
     #[arg(long, value_name = "OPTIONS")]
     pub(super) attest: Vec<String>,
-    /// Offer a secret to RUN --mount=type=secret
+    /// Make a secret available to RUN --mount=type=secret
     #[arg(long, value_name = "id=ID[,src=FILE|,env=NAME]")]
     pub(super) secret: Vec<String>,
-    /// Offer an SSH agent to RUN --mount=type=ssh
+    /// Make an SSH agent available to RUN --mount=type=ssh
     #[arg(long, value_name = "default|ID=SOCKET")]
     pub(super) ssh: Vec<String>,
     /// Let RUN use security.insecure, network.host or device[=NAME]
@@ -100,19 +102,19 @@ pub struct Args {
     /// List the Dockerfile's arguments (outline) or stages (targets) instead of building it
     #[arg(long, value_name = "METHOD", value_parser = ["build", "check", "outline", "targets"])]
     pub(super) call: Option<String>,
-    /// Build on a node of the cluster that has room
+    /// Build on a cluster node that has free capacity
     #[arg(long)]
     pub(super) cluster: bool,
-    /// Write the image id to this file
+    /// Write the image ID to this file
     #[arg(long, value_name = "FILE")]
     pub(super) iidfile: Option<PathBuf>,
     /// Write the image's digest and descriptor to this file, as JSON
     #[arg(long, value_name = "FILE")]
     pub(super) metadata_file: Option<PathBuf>,
-    /// How to show the progress; plain shows all output of RUN
+    /// Style of the progress output; plain shows all output of RUN
     #[arg(long, value_enum, value_name = "STYLE", default_value_t = Style::Auto)]
     pub(super) progress: Style,
-    /// Print only the image id
+    /// Print only the image ID
     #[arg(long, short)]
     pub(super) quiet: bool,
     /// Ignored: the containers of a build are always removed
