@@ -13,7 +13,7 @@ use clap::{Arg, ArgAction, ArgMatches, CommandFactory, Parser, Subcommand};
 use crate::cmd;
 use crate::output::Format;
 
-/// Drive a Roadstead cluster, or the containers of one host.
+/// Manage a Roadstead cluster, or the containers on a single host.
 #[derive(Debug, Parser)]
 #[command(name = "ctl", version, propagate_version = true, max_term_width = 100)]
 pub struct Cli {
@@ -31,14 +31,14 @@ pub struct Global {
     /// Use this context instead of the current one (or set ROADSTEAD_CONTEXT)
     #[arg(long, global = true, env = "ROADSTEAD_CONTEXT", hide_env = true, value_name = "NAME")]
     pub context: Option<String>,
-    /// Talk to the agent behind this socket, whatever the context says (or set ROADSTEAD_AGENT)
+    /// Connect to the agent at this socket, overriding the context (or set ROADSTEAD_AGENT)
     #[arg(long, global = true, env = "ROADSTEAD_AGENT", hide_env = true, value_name = "SOCKET")]
     pub agent_socket: Option<std::path::PathBuf>,
-    /// How to print data: table for people, json for programs
+    /// Output format: table or json
     #[arg(long, short = 'o', global = true, value_enum, value_name = "FORMAT", default_value_t = Format::Table)]
     #[arg(hide_possible_values = true)]
     pub output: Format,
-    /// Be content with what any controller knows, also while there is no leader
+    /// Allow stale reads from any controller; works even without a leader
     #[arg(long, global = true)]
     pub stale: bool,
     /// Set by [`OnHost`]: the node whose agent is meant.
@@ -49,7 +49,7 @@ pub struct Global {
 /// A group of commands for one host: this one, or a node of the cluster.
 #[derive(Debug, clap::Args)]
 pub struct OnHost<C: Subcommand> {
-    /// On this node of the cluster instead of on this host
+    /// Run the command on this cluster node instead of the local host
     #[arg(long, global = true, value_name = "NODE", conflicts_with = "agent_socket")]
     node: Option<String>,
     /// What to do there.
@@ -68,7 +68,7 @@ impl<C: Subcommand> OnHost<C> {
 /// One command for one host, in short.
 #[derive(Debug, clap::Args)]
 pub struct Short<A: clap::Args> {
-    /// On this node of the cluster instead of on this host
+    /// Run the command on this cluster node instead of the local host
     #[arg(long, value_name = "NODE", conflicts_with = "agent_socket")]
     node: Option<String>,
     /// Its own arguments.
@@ -196,76 +196,76 @@ fn with_values(command: clap::Command) -> clap::Command {
 /// The groups of commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Start a one-node cluster on this machine and keep it until Ctrl-C
+    /// Run a single-node development cluster on this machine until Ctrl-C
     Dev(cmd::dev::Args),
-    /// Services: sets of containers that the cluster keeps running
+    /// Manage services: sets of containers that the cluster keeps running
     #[command(subcommand)]
     Service(cmd::service::Command),
-    /// Nodes: the hosts of the cluster
+    /// Manage the nodes of the cluster
     #[command(subcommand)]
     Node(cmd::node::Command),
-    /// Controllers: those who keep the state of the cluster
+    /// Manage controllers, which store the cluster state (like Swarm managers)
     #[command(subcommand)]
     Controller(cmd::controller::Command),
-    /// Secrets: small files for the tasks of services that nobody else can read
+    /// Manage secrets: small confidential files that only a service's tasks can read
     #[command(subcommand)]
     Secret(cmd::secret::Command),
-    /// Configs: small files for the tasks of services
+    /// Manage configs: small configuration files for a service's tasks
     #[command(subcommand)]
     Config(cmd::secret::Command),
-    /// People and programs that may use the cluster
+    /// Manage users and their access to the cluster
     #[command(subcommand)]
     User(cmd::user::Command),
-    /// What people did to the cluster
+    /// Show the audit log of the cluster
     #[command(subcommand)]
     Audit(cmd::audit::Command),
-    /// The cluster itself
+    /// Manage the cluster: settings, join tokens, backups and certificates
     #[command(subcommand)]
     Cluster(cmd::cluster::Command),
-    /// The clusters that ctl knows, and which it talks to
+    /// Manage contexts, which select the cluster that ctl connects to
     #[command(subcommand)]
     Context(cmd::context::Command),
-    /// Single containers on this host, or on a node
+    /// Manage standalone containers on this host or on a node
     Container(OnHost<cmd::container::Command>),
-    /// Images on this host, or on a node
+    /// Manage images on this host or on a node
     Image(OnHost<cmd::image::Command>),
-    /// Volumes on this host, or on a node
+    /// Manage volumes on this host or on a node
     Volume(OnHost<cmd::volume::Command>),
-    /// Networks on this host, or on a node
+    /// Manage networks on this host or on a node
     Network(OnHost<cmd::network::Command>),
-    /// What builds keep for the next one, on this host or on a node
+    /// Manage the build cache on this host or on a node
     Builder(OnHost<cmd::builder::Command>),
-    /// The disk of this host, or of a node
+    /// Show disk usage and remove unused data on this host or on a node
     System(OnHost<cmd::system::Command>),
-    /// Run a program in a new container (container run)
+    /// Run a command in a new container (container run)
     Run(Box<Short<cmd::container::RunArgs>>),
-    /// Run a program in a running container (container exec)
+    /// Run a command in a running container (container exec)
     Exec(Box<Short<cmd::container::ExecArgs>>),
     /// List containers (container ls)
     Ps(Short<cmd::container::ListArgs>),
-    /// Print what a container wrote (container logs)
+    /// Show the logs of a container (container logs)
     Logs(Short<cmd::container::LogsArgs>),
     /// List images (image ls)
     Images(Short<cmd::image::ListArgs>),
-    /// Fetch an image from its registry (image pull)
+    /// Pull an image from a registry (image pull)
     Pull(Short<cmd::image::PullArgs>),
     /// Remove images (image rm)
     Rmi(Short<cmd::image::RemoveArgs>),
-    /// Show what happens on a host, as it happens
+    /// Stream events from a host in real time
     Events(Short<cmd::container::EventsArgs>),
-    /// Show everything about containers, images, networks or volumes
+    /// Show details of containers, images, networks or volumes
     Inspect(Short<cmd::inspect::Args>),
-    /// Show what a host is, has and lacks
+    /// Show system information about a host, including missing features
     Info(Short<cmd::info::Args>),
-    /// Show the versions of ctl, of the agent and of the controller
+    /// Show the versions of ctl, the agent and the controller
     Version(Short<cmd::version::Args>),
-    /// Bring an image to its registry (image push)
+    /// Push an image to a registry (image push)
     Push(Short<cmd::image::PushArgs>),
-    /// Try credentials for a registry, and keep them
+    /// Log in to a registry and save the credentials
     Login(Short<cmd::login::LoginArgs>),
-    /// Forget the credentials for a registry
+    /// Log out of a registry and remove the saved credentials
     Logout(cmd::login::LogoutArgs),
-    /// Print a completion script for a shell
+    /// Print a shell completion script
     Completion(cmd::completion::Args),
 }
 

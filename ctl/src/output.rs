@@ -21,9 +21,9 @@ static LOST: OnceLock<String> = OnceLock::new();
 /// How data is printed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Format {
-    /// Columns for people
+    /// Human-readable table
     Table,
-    /// JSON for programs
+    /// Machine-readable JSON
     Json,
 }
 

@@ -10,15 +10,15 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output::{self, Row, time};
 
-/// What people did to the cluster
+/// Show the audit log of the cluster
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List what was done, the newest first
+    /// List audit log entries, newest first
     Ls {
-        /// Only what this user did
+        /// Show only the actions of this user
         #[arg(long, value_name = "NAME", default_value = "", hide_default_value = true)]
         user: String,
-        /// At most so many entries
+        /// Maximum number of entries to show
         #[arg(long, short = 'n', value_name = "COUNT", default_value_t = 100)]
         limit: u32,
     },

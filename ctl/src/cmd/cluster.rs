@@ -17,35 +17,35 @@ use crate::cmd::container::options::notation;
 use crate::error::CommandError;
 use crate::output::{self, Format, Row, time};
 
-/// The cluster itself
+/// Manage the cluster: settings, join tokens, backups and certificates
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Show the cluster
+    /// Show information about the cluster
     Info,
-    /// Write the state and the keys of the cluster into an encrypted file
+    /// Back up the cluster's state and keys to an encrypted file
     Backup(backup::Args),
-    /// Make a token with which an agent or a controller joins
+    /// Create a join token for an agent or a controller
     Token {
-        /// What joins with it: agent or controller
+        /// Role of the host that joins with the token
         #[arg(long, default_value = "agent", value_parser = ["agent", "controller"])]
         role: String,
-        /// How long it is valid, in seconds
+        /// Seconds until the token expires
         #[arg(long, default_value_t = 3600, value_name = "SECONDS")]
         ttl: u64,
     },
-    /// Change how the cluster is run
+    /// Change the cluster's settings
     Update(Changes),
-    /// Show the key that a starting controller needs when the cluster's keys are locked
+    /// Show the unlock key that controllers need at startup when autolock is enabled
     UnlockKey {
-        /// Put a new one in its place
+        /// Replace the unlock key with a new one
         #[arg(long)]
         rotate: bool,
     },
-    /// Show the root certificate, and how far its replacement is
+    /// Show the root certificate and the progress of its rotation
     Root,
-    /// Replace the root certificate, and wait until all nodes that can be reached have followed
+    /// Rotate the root certificate and wait until all reachable nodes use the new one
     RotateRoot {
-        /// Do not wait
+        /// Do not wait for the rotation to finish
         #[arg(long, short = 'd')]
         detach: bool,
     },
@@ -55,13 +55,15 @@ pub enum Command {
 #[derive(Debug, clap::Args)]
 #[group(required = true, multiple = true)]
 pub struct Changes {
-    /// Replace the tasks of a node that gave no sign of life for so long: 3s to 300s (6s at first)
+    /// Reschedule a node's tasks after this long without a heartbeat: 3s to 300s (initially 6s)
     #[arg(long, value_name = "TIME", value_parser = crate::cmd::service::spec::seconds)]
     lost_after: Option<u32>,
-    /// Let a node that was away come back without a new token for so long: 1h to 10 years, such as 2160h or 90d (90d at first)
+    /// How long a node may be offline and still rejoin without a new token: 1h to 10 years, such as 2160h or
+    /// 90d (initially 90d)
     #[arg(long, value_name = "TIME", value_parser = hours)]
     cert_expiry: Option<u32>,
-    /// Keep the cluster's keys encrypted on the controllers' disks, so that each needs a key from you when it starts
+    /// Encrypt the cluster's keys on the controllers' disks; each controller then needs the unlock key at
+    /// startup
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     autolock: Option<bool>,
 }

@@ -7,10 +7,10 @@ use clap_complete::Shell;
 use crate::error::CommandError;
 use crate::{complete, output};
 
-/// Print a completion script for a shell
+/// Print a shell completion script
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The shell
+    /// Shell to print the script for
     #[arg(value_enum)]
     shell: Shell,
 }

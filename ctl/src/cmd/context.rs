@@ -10,36 +10,36 @@ use crate::context::{Config, Context, path};
 use crate::error::{CommandError, Kind};
 use crate::output::{self, Row};
 
-/// The clusters that ctl knows
+/// Manage contexts, which select the cluster that ctl connects to
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Make a cluster known, and use it if it is the first
+    /// Create a context for a cluster; the first one becomes the current context
     Create(CreateArgs),
-    /// List the clusters that are known
+    /// List contexts
     Ls,
-    /// Print what points Docker's clients at this host's agent:  eval "$(ctl context docker-env)"
+    /// Print shell commands that point Docker clients at this host's agent: eval "$(ctl context docker-env)"
     DockerEnv,
-    /// Talk to this cluster from now on
+    /// Set the current context
     Use {
-        /// Its name here
+        /// Context name
         name: String,
     },
-    /// Forget a cluster; its certificates stay where they are
+    /// Remove a context; its certificate files are not deleted
     Rm {
-        /// Its name here
+        /// Context name
         name: String,
     },
 }
 
-/// Make a cluster known, and use it if it is the first
+/// Create a context for a cluster; the first one becomes the current context
 #[derive(Debug, clap::Args)]
 pub struct CreateArgs {
-    /// What to call it
+    /// Name for the new context
     name: String,
-    /// The certificates: a controller's admin/ directory, or what `ctl user create` has written
+    /// Directory with the certificates: a controller's admin/ directory, or the output of `ctl user create`
     #[arg(long, value_name = "DIRECTORY")]
     bundle: PathBuf,
-    /// A controller, HOST:PORT; give each, so that one may fail
+    /// Controller address, HOST:PORT; repeat for each controller to allow failover
     #[arg(long = "controller", value_name = "ADDRESS")]
     controllers: Vec<String>,
     /// Unix socket of an agent on this host

@@ -9,17 +9,17 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output::{self, Row, time};
 
-/// Controllers: those who keep the state of the cluster
+/// Manage controllers, which store the cluster state (like Swarm managers)
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the controllers
+    /// List controllers
     #[command(visible_alias = "list")]
     Ls,
-    /// Give a controller a vote, once it has caught up
+    /// Make a controller a voting member once it has caught up
     Promote(Which),
-    /// Take the vote of a controller; it keeps a copy of the state
+    /// Make a controller a non-voting member; it still keeps a copy of the cluster state
     Demote(Which),
-    /// Remove a controller for good
+    /// Permanently remove a controller from the cluster
     #[command(visible_alias = "remove")]
     Rm(Which),
 }
@@ -27,7 +27,7 @@ pub enum Command {
 /// One controller.
 #[derive(Debug, clap::Args)]
 pub struct Which {
-    /// Its number, or its name if no other has it
+    /// Controller number, or its name if that is unique
     controller: String,
 }
 

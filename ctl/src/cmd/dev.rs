@@ -23,31 +23,31 @@ use program::Program;
 const READY_WITHIN: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(25);
 
-/// Start a one-node cluster on this machine and keep it until Ctrl-C
+/// Run a single-node development cluster on this machine until Ctrl-C
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Where the cluster keeps its data
+    /// Directory for the cluster's data
     #[arg(long, value_name = "DIR", default_value = "/var/lib/roadstead/dev")]
     data_dir: std::path::PathBuf,
-    /// Begin with an empty data directory
+    /// Start with an empty data directory
     #[arg(long)]
     reset: bool,
-    /// Deploy the embedded demo service
+    /// Deploy the built-in demo service
     #[arg(long)]
     demo: bool,
     /// Port of the demo service
     #[arg(long, default_value_t = 8080, value_name = "PORT")]
     demo_port: u16,
-    /// Where the controller listens
+    /// Address that the controller listens on
     #[arg(long, default_value = "127.0.0.1:7443", value_name = "ADDRESS")]
     controller: std::net::SocketAddr,
-    /// Where the agent listens
+    /// Address that the agent listens on
     #[arg(long, default_value = "127.0.0.1:7444", value_name = "ADDRESS")]
     agent: std::net::SocketAddr,
-    /// Addresses of the containers
+    /// Subnet for containers
     #[arg(long, default_value = "10.213.0.0/16", value_name = "CIDR")]
     subnet: String,
-    /// Reach this registry over plain HTTP
+    /// Allow plain HTTP for this registry
     #[arg(long, value_name = "HOST:PORT")]
     insecure_registry: Vec<String>,
 }

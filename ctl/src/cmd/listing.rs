@@ -15,13 +15,14 @@ use crate::output::{self, Format};
 /// What is asked of a list.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub struct Listing {
-    /// Only some: name=PART, id=BEGINNING or label=KEY[=VALUE]
+    /// Filter by name=SUBSTRING, id=PREFIX or label=KEY[=VALUE]
     #[arg(long, short = 'f', value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
-    /// Only whole ids
+    /// Print only IDs, untruncated
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// table, json, a template with Docker's names such as '{{.Name}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.Name}}', or table
+    /// TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

@@ -14,36 +14,36 @@ use super::service::ps;
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// Nodes: the hosts of the cluster
+/// Manage the nodes of the cluster
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// List the nodes
+    /// List nodes
     #[command(visible_alias = "list")]
     Ls(Listing),
-    /// Show nodes as JSON, with their tasks
+    /// Show details of nodes and their tasks as JSON
     Inspect(inspect::Args),
-    /// Change labels and availability of nodes
+    /// Change the labels or availability of nodes
     Update(update::Args),
-    /// Move all tasks off a node, and wait until it has none
+    /// Move all tasks off a node and wait until it is empty
     Drain(drain::Args),
-    /// Give nodes no more tasks; those they have stay
+    /// Stop scheduling new tasks on nodes; existing tasks keep running
     Pause(update::Names),
-    /// Let nodes have tasks again
+    /// Resume scheduling tasks on paused or drained nodes
     Activate(update::Names),
-    /// List the tasks on nodes
+    /// List the tasks on one or more nodes
     Ps(PsArgs),
-    /// Forget nodes that are gone for good
+    /// Remove nodes that have permanently left the cluster
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
 }
 
-/// List the tasks on nodes
+/// List the tasks on one or more nodes
 #[derive(Debug, clap::Args)]
 pub struct PsArgs {
     /// Which of them.
     #[command(flatten)]
     which: ps::Which,
-    /// Their names or ids
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }

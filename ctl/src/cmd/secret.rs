@@ -22,46 +22,46 @@ use crate::output::{self, rows::FileRow};
 /// Secrets or configs of the cluster.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Keep a new one
+    /// Create a secret or config from a file or standard input
     Create(Create),
-    /// List them
+    /// List secrets or configs
     #[command(visible_alias = "list")]
     Ls(Listing),
-    /// Show them as JSON, with the value of a config; a secret's value is never shown
+    /// Show details as JSON, including a config's value; a secret's value is never shown
     Inspect(Inspect),
-    /// Give it a new value or labels; services that have its newest version are updated
+    /// Change the value or labels of a secret or config; services that use its latest version are updated
     Update {
         /// Add or change a label: KEY=VALUE
         #[arg(long, value_name = "LABEL", value_parser = label)]
         label_add: Vec<(String, String)>,
-        /// Take a label off
+        /// Remove a label
         #[arg(long, value_name = "KEY")]
         label_rm: Vec<String>,
-        /// Its name
+        /// Name of the secret or config
         name: String,
-        /// The file that holds its new value; "-" reads it from standard input
+        /// File containing the new value, or "-" for standard input
         file: Option<PathBuf>,
     },
-    /// Forget them, unless a service has them
+    /// Remove secrets or configs that no service uses
     Rm {
-        /// Their names
+        /// Names of the secrets or configs
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
 }
 
-/// Keep a new one
+/// Create a secret or config from a file or standard input
 #[derive(Debug, clap::Args)]
 pub struct Create {
-    /// Label: KEY=VALUE
+    /// Set a label: KEY=VALUE
     #[arg(long, short = 'l', value_name = "LABEL", value_parser = label)]
     label: Vec<(String, String)>,
-    /// Fill it in for each task: golang, for the templates of Go
+    /// Render the value as a template for each task; golang selects Go templates
     #[arg(long, value_name = "DRIVER", value_parser = ["golang"])]
     template_driver: Option<String>,
-    /// Its name
+    /// Name for the new secret or config
     name: String,
-    /// The file that holds its value; "-" reads it from standard input
+    /// File containing the value, or "-" for standard input (the default)
     #[arg(default_value = "-", hide_default_value = true)]
     file: PathBuf,
     /// What Docker knows beyond that.
@@ -69,13 +69,13 @@ pub struct Create {
     refused: Refused<OfFile>,
 }
 
-/// Show them as JSON, with the value of a config; a secret's value is never shown
+/// Show details as JSON, including a config's value; a secret's value is never shown
 #[derive(Debug, clap::Args)]
 pub struct Inspect {
-    /// NAME, or NAME:VERSION for the value of an earlier version
+    /// Secrets or configs to inspect: NAME, or NAME:VERSION for the value of an earlier version
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// json, or a template for each, such as '{{.Updated}}'
+    /// Output format: json, or a Go template applied to each secret or config, such as '{{.Updated}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
     /// What Docker knows beyond that.

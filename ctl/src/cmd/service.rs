@@ -33,36 +33,36 @@ use super::listing::Listing;
 use crate::cli::Global;
 use crate::error::CommandError;
 
-/// Services: sets of containers that the cluster keeps running
+/// Manage services: sets of containers that the cluster keeps running
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Create a service and wait until its tasks run
+    /// Create a service and wait until its tasks are running
     Create(Box<create::Args>),
-    /// Say why a service is as it is, node by node
+    /// Explain why a service's tasks are pending, and whether each node can run another
     Explain(explain::Args),
-    /// Show a service as JSON
+    /// Show details of a service as JSON
     Inspect(inspect::Args),
-    /// List the services
+    /// List services
     #[command(visible_alias = "list")]
     Ls(Listing),
-    /// Print what the tasks of a service write
+    /// Show the logs of a service's tasks
     Logs(logs::Args),
-    /// Show what an update would do, without doing it
+    /// Show what an update would do, without applying it (dry run)
     Plan(Box<plan::Args>),
     /// List the tasks of services
     Ps(ps::Args),
-    /// Move tasks to nodes that have fewer of them, such as those that joined lately
+    /// Even out a service's tasks across nodes, for example after new nodes have joined
     Rebalance(rebalance::Args),
-    /// List what a service ran and can return to
+    /// List the revisions that a service can be rolled back to
     Revisions(rollback::RevisionsArgs),
-    /// Return a service to what its tasks ran before
+    /// Roll back a service to an earlier revision
     Rollback(rollback::Args),
-    /// Remove services and wait until their tasks are gone
+    /// Remove services and wait until their tasks are removed
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
-    /// Set the number of tasks: NAME=REPLICAS
+    /// Set the number of replicas of services: NAME=REPLICAS
     Scale(scale::Args),
-    /// Change a service; its tasks are replaced one by one
+    /// Update a service, replacing its tasks in a rolling update
     Update(Box<update::Args>),
 }
 

@@ -20,77 +20,78 @@ use crate::context::Config;
 use crate::error::CommandError;
 use crate::output::{self, Row, time};
 
-/// People and programs that may use the cluster
+/// Manage users and their access to the cluster
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Make a user, and write what is needed to use the cluster as that user into a directory
+    /// Create a user and write their credentials to a directory
     Create {
-        /// viewer looks; operator also changes services, networks, secrets and configs; admin may do everything
+        /// Role of the user: viewer (read-only), operator (can also change services, networks, secrets and
+        /// configs) or admin (full access)
         #[arg(long, value_name = "ROLE", default_value = "viewer")]
         role: String,
-        /// Only these services may be changed: a name, or its beginning with a "*"
+        /// Allow the user to change only these services: a name, or a prefix followed by "*"
         #[arg(long = "service", value_name = "PATTERN")]
         services: Vec<String>,
-        /// What services may use of their hosts, as `ctl user allow` takes it
+        /// Allow the user's services this access to the host; see `ctl user allow` for the rules
         #[arg(long = "allow", value_name = "RULE")]
         allowed: Vec<String>,
-        /// Days until the certificate ends, at most 365
+        /// Days until the certificate expires, at most 365
         #[arg(long, default_value_t = 90, value_name = "DAYS")]
         days: u32,
-        /// The directory; it must not be there yet
+        /// Directory to write the credentials to; must not exist yet
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// The name: a-z, 0-9, "-", "_", "." and "@"
+        /// User name; may contain a-z, 0-9, "-", "_", "." and "@"
         name: String,
     },
-    /// List the users
+    /// List users
     Ls,
-    /// Give a user another role
+    /// Change the role of a user
     Role {
-        /// Only these services may be changed from now on; without this option there is no such limit
+        /// Allow the user to change only these services; omitting this option removes any such restriction
         #[arg(long = "service", value_name = "PATTERN")]
         services: Vec<String>,
-        /// The name
+        /// User name
         name: String,
-        /// viewer, operator or admin
+        /// New role: viewer, operator or admin
         role: String,
     },
-    /// Set what a user's services may use of their hosts, instead of what was allowed before
+    /// Set what access to the host a user's services may have, replacing the previous rules
     Allow {
-        /// The name
+        /// User name
         name: String,
-        /// mount=/srv/data, device=/dev/fuse, capability=NET_ADMIN, network=host, privileged; a "*" at the end stands for
-        /// anything, no rule for nothing
+        /// Rules such as mount=/srv/data, device=/dev/fuse, capability=NET_ADMIN, network=host or privileged;
+        /// a trailing "*" is a wildcard. With no rules, nothing is allowed
         #[arg(value_name = "RULE")]
         rules: Vec<String>,
     },
-    /// Show whether a user may change a service, and if not, why
+    /// Check whether a user may change a service, and show the reason if not
     Can {
-        /// The user's name
+        /// User name
         name: String,
-        /// The service's name
+        /// Service name
         service: String,
     },
-    /// Replace the keys of a user; those from before end at once
+    /// Replace a user's keys; the old ones are revoked immediately
     Rekey {
-        /// Days until the certificate ends, at most 365
+        /// Days until the certificate expires, at most 365
         #[arg(long, default_value_t = 90, value_name = "DAYS")]
         days: u32,
-        /// The directory; it must not be there yet
+        /// Directory to write the credentials to; must not exist yet
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// The name
+        /// User name
         name: String,
     },
-    /// Renew the certificate of the context in use, before it ends
+    /// Renew the certificate of the current context before it expires
     Renew {
-        /// Days until the new one ends, at most 365
+        /// Days until the new certificate expires, at most 365
         #[arg(long, default_value_t = 90, value_name = "DAYS")]
         days: u32,
     },
-    /// Remove users; their certificates end at once
+    /// Remove users; their certificates are revoked immediately
     Rm {
-        /// Their names
+        /// User names
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },

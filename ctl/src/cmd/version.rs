@@ -11,10 +11,10 @@ use crate::error::CommandError;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Row};
 
-/// Show the versions of ctl, of the agent and of the controller
+/// Show the versions of ctl, the agent and the controller
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// table, json, or a template with Docker's names such as '{{.Server.Version}}'
+    /// Output format: table, json, or a Go template with Docker's field names such as '{{.Server.Version}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }

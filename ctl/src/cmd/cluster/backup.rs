@@ -18,12 +18,12 @@ const NAME: (&str, &str) = ("cluster-", ".backup");
 /// Where to, and how it is encrypted.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The file to write; or a directory, for a new file in it that is named after the time
+    /// File to write, or a directory in which to create a timestamped file
     file: PathBuf,
-    /// Keep only so many backups in the directory, the newest
+    /// Keep only this many of the newest backups in the directory
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
     keep: Option<u16>,
-    /// A file that holds the passphrase; without it nobody can use the backup
+    /// File containing the passphrase; the backup cannot be restored without it
     #[arg(long, value_name = "FILE")]
     passphrase_file: PathBuf,
 }

@@ -13,19 +13,19 @@ use crate::output::{self, progress::Progress};
 /// Between two looks at what is left.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Move all tasks off a node, and wait until it has none
+/// Move all tasks off a node and wait until it is empty
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Show which tasks would move where, and do nothing
+    /// Dry run: show which tasks would move to which nodes, without moving them
     #[arg(long)]
     dry_run: bool,
-    /// Do not wait for the tasks
+    /// Do not wait for the tasks to move
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Give up waiting after this many seconds; the tasks go on moving
+    /// Timeout for waiting, in seconds; the drain continues after it expires
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     timeout: u64,
-    /// Its name or id
+    /// Node name or ID
     node: String,
 }
 

@@ -13,13 +13,13 @@ use crate::output;
 use crate::output::rows::{NodeRow, TaskRow};
 use crate::output::shape::{self, Shape};
 
-/// Show nodes as JSON, with their tasks
+/// Show details of nodes and their tasks as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Their names or ids
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
-    /// json, or a template for each node, such as '{{.Status}}'
+    /// Output format: json, or a Go template applied to each node, such as '{{.Status}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
     /// What Docker knows beyond that.

@@ -8,13 +8,13 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output;
 
-/// Forget nodes that are gone for good
+/// Remove nodes that have permanently left the cluster
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also nodes that are up: their tasks are ended, and made anew elsewhere
+    /// Remove nodes even if they are up; their tasks are stopped and rescheduled on other nodes
     #[arg(long, short = 'f')]
     force: bool,
-    /// Their names or ids
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }

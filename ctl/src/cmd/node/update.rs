@@ -13,11 +13,11 @@ use crate::output;
 /// What a node may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum May {
-    /// Take tasks
+    /// Accept new tasks
     Active,
-    /// Keep the tasks it has
+    /// Keep existing tasks, but accept no new ones
     Pause,
-    /// Have none
+    /// Move existing tasks to other nodes and accept no new ones
     Drain,
 }
 
@@ -31,10 +31,10 @@ impl From<May> for Availability {
     }
 }
 
-/// Change labels and availability of nodes
+/// Change the labels or availability of nodes
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// What they may do
+    /// Set whether tasks can be scheduled on the nodes
     #[arg(long, value_enum, value_name = "AVAILABILITY")]
     availability: Option<May>,
     /// What Docker knows beyond that.
@@ -46,7 +46,7 @@ pub struct Args {
     /// Remove a label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// Their names or ids
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }
@@ -54,7 +54,7 @@ pub struct Args {
 /// Nodes.
 #[derive(Debug, clap::Args)]
 pub struct Names {
-    /// Their names or ids
+    /// Node names or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
 }

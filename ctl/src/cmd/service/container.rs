@@ -15,43 +15,44 @@ use crate::error::{CommandError, Kind};
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Containers")]
 pub(super) struct Container {
-    /// Run this program instead of the image's entrypoint; its first arguments may follow, as in a shell
+    /// Override the image's entrypoint; may include arguments, quoted as in a shell
     #[arg(long, value_name = "PROGRAM", value_parser = spec::words)]
     entrypoint: Option<spec::Words>,
-    /// Run as this user: UID[:GID] or a name of the image
+    /// Run as this user: UID[:GID], or a user name defined in the image
     #[arg(long, short = 'u')]
     user: Option<String>,
-    /// Start in this directory
+    /// Working directory inside the container
     #[arg(long, short = 'w', value_name = "DIRECTORY")]
     workdir: Option<String>,
-    /// Host name of each container, such as db-{{.Task.Slot}}
+    /// Hostname of each container, such as db-{{.Task.Slot}}
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// The signal that asks it to end (default: the image's, else SIGTERM)
+    /// Signal that stops the container (default: the image's stop signal, or SIGTERM)
     #[arg(long, value_name = "SIGNAL")]
     stop_signal: Option<String>,
-    /// Between that signal and SIGKILL (default 10s)
+    /// Time to wait after the stop signal before sending SIGKILL (default 10s)
     #[arg(long, value_name = "TIME", value_parser = spec::seconds)]
     stop_grace_period: Option<u32>,
-    /// Run a small process 1 that reaps what is left to it and passes signals on
+    /// Run an init process as PID 1 that reaps zombies and forwards signals
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     init: Option<bool>,
-    /// Take write access from the root file system
+    /// Make the container's root file system read-only
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     read_only: Option<bool>,
-    /// Give it a terminal
+    /// Allocate a pseudo-terminal (TTY)
     #[arg(long, short = 't', num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     tty: Option<bool>,
-    /// Add a capability, or ALL
+    /// Add a Linux capability, or ALL
     #[arg(long, value_name = "CAPABILITY")]
     cap_add: Vec<String>,
-    /// Take a capability away, or ALL
+    /// Drop a Linux capability, or ALL
     #[arg(long, value_name = "CAPABILITY")]
     cap_drop: Vec<String>,
-    /// no-new-privileges=false, seccomp=unconfined, seccomp=FILE or systempaths=unconfined
+    /// Set a security option: no-new-privileges=false, seccomp=unconfined, seccomp=FILE or
+    /// systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
     security_opt: Vec<String>,
-    /// How eagerly it is killed when the host is out of memory, -1000 to 1000
+    /// Adjust the OOM score, -1000 to 1000; a higher score is killed first when the host is out of memory
     #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
     oom_score_adj: Option<i32>,
     /// How its health is checked.

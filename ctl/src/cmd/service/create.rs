@@ -22,56 +22,57 @@ use crate::cmd::program;
 use crate::error::{CommandError, Kind};
 use crate::{credentials, output};
 
-/// Create a service and wait until its tasks run
+/// Create a service and wait until its tasks are running
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The name: lower-case letters, digits and "-"; without one it is called after its image
+    /// Service name: lowercase letters, digits and "-" (default: derived from the image name)
     #[arg(long)]
     name: Option<String>,
-    /// What decides how many tasks there are, and whether they are meant to end
+    /// Service mode: replicated or global, as a long-running service or as a job
     #[arg(long, value_enum, default_value_t = Mode::Replicated)]
     mode: Mode,
-    /// How many tasks to run (default 1)
+    /// Number of replicas (default 1)
     #[arg(long, allow_negative_numbers = true, value_parser = replicas)]
     replicas: Option<u32>,
-    /// Publish ports on every node: PUBLISHED:TARGET[/udp|/sctp], or published=P,target=T[,protocol=P][,mode=host], which
-    /// publishes them only on nodes that run a task, each for its own
+    /// Publish ports on every node: PUBLISHED:TARGET[/udp|/sctp] or
+    /// published=P,target=T[,protocol=P][,mode=host]; with mode=host, only nodes that run a task publish the
+    /// port, each for its own task
     #[arg(long, short = 'p', value_name = "PORTS", value_parser = publish::read)]
     publish: Vec<PublishedPort>,
-    /// Put the tasks on this network of the cluster: NAME, or name=NAME,alias=OTHER (default: ingress)
+    /// Connect the tasks to a cluster network: NAME or name=NAME,alias=OTHER (default: ingress)
     #[arg(long, value_name = "NETWORK", value_parser = network::read)]
     network: Vec<ServiceNetwork>,
-    /// Where the name of the service leads
+    /// How the service's DNS name resolves
     #[arg(long, value_enum, default_value_t, value_name = "MODE")]
     endpoint_mode: network::Endpoint,
-    /// Set a variable: NAME=VALUE
+    /// Set an environment variable: NAME=VALUE
     #[arg(long, short = 'e', value_name = "VARIABLE", value_parser = spec::env)]
     env: Vec<String>,
-    /// Set the variables that a file lists, one a line
+    /// Read environment variables from a file, one per line
     #[arg(long, value_name = "FILE")]
     env_file: Vec<std::path::PathBuf>,
-    /// Label of the service: KEY=VALUE
+    /// Set a label on the service: KEY=VALUE
     #[arg(long, short = 'l', value_name = "LABEL", value_parser = spec::label)]
     label: Vec<(String, String)>,
     /// Limits of each task.
     #[command(flatten)]
     limits: spec::Limits,
-    /// Memory that must be free on a node for each task
+    /// Memory to reserve on a node for each task
     #[arg(long, value_name = "SIZE", value_parser = spec::size)]
     reserve_memory: Option<u64>,
-    /// CPU that must be free on a node for each task, in cores
+    /// CPU to reserve on a node for each task, in cores
     #[arg(long, value_name = "CORES", value_parser = spec::cpus)]
     reserve_cpu: Option<u64>,
     /// Secrets and configs.
     #[command(flatten)]
     files: file::Files,
-    /// Give the service this machine's login for the image's registry, for the nodes that fetch the image
+    /// Store your local registry credentials with the service, so that nodes can pull its image
     #[arg(long)]
     with_registry_auth: bool,
     /// How it is waited for.
     #[command(flatten)]
     waiting: Waiting,
-    /// Leave the image as it is named: do not ask its registry which version that is
+    /// Do not query the registry to resolve the image's tag to a digest
     #[arg(long)]
     no_resolve_image: bool,
     /// What of their output is kept.
@@ -92,7 +93,8 @@ pub struct Args {
     /// Their way back.
     #[command(flatten)]
     rollback: policy::Rollback,
-    /// The image, then arguments instead of its own: what follows the image's name is not read as an option
+    /// Image, then an optional command and arguments that replace its default command; options after the
+    /// image go to the command
     #[arg(value_names = ["IMAGE", "COMMAND"], num_args = 1.., required = true, trailing_var_arg = true)]
     image: Vec<String>,
 }
@@ -100,13 +102,13 @@ pub struct Args {
 /// What decides how many tasks there are.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 enum Mode {
-    /// As many as --replicas, which run for ever
+    /// Keep as many tasks running as --replicas specifies
     Replicated,
-    /// One on every node that matches
+    /// Keep one task running on every eligible node
     Global,
-    /// As many as --replicas, each of which ends with success once
+    /// Run as many tasks as --replicas specifies, each until it completes successfully
     ReplicatedJob,
-    /// One on every node that matches, each of which ends with success once
+    /// Run one task on every eligible node, each until it completes successfully
     GlobalJob,
 }
 

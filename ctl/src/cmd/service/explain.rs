@@ -9,10 +9,10 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output::{self, Format};
 
-/// Say why a service is as it is: what its tasks wait for, and what each node says to one more
+/// Explain why a service's tasks are pending, and whether each node can run another
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or id of the service
+    /// Service name or ID
     service: String,
 }
 

@@ -5,11 +5,13 @@ use proto::v1::{FileKind, ServiceFile};
 /// Secrets and configs of a new service.
 #[derive(Debug, Default, Clone, clap::Args)]
 pub(super) struct Files {
-    /// Give the tasks a secret as /run/secrets/NAME: NAME[:VERSION], or source=NAME[,version=N][,target=PATH][,uid=U]
-    /// [,gid=G][,mode=0400]. Without a version it is always the newest one
+    /// Mount a secret at /run/secrets/NAME: NAME[:VERSION] or
+    /// source=NAME[,version=N][,target=PATH][,uid=U][,gid=G][,mode=0400]. Without a version, tasks always get
+    /// the latest one
     #[arg(long, value_name = "SECRET", value_parser = secret)]
     secret: Vec<ServiceFile>,
-    /// Give the tasks a config as /NAME, in the same notation
+    /// Mount a config at /NAME: NAME[:VERSION] or
+    /// source=NAME[,version=N][,target=PATH][,uid=U][,gid=G][,mode=0400]
     #[arg(long, value_name = "CONFIG", value_parser = config)]
     config: Vec<ServiceFile>,
 }
@@ -24,16 +26,16 @@ impl Files {
 /// Changes of the secrets and configs of a service.
 #[derive(Debug, Default, Clone, clap::Args)]
 pub(super) struct FileChanges {
-    /// Give the tasks one more secret, or the same one otherwise: as --secret of `service create`
+    /// Add a secret, or change how it is mounted; same format as `service create --secret`
     #[arg(long, value_name = "SECRET", value_parser = secret)]
     secret_add: Vec<ServiceFile>,
-    /// Take a secret from the tasks
+    /// Remove a secret from the service
     #[arg(long, value_name = "NAME")]
     secret_rm: Vec<String>,
-    /// Give the tasks one more config, or the same one otherwise
+    /// Add a config, or change how it is mounted; same format as `service create --config`
     #[arg(long, value_name = "CONFIG", value_parser = config)]
     config_add: Vec<ServiceFile>,
-    /// Take a config from the tasks
+    /// Remove a config from the service
     #[arg(long, value_name = "NAME")]
     config_rm: Vec<String>,
 }

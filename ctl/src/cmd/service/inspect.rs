@@ -13,12 +13,12 @@ use crate::output;
 use crate::output::rows::{ServiceRow, TaskRow, specification};
 use crate::output::shape::{self, Shape};
 
-/// Show a service as JSON
+/// Show details of a service as JSON
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Name or id of the service
+    /// Service name or ID
     service: String,
-    /// json, or a template, such as '{{.Image}}'
+    /// Output format: json, or a Go template such as '{{.Image}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
     /// What Docker knows beyond that.

@@ -13,43 +13,45 @@ macro_rules! lists {
         #[derive(Debug, Clone, Default, clap::Args)]
         #[command(next_help_heading = "Lists")]
         pub(super) struct $name {
-            /// Mount something: type=bind|volume|tmpfs|image,source=...,target=...[,readonly]...
+            /// Add a mount: type=bind|volume|tmpfs|image,source=...,target=...[,readonly]...
             #[arg(id = concat!("mount", $ending), long = concat!("mount", $ending), value_name = "MOUNT", value_parser = mounts::mount)]
             mount: Vec<Mount>,
-            /// Add a line to /etc/hosts: NAME:ADDRESS, where host-gateway is the node
+            /// Add an entry to /etc/hosts: NAME:ADDRESS; the address host-gateway stands for the node
             #[arg(id = concat!("host", $ending), long = concat!("host", $ending), value_name = "HOST", value_parser = notation::extra_host)]
             host: Vec<String>,
-            /// Ask this name server instead of the node's
+            /// Use this DNS server instead of the node's
             #[arg(id = concat!("dns", $ending), long = concat!("dns", $ending), value_name = "ADDRESS")]
             dns: Vec<std::net::IpAddr>,
-            /// Search this domain instead of the node's; . searches none
+            /// Use this DNS search domain instead of the node's; "." for none
             #[arg(id = concat!("dns-search", $ending), long = concat!("dns-search", $ending), value_name = "DOMAIN")]
             dns_search: Vec<String>,
-            /// Option of the resolver
+            /// Add a DNS resolver option to /etc/resolv.conf
             #[arg(id = concat!("dns-option", $ending), long = concat!("dns-option", $ending), value_name = "OPTION")]
             dns_option: Vec<String>,
-            /// Add the program to a group: a name of the image, or a number
+            /// Add a supplementary group: a GID, or a group name defined in the image
             #[arg(id = concat!("group", $ending), long = concat!("group", $ending), value_name = "GROUP")]
             group: Vec<String>,
-            /// Set a kernel parameter of its namespaces: NAME=VALUE
+            /// Set a namespaced kernel parameter (sysctl): NAME=VALUE
             #[arg(id = concat!("sysctl", $ending), long = concat!("sysctl", $ending), value_name = "NAME=VALUE", value_parser = spec::label)]
             sysctl: Vec<(String, String)>,
-            /// A limit of its processes: NAME=SOFT[:HARD]
+            /// Set a ulimit: NAME=SOFT[:HARD]
             #[arg(id = concat!("ulimit", $ending), long = concat!("ulimit", $ending), value_name = "LIMIT", value_parser = notation::ulimit)]
             ulimit: Vec<Ulimit>,
-            /// A device of the node: PATH[:PATH IN THE CONTAINER][:rwm], or VENDOR/CLASS=NAME
+            /// Add a device of the node: PATH[:PATH IN THE CONTAINER][:rwm], or a CDI device:
+            /// VENDOR/CLASS=NAME
             #[arg(id = concat!("device", $ending), long = concat!("device", $ending), value_name = "DEVICE")]
             device: Vec<String>,
-            /// Label of each container: KEY=VALUE
+            /// Set a label on each container: KEY=VALUE
             #[arg(id = concat!("container-label", $ending), long = concat!("container-label", $ending), value_name = "LABEL", value_parser = spec::label)]
             container_label: Vec<(String, String)>,
-            /// Place tasks only where this holds: node.hostname==n1, node.labels.zone!=a
+            /// Add a placement constraint, such as node.hostname==n1 or node.labels.zone!=a
             #[arg(id = concat!("constraint", $ending), long = concat!("constraint", $ending), value_name = "EXPRESSION")]
             constraint: Vec<String>,
-            /// Spread tasks over the values of a label: spread=node.labels.zone
+            /// Add a placement preference that spreads tasks over the values of a label, such as
+            /// spread=node.labels.zone
             #[arg(id = concat!("placement-pref", $ending), long = concat!("placement-pref", $ending), value_name = "PREFERENCE")]
             placement_pref: Vec<String>,
-            /// Units of a generic resource for each task, as the nodes have them: KIND=NUMBER
+            /// Reserve units of a generic resource advertised by nodes, for each task: KIND=NUMBER
             #[arg(id = concat!("generic-resource", $ending), long = concat!("generic-resource", $ending), value_name = "KIND=NUMBER", value_parser = spec::units)]
             generic_resource: Vec<(String, u32)>,
         }
@@ -102,43 +104,43 @@ lists!(
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Lists")]
 pub(super) struct Removed {
-    /// Take away what is mounted here
+    /// Remove the mount at this target path
     #[arg(long, value_name = "TARGET")]
     mount_rm: Vec<String>,
-    /// Take away a line of /etc/hosts: NAME or NAME:ADDRESS
+    /// Remove an entry from /etc/hosts: NAME or NAME:ADDRESS
     #[arg(long, value_name = "HOST")]
     host_rm: Vec<String>,
-    /// Take away a name server
+    /// Remove a DNS server
     #[arg(long, value_name = "ADDRESS")]
     dns_rm: Vec<String>,
-    /// Take away a domain that is searched
+    /// Remove a DNS search domain
     #[arg(long, value_name = "DOMAIN")]
     dns_search_rm: Vec<String>,
-    /// Take away an option of the resolver
+    /// Remove a DNS resolver option
     #[arg(long, value_name = "OPTION")]
     dns_option_rm: Vec<String>,
-    /// Take the program out of a group
+    /// Remove a supplementary group
     #[arg(long, value_name = "GROUP")]
     group_rm: Vec<String>,
-    /// Leave a kernel parameter as it is
+    /// Remove a kernel parameter (sysctl) setting
     #[arg(long, value_name = "NAME")]
     sysctl_rm: Vec<String>,
-    /// Take away a limit of its processes
+    /// Remove a ulimit
     #[arg(long, value_name = "NAME")]
     ulimit_rm: Vec<String>,
-    /// Take away a device, by its path on the node or its CDI name
+    /// Remove a device, by its path on the node or its CDI name
     #[arg(long, value_name = "DEVICE")]
     device_rm: Vec<String>,
-    /// Take away a label of each container
+    /// Remove a container label
     #[arg(long, value_name = "KEY")]
     container_label_rm: Vec<String>,
-    /// Take away a constraint, written as it is
+    /// Remove a placement constraint, written exactly as it was added
     #[arg(long, value_name = "EXPRESSION")]
     constraint_rm: Vec<String>,
-    /// Take away a preference, written as it is
+    /// Remove a placement preference, written exactly as it was added
     #[arg(long, value_name = "PREFERENCE")]
     placement_pref_rm: Vec<String>,
-    /// Take no more units of a generic resource
+    /// Remove the reservation of a generic resource
     #[arg(long, value_name = "KIND")]
     generic_resource_rm: Vec<String>,
 }

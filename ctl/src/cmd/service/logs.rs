@@ -16,25 +16,25 @@ use crate::cmd::lines::{Joiner, JsonLine, Which};
 use crate::error::CommandError;
 use crate::output::{self, Format, rows};
 
-/// Print what the tasks of a service write
+/// Show the logs of a service's tasks
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Which lines of each task.
     #[command(flatten)]
     which: Which,
-    /// Print the lines as they are, without where they come from
+    /// Print log lines without the prefix that shows their source
     #[arg(long)]
     raw: bool,
-    /// Leave the task's id out of where a line comes from
+    /// Omit task IDs from the prefix of each line
     #[arg(long)]
     no_task_ids: bool,
-    /// Show the task's whole id
+    /// Do not truncate task IDs
     #[arg(long)]
     no_trunc: bool,
     /// What Docker knows beyond that.
     #[command(flatten)]
     refused: Refused<OfServiceLogs>,
-    /// Name or id of the service
+    /// Service name or ID
     service: String,
 }
 

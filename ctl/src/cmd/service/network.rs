@@ -27,10 +27,10 @@ pub(super) fn read(text: &str) -> Result<ServiceNetwork, String> {
 /// Where the name of a service leads.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, clap::ValueEnum)]
 pub(super) enum Endpoint {
-    /// To one virtual address, behind which the tasks take turns
+    /// Resolve to one virtual IP address that load-balances across the tasks
     #[default]
     Vip,
-    /// To the addresses of the tasks
+    /// Resolve to the IP addresses of the tasks (DNS round robin)
     Dnsrr,
 }
 

@@ -14,13 +14,13 @@ use crate::error::CommandError;
 use crate::output::rows::short_image;
 use crate::output::{self, Row};
 
-/// Show what an update would do, step by step, without doing it
+/// Show what an update would do, step by step, without applying it (dry run)
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// What would change.
     #[command(flatten)]
     changes: Changes,
-    /// Name or id of the service
+    /// Service name or ID
     service: String,
 }
 

@@ -26,25 +26,25 @@ macro_rules! policy {
         #[derive(Debug, Clone, Default, clap::Args)]
         #[command(next_help_heading = $heading)]
         pub(super) struct $name {
-            /// Tasks replaced at a time; 0: all
+            /// Number of tasks to replace at a time; 0 replaces all at once
             #[arg(id = concat!($prefix, "-parallelism"), long = concat!($prefix, "-parallelism"), value_name = "COUNT")]
             parallelism: Option<u32>,
-            /// Between a new task that runs and the next one
+            /// Delay after a new task is running before the next task is replaced
             #[arg(id = concat!($prefix, "-delay"), long = concat!($prefix, "-delay"), value_name = "TIME", value_parser = spec::milliseconds)]
             delay: Option<u32>,
-            /// A new task that fails within this time is a failure of the update (default 5s)
+            /// Time to monitor each new task; a task that fails within it counts as a failure (default 5s)
             #[arg(id = concat!($prefix, "-monitor"), long = concat!($prefix, "-monitor"), value_name = "TIME", value_parser = spec::seconds)]
             monitor: Option<u32>,
-            /// A new task that does not run after this time is one, too (default 10m)
+            /// Count a new task as a failure if it is not running after this time (default 10m)
             #[arg(id = concat!($prefix, "-deadline"), long = concat!($prefix, "-deadline"), value_name = "TIME", value_parser = spec::seconds)]
             deadline: Option<u32>,
-            /// The part of the tasks that may fail, such as 0.1
+            /// Fraction of tasks that may fail before the failure action is taken, such as 0.1
             #[arg(id = concat!($prefix, "-max-failure-ratio"), long = concat!($prefix, "-max-failure-ratio"), value_name = "RATIO", value_parser = permille)]
             max_failure_ratio: Option<u32>,
-            /// What to do when more fail
+            /// Action to take when more tasks fail than the maximum failure ratio allows
             #[arg(id = concat!($prefix, "-failure-action"), long = concat!($prefix, "-failure-action"), value_enum, value_name = "ACTION")]
             failure_action: Option<Action>,
-            /// Whether the old task stops first, or the new one starts first
+            /// Whether to stop the old task first or start the new task first
             #[arg(id = concat!($prefix, "-order"), long = concat!($prefix, "-order"), value_enum, value_name = "ORDER")]
             order: Option<Order>,
         }
@@ -127,31 +127,31 @@ pub(super) enum Filling {
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Tasks")]
 pub(super) struct Tasks {
-    /// After which end another task follows
+    /// When to restart a task that exits
     #[arg(long, value_enum, value_name = "CONDITION")]
     restart_condition: Option<Condition>,
-    /// How long after (default: at once, then with growing pauses up to 30s)
+    /// Delay before restarting a task (default: none at first, then a backoff of up to 30s)
     #[arg(long, value_name = "TIME", value_parser = spec::milliseconds)]
     restart_delay: Option<u32>,
-    /// The most in one window, for each slot; 0: as many as it takes
+    /// Maximum restarts per replica within --restart-window; 0 for no limit
     #[arg(long, value_name = "COUNT")]
     restart_max_attempts: Option<u32>,
-    /// How long they are counted together; 0: for ever
+    /// Time window in which restarts count toward --restart-max-attempts; 0 never resets the count
     #[arg(long, value_name = "TIME", value_parser = spec::seconds)]
     restart_window: Option<u32>,
-    /// The most tasks on one node; 0: as many as fit
+    /// Maximum number of tasks per node; 0 for no limit
     #[arg(long, value_name = "COUNT")]
     replicas_max_per_node: Option<u32>,
-    /// Fill the emptiest nodes first, or the fullest
+    /// Place tasks on the emptiest nodes first (spread) or on the fullest (binpack)
     #[arg(long, value_enum, value_name = "STRATEGY")]
     placement_strategy: Option<Filling>,
-    /// Of a job, the most tasks at a time; 0: all
+    /// Maximum number of a job's tasks to run at once; 0 for no limit
     #[arg(long, value_name = "COUNT")]
     max_concurrent: Option<u32>,
-    /// Of a job, when it runs, as cron has it: "0 3 * * *"; "" runs it once, at once
+    /// Cron schedule of a job, such as "0 3 * * *"; "" runs the job once, immediately
     #[arg(long, value_name = "TIMES")]
     schedule: Option<String>,
-    /// Of these times, such as Europe/Berlin (default UTC)
+    /// Time zone of --schedule, such as Europe/Berlin (default UTC)
     #[arg(long, value_name = "ZONE")]
     time_zone: Option<String>,
 }

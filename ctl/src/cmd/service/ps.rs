@@ -14,19 +14,20 @@ use crate::output::{self, rows::TaskRow, rows::state_name, time};
 /// Which tasks of them are shown, and how.
 #[derive(Debug, Clone, Default, clap::Args)]
 pub(in crate::cmd) struct Which {
-    /// Only some: state=STATE, desired-state=STATE, node=NAME, id=BEGINNING or name=SERVICE.SLOT
+    /// Filter by state=STATE, desired-state=STATE, node=NAME, id=PREFIX or name=SERVICE.SLOT
     #[arg(long, short = 'f', value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
-    /// Only whole ids
+    /// Print only IDs, untruncated
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Whole ids in tables as well
+    /// Do not truncate IDs
     #[arg(long)]
     no_trunc: bool,
-    /// Ids of services and nodes instead of their names
+    /// Show service and node IDs instead of names
     #[arg(long)]
     no_resolve: bool,
-    /// table, json, a template with Docker's names such as '{{.CurrentState}}', or table TEMPLATE
+    /// Output format: table, json, a Go template with Docker's field names such as '{{.CurrentState}}', or
+    /// table TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
 }
@@ -37,7 +38,7 @@ pub struct Args {
     /// Which of them.
     #[command(flatten)]
     which: Which,
-    /// Names or ids of services
+    /// Service names or IDs
     #[arg(required = true, value_name = "SERVICE")]
     services: Vec<String>,
 }

@@ -11,16 +11,16 @@ use crate::cli::Global;
 use crate::error::CommandError;
 use crate::output;
 
-/// Move tasks to nodes that have fewer of them, such as those that joined lately
+/// Even out a service's tasks across nodes, for example after new nodes have joined
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Show which tasks would move where, and do nothing
+    /// Dry run: show which tasks would move to which nodes, without moving them
     #[arg(long)]
     dry_run: bool,
     /// How it is waited for.
     #[command(flatten)]
     waiting: Waiting,
-    /// Name or id of the service
+    /// Service name or ID
     service: String,
 }
 

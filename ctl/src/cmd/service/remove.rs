@@ -11,16 +11,16 @@ use crate::client::Control;
 use crate::error::{CommandError, Kind};
 use crate::output::{self, progress::Progress};
 
-/// Remove services and wait until their tasks are gone
+/// Remove services and wait until their tasks are removed
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Names or ids of services
+    /// Service names or IDs
     #[arg(required = true)]
     services: Vec<String>,
-    /// Do not wait for the tasks
+    /// Do not wait for the tasks to be removed
     #[arg(long, short = 'd')]
     detach: bool,
-    /// Give up waiting after this many seconds
+    /// Timeout for waiting on the tasks, in seconds
     #[arg(long, default_value_t = 120, value_name = "SECONDS")]
     timeout: u64,
 }

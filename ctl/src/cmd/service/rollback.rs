@@ -12,16 +12,16 @@ use crate::error::{CommandError, Kind};
 use crate::output::rows::{short_digest, short_image};
 use crate::output::{self, Row, time};
 
-/// Return a service to what its tasks ran before
+/// Roll back a service to an earlier revision
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The revision to return to; without it the last one before the current that worked
+    /// Revision to roll back to (default: the most recent earlier revision that did not fail)
     #[arg(long, value_name = "REVISION")]
     pub(super) to: Option<u64>,
     /// How it is waited for.
     #[command(flatten)]
     pub(super) waiting: Waiting,
-    /// Name or id of the service
+    /// Service name or ID
     pub(super) service: String,
 }
 
@@ -51,10 +51,10 @@ pub(super) fn what_runs(error: CommandError, service: &str) -> CommandError {
     if error.kind == Kind::NotConverged { error.hint(next) } else { error }
 }
 
-/// List what a service ran and can return to
+/// List the revisions that a service can be rolled back to
 #[derive(Debug, clap::Args)]
 pub struct RevisionsArgs {
-    /// Name or id of the service
+    /// Service name or ID
     service: String,
 }
 

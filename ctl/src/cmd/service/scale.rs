@@ -11,10 +11,10 @@ use crate::client::Control;
 use crate::error::{CommandError, Kind};
 use crate::output;
 
-/// Set the number of tasks: NAME=REPLICAS
+/// Set the number of replicas of services: NAME=REPLICAS
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// The service and its number of tasks
+    /// Service name and its new number of replicas
     #[arg(required = true, value_name = "NAME=REPLICAS", value_parser = target)]
     targets: Vec<(String, u32)>,
     /// How it is waited for.

@@ -111,13 +111,13 @@ pub fn label(text: &str) -> Result<(String, String), String> {
 /// Limits of one container.
 #[derive(Debug, Default, Clone, clap::Args)]
 pub struct Limits {
-    /// Memory limit of a container, such as 64m
+    /// Memory limit per container, such as 64m
     #[arg(long = "memory", short = 'm', value_name = "SIZE", value_parser = size)]
     pub memory: Option<u64>,
-    /// CPU limit of a container, in cores, such as 0.5
+    /// CPU limit per container, in cores, such as 0.5
     #[arg(long, value_name = "CORES", value_parser = cpus)]
     pub cpus: Option<u64>,
-    /// Most processes of a container (default half of what its host can have)
+    /// Maximum number of processes per container (default: half of the host's maximum)
     #[arg(long, value_name = "COUNT")]
     pub pids_limit: Option<u64>,
 }

@@ -17,22 +17,22 @@ use crate::cmd::logging::Logging;
 use crate::error::{CommandError, Kind};
 use crate::{credentials, output};
 
-/// Change a service; its tasks are replaced one by one
+/// Update a service, replacing its tasks in a rolling update
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Give the service this machine's login for the image's registry, for the nodes that fetch the image
+    /// Store your local registry credentials with the service, so that nodes can pull its image
     #[arg(long)]
     with_registry_auth: bool,
     /// How it is waited for.
     #[command(flatten)]
     waiting: Waiting,
-    /// Leave the image as it is named: do not ask its registry which version that is
+    /// Do not query the registry to resolve the image's tag to a digest
     #[arg(long)]
     no_resolve_image: bool,
-    /// Return to what the tasks ran before, as `ctl service rollback` does
+    /// Roll back to the previous revision, like `ctl service rollback`
     #[arg(long)]
     rollback: bool,
-    /// Name or id of the service
+    /// Service name or ID
     service: String,
     /// What changes.
     #[command(flatten)]
@@ -42,34 +42,36 @@ pub struct Args {
 /// What can be changed of a service; what is not named stays as it is.
 #[derive(Debug, Default, clap::Args)]
 pub(super) struct Changes {
-    /// Use this image; its name is looked up again also if it is the same
+    /// Set the image; its tag is resolved to a digest again even if the name is unchanged
     #[arg(long)]
     image: Option<String>,
-    /// Set the number of tasks
+    /// Set the number of replicas
     #[arg(long, value_parser = super::create::replicas, allow_negative_numbers = true)]
     replicas: Option<u32>,
-    /// Set or replace a variable: NAME=VALUE
+    /// Set or replace an environment variable: NAME=VALUE
     #[arg(long, value_name = "VARIABLE", value_parser = spec::env)]
     env_add: Vec<String>,
-    /// Remove a variable
+    /// Remove an environment variable
     #[arg(long, value_name = "NAME")]
     env_rm: Vec<String>,
-    /// Publish more ports, written as for create; a published port that the service has leads there from now on
+    /// Publish a port, or change the target of one that is already published; same format as
+    /// `service create --publish`
     #[arg(long, value_name = "PORTS", value_parser = publish::read)]
     publish_add: Vec<PublishedPort>,
-    /// No longer publish this port: the published one, or that of the tasks
+    /// Stop publishing a port, given as its published port or its target port
     #[arg(long, value_name = "PORT", value_parser = publish::removal)]
     publish_rm: Vec<publish::Removal>,
-    /// Put the tasks on one more network, written as for create; one they are on gets these aliases
+    /// Connect the tasks to a network, or replace their aliases on it; same format as
+    /// `service create --network`
     #[arg(long, value_name = "NETWORK", value_parser = network::read)]
     network_add: Vec<ServiceNetwork>,
-    /// Take the tasks off this network
+    /// Disconnect the tasks from a network
     #[arg(long, value_name = "NAME")]
     network_rm: Vec<String>,
-    /// Where the name of the service leads
+    /// How the service's DNS name resolves
     #[arg(long, value_enum, value_name = "MODE")]
     endpoint_mode: Option<network::Endpoint>,
-    /// Use these arguments, written in one as in a shell: "sh -c 'sleep 5'"
+    /// Set the command and its arguments, as one string quoted as in a shell: "sh -c 'sleep 5'"
     #[arg(long, value_name = "ARGUMENTS", value_parser = spec::words, allow_hyphen_values = true)]
     args: Option<spec::Words>,
     /// New limits of each task.
@@ -78,19 +80,19 @@ pub(super) struct Changes {
     /// Secrets and configs.
     #[command(flatten)]
     files: file::FileChanges,
-    /// Set or replace a label of the service: KEY=VALUE
+    /// Set or replace a service label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = spec::label)]
     label_add: Vec<(String, String)>,
-    /// Remove a label of the service
+    /// Remove a service label
     #[arg(long, value_name = "KEY")]
     label_rm: Vec<String>,
-    /// Memory that must be free on a node for each task
+    /// Memory to reserve on a node for each task
     #[arg(long, value_name = "SIZE", value_parser = spec::size)]
     reserve_memory: Option<u64>,
-    /// CPU that must be free on a node for each task, in cores
+    /// CPU to reserve on a node for each task, in cores
     #[arg(long, value_name = "CORES", value_parser = spec::cpus)]
     reserve_cpu: Option<u64>,
-    /// Replace the tasks, or run the job again, though nothing else has changed
+    /// Replace the tasks, or run the job again, even if nothing has changed
     #[arg(long)]
     force: bool,
     /// What of their output is kept; another driver begins without options.

@@ -7,13 +7,13 @@ use crate::output::progress::Progress;
 /// How a change is waited for.
 #[derive(Debug, Clone, clap::Args)]
 pub(super) struct Waiting {
-    /// Do not wait for the tasks
+    /// Return immediately instead of waiting for the service to converge
     #[arg(long, short = 'd')]
     pub(super) detach: bool,
-    /// Show no progress
+    /// Do not show progress
     #[arg(long, short = 'q')]
     quiet: bool,
-    /// Give up waiting after this many seconds
+    /// Timeout for waiting for the service to converge, in seconds
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     timeout: u64,
 }
