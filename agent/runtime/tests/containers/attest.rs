@@ -368,14 +368,15 @@ fn it_costs_little() {
     let lab = Lab::new();
     let spec = limited(&lab);
     let gated = Gated::new(&lab, &spec);
-    let mut all: Vec<u128> = (0..200)
-        .map(|_| {
+    let fastest = |work: &dyn Fn()| {
+        let time = |_| {
             let since = std::time::Instant::now();
-            assert_eq!(gated.differs(&spec), [""; 0]);
-            since.elapsed().as_micros()
-        })
-        .collect();
-    all.sort_unstable();
-    // An emulated machine takes ten times as long.
-    assert!(all[100] < 25_000, "median {} us, fastest {} us", all[100], all[0]);
+            work();
+            since.elapsed()
+        };
+        (0..200).map(time).min().unwrap()
+    };
+    let attesting = fastest(&|| assert_eq!(gated.differs(&spec), [""; 0]));
+    let reading = fastest(&|| drop(std::fs::read("/proc/self/status").unwrap()));
+    assert!(attesting < reading * 400, "{attesting:?}, where reading one file of /proc takes {reading:?}");
 }
