@@ -2,6 +2,7 @@
 //! only hands each call to the resource it is about; authorisation happened
 //! before (`server/access.rs`), conversion and errors have modules of their own.
 
+mod access;
 mod cluster;
 mod controller;
 mod file;

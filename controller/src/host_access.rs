@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use controller_core::{User, UserRole};
+use controller_core::{User, UserRole, spec::Constraint};
 use proto::v1::{self, FileKind, MountKind};
 
 /// Capabilities that every container has anyway, or may have: they reach nothing outside of it.
@@ -119,6 +119,26 @@ pub(crate) fn refused(spec: &v1::ServiceSpec, user: &User) -> Vec<String> {
     }
     let all = asked(spec).into_iter().chain(of_others(spec, user));
     all.filter(|one| !user.allowed.iter().any(|rule| covers(rule, one))).collect()
+}
+
+/// The labels of the nodes to which rules `node-label=KEY=VALUE` restrict a user; none if all nodes may be used.
+pub(crate) fn node_labels(user: &User) -> impl Iterator<Item = (&str, &str)> {
+    let rules = user.allowed.iter().filter(|_| user.role < UserRole::Admin);
+    rules
+        .filter_map(|rule| rule.strip_prefix("node-label="))
+        .map(|label| label.split_once('=').unwrap_or((label, "")))
+}
+
+/// The constraint that a specification lacks to stay on a user's nodes; of several labels any one will do.
+pub(crate) fn missing_constraint(spec: &v1::ServiceSpec, user: &User) -> Option<String> {
+    let allowed: Vec<String> =
+        node_labels(user).map(|(key, value)| format!("node.labels.{key}=={value}")).collect();
+    let is_allowed = |text: &String| {
+        Constraint::parse(text)
+            .is_ok_and(|has| allowed.iter().any(|one| Constraint::parse(one).as_ref() == Ok(&has)))
+    };
+    let mut constraints = spec.container.iter().flat_map(|container| &container.placement_constraints);
+    (!allowed.is_empty() && !constraints.any(is_allowed)).then(|| allowed.join(" or "))
 }
 
 /// Whether a rule allows something: by its whole name, or by a beginning with a `*`. A directory allows what is below it.
@@ -253,6 +273,27 @@ mod tests {
             !of("mount=/srv", "/srv2") && !of("mount=/srv", "/srv/../etc") && !of("mount=/srv/a", "/srv")
         );
         assert!(of("mount=/", "/etc") && !of("privileged", "/srv") && !of("", "/srv"));
+    }
+
+    #[test]
+    fn node_labels_ask_for_a_constraint_that_selects_one_of_them() {
+        let missing = |role, rules: &[&str], constraint: &str| {
+            let container =
+                v1::ContainerSpec { placement_constraints: vec![constraint.into()], ..Default::default() };
+            let spec = v1::ServiceSpec { container: Some(container), ..Default::default() };
+            missing_constraint(&spec, &user(role, &[], rules))
+        };
+        let rules = ["node-label=zone=dmz", "privileged", "node-label=team=web"];
+        for constraint in ["node.labels.zone==dmz", "node.labels.team == web"] {
+            assert_eq!(missing(UserRole::Operator, &rules, constraint), None);
+        }
+        for constraint in ["node.labels.zone!=dmz", "node.labels.zone==db", "engine.labels.zone==dmz", ""] {
+            let missing = missing(UserRole::Operator, &rules, constraint);
+            assert_eq!(missing.as_deref(), Some("node.labels.zone==dmz or node.labels.team==web"));
+        }
+        assert!(missing(UserRole::Operator, &["node-label=zone"], "node.labels.zone==").is_some());
+        assert_eq!(missing(UserRole::Operator, &["privileged"], ""), None);
+        assert_eq!(missing(UserRole::Admin, &rules, ""), None);
     }
 
     #[test]

@@ -8,6 +8,7 @@ use controller_core::{Command, File, FileKind, FileVersion, Refusal, Sealed, Spe
 use proto::v1::{self, secrets_server::Secrets};
 use tonic::{Request, Response, Status};
 
+use super::access;
 use crate::convert;
 use crate::error::ApiError;
 use crate::kept_file;
@@ -134,6 +135,9 @@ async fn update(
             let newest = kept_file::open(&context.ca, file, file.newest());
             newest.is_none_or(|newest| newest != value.data)
         };
+        if request.value.is_some() {
+            access::check_file(&state, file)?;
+        }
         let value = request.value.as_ref().filter(is_new);
         let number = file.newest() + 1;
         let value =

@@ -3,19 +3,19 @@
 use controller_core::{Command, Service, ServiceId, State, has_worked};
 use proto::v1;
 
+use super::access;
 use super::image::{self, Lookup};
 use crate::convert;
 use crate::error::ApiError;
-use crate::host_access;
 use crate::leader::clock;
-use crate::server::{Context, person};
+use crate::server::Context;
 use crate::telemetry::current_traceparent;
 
 pub(super) async fn create(
     context: &Context,
     request: v1::CreateServiceRequest,
 ) -> Result<v1::CreateServiceResponse, ApiError> {
-    check_access(&context.store.state(), request.spec.as_ref(), None)?;
+    access::check_spec(&context.store.state(), request.spec.as_ref(), None)?;
     let spec = convert::service_spec(request.spec)?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
@@ -35,7 +35,7 @@ pub(super) async fn update(
     let id = before.id;
     // An image that is looked up again may be another one under the same name.
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
-    check_access(&state, request.spec.as_ref(), same)?;
+    access::check_spec(&state, request.spec.as_ref(), same)?;
     let spec = convert::service_spec(request.spec)?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),
@@ -48,28 +48,6 @@ pub(super) async fn update(
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
     context.store.propose_checked(command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
-}
-
-/// Refuses what the caller may not ask of hosts. A change that leaves the containers as they are may be made by anybody who
-/// may change the service.
-fn check_access(
-    state: &State,
-    wanted: Option<&v1::ServiceSpec>,
-    before: Option<v1::ServiceSpec>,
-) -> Result<(), ApiError> {
-    let user = person::user().and_then(|id| id.parse().ok()).and_then(|id| state.user(&id));
-    let (Some(user), Some(wanted)) = (user, wanted) else { return Ok(()) };
-    let refused = host_access::refused(wanted, user);
-    let is_as_before =
-        || before.is_some_and(|old| old.container == wanted.container && old.options == wanted.options);
-    if refused.is_empty() || is_as_before() {
-        return Ok(());
-    }
-    let (name, all) = (&user.name, refused.join(" "));
-    Err(ApiError::Denied(format!(
-        "user {name} may not use {all}, which reaches beyond the service's own containers; an administrator can allow it: \
-         ctl user allow {name} {all}"
-    )))
 }
 
 pub(super) async fn remove(

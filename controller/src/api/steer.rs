@@ -6,6 +6,7 @@ use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, 
 use proto::v1::{self, plan_service_request::Change, steer_server::Steer};
 use tonic::{Request, Response, Status};
 
+use super::access;
 use super::node::find as find_node;
 use super::service::find as find_service;
 use crate::convert;
@@ -44,7 +45,17 @@ impl Steer for SteerApi {
         request: Request<v1::RollBackServiceRequest>,
     ) -> Result<Response<v1::RollBackServiceResponse>, Status> {
         let store = &self.context.store;
-        let (name, command) = roll_back(&store.state(), &request.into_inner())?;
+        let state = store.state();
+        let mut request = request.into_inner();
+        let service = find_service(&state, &request.service)?;
+        if let Some(revision) = service.rollback_target((request.to != 0).then_some(request.to)) {
+            let mut spec = service.spec.clone();
+            revision.restore(&mut spec);
+            access::check_spec(&state, Some(&convert::spec_to_wire(&spec)), None)?;
+            // The revision that was checked, also if another change comes first.
+            request.to = revision.spec_version;
+        }
+        let (name, command) = roll_back(&state, &request)?;
         store.propose_checked(command).await.map_err(ApiError::from)?;
         let state = store.state();
         let service = Some(convert::service(&state, find_service(&state, &name)?, clock()));
@@ -114,6 +125,9 @@ impl Steer for SteerApi {
         let request = request.into_inner();
         let store = &self.context.store;
         let id = find_node(&store.state(), &request.node)?.id;
+        if !request.remove_labels.is_empty() || !request.set_labels.is_empty() {
+            access::check_node_labels(&store.state())?;
+        }
         let availability = request.availability.map(convert::availability).transpose();
         let removed = request.remove_labels.into_iter().map(|name| (name, None));
         let set = request.set_labels.into_iter().map(|(name, value)| (name, Some(value)));

@@ -117,6 +117,8 @@ impl Users for UsersApi {
         }
         let known = state.service_by_name(&service);
         let spec = known.and_then(|known| convert::service(&state, known, clock()).spec);
+        let constraint = spec.as_ref().and_then(|spec| host_access::missing_constraint(spec, user));
+        reasons.extend(constraint.map(|constraint| format!("it lacks the constraint {constraint}")));
         let refused = spec.map(|spec| host_access::refused(&spec, user)).unwrap_or_default();
         reasons
             .extend(refused.into_iter().map(|one| format!("its containers use {one}, which is not allowed")));

@@ -122,7 +122,7 @@ pub(super) fn resources_from_wire(resources: v1::Resources) -> Resources {
     Resources { nano_cpus: resources.nano_cpus, memory_bytes: resources.memory_bytes, pids: resources.pids }
 }
 
-pub(super) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
+pub(crate) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
     v1::ServiceSpec {
         name: spec.name.clone(),
         labels: spec.labels.clone().into_iter().collect(),

@@ -61,7 +61,8 @@ pub enum Command {
         /// User name
         name: String,
         /// Rules such as mount=/srv/data, device=/dev/fuse, capability=NET_ADMIN, network=host or privileged;
-        /// a trailing "*" is a wildcard. With no rules, nothing is allowed
+        /// a trailing "*" is a wildcard. With no rules, nothing is allowed. node-label=KEY=VALUE restricts the
+        /// user's services to nodes with that label
         #[arg(value_name = "RULE")]
         rules: Vec<String>,
     },

@@ -106,6 +106,51 @@ fn root_is_out_of_reach(controller: &Controller<'_>, dora: &dyn Fn(&[&str]) -> O
 }
 
 #[test]
+fn rollbacks_configs_and_node_labels_are_no_way_around_the_rules() {
+    let (lan, dir) = (Lan::new(), scratch());
+    let hosts = [lan.host("n0")];
+    let cluster = Cluster::start(&hosts, dir.path());
+    let admin = |line: &str| cluster.controller.ctl(&line.split(' ').collect::<Vec<_>>());
+    let (bundle, script) = (dir.path().join("dora"), dir.path().join("script").display().to_string());
+    let dora = |line: &str| {
+        let mut command = dev::ctl(&hosts[0], dir.path(), &line.split(' ').collect::<Vec<_>>());
+        programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json")))
+    };
+    let works = |line: &str| {
+        let output = dora(line);
+        assert!(output.status.success(), "{line}: {}", programs::said(&output));
+    };
+    let is_refused = |line: &str, words: &str| {
+        let (exit, said) = failure(&dora(line));
+        assert!(exit == 8 && said.contains(words), "{line}: {exit}: {said}");
+    };
+    admin(&format!("user create dora --role operator --out {}", bundle.display()));
+    std::fs::write(&script, "one").expect("the test's directory is writable");
+    admin(&format!("config create script {script}"));
+    let create = "service create --detach --replicas 0 --name";
+    admin(&format!(
+        "{create} web --config script --mount type=bind,source=/etc,target=/host roadstead/hello"
+    ));
+
+    std::fs::write(&script, "two").expect("the test's directory is writable");
+    is_refused(&format!("config update script {script}"), "mount=/etc in service web");
+    admin("service update --detach --mount-rm /host web");
+    is_refused("service rollback --detach web", "mount=/etc in service web");
+    admin("user allow dora mount=/etc");
+    works("service rollback --detach web");
+    works(&format!("config update script {script}"));
+
+    works("node update --label-add zone=db n0");
+    admin("user allow dora node-label=zone=dmz");
+    is_refused(&format!("{create} api roadstead/hello"), "needs the constraint node.labels.zone==dmz");
+    works(&format!("{create} api --constraint node.labels.zone==dmz roadstead/hello"));
+    is_refused("service update --detach --constraint-rm node.labels.zone==dmz api", "needs the constraint");
+    is_refused("node update --label-add zone=dmz n0", "may not change labels");
+    admin("service rm web api");
+    cluster.end();
+}
+
+#[test]
 fn an_operator_enters_ordinary_containers_and_others_when_allowed() {
     let (lan, dir) = (Lan::new(), scratch());
     let hosts = [lan.host("n0")];

@@ -88,8 +88,7 @@ pub(super) fn roll_back(
     let Some(service) = state.service(&id) else {
         return Err(Refusal::NotFound { object: format!("service {id}") });
     };
-    let wanted = |known: &&Revision| to.map_or(!known.failed, |to| known.spec_version == to);
-    let Some(revision) = service.history.iter().rev().find(wanted) else {
+    let Some(revision) = service.rollback_target(to) else {
         let revision = to.map_or("earlier revision that worked".to_owned(), |to| format!("revision {to}"));
         return Err(Refusal::NoRevision { service: service.spec.name.clone(), revision });
     };

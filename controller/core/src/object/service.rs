@@ -77,7 +77,7 @@ pub struct Revision {
 
 impl Revision {
     /// Makes a specification ask for this again.
-    pub(crate) fn restore(&self, spec: &mut ServiceSpec) {
+    pub fn restore(&self, spec: &mut ServiceSpec) {
         spec.container = self.template.container.clone();
         spec.ports.clone_from(&self.template.ports);
         spec.options = Arc::clone(&self.template.options);
@@ -130,6 +130,12 @@ pub struct Service {
 }
 
 impl Service {
+    /// The earlier revision with this number; without a number, the latest one whose update did not fail.
+    #[must_use]
+    pub fn rollback_target(&self, to: Option<u64>) -> Option<&Revision> {
+        self.history.iter().rev().find(|known| to.map_or(!known.failed, |to| known.spec_version == to))
+    }
+
     /// The current revision, as it will be remembered. An update pauses only when it fails.
     #[must_use]
     pub fn revision(&self) -> Revision {
