@@ -27,6 +27,12 @@ crash: ## Kill agent and keeper before each system call of each verb; needs root
 	@$(CARGO) build --locked --workspace --bins
 	@ROADSTEAD_CRASH=all $(CARGO) test --locked --workspace --test engine crash:: -- --nocapture
 
+.PHONY: full-disk
+full-disk: ## Fill the disk before each write of agent and controller; needs root
+	@tests/install test
+	@$(CARGO) build --locked --workspace --bins
+	@ROADSTEAD_SWEEP=1 $(CARGO) test --locked --workspace --test engine --test cluster full_disk::sweep:: -- --nocapture
+
 .PHONY: zoo
 zoo: ## Use real software in 24 images by ctl and docker (ZOO=redis,nginx: these); needs root
 	@tests/install test

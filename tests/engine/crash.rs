@@ -7,12 +7,12 @@
 
 mod bench;
 mod images;
-mod trace;
 mod verb;
 mod whole;
 
 use bench::Bench;
 use itest::host::Host;
+use itest::trace::{Counted, Trace};
 use verb::{Fate, Side, Verb};
 
 use crate::scratch;
@@ -26,6 +26,11 @@ pub(crate) fn kill_now(process: u32) {
         let _ =
             nix::sys::signal::kill(nix::unistd::Pid::from_raw(process), nix::sys::signal::Signal::SIGKILL);
     }
+}
+
+/// Traces `process`, and kills the victims before its `at`-th call.
+fn kill_before(process: u32, at: Option<usize>, victims: Vec<u32>) -> Trace {
+    Trace::start(process, Counted::Effects, at, || victims.into_iter().for_each(kill_now))
 }
 
 /// Numbers from a seed: Marsaglia's xorshift.
@@ -73,7 +78,7 @@ fn sweep(verb: Verb, fates: &[Fate]) {
             if let Some((first, step)) = stride {
                 let mut at = first.max(1);
                 // Until it is through: the number of calls differs from time to time.
-                while bench.run(verb, side, Some(*fate), Some(at)).killed_before.is_some() {
+                while bench.run(verb, side, Some(*fate), Some(at)).stopped_before.is_some() {
                     at += step.max(1);
                     tries += 1;
                 }

@@ -1,6 +1,8 @@
 //! The disk of an agent fills up: it starts again whatever that has interrupted, with all that it had acknowledged, and
 //! what lies on the disk can be removed by it.
 
+mod sweep;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::process::Stdio;

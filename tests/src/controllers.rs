@@ -151,8 +151,11 @@ impl<'h> Controllers<'h> {
     /// When it does not run.
     pub fn kill(&mut self, place: usize, signal: &str) {
         let mut child = self.children[place].take().expect("it runs");
-        dev::kill(child.id(), signal);
-        child.wait().expect("it was our child");
+        // One that has exited by itself may have been reaped by a tracer.
+        if matches!(child.try_wait(), Ok(None)) {
+            dev::kill(child.id(), signal);
+            child.wait().expect("it was our child");
+        }
     }
 
     /// Waits until a controller ends by itself; answers its exit code.

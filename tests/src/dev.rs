@@ -216,6 +216,12 @@ pub fn kill(pid: u32, signal: &str) {
     let _ = Command::new("kill").args([&format!("-{signal}"), &pid.to_string()]).output();
 }
 
+/// Whether a process has exited, reaped or not.
+pub fn has_exited(pid: u32) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{pid}/status"));
+    status.map_or(true, |status| status.contains("State:\tZ") && status.contains("Threads:\t1\n"))
+}
+
 /// The programs of the cluster whose data lies below `root`, with their command lines.
 pub fn processes_of(root: &Path) -> Vec<(u32, Vec<String>)> {
     let data = root.join("data").display().to_string();

@@ -2,12 +2,14 @@
 
 use std::fs::{self, File};
 use std::io::Write;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use crate::programs;
+use crate::trace::{Counted, Seen, Trace};
 
 /// ext4, mounted until it is dropped.
 #[derive(Debug)]
@@ -47,19 +49,16 @@ impl Disk {
     /// # Panics
     /// When it cannot be filled.
     pub fn fill(&self, but: u64) {
-        let mut file = File::create(self.filler()).expect("it can be written to");
-        let free = statvfs(&self.at).map_or(0, |disk| disk.f_bfree * disk.f_frsize);
-        // ext4 holds back some of that, on new kernels the more the larger it is.
-        let most = free.saturating_sub((24 << 20) + free / 200);
-        if most > 0 {
-            fallocate(&file, FallocateFlags::empty(), 0, most).expect("there is room");
-        }
-        let mut length = most;
-        std::io::Seek::seek(&mut file, std::io::SeekFrom::Start(most)).expect("a file");
-        while let Ok(count) = file.write(&[1; 4096]) {
-            length += u64::try_from(count).unwrap_or(0);
-        }
-        file.set_len(length.saturating_sub(but)).expect("it gets shorter");
+        fill(&self.filler(), but);
+    }
+
+    /// Traces a process, and fills the disk before the `at`-th write that it or its children make to it.
+    ///
+    /// # Panics
+    /// When the process cannot be traced.
+    pub fn fill_before_write(&self, process: u32, at: usize) -> Trace {
+        let (device, filler) = (fs::metadata(&self.at).expect("it is mounted").dev(), self.filler());
+        Trace::start(process, Counted::Writes(device), Some(at), move || fill(&filler, 0))
     }
 
     /// Gives the room back.
@@ -69,6 +68,35 @@ impl Disk {
     pub fn free(&self) {
         fs::remove_file(self.filler()).expect("it was filled");
     }
+}
+
+fn fill(filler: &Path, but: u64) {
+    let mut file = File::create(filler).expect("it can be written to");
+    let free = statvfs(filler).map_or(0, |disk| disk.f_bfree * disk.f_frsize);
+    // ext4 holds back some of that, on new kernels the more the larger it is.
+    let most = free.saturating_sub((24 << 20) + free / 200);
+    if most > 0 {
+        fallocate(&file, FallocateFlags::empty(), 0, most).expect("there is room");
+    }
+    let mut length = most;
+    std::io::Seek::seek(&mut file, std::io::SeekFrom::Start(most)).expect("a file");
+    while let Ok(count) = file.write(&[1; 4096]) {
+        length += u64::try_from(count).unwrap_or(0);
+    }
+    file.set_len(length.saturating_sub(but)).expect("it gets shorter");
+}
+
+/// Calls `attempt` with the number of a write, from the first one on, until the work is done before that write. It takes every
+/// eleventh write, or with `ROADSTEAD_SWEEP=1` every one.
+///
+/// # Panics
+/// When the work writes nothing.
+pub fn sweep(what: &str, mut attempt: impl FnMut(usize) -> Seen) {
+    let stride = std::env::var("ROADSTEAD_SWEEP").ok().and_then(|stride| stride.parse().ok()).unwrap_or(11);
+    let is_reached = |at: &usize| attempt(*at).stopped_before.is_some();
+    let count = (1..).step_by(stride).take_while(is_reached).count();
+    assert!(count > 0, "{what} wrote nothing");
+    eprintln!("{what}: the disk was filled at {count} writes");
 }
 
 impl Drop for Disk {

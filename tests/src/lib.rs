@@ -20,5 +20,6 @@ pub mod programs;
 pub mod registry;
 pub mod relay;
 pub mod solo;
+pub mod trace;
 pub mod trap;
 pub mod wait;

@@ -205,8 +205,16 @@ impl<'h> Solo<'h> {
     /// # Panics
     /// When it does not answer in time.
     pub fn start_again(&mut self) {
-        self.agent = spawn(self.host, &self.root, self.boot.as_deref(), &self.flags, &self.variables);
+        self.launch();
         self.wait_until_it_answers();
+    }
+
+    /// Starts an agent on the same data again, and returns its process id without waiting for it.
+    pub fn launch(&mut self) -> u32 {
+        // The one before has ended, and a tracer may have reaped it.
+        let _ = self.agent.try_wait();
+        self.agent = spawn(self.host, &self.root, self.boot.as_deref(), &self.flags, &self.variables);
+        self.agent.id()
     }
 
     /// Prints, for who looks for the reason of a failure, what agent and keeper complained of, and what the machine had left.

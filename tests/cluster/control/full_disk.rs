@@ -1,5 +1,7 @@
 //! The disk of a controller fills up: it opens again whatever that has interrupted, and what it had acknowledged is there.
 
+mod sweep;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use itest::dev::{kill, processes_of};
 use itest::host::Host;
 use itest::solo::Solo;
+use itest::trace::Seen;
 use itest::{inventory, programs, wait};
 
-use super::trace::{Seen, Trace};
+use super::kill_before;
 use super::verb::{Fate, NAME, Outcome, RUN, Side, Verb, containers, upper};
 use super::whole;
 
@@ -50,19 +51,18 @@ impl<'h> Bench<'h> {
     pub(super) fn run(&mut self, verb: Verb, side: Side, fate: Option<Fate>, at: Option<usize>) -> Seen {
         verb.prepare(&self.solo);
         let (agent, keeper) = (self.solo.agent_pid(), self.solo.keeper_pid());
-        let run = self.solo.root().join("data/run");
-        let (process, socket) = match side {
-            Side::Agent => (agent, run.join("agent.sock")),
-            Side::Keeper => (keeper, run.join("keeper.sock")),
+        let process = match side {
+            Side::Agent => agent,
+            Side::Keeper => keeper,
         };
         let takes = |who: fn(Fate) -> bool| fate.is_some_and(who);
         let doomed = [(takes(Fate::takes_agent), agent), (takes(Fate::takes_keeper), keeper)];
         let doomed = doomed.iter().filter(|(dies, _)| *dies).map(|(_, process)| *process).collect();
-        let trace = Trace::start(process, at, doomed, socket);
+        let trace = kill_before(process, at, doomed);
         let output = self.solo.try_ctl(&verb.arguments());
         let seen = trace.end();
         let what = format!("{verb:?} traced {side:?}, killed {fate:?} before call {at:?} of {seen:?}");
-        let mut died = fate.filter(|_| seen.killed_before.is_some());
+        let mut died = fate.filter(|_| seen.stopped_before.is_some());
         let was_answered = output.status.success();
         assert!(was_answered || died.is_some(), "{what}: {}", programs::said(&output));
         if self.boots.is_some() {

@@ -8,11 +8,11 @@ use std::time::Duration;
 use itest::host::Host;
 use itest::image::{Tree, digest};
 use itest::solo::Solo;
+use itest::trace::Seen;
 use itest::{programs, wait};
 use serde_json::json;
 
 use super::Random;
-use super::trace::{Seen, Trace};
 use crate::scratch;
 
 /// The next start has removed what is nobody's within this time.
@@ -152,13 +152,11 @@ impl<'h> Bench<'h> {
     fn run(&mut self, verb: Verb, at: Option<usize>) -> Seen {
         self.prepare(verb);
         let agent = self.solo.agent_pid();
-        let socket = self.solo.root().join("data/run/agent.sock");
-        let doomed = at.map(|_| agent).into_iter().collect();
-        let trace = Trace::start(agent, at, doomed, socket);
+        let trace = super::kill_before(agent, at, vec![agent]);
         let output = self.solo.try_ctl(&verb.arguments(&self.archive));
         let seen = trace.end();
         let what = format!("{verb:?}, killed before call {at:?} of {seen:?}: {}", programs::said(&output));
-        if seen.killed_before.is_some() {
+        if seen.stopped_before.is_some() {
             // What is visible at this moment is whole, whatever else lies there.
             assert_eq!(damaged(self.solo.root()), Vec::<String>::new(), "{what}");
             self.solo.start_after_death();
@@ -188,7 +186,7 @@ fn sweep(verb: Verb) {
     assert!(calls > 10, "{verb:?} was seen to make {calls} calls");
     let mut kills = 0;
     if mode == "all" || mode == "first" {
-        while bench.run(verb, Some(kills + 1)).killed_before.is_some() {
+        while bench.run(verb, Some(kills + 1)).stopped_before.is_some() {
             kills += 1;
         }
     } else {
