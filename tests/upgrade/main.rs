@@ -1,6 +1,8 @@
 //! Programs of two versions in one cluster, as there are while it is upgraded. `tests/upgrade/run` builds the earlier
 //! ones and names their folder in `ROADSTEAD_BEFORE`.
 
+mod data;
+
 use std::path::PathBuf;
 use std::process::Child;
 use std::time::Duration;
