@@ -101,9 +101,13 @@ def attaching():
     one.resize(height=40, width=100)
     one.remove(force=True)
     one = client.containers.create(IMAGE, ["sh", "-c", "echo out; echo err >&2"])
-    lines = one.attach(stream=True, logs=True)
-    one.start()
-    assert sorted(b"".join(lines).split()) == [b"err", b"out"]
+    for run in range(1, 11):
+        # The log of the runs before, and this one's output once.
+        lines = one.attach(stream=True, logs=True)
+        one.start()
+        heard = sorted(b"".join(lines).split())
+        assert heard == [b"err"] * run + [b"out"] * run, heard
+        one.wait()
     one.remove(force=True)
 
 

@@ -46,8 +46,10 @@ pub(crate) async fn attach(
     let line = Line::of(&mut request);
     let attachment = engine.attach_next(&container.id).await?;
     let terminal = attachment.raw;
+    // The log is read later, and what is written from now on arrives by the attachment.
+    let until_ns = u64::try_from(jiff::Timestamp::now().as_nanosecond()).ok();
     let past = match flag(&params, "logs") {
-        true => Some(engine.logs(&container.id, LogOptions::default())?),
+        true => Some(engine.logs(&container.id, LogOptions { until_ns, ..LogOptions::default() })?),
         false => None,
     };
     let live = flag(&params, "stream");
