@@ -21,6 +21,7 @@ use serde::{Deserialize, Serialize};
 use self::sockets::{Socket, sockets};
 use super::{error::NetworkError, relay::Relay};
 
+mod released;
 mod sockets;
 
 /// Transport protocol of a published port.
@@ -150,6 +151,14 @@ pub(super) fn merge(ports: Vec<PublishedPort>) -> BTreeMap<HostPorts, Targets> {
 pub(super) struct Held {
     sockets: Vec<OwnedFd>,
     relays: Vec<Relay>,
+    /// What the sockets hold, once they are complete.
+    ports: Option<HostPorts>,
+}
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.ports.into_iter().for_each(released::note);
+    }
 }
 
 impl Held {
@@ -183,10 +192,10 @@ pub(super) fn hold(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError
     let mut all = Held::default();
     for port in ports.first..=ports.last() {
         let one = HostPorts { first: port, count: 1, ..ports };
-        let held = match hold_one(one) {
+        let held = released::retrying(one, || match hold_one(one) {
             Err(Errno::ADDRINUSE) if port == NAMES && only_ours(one, own) => Ok((None, None)),
             held => held,
-        };
+        });
         let (socket, loopback) = held.map_err(|errno| match errno {
             Errno::ADDRINUSE => NetworkError::PortInUse { ports: one },
             errno => NetworkError::PortHold { ports: one, source: errno.into() },
@@ -194,6 +203,8 @@ pub(super) fn hold(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError
         all.sockets.extend(socket);
         all.relays.extend(loopback.map(|listener| Relay::new(listener, port - ports.first)));
     }
+    released::forget(ports);
+    all.ports = Some(ports);
     Ok(all)
 }
 
@@ -294,6 +305,8 @@ mod tests {
             format!("port {port}/tcp is already in use on this host by another process")
         );
         drop(listener);
+        // Other tests spawn processes.
+        released::note(ports(None, port, 1));
         let held = hold(ports(None, port, 1), &[]).unwrap();
         assert!(std::net::TcpListener::bind(("0.0.0.0", port)).is_err());
         assert!(std::net::TcpListener::bind(("::", port)).is_err());
@@ -301,6 +314,21 @@ mod tests {
         let held = hold(ports(Some("127.0.0.1"), port, 1), &[]).unwrap();
         assert!(std::net::TcpListener::bind(("127.0.0.2", port)).is_ok(), "another address is free");
         drop(held);
+    }
+
+    #[test]
+    fn a_released_port_is_held_again_although_a_new_child_still_has_its_socket() {
+        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
+        let port = ports(Some("127.0.0.3"), port, 1);
+        let held = hold(port, &[]).unwrap();
+        let inherited = held.sockets[0].try_clone().unwrap();
+        drop(held);
+        std::thread::spawn(move || {
+            std::thread::sleep(std::time::Duration::from_millis(20));
+            drop(inherited);
+        });
+        let _held = hold(port, &[]).unwrap();
+        assert!(matches!(hold(port, &[]), Err(NetworkError::PortInUse { .. })));
     }
 
     #[test]

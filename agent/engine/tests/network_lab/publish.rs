@@ -78,6 +78,15 @@ fn ipv6_addresses_are_usable_at_once() {
     });
 }
 
+/// A process that another test spawns has a copy of every socket until it executes its program.
+async fn until_free(mut is_free: impl AsyncFnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(5);
+    while !is_free().await {
+        assert!(Instant::now() < deadline, "the port is not free again");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
 /// Aside: a task of the network may carry the connection.
 async fn ask_loopback6(lab: &Lab, port: u16) -> String {
     let host = lab.host.try_clone().unwrap();
@@ -243,7 +252,7 @@ fn a_port_of_another_process_is_named_and_the_others_are_served() {
         assert!(network.check_port(tcp(8081, &[]).host_ports()).is_ok(), "our own port is no conflict");
         assert_eq!(TcpListener::bind("0.0.0.0:8081").unwrap_err().kind(), ErrorKind::AddrInUse);
         drop(other);
-        assert!(network.set_published(wanted).await.unwrap().is_empty());
+        until_free(async || network.set_published(wanted.clone()).await.unwrap().is_empty()).await;
         ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).expect("served once the other process is gone");
         network.remove_all().await.unwrap();
     });
@@ -265,7 +274,7 @@ fn unpublishing_removes_every_element_and_gives_the_port_back() {
         assert_eq!(lab.rules(), bare);
         let error = ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
-        TcpListener::bind("0.0.0.0:8080").expect("the port is free again");
+        until_free(async || TcpListener::bind("0.0.0.0:8080").is_ok()).await;
         network.remove_all().await.unwrap();
     });
 }
