@@ -92,6 +92,7 @@ guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12
 	@$(CARGO) build --locked --workspace --bins && $(CARGO) test --locked --workspace --test host guide::
 	@printf '%s\n' $(or $(KERNELS),6.1 6.12) | xargs -P "$$(nproc)" -I KERNEL-SERIES env GUEST_KERNEL=KERNEL-SERIES sh -c \
 		'tests/guest/run && export GUEST_CPUS=1 ROADSTEAD_PACKAGES=$(CURDIR)/target/debug/packages-of-tests && tests/guest/run itest:host guide:: && \
+		tests/guest/run agent-engine:network keeps_its_port target_that_vanished && \
 		ROADSTEAD_ZOO=$(or $(ZOO),all) ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture'
 
 .PHONY: upgrade

@@ -252,7 +252,15 @@ impl Filter {
                 continue;
             }
             let request = |sequence| batch::delete_flows(flows.family(), &flows.attributes(), sequence);
-            match self.socket.request(request, |_| {}) {
+            let deleted = match self.socket.request(request, |_| {}) {
+                Err(error)
+                    if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) =>
+                {
+                    self.forget_one_by_one(*flows)
+                }
+                deleted => deleted,
+            };
+            match deleted {
                 // There are none.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 // Everything is as wanted already: those flows end by themselves once their clients are silent for
@@ -270,6 +278,22 @@ impl Filter {
             let request = |sequence| batch::delete_flows(expression::Family::Ipv4, &track::trial(), sequence);
             socket.request(request, |_| {}).is_err_and(|error| error.kind() == io::ErrorKind::InvalidInput)
         })
+    }
+
+    /// For kernels that cannot delete by a filter, such as Linux 6.1.
+    fn forget_one_by_one(&mut self, flows: track::Stale) -> io::Result<()> {
+        let (family, mut found) = (flows.family(), Vec::new());
+        // Their filter is trusted to shorten lists of IPv4 only.
+        let filter = if family == expression::Family::Ipv4 { flows.attributes() } else { Default::default() };
+        let list = |sequence| batch::list_flows(family, &filter, sequence);
+        self.socket.request(list, |flow| found.extend(flows.exactly(flow)))?;
+        for flow in found {
+            match self.socket.request(|sequence| batch::delete_flows(family, &flow, sequence), |_| {}) {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     fn read_back(&mut self) -> io::Result<()> {

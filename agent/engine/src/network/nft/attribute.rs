@@ -3,7 +3,7 @@
 //! Numbers inside nf_tables attributes are big-endian; lengths and kinds are in the host's order.
 
 /// Marks an attribute whose payload is attributes again.
-const NESTED: u16 = 0x8000;
+pub(super) const NESTED: u16 = 0x8000;
 const HEADER: usize = 4;
 
 /// A run of attributes being written.

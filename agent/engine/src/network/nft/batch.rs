@@ -9,6 +9,7 @@ use super::{
 const SUBSYSTEM: u16 = 10;
 /// `IPCTNL_MSG_CT_DELETE` of the subsystem of connection tracking, which shares the socket.
 const DELETE_FLOWS: u16 = (1 << 8) | 2;
+const LIST_FLOWS: u16 = (1 << 8) | 1;
 const BATCH_BEGIN: u16 = 0x10;
 const BATCH_END: u16 = 0x11;
 const FAMILY_UNSPECIFIED: u8 = 0;
@@ -230,6 +231,21 @@ pub(super) fn list_elements((sees, table): (Sees, &str), set: Set, sequence: u32
     let kind = (SUBSYSTEM << 8) | Message::GetSetElement as u16;
     let flags = FLAG_REQUEST | FLAG_DUMP;
     write_message(&mut bytes, kind, flags, sequence, sees as u8, 0, attributes.as_slice());
+    bytes
+}
+
+/// A request to connection tracking to list flows.
+pub(super) fn list_flows(family: Family, which: &Attributes, sequence: u32) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    write_message(
+        &mut bytes,
+        LIST_FLOWS,
+        FLAG_REQUEST | FLAG_DUMP,
+        sequence,
+        family as u8,
+        0,
+        which.as_slice(),
+    );
     bytes
 }
 

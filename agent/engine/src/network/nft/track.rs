@@ -8,7 +8,11 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use super::{attribute::Attributes, entry::octets, expression::Family};
+use super::{
+    attribute::{Attributes, NESTED, find},
+    entry::octets,
+    expression::Family,
+};
 use crate::network::port::{HostPorts, Protocol, Targets};
 
 const TCP: u8 = 6;
@@ -16,6 +20,7 @@ const UDP: u8 = 17;
 const TUPLE_ORIGINAL: u16 = 1;
 const TUPLE_REPLY: u16 = 2;
 const STATUS: u16 = 3;
+const ZONE: u16 = 18;
 const FILTER: u16 = 25;
 const STATUS_MASK: u16 = 26;
 /// There was an answer.
@@ -96,6 +101,29 @@ impl Stale {
             }
             Self::Target(address, port) => answered_by(*address, *port, &protocol),
         }
+    }
+
+    /// The attributes of the request to delete one listed flow, if it is one of these. What older kernels filter of a list
+    /// cannot be relied on, so everything is compared here.
+    pub(super) fn exactly(&self, flow: &[u8]) -> Option<Attributes> {
+        let (original, reply) = (find(flow, TUPLE_ORIGINAL)?, find(flow, TUPLE_REPLY)?);
+        let has = |tuple, part, kind, value: &[u8]| {
+            find(tuple, part).and_then(|part| find(part, kind)) == Some(value)
+        };
+        let is_from = |address: &IpAddr, port: &Option<u16>| {
+            has(reply, 1, if address.is_ipv4() { 1 } else { 3 }, &octets(*address))
+                && port.is_none_or(|port| has(reply, 2, 2, &port.to_be_bytes()))
+        };
+        let is_stale = match self {
+            Self::Port(_, port) => has(original, 2, 1, &[UDP]) && has(original, 2, 3, &port.to_be_bytes()),
+            Self::Target(address, port) => has(reply, 2, 1, &[UDP]) && is_from(address, port),
+            Self::Unanswered(address, port) => {
+                let status = u32::from_be_bytes(find(flow, STATUS)?.try_into().ok()?);
+                has(reply, 2, 1, &[TCP]) && is_from(address, port) && status & SEEN_REPLY == 0
+            }
+        };
+        let request = is_stale.then(|| Attributes::default().bytes(TUPLE_ORIGINAL | NESTED, original))?;
+        Some(find(flow, ZONE).into_iter().fold(request, |request, zone| request.bytes(ZONE, zone)))
     }
 }
 
