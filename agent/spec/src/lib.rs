@@ -1,0 +1,2 @@
+//! What a container is asked to be.
+#![forbid(unsafe_code)]

@@ -1,0 +1,2 @@
+//! What an agent does next about a task.
+#![forbid(unsafe_code)]
