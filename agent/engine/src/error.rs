@@ -154,3 +154,9 @@ impl EngineError {
         EngineError::Invalid { field, rule: rule.into() }
     }
 }
+
+impl From<container_spec::Invalid> for EngineError {
+    fn from(invalid: container_spec::Invalid) -> Self {
+        EngineError::Invalid { field: invalid.field, rule: invalid.rule }
+    }
+}

@@ -1,121 +1,16 @@
-//! Whether a container does its work: what is asked for, and what the results of its checks make of it. A pure
+//! Whether a container does its work: what the results of its checks make of it. A pure
 //! state machine with Docker's meanings; `container/probe.rs` runs the checks.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
+pub use container_spec::health::{Check, Healthcheck};
 use serde::{Deserialize, Serialize};
-
-use crate::EngineError;
 
 /// So many results are kept.
 pub const MAX_RESULTS: usize = 5;
 /// So much of a check's output is kept, in bytes.
 pub const MAX_OUTPUT: usize = 4096;
-/// The shortest interval, period or timeout that makes sense, as in Docker.
-const SHORTEST: Duration = Duration::from_millis(1);
-
-/// A health check as somebody asks for it; what is `None` or empty is the image's, else Docker's default.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Healthcheck {
-    /// `["NONE"]`, `["CMD", program, argument...]` or `["CMD-SHELL", line]`.
-    pub test: Vec<String>,
-    /// Between the end of one check and the beginning of the next; 30 s.
-    pub interval: Option<Duration>,
-    /// When a check has failed that has not ended; 30 s.
-    pub timeout: Option<Duration>,
-    /// So many failures in a row make it unhealthy; 3.
-    pub retries: Option<u32>,
-    /// How long after its start failures do not count; 0.
-    pub start_period: Option<Duration>,
-    /// The interval within the start period; 5 s.
-    pub start_interval: Option<Duration>,
-    /// An unhealthy container is ended, and its restart policy decides what follows.
-    pub restart_unhealthy: bool,
-}
-
-/// A health check with nothing left open.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Check {
-    pub(crate) command: Vec<String>,
-    pub(crate) interval: Duration,
-    pub(crate) timeout: Duration,
-    pub(crate) retries: u32,
-    pub(crate) start_period: Duration,
-    pub(crate) start_interval: Duration,
-}
-
-impl Healthcheck {
-    /// What is asked for here, over what the image has.
-    pub(crate) fn over(self, image: &Healthcheck) -> Healthcheck {
-        let test = if self.test.is_empty() { image.test.clone() } else { self.test };
-        Healthcheck {
-            test,
-            interval: self.interval.or(image.interval),
-            timeout: self.timeout.or(image.timeout),
-            retries: self.retries.or(image.retries),
-            start_period: self.start_period.or(image.start_period),
-            start_interval: self.start_interval.or(image.start_interval),
-            restart_unhealthy: self.restart_unhealthy,
-        }
-    }
-
-    /// The check to be made; `None` when there is none.
-    pub(crate) fn check(&self) -> Option<Check> {
-        let command = match self.test.split_first() {
-            None => return None,
-            Some((kind, rest)) => match kind.as_str() {
-                "CMD" => rest.to_vec(),
-                "CMD-SHELL" => {
-                    ["/bin/sh", "-c"].map(str::to_owned).into_iter().chain(rest.to_vec()).collect()
-                }
-                _ => return None,
-            },
-        };
-        let given = |value: Option<Duration>, default: u64| {
-            value.filter(|value| !value.is_zero()).unwrap_or(Duration::from_secs(default))
-        };
-        Some(Check {
-            command,
-            interval: given(self.interval, 30),
-            timeout: given(self.timeout, 30),
-            retries: self.retries.filter(|retries| *retries > 0).unwrap_or(3),
-            start_period: self.start_period.unwrap_or_default(),
-            start_interval: given(self.start_interval, 5),
-        })
-    }
-
-    /// Refuses what cannot be meant.
-    pub(crate) fn validate(&self) -> Result<(), EngineError> {
-        let invalid = |rule: String| Err(EngineError::invalid("health check", rule));
-        match self.test.split_first() {
-            None => {}
-            Some((kind, rest)) => match (kind.as_str(), rest.len()) {
-                ("NONE", 0) | ("CMD", 1..) | ("CMD-SHELL", 1) => {}
-                _ => {
-                    return invalid(format!("{:?} is not NONE, CMD PROGRAM... or CMD-SHELL LINE", self.test));
-                }
-            },
-        }
-        for (name, value) in [
-            ("interval", self.interval),
-            ("timeout", self.timeout),
-            ("start period", self.start_period),
-            ("start interval", self.start_interval),
-        ] {
-            if value.is_some_and(|value| !value.is_zero() && value < SHORTEST) {
-                return invalid(format!("{name}: at least one millisecond, or 0 for the default"));
-            }
-        }
-        if self.restart_unhealthy && self.check().is_none() {
-            return invalid(
-                "without a check nothing is found unhealthy, so nothing can be restarted".to_owned(),
-            );
-        }
-        Ok(())
-    }
-}
 
 /// What is thought of a container's health.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -242,35 +137,5 @@ mod tests {
             prop_assert_eq!(health.status, expected);
             prop_assert!(changes > 0 || health.status == HealthStatus::Starting);
         }
-    }
-
-    #[test]
-    fn what_is_left_open_is_the_images_and_then_dockers() {
-        let image = Healthcheck {
-            test: vec!["CMD-SHELL".into(), "curl localhost".into()],
-            retries: Some(7),
-            ..Healthcheck::default()
-        };
-        let asked = Healthcheck { interval: Some(Duration::from_secs(1)), ..Healthcheck::default() };
-        let check = asked.over(&image).check().unwrap();
-        assert_eq!(check.command, ["/bin/sh", "-c", "curl localhost"]);
-        assert_eq!((check.retries, check.interval.as_secs(), check.timeout.as_secs()), (7, 1, 30));
-        let none = Healthcheck { test: vec!["NONE".into()], ..Healthcheck::default() };
-        assert_eq!(none.over(&image).check(), None);
-        assert_eq!(Healthcheck::default().check(), None);
-    }
-
-    #[test]
-    fn what_cannot_be_meant_is_refused() {
-        let test = |words: &[&str]| Healthcheck {
-            test: words.iter().map(|word| (*word).to_owned()).collect(),
-            ..Healthcheck::default()
-        };
-        for bad in [&["CMD"][..], &["NONE", "x"], &["CMD-SHELL"], &["CMD-SHELL", "a", "b"], &["true"]] {
-            assert!(test(bad).validate().is_err(), "{bad:?}");
-        }
-        assert!(test(&["CMD", "true"]).validate().is_ok());
-        let nothing = Healthcheck { restart_unhealthy: true, ..Healthcheck::default() };
-        assert!(nothing.validate().is_err());
     }
 }
