@@ -23,8 +23,6 @@ mod usage;
 mod volume;
 
 pub use self::push::credentials;
-pub(crate) use self::volume::mount as mounted;
-pub use self::volume::shown as mount;
 
 use std::pin::Pin;
 

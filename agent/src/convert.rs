@@ -1,10 +1,7 @@
 //! The wire's words for containers turned into the engine's, and back. Values
 //! that the engine could not mean are refused with the field that holds them.
 
-pub mod health;
-pub mod isolation;
 pub mod network;
-pub mod options;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,20 +10,11 @@ use std::time::Duration;
 use agent_engine::container::health::HealthStatus;
 use agent_engine::network::HostPorts;
 use agent_engine::{
-    Container, ContainerConfig, ContainerState, EngineError, Limits, Logging, PortMapping, Protocol,
-    PublishedPort, WindowSize,
+    Container, ContainerConfig, ContainerState, EngineError, Logging, PortMapping, PublishedPort, WindowSize,
 };
+pub use container_spec::Invalid;
+use container_spec::task::TaskOptions;
 use proto::v1;
-
-/// A field that breaks a rule.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{field}: {rule}")]
-pub struct Invalid {
-    /// Path of the field in the request.
-    pub field: &'static str,
-    /// The rule.
-    pub rule: String,
-}
 
 fn invalid<T>(field: &'static str, rule: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid { field, rule: rule.into() })
@@ -43,7 +31,6 @@ pub fn container_config(
     if spec.image.is_empty() {
         return invalid("spec.image", "say which image to run");
     }
-    let limits = spec.limits.unwrap_or_default();
     Ok(ContainerConfig {
         image: spec.image.clone(),
         entrypoint: spec.entrypoint.clone(),
@@ -53,17 +40,40 @@ pub fn container_config(
         working_dir: spec.working_dir.clone(),
         hostname: spec.hostname.clone(),
         labels: spec.labels.clone().into_iter().collect(),
-        limits: Limits {
-            nano_cpus: nonzero(limits.nano_cpus),
-            memory_bytes: nonzero(limits.memory_bytes),
-            pids: nonzero(limits.pids),
-        },
+        limits: spec.limits.unwrap_or_default().into(),
         stop_grace: (spec.stop_grace_seconds > 0)
             .then(|| Duration::from_secs(u64::from(spec.stop_grace_seconds))),
-        ports: ports.iter().map(port_mapping).collect::<Result<_, _>>()?,
+        ports: ports.iter().map(PortMapping::try_from).collect::<Result<_, _>>()?,
         log: spec.logging.as_ref().map(logging).transpose()?,
         ..ContainerConfig::default()
     })
+}
+
+/// Adds the options of a service's containers to `config`.
+///
+/// # Errors
+/// The field that breaks a rule.
+pub fn add_options(config: &mut ContainerConfig, given: v1::TaskOptions) -> Result<(), Invalid> {
+    let TaskOptions { health, mounts, isolation, stop_grace, read_only, terminal, stdin } =
+        given.try_into()?;
+    config.health = health;
+    config.mounts = mounts;
+    *config.isolation = isolation;
+    config.stop_grace = stop_grace.or(config.stop_grace);
+    config.read_only_root = read_only;
+    config.terminal = terminal;
+    config.open_stdin = stdin;
+    Ok(())
+}
+
+/// Adds a container's isolation to `config`.
+///
+/// # Errors
+/// The field that breaks a rule.
+pub fn add_isolation(config: &mut ContainerConfig, given: v1::Isolation) -> Result<(), Invalid> {
+    config.stop_grace = given.stop_grace().or(config.stop_grace);
+    *config.isolation = given.try_into()?;
+    Ok(())
 }
 
 /// What is to be kept of a container's output; the options are judged when it is made.
@@ -74,40 +84,6 @@ pub fn logging(asked: &v1::Logging) -> Result<Logging, Invalid> {
     Logging::new(&asked.driver, asked.options.clone().into_iter().collect()).or_else(|error| match error {
         EngineError::Invalid { field, rule } => invalid(field, rule),
         other => invalid("logging", other.to_string()),
-    })
-}
-
-fn nonzero(value: u64) -> Option<u64> {
-    (value != 0).then_some(value)
-}
-
-fn port_mapping(port: &v1::PublishedPort) -> Result<PortMapping, Invalid> {
-    let number = |field, value: u32| match u16::try_from(value) {
-        Ok(number) if number != 0 => Ok(number),
-        _ => invalid(field, format!("{value} is not a port from 1 to 65535")),
-    };
-    let address = match port.address.as_str() {
-        "" => None,
-        text => match text.parse() {
-            Ok(address) => Some(address),
-            Err(_) => return invalid("ports.address", format!("{text:?} is no IP address")),
-        },
-    };
-    Ok(PortMapping {
-        protocol: match port.protocol() {
-            v1::Protocol::Udp => Protocol::Udp,
-            v1::Protocol::Tcp | v1::Protocol::Unspecified => Protocol::Tcp,
-            v1::Protocol::Sctp => Protocol::Sctp,
-        },
-        published: match port.published {
-            // Free ones are chosen; a task's are its service's.
-            0 => 0,
-            published => number("ports.published", published)?,
-        },
-        target: number("ports.target", port.target)?,
-        address,
-        count: number("ports.count", port.count.max(1))?,
-        among: None,
     })
 }
 
@@ -136,8 +112,8 @@ pub fn container(container: &Container) -> v1::Container {
         finished_at_ms: container.exit.as_ref().map(|exit| exit.at_ms).unwrap_or_default(),
         task_id: config.task.clone().unwrap_or_default(),
         command: container.command.clone(),
-        ports: config.ports.iter().map(published_port).collect(),
-        mounts: config.mounts.iter().map(crate::api::mount).collect(),
+        ports: config.ports.iter().map(Into::into).collect(),
+        mounts: config.mounts.iter().cloned().map(Into::into).collect(),
         restart: config.restart.to_string(),
         restart_count: container.restart_count,
         restart_at_ms: container.restart_at_ms.unwrap_or_default(),
@@ -156,22 +132,6 @@ pub fn health(container: &Container) -> &'static str {
         Some(HealthStatus::Healthy) => "healthy",
         Some(HealthStatus::Unhealthy) => "unhealthy",
         None => "",
-    }
-}
-
-fn published_port(port: &PortMapping) -> v1::PublishedPort {
-    let protocol = match port.protocol {
-        Protocol::Tcp => v1::Protocol::Tcp,
-        Protocol::Udp => v1::Protocol::Udp,
-        Protocol::Sctp => v1::Protocol::Sctp,
-    };
-    v1::PublishedPort {
-        protocol: protocol.into(),
-        published: u32::from(port.published),
-        target: u32::from(port.target),
-        address: port.address.map(|address| address.to_string()).unwrap_or_default(),
-        count: u32::from(port.count),
-        ..v1::PublishedPort::default()
     }
 }
 
@@ -206,6 +166,8 @@ pub fn service_ports(containers: &[Arc<Container>], leaving: &BTreeSet<String>) 
 #[cfg(test)]
 mod tests {
     use std::net::Ipv4Addr;
+
+    use agent_engine::Protocol;
 
     use super::*;
 

@@ -1,19 +1,22 @@
 //! The wire types (`prost`) and gRPC services (`tonic`, `tonic_prost`) of
 //! Roadstead, generated from the `.proto` files beside this crate. Those files
-//! are the documentation of each interface; nothing is written here by hand but that
-//! passwords do not print, and no logic belongs here.
+//! are the documentation of each interface; written by hand is only that passwords do not
+//! print, and in `spec/` the conversions to and from [`container_spec`], which all three programs need.
 #![forbid(unsafe_code)]
-#![allow(
-    missing_docs,
-    missing_debug_implementations,
-    unreachable_pub,
-    clippy::pedantic,
-    clippy::large_enum_variant,
-    reason = "generated code"
-)]
+
+mod spec;
 
 /// Package `roadstead.v1`.
 pub mod v1 {
+    #![allow(
+        missing_docs,
+        missing_debug_implementations,
+        unreachable_pub,
+        clippy::pedantic,
+        clippy::large_enum_variant,
+        reason = "generated code"
+    )]
+
     tonic::include_proto!("roadstead.v1");
 
     impl std::fmt::Debug for RegistryAuth {

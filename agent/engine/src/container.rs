@@ -3,7 +3,7 @@
 //! ([`ContainerEvent`]). The folder holds the verbs; this file is plain data.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -30,7 +30,6 @@ mod link;
 pub mod logging;
 pub mod logs;
 mod memory_file;
-pub mod mount;
 mod mounting;
 mod pause;
 pub(crate) mod plug;
@@ -43,7 +42,6 @@ mod rename;
 pub mod restart;
 mod senders;
 pub(crate) mod sharing;
-pub mod signal;
 mod source;
 pub(crate) mod spec;
 pub mod statistics;
@@ -59,11 +57,10 @@ pub use self::prune::{PruneFilter, Pruned};
 pub use self::top::Process;
 pub use self::update::Update;
 use crate::network::spec::{EndpointInfo, EndpointSpec};
-pub use crate::network::{HostPorts, Protocol};
 pub use agent_runtime::container::{LogDriver, WindowSize};
-
-/// The smallest memory limit a container can start with, in bytes.
-pub const MEMORY_MINIMUM: u64 = 6 * 1024 * 1024;
+pub use container_spec::limits::{Limits, MEMORY_MINIMUM};
+pub use container_spec::port::{HostPorts, PortMapping, Protocol};
+pub use container_spec::{mount, signal};
 
 /// What a caller asks for. `Default` with an image is enough to run it.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
@@ -142,72 +139,6 @@ pub struct ContainerConfig {
     pub networks: Vec<EndpointSpec>,
     /// How it is confined, and what it gets of the host.
     pub isolation: Box<isolation::Isolation>,
-}
-
-/// Limits on what a container may use; `None` is no limit, but for pids.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Limits {
-    /// Billionths of one CPU.
-    pub nano_cpus: Option<u64>,
-    /// Bytes; at least [`MEMORY_MINIMUM`].
-    pub memory_bytes: Option<u64>,
-    /// Processes and threads; 1024 when `None`.
-    pub pids: Option<u64>,
-}
-
-/// Ports of the host that lead into a container.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PortMapping {
-    /// Transport protocol.
-    pub protocol: Protocol,
-    /// The port on the host, or the first of them; 0 when asked for: free ones are chosen.
-    pub published: u16,
-    /// The port in the container, or the first of them.
-    pub target: u16,
-    /// The address of the host that serves it: all of them when `None`, all of a family when it is `0.0.0.0` or `::`.
-    #[serde(default)]
-    pub address: Option<IpAddr>,
-    /// How many ports in a row, at least 1.
-    #[serde(default = "one")]
-    pub count: u16,
-    /// Where a free one is looked for, or was: from the first to the last.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub among: Option<(u16, u16)>,
-}
-
-fn one() -> u16 {
-    1
-}
-
-impl PortMapping {
-    /// Where a free port is looked for unless the caller says among which, as in Docker.
-    pub const ANY: (u16, u16) = (32_768, 60_999);
-
-    /// One port, on every address of the host.
-    pub fn new(protocol: Protocol, published: u16, target: u16) -> Self {
-        Self { protocol, published, target, address: None, count: 1, among: None }
-    }
-
-    /// Whether this port of the container is one of them.
-    pub fn serves(&self, (port, protocol): (u16, Protocol)) -> bool {
-        let place = port.checked_sub(self.target);
-        self.protocol == protocol && place.is_some_and(|place| place < self.count)
-    }
-
-    /// Whether the other one is the next of the same row.
-    pub fn goes_on_with(&self, other: &Self) -> bool {
-        let next = |first: u16| first.checked_add(self.count);
-        self.published != 0
-            && (self.protocol, self.address) == (other.protocol, other.address)
-            && next(self.published) == Some(other.published)
-            && next(self.target) == Some(other.target)
-    }
-
-    /// What it takes of the host.
-    pub fn host_ports(&self) -> HostPorts {
-        HostPorts { protocol: self.protocol, address: self.address, first: self.published, count: self.count }
-    }
 }
 
 /// Where a container is in its life.

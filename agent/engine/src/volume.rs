@@ -431,9 +431,7 @@ impl Volumes {
 /// # Errors
 /// [`VolumeError::Name`].
 pub(crate) fn check_name(name: &str) -> Result<(), VolumeError> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
-    let begins_well = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
-    if begins_well && (1..=200).contains(&name.len()) && name.bytes().all(is_plain) {
+    if container_spec::mount::is_volume_name(name) {
         return Ok(());
     }
     Err(VolumeError::Name(name.chars().take(80).collect()))

@@ -8,7 +8,7 @@ use agent_engine::image::{Platform, PullOptions, Reference};
 use proto::v1;
 use tonic::Status;
 
-use super::{Api, image, volume};
+use super::{Api, image};
 use crate::{convert, error, telemetry};
 
 pub(super) async fn create(
@@ -26,12 +26,12 @@ pub(super) async fn create(
     config.auto_remove = request.auto_remove;
     config.start_follows = request.start_follows;
     config.restart = request.restart.parse().map_err(|fault| error::invalid_field("restart", fault))?;
-    config.health = request.health.clone().map(convert::health::asked);
+    config.health = request.health.clone().map(Into::into);
     config.mounts = request
         .mounts
         .iter()
         .cloned()
-        .map(volume::mount)
+        .map(TryInto::try_into)
         .collect::<Result<_, _>>()
         .map_err(|fault| error::invalid(&fault))?;
     config.volumes_from.clone_from(&request.volumes_from);
@@ -49,7 +49,7 @@ pub(super) async fn create(
     config.window = convert::window(request.rows, request.columns);
     config.traceparent = telemetry::context("");
     let pull = request.pull();
-    convert::isolation::add(&mut config, *request.isolation.unwrap_or_default())
+    convert::add_isolation(&mut config, *request.isolation.unwrap_or_default())
         .map_err(|fault| error::invalid(&fault))?;
     let mut warnings = config.isolation.warnings();
     obtain(api, &image, config.platform.clone(), pull).await?;

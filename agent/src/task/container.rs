@@ -71,7 +71,7 @@ impl Containers {
         generic::add_devices(&mut options, &task.generic_resources);
         // Also those that every node serves: here they lead to it as soon as it runs, before any other node is told.
         let mut config = convert::container_config(&spec, &task.ports).map_err(|error| error.to_string())?;
-        convert::options::add(&mut config, options).map_err(|error| error.to_string())?;
+        convert::add_options(&mut config, options).map_err(|error| error.to_string())?;
         config.networks = endpoints(&task.addresses);
         config.name = Some(format!("{}.{}.{}", task.service_name, task.slot, task.task_id));
         if config.hostname.is_empty() {

@@ -1,6 +1,7 @@
 //! Names in a service's specification that stand for something else in each of its tasks: `{{.Task.Slot}}`. What is not
 //! known is left as it is, since programs have braces of their own.
 
+use container_spec::placeholder;
 use proto::v1::{ContainerSpec, Mount, TaskAssignment};
 use serde_json::{Map, Value};
 
@@ -35,19 +36,7 @@ impl Names {
     }
 
     fn fill(&self, text: &mut String) {
-        let mut from = 0;
-        while let Some(begin) = text[from..].find("{{").map(|at| from + at) {
-            let Some(length) = text[begin..].find("}}") else { return };
-            let end = begin + length + 2;
-            let name = text[begin + 2..end - 2].trim();
-            from = match self.0.iter().find(|(known, _)| *known == name) {
-                Some((_, value)) => {
-                    text.replace_range(begin..end, value);
-                    begin + value.len()
-                }
-                None => begin + 2,
-            };
-        }
+        placeholder::fill(text, &self.0);
     }
 
     /// Fills in host name, variables and mounts.
@@ -75,6 +64,10 @@ mod tests {
             ..TaskAssignment::default()
         };
         let names = Names::of(&task, "id", "n1");
+        assert!(
+            names.0.iter().map(|(name, _)| *name).eq(placeholder::NAMES),
+            "the controller knows the same"
+        );
         for (text, expected) in [
             ("{{.Service.Name}}-{{ .Task.Slot }}", "db-3"),
             ("{{.Node.Hostname}}", "n1"),

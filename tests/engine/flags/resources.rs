@@ -201,7 +201,7 @@ fn refusals(bench: &Bench<'_>) {
         (&["--storage-opt", "size=1g"], "project quotas"),
         (&["--blkio-weight", "5"], "10 to 1000"),
         (&["--ulimit", "nofile=5:4"], "exceeds"),
-        (&["--ulimit", "nope=5"], "is no limit"),
+        (&["--ulimit", "nope=5"], "unknown limit"),
         (&["--oom-kill-disable"], "memory limit"),
         (&["--cgroup-parent", "../x"], "cgroup-parent"),
     ] {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::health::Healthcheck;
-use super::isolation::NetworkMode;
+use super::isolation::{NetworkMode, OnHost};
 use super::record::{Entry, MountedImage, Phase, RANGES, Record, short};
 use super::{
     ContainerConfig, ContainerEventKind, MEMORY_MINIMUM, files, fleeting, identity, restart, sharing, signal,

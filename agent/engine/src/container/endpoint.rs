@@ -6,7 +6,7 @@ use sha2::{Digest, Sha256};
 
 use super::ContainerConfig;
 use super::identity;
-use super::isolation::NetworkMode;
+use super::isolation::{NetworkMode, OnHost};
 use super::record::{Entry, Record};
 use crate::EngineError;
 use crate::dns::Member;

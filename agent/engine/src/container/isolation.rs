@@ -1,24 +1,22 @@
-//! How a container is confined and what it gets of the host, beyond the limits that services have too. All of it
-//! comes from whoever asks for the container: nothing here can be made from an image's configuration, and no
-//! conversion from one may be written.
+//! A container's isolation on this host. The options and the rules that hold everywhere are
+//! [`container_spec::isolation`]'s.
 //!
-//! One file per subject. Each has plain data, `check` (bad values are refused before anything exists) and `apply`
-//! (data into the OCI specification, right before a start).
+//! One file per subject, with `check` (what this host cannot give is refused before anything exists) and `apply` (data
+//! into the OCI specification, right before a start).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use agent_runtime::container::SeccompPolicy;
+use container_spec::isolation::Context;
 use oci_spec::runtime::Spec;
-use serde::{Deserialize, Serialize};
 
-use super::{ContainerConfig, Protocol, signal};
+use super::ContainerConfig;
 use crate::EngineError;
 
 pub(crate) mod cdi;
 mod confinement;
 mod cpuset;
 mod devices;
-mod names;
 mod namespaces;
 pub(crate) mod real_time;
 mod resources;
@@ -27,201 +25,45 @@ mod sysctl;
 mod ulimit;
 
 pub use agent_runtime::defaults::{MASKED_PATHS, READ_ONLY_PATHS};
-pub use confinement::{Confinement, Seccomp};
-pub use devices::{Device, Devices};
-pub use names::Names;
-pub use namespaces::{IpcMode, NamespaceModes, NetworkMode};
-pub use resources::{DeviceValue, Resources};
-pub use ulimit::Ulimit;
+pub use container_spec::isolation::{
+    Confinement, Device, DeviceValue, Devices, IpcMode, Isolation, Names, NamespaceModes, NetworkMode,
+    Resources, Seccomp, Ulimit,
+};
 
-/// Most entries in one list: a request is no place for a database.
-const MOST: usize = 256;
-
-/// What a caller may ask for; `Default` is the default confinement.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Isolation {
-    /// Further groups of the program: names of the image, or numbers.
-    pub groups: Vec<String>,
-    /// Names, addresses and name servers it finds.
-    pub names: Names,
-    /// Free text by key, kept and shown. Confines nothing.
-    pub annotations: BTreeMap<String, String>,
-    /// Name or number of the signal that asks it to end; empty: the image's, else TERM.
-    pub stop_signal: String,
-    /// Process 1 is one that reaps and forwards signals, with the program as its child.
-    pub init: bool,
-    /// Ports it serves, beside those its image names.
-    pub expose: Vec<(u16, Protocol)>,
-    /// Publishes every port it or its image names on a free port of the host.
-    pub publish_all: bool,
-    /// What it may use.
-    pub resources: Resources,
-    /// How far its processes are trusted.
-    pub confinement: Confinement,
-    /// What it shares.
-    pub namespaces: NamespaceModes,
-    /// The host's devices it gets.
-    pub devices: Devices,
-    /// Kernel settings of its own namespaces, by dotted name.
-    pub sysctls: BTreeMap<String, String>,
-}
-
-impl Isolation {
-    /// Refuses what breaks a rule, by the option's name.
-    pub(crate) fn check(&self, config: &ContainerConfig) -> Result<(), EngineError> {
-        bounded("group-add", self.groups.len())?;
-        bounded("annotation", self.annotations.len())?;
-        bounded("expose", self.expose.len())?;
-        if self.expose.iter().any(|(port, _)| *port == 0) {
-            return Err(EngineError::invalid("expose", "0 is not a port from 1 to 65535"));
-        }
-        let no_text =
-            |(key, value): (&String, &String)| key.is_empty() || key.contains('\0') || value.contains('\0');
-        if self.annotations.iter().any(no_text) {
-            return Err(EngineError::invalid("annotation", "a key is empty, or there is a NUL byte in one"));
-        }
-        if !self.stop_signal.is_empty() && signal::parse(&self.stop_signal).is_none() {
-            let rule = format!(
-                "{:?} is no signal; expected a name such as SIGTERM, or a number from 1 to 64",
-                self.stop_signal
-            );
-            return Err(EngineError::invalid("stop-signal", rule));
-        }
-        self.names.check()?;
-        self.resources.check(&config.limits)?;
-        self.confinement.check(self.own_users())?;
-        self.namespaces.check(config)?;
-        self.devices.check()?;
-        sysctl::check(&self.sysctls, &self.namespaces)
-    }
-
-    /// Fills in what follows from the other choices and from how this host is set up. It is kept, so that a container
-    /// stays as it was made.
-    pub(crate) fn settle(&mut self, no_new_privileges: bool) {
-        if self.confinement.privileged {
-            return;
-        }
-        if !no_new_privileges {
-            self.confinement.no_new_privileges.get_or_insert(false);
-        }
-        // Over the host's network only its own users have rights, down to the opening of a port below 1024; and who is
-        // to serve in the place of a program of the host is trusted like one.
-        if self.namespaces.network == NetworkMode::Host && self.namespaces.shares_with().next().is_none() {
-            self.namespaces.user_host.get_or_insert(true);
-        }
-    }
-
-    /// Whether its network belongs to its own users, so that their rights over networks mean something there. Making
-    /// such a one takes longer: it is for those that ask for such rights.
-    pub(crate) fn owns_network(&self) -> bool {
-        self.own_users()
-            && self.namespaces.network == NetworkMode::Bridge
-            && self.namespaces.shares_with().next().is_none()
-            && self.confinement.asks_for_networks()
-    }
-
-    /// Whether it has users of its own, a user namespace.
-    pub(crate) fn own_users(&self) -> bool {
-        self.namespaces.own_users(self.confinement.privileged)
-    }
-
-    /// What was asked for and has less effect than one may think, a sentence each.
-    pub fn warnings(&self) -> Vec<String> {
-        let mut settled = self.clone();
-        settled.settle(true);
-        let own_users = settled.own_users();
-        let rules_network = settled.owns_network() || settled.namespaces.network == NetworkMode::None;
-        let mut warnings = settled.confinement.warnings(own_users, rules_network);
-        warnings.extend(settled.namespaces.warnings(own_users));
-        warnings
-    }
+/// What the engine does with an [`Isolation`].
+pub(crate) trait OnHost {
+    /// Refuses what breaks a rule or what this host cannot give, by the option's name.
+    fn check(&self, config: &ContainerConfig) -> Result<(), EngineError>;
 
     /// Changes the default specification into the one asked for.
-    pub(crate) fn apply(&self, oci: &mut Spec) -> Result<SeccompPolicy, EngineError> {
+    fn apply(&self, oci: &mut Spec) -> Result<SeccompPolicy, EngineError>;
+}
+
+impl OnHost for Isolation {
+    fn check(&self, config: &ContainerConfig) -> Result<(), EngineError> {
+        self.validate(&Context {
+            limits: &config.limits,
+            has_hostname: !config.hostname.is_empty(),
+            has_ports: !config.ports.is_empty(),
+            is_task: config.task.is_some(),
+        })?;
+        resources::check(&self.resources)?;
+        confinement::check(&self.confinement, self.own_users())?;
+        devices::check(&self.devices)
+    }
+
+    fn apply(&self, oci: &mut Spec) -> Result<SeccompPolicy, EngineError> {
         if !self.annotations.is_empty() {
             let annotations: HashMap<String, String> = self.annotations.clone().into_iter().collect();
             oci.set_annotations(Some(annotations));
         }
-        self.names.apply(oci);
-        self.resources.apply(oci)?;
-        self.namespaces.apply(oci)?;
-        sysctl::apply(&self.sysctls, &self.namespaces, oci);
-        self.devices.apply(oci, self.own_users(), self.confinement.privileged)?;
-        self.confinement.apply(oci, self.own_users())
-    }
-}
-
-fn bounded(field: &'static str, count: usize) -> Result<(), EngineError> {
-    if count > MOST {
-        return Err(EngineError::invalid(field, format!("given {count} times, at most {MOST} are taken")));
-    }
-    Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn refused(isolation: &Isolation) -> String {
-        isolation.check(&ContainerConfig::default()).expect_err("a refusal").to_string()
-    }
-
-    #[test]
-    fn the_default_is_accepted() {
-        Isolation::default().check(&ContainerConfig::default()).expect("nothing was asked for");
-    }
-
-    #[test]
-    fn what_is_not_said_follows_from_the_rest_and_from_the_host() {
-        let settled = |change: &dyn Fn(&mut Isolation), no_new_privileges| {
-            let mut isolation = Isolation::default();
-            change(&mut isolation);
-            isolation.settle(no_new_privileges);
-            (isolation.own_users(), isolation.confinement.no_new_privileges)
-        };
-        assert_eq!(settled(&|_| {}, true), (true, None));
-        assert_eq!(settled(&|_| {}, false), (true, Some(false)));
-        assert_eq!(settled(&|one| one.confinement.no_new_privileges = Some(true), false), (true, Some(true)));
-        assert_eq!(settled(&|one| one.namespaces.network = NetworkMode::Host, true), (false, None));
-        let private = |one: &mut Isolation| {
-            one.namespaces.network = NetworkMode::Host;
-            one.namespaces.user_host = Some(false);
-        };
-        assert_eq!(settled(&private, true), (true, None));
-    }
-
-    #[test]
-    fn rights_over_networks_come_with_a_network_to_have_them_over() {
-        let owns = |capability: &str, network: NetworkMode, user_host| {
-            let mut isolation = Isolation::default();
-            isolation.confinement.cap_add = vec![capability.to_owned()];
-            isolation.namespaces = NamespaceModes { network, user_host, ..NamespaceModes::default() };
-            (isolation.owns_network(), isolation.warnings().len())
-        };
-        for capability in ["NET_RAW", "cap_net_admin", "ALL"] {
-            assert_eq!(owns(capability, NetworkMode::Bridge, None), (true, 0), "{capability}");
+        if !self.names.domainname.is_empty() {
+            oci.set_domainname(Some(self.names.domainname.clone()));
         }
-        assert_eq!(owns("CHOWN", NetworkMode::Bridge, None), (false, 0));
-        assert_eq!(owns("NET_ADMIN", NetworkMode::Host, None), (false, 0), "the host's users have them");
-        assert_eq!(owns("NET_RAW", NetworkMode::Container("x".into()), None), (false, 1));
-        assert_eq!(owns("NET_RAW", NetworkMode::Host, Some(false)), (false, 2));
-    }
-
-    #[test]
-    fn an_unknown_stop_signal_is_refused_by_name() {
-        let text = refused(&Isolation { stop_signal: "SIGNOPE".to_owned(), ..Isolation::default() });
-        assert!(text.contains("stop-signal") && text.contains("SIGNOPE"), "{text}");
-    }
-
-    #[test]
-    fn lists_have_an_end() {
-        let groups = vec!["1".to_owned(); MOST + 1];
-        assert!(refused(&Isolation { groups, ..Isolation::default() }).contains("group-add"));
-    }
-
-    #[test]
-    fn a_record_without_it_is_readable() {
-        assert_eq!(serde_json::from_str::<Isolation>("{}").expect("it parses"), Isolation::default());
+        resources::apply(&self.resources, oci)?;
+        namespaces::apply(&self.namespaces, oci)?;
+        sysctl::apply(&self.sysctls, &self.namespaces, oci);
+        devices::apply(&self.devices, oci, self.own_users(), self.confinement.privileged)?;
+        confinement::apply(&self.confinement, oci, self.own_users())
     }
 }

@@ -4,9 +4,7 @@
 //! comes next. Acting on it is `engine/restart.rs`. Containers of tasks have no
 //! policy: the controller replaces those.
 
-use std::num::NonZeroU32;
-use std::str::FromStr;
-
+pub use container_spec::restart::{NoPolicy, RestartPolicy};
 use serde::{Deserialize, Serialize};
 
 /// The pause before the first restart, in milliseconds; it doubles from one restart to the next.
@@ -15,65 +13,6 @@ pub const FIRST_PAUSE_MS: u64 = 100;
 pub const LONGEST_PAUSE_MS: u64 = 60_000;
 /// Who ran for so long, in milliseconds, starts over with the first pause.
 pub const SETTLED_MS: u64 = 10_000;
-
-/// Which ends of a container are followed by another start.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum RestartPolicy {
-    /// None.
-    #[default]
-    No,
-    /// Those with an exit code other than 0.
-    OnFailure {
-        /// So many times in a row at most; without it there is no limit.
-        max: Option<NonZeroU32>,
-    },
-    /// All; one stopped by hand comes back when the agent or the host does.
-    Always,
-    /// All; one stopped by hand stays stopped until it is started by hand.
-    UnlessStopped,
-}
-
-/// A text that names no policy.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a restart policy: it is no, on-failure, on-failure:TIMES, always or unless-stopped")]
-pub struct NoPolicy(String);
-
-impl FromStr for RestartPolicy {
-    type Err = NoPolicy;
-
-    /// Docker's notation; an empty text is `no`.
-    fn from_str(text: &str) -> Result<Self, NoPolicy> {
-        let unknown = || NoPolicy(text.to_owned());
-        match text.split_once(':') {
-            None => match text {
-                "" | "no" => Ok(Self::No),
-                "on-failure" => Ok(Self::OnFailure { max: None }),
-                "always" => Ok(Self::Always),
-                "unless-stopped" => Ok(Self::UnlessStopped),
-                _ => Err(unknown()),
-            },
-            // 0 is "no limit", as with Docker.
-            Some(("on-failure", times)) if times.bytes().all(|byte| byte.is_ascii_digit()) => {
-                let times = times.parse().map_err(|_| unknown())?;
-                Ok(Self::OnFailure { max: NonZeroU32::new(times) })
-            }
-            Some(_) => Err(unknown()),
-        }
-    }
-}
-
-impl std::fmt::Display for RestartPolicy {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::No => f.write_str("no"),
-            Self::OnFailure { max: None } => f.write_str("on-failure"),
-            Self::OnFailure { max: Some(max) } => write!(f, "on-failure:{max}"),
-            Self::Always => f.write_str("always"),
-            Self::UnlessStopped => f.write_str("unless-stopped"),
-        }
-    }
-}
 
 /// What a policy needs to know of the past; part of a container's record.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -141,6 +80,8 @@ pub(crate) fn at_open(policy: RestartPolicy, past: &Restarts, taken_down: bool, 
 
 #[cfg(test)]
 mod tests {
+    use std::num::NonZeroU32;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -236,25 +177,5 @@ mod tests {
             None,
             "it had ended by itself, with success"
         );
-    }
-
-    #[test]
-    fn dockers_notation_is_understood_and_nothing_else() {
-        let parse = |text: &str| text.parse::<RestartPolicy>();
-        assert_eq!(parse(""), Ok(RestartPolicy::No));
-        assert_eq!(parse("on-failure:0"), Ok(RestartPolicy::OnFailure { max: None }));
-        assert_eq!(parse("on-failure:3"), Ok(RestartPolicy::OnFailure { max: NonZeroU32::new(3) }));
-        for text in [
-            "never",
-            "on-failure:",
-            "on-failure:-1",
-            "on-failure:x",
-            "always:3",
-            "no:1",
-            "on-failure:99999999999",
-        ] {
-            let refused = parse(text).unwrap_err().to_string();
-            assert!(refused.contains(text) && refused.contains("unless-stopped"), "{refused}");
-        }
     }
 }

@@ -10,7 +10,7 @@ use oci_spec::runtime::{
     LinuxCpu, LinuxIdMappingBuilder, LinuxMemory, LinuxPidsBuilder, LinuxResources, MountBuilder, Spec, User,
 };
 
-use super::isolation::NetworkMode;
+use super::isolation::{NetworkMode, OnHost};
 use super::record::Record;
 use super::{Limits, files};
 use crate::EngineError;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent_runtime::cgroup::{Cgroup, Change};
 
 use super::create::{self, blocking};
-use super::isolation::real_time;
+use super::isolation::{OnHost, real_time};
 use super::record::Entry;
 use super::restart::RestartPolicy;
 use super::{ContainerConfig, ContainerEventKind};

@@ -6,56 +6,22 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    fmt,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
     os::fd::OwnedFd,
 };
 
+pub use container_spec::port::{HostPorts, Protocol};
 use ipnet::IpNet;
 use rustix::{
     io::Errno,
     net::{AddressFamily, SocketFlags, SocketType, bind, ipproto, socket_with, sockopt},
 };
-use serde::{Deserialize, Serialize};
 
 use self::sockets::{Socket, sockets};
 use super::{error::NetworkError, relay::Relay};
 
 mod released;
 mod sockets;
-
-/// Transport protocol of a published port.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Protocol {
-    /// TCP.
-    Tcp,
-    /// UDP.
-    Udp,
-    /// SCTP.
-    Sctp,
-}
-
-impl Protocol {
-    /// The number in the IP header.
-    pub(super) fn number(self) -> u8 {
-        match self {
-            Self::Tcp => 6,
-            Self::Udp => 17,
-            Self::Sctp => 132,
-        }
-    }
-}
-
-impl fmt::Display for Protocol {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Tcp => "tcp",
-            Self::Udp => "udp",
-            Self::Sctp => "sctp",
-        })
-    }
-}
 
 /// Ports of the host in a row and the container addresses that answer them, in turn.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -77,60 +43,6 @@ impl PublishedPort {
     /// What it takes of the host.
     pub fn host_ports(&self) -> HostPorts {
         HostPorts { protocol: self.protocol, address: self.address, first: self.port, count: self.count }
-    }
-}
-
-/// Ports of one host in a row.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct HostPorts {
-    /// Transport protocol.
-    pub protocol: Protocol,
-    /// As in [`PublishedPort`].
-    pub address: Option<IpAddr>,
-    /// The first port.
-    pub first: u16,
-    /// How many, at least 1.
-    pub count: u16,
-}
-
-impl HostPorts {
-    /// The last port.
-    pub fn last(&self) -> u16 {
-        self.first.saturating_add(self.count.saturating_sub(1))
-    }
-
-    /// Whether both cannot be had: a port of both, on an address of both.
-    pub fn conflicts(&self, other: &Self) -> bool {
-        let is_same_address = match (self.address, other.address) {
-            (Some(one), Some(other)) => {
-                let either_is_all = one.is_unspecified() || other.is_unspecified();
-                one == other || one.is_ipv4() == other.is_ipv4() && either_is_all
-            }
-            _ => true,
-        };
-        let overlaps = self.first <= other.last() && other.first <= self.last();
-        self.protocol == other.protocol && is_same_address && overlaps
-    }
-
-    /// Whether they can lead to this address of a container: there is no translation from one family to the other.
-    pub fn serves(&self, target: IpAddr) -> bool {
-        self.address.is_none_or(|host| host.is_ipv4() == target.is_ipv4())
-    }
-}
-
-impl fmt::Display for HostPorts {
-    /// As people write it: `8080/tcp`, `127.0.0.1:8080-8081/tcp`, `[::1]:53/udp`.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.address {
-            None => {}
-            Some(IpAddr::V4(address)) => write!(f, "{address}:")?,
-            Some(IpAddr::V6(address)) => write!(f, "[{address}]:")?,
-        }
-        write!(f, "{}", self.first)?;
-        if self.count > 1 {
-            write!(f, "-{}", self.last())?;
-        }
-        write!(f, "/{}", self.protocol)
     }
 }
 

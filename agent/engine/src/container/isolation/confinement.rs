@@ -6,69 +6,11 @@ use std::path::Path;
 use agent_runtime::capabilities::CapSet;
 use agent_runtime::container::SeccompPolicy;
 use agent_runtime::defaults;
+use container_spec::isolation::capability_name;
 use oci_spec::runtime::{Capability, LinuxCapabilities, LinuxDeviceCgroup, LinuxDeviceType, Spec};
-use serde::{Deserialize, Serialize};
 
-use super::{bounded, seccomp};
+use super::{Confinement, Seccomp, seccomp};
 use crate::EngineError;
-
-/// How far the container's processes are trusted; `Default` is least.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Confinement {
-    /// Capabilities beside the default ones: names with or without `CAP_`, or `ALL`.
-    pub cap_add: Vec<String>,
-    /// Capabilities taken away: names, or `ALL`.
-    pub cap_drop: Vec<String>,
-    /// Everything: all capabilities and devices, no filter, nothing hidden or read-only, the host's users.
-    pub privileged: bool,
-    /// Programs cannot gain privileges by executing others; `None`: unless privileged.
-    pub no_new_privileges: Option<bool>,
-    /// Which system calls are allowed.
-    pub seccomp: Seccomp,
-    /// Nothing below `/proc` and `/sys` is hidden or read-only.
-    pub system_paths_unconfined: bool,
-}
-
-/// Which system calls are allowed.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Seccomp {
-    /// Docker's default list for the container's capabilities; all when it is privileged.
-    #[default]
-    Default,
-    /// All.
-    Unconfined,
-    /// Those of a profile in Docker's JSON form.
-    Profile(String),
-}
-
-/// Capabilities over things that belong to the host's user namespace, which a private one does not reach.
-const OF_THE_HOST: [&str; 16] = [
-    "AUDIT_CONTROL",
-    "AUDIT_READ",
-    "BLOCK_SUSPEND",
-    "BPF",
-    "IPC_LOCK",
-    "LINUX_IMMUTABLE",
-    "MAC_ADMIN",
-    "MAC_OVERRIDE",
-    "PERFMON",
-    "SYSLOG",
-    "SYS_BOOT",
-    "SYS_MODULE",
-    "SYS_NICE",
-    "SYS_RAWIO",
-    "SYS_RESOURCE",
-    "SYS_TIME",
-];
-
-const NO_PREFIX: &str = "CAP_";
-
-fn plain(name: &str) -> String {
-    let upper = name.to_ascii_uppercase();
-    upper.strip_prefix(NO_PREFIX).unwrap_or(&upper).to_owned()
-}
 
 /// What `ALL` means: every capability there is in a user namespace of the container's own; with the host's users
 /// those that this host gives out, as in Docker.
@@ -87,104 +29,72 @@ fn all(own_users: bool) -> HashSet<Capability> {
     }
 }
 
-impl Confinement {
-    pub(super) fn check(&self, own_users: bool) -> Result<(), EngineError> {
-        for (field, names) in [("cap-add", &self.cap_add), ("cap-drop", &self.cap_drop)] {
-            bounded(field, names.len())?;
-            let unknown = |name: &&String| plain(name) != "ALL" && plain(name).parse::<Capability>().is_err();
-            if let Some(name) = names.iter().find(unknown) {
-                return Err(EngineError::invalid(field, format!("there is no capability {name:?}")));
+/// Refuses a seccomp profile that cannot be applied.
+pub(super) fn check(confinement: &Confinement, own_users: bool) -> Result<(), EngineError> {
+    if let Seccomp::Profile(profile) = &confinement.seccomp {
+        seccomp::resolve(profile, &capabilities(confinement, own_users))?;
+    }
+    Ok(())
+}
+
+/// What the container has: defaults, less what is dropped, and what is added, as in Docker.
+fn capabilities(confinement: &Confinement, own_users: bool) -> HashSet<Capability> {
+    let names = |list: &[String]| -> HashSet<Capability> {
+        list.iter().filter_map(|name| capability_name(name).parse().ok()).collect()
+    };
+    let says_all = |list: &[String]| list.iter().any(|name| capability_name(name) == "ALL");
+    if confinement.privileged {
+        return all(own_users);
+    }
+    let (added, dropped) = (names(&confinement.cap_add), names(&confinement.cap_drop));
+    let base = match (says_all(&confinement.cap_add), says_all(&confinement.cap_drop)) {
+        (true, _) => all(own_users),
+        (false, true) => return added,
+        (false, false) => defaults::CAPABILITIES.into_iter().collect(),
+    };
+    let kept: HashSet<Capability> = base.difference(&dropped).copied().collect();
+    match says_all(&confinement.cap_add) {
+        true => kept,
+        false => kept.union(&added).copied().collect(),
+    }
+}
+
+pub(super) fn apply(
+    confinement: &Confinement,
+    oci: &mut Spec,
+    own_users: bool,
+) -> Result<SeccompPolicy, EngineError> {
+    let set = capabilities(confinement, own_users);
+    if let Some(process) = oci.process_mut() {
+        let mut capabilities = LinuxCapabilities::default();
+        capabilities
+            .set_bounding(Some(set.clone()))
+            .set_permitted(Some(set.clone()))
+            .set_effective(Some(set.clone()))
+            .set_inheritable(None)
+            .set_ambient(None);
+        process
+            .set_capabilities(Some(capabilities))
+            .set_no_new_privileges(Some(confinement.no_new_privileges()));
+    }
+    if (confinement.system_paths_unconfined || confinement.privileged)
+        && let Some(linux) = oci.linux_mut()
+    {
+        linux.set_masked_paths(None).set_readonly_paths(None);
+    }
+    if confinement.privileged {
+        open_everything(oci);
+    }
+    match &confinement.seccomp {
+        Seccomp::Default if confinement.privileged => Ok(SeccompPolicy::Unconfined),
+        Seccomp::Default => Ok(SeccompPolicy::Default),
+        Seccomp::Unconfined => Ok(SeccompPolicy::Unconfined),
+        Seccomp::Profile(profile) => {
+            let resolved = seccomp::resolve(profile, &set)?;
+            if let Some(linux) = oci.linux_mut() {
+                linux.set_seccomp(Some(resolved));
             }
-        }
-        if let Seccomp::Profile(profile) = &self.seccomp {
-            seccomp::resolve(profile, &self.capabilities(own_users))?;
-        }
-        Ok(())
-    }
-
-    /// What the container has: defaults, less what is dropped, and what is added, as in Docker.
-    fn capabilities(&self, own_users: bool) -> HashSet<Capability> {
-        let names = |list: &[String]| -> HashSet<Capability> {
-            list.iter().filter_map(|name| plain(name).parse().ok()).collect()
-        };
-        let says_all = |list: &[String]| list.iter().any(|name| plain(name) == "ALL");
-        if self.privileged {
-            return all(own_users);
-        }
-        let (added, dropped) = (names(&self.cap_add), names(&self.cap_drop));
-        let base = match (says_all(&self.cap_add), says_all(&self.cap_drop)) {
-            (true, _) => all(own_users),
-            (false, true) => return added,
-            (false, false) => defaults::CAPABILITIES.into_iter().collect(),
-        };
-        let kept: HashSet<Capability> = base.difference(&dropped).copied().collect();
-        match says_all(&self.cap_add) {
-            true => kept,
-            false => kept.union(&added).copied().collect(),
-        }
-    }
-
-    /// Whether programs may gain privileges.
-    pub(crate) fn no_new_privileges(&self) -> bool {
-        self.no_new_privileges.unwrap_or(!self.privileged)
-    }
-
-    /// Whether it is to have rights over its network.
-    pub(super) fn asks_for_networks(&self) -> bool {
-        self.cap_add.iter().any(|name| matches!(plain(name).as_str(), "ALL" | "NET_ADMIN" | "NET_RAW"))
-    }
-
-    /// What was asked for and reaches less far than one may think. The network may be one that its users have rights over.
-    pub(super) fn warnings(&self, own_users: bool, rules_network: bool) -> Vec<String> {
-        let is_weak = |name: &String| match name.as_str() {
-            "NET_ADMIN" | "NET_RAW" => !rules_network,
-            name => OF_THE_HOST.contains(&name),
-        };
-        let weak: Vec<String> =
-            self.cap_add.iter().map(|name| plain(name)).filter(|name| own_users && is_weak(name)).collect();
-        if weak.is_empty() {
-            return Vec::new();
-        }
-        vec![format!(
-            "{} reaches nothing of the host's, its network included, from the container's own user namespace; \
-             add --userns host if the program needs that",
-            weak.join(", ")
-        )]
-    }
-
-    pub(super) fn apply(&self, oci: &mut Spec, own_users: bool) -> Result<SeccompPolicy, EngineError> {
-        let set = self.capabilities(own_users);
-        if let Some(process) = oci.process_mut() {
-            let mut capabilities = LinuxCapabilities::default();
-            capabilities
-                .set_bounding(Some(set.clone()))
-                .set_permitted(Some(set.clone()))
-                .set_effective(Some(set.clone()))
-                .set_inheritable(None)
-                .set_ambient(None);
-            process
-                .set_capabilities(Some(capabilities))
-                .set_no_new_privileges(Some(self.no_new_privileges()));
-        }
-        if (self.system_paths_unconfined || self.privileged)
-            && let Some(linux) = oci.linux_mut()
-        {
-            linux.set_masked_paths(None).set_readonly_paths(None);
-        }
-        if self.privileged {
-            open_everything(oci);
-        }
-        match &self.seccomp {
-            Seccomp::Default if self.privileged => Ok(SeccompPolicy::Unconfined),
-            Seccomp::Default => Ok(SeccompPolicy::Default),
-            Seccomp::Unconfined => Ok(SeccompPolicy::Unconfined),
-            Seccomp::Profile(profile) => {
-                let resolved = seccomp::resolve(profile, &set)?;
-                if let Some(linux) = oci.linux_mut() {
-                    linux.set_seccomp(Some(resolved));
-                }
-                Ok(SeccompPolicy::Default)
-            }
+            Ok(SeccompPolicy::Default)
         }
     }
 }
@@ -213,8 +123,7 @@ mod tests {
         let names = |list: &[&str]| list.iter().map(|name| (*name).to_owned()).collect();
         let confinement =
             Confinement { cap_add: names(add), cap_drop: names(drop), ..Confinement::default() };
-        confinement.check(true).expect("known names");
-        confinement.capabilities(true)
+        capabilities(&confinement, true)
     }
 
     #[test]
@@ -231,23 +140,15 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_capability_is_refused() {
-        let confinement = Confinement { cap_drop: vec!["NOPE".into()], ..Confinement::default() };
-        assert!(confinement.check(true).unwrap_err().to_string().contains("NOPE"));
-    }
-
-    #[test]
-    fn what_a_private_user_namespace_takes_away_is_said() {
-        let confinement = Confinement { cap_add: vec!["CAP_NET_ADMIN".into()], ..Confinement::default() };
-        assert!(confinement.warnings(true, false)[0].contains("NET_ADMIN"));
-        assert!(confinement.warnings(true, true).is_empty() && confinement.warnings(false, false).is_empty());
+    fn every_capability_that_is_accepted_can_be_given() {
+        assert_eq!(confined(&container_spec::isolation::CAPABILITIES, &["ALL"]), all(true));
     }
 
     #[test]
     fn privileged_confines_nothing_and_inherits_nothing() {
         let mut oci = defaults::spec(None);
         let confinement = Confinement { privileged: true, ..Confinement::default() };
-        assert_eq!(confinement.apply(&mut oci, false).expect("applied"), SeccompPolicy::Unconfined);
+        assert_eq!(apply(&confinement, &mut oci, false).expect("applied"), SeccompPolicy::Unconfined);
         let process = oci.process().clone().expect("a process");
         let capabilities = process.capabilities().clone().expect("capabilities");
         assert_eq!(capabilities.bounding().as_ref(), Some(&all(false)));

@@ -2,6 +2,7 @@
 //! the cgroups above it must have to hand it down.
 
 use agent_runtime::cgroup::Cgroup;
+use container_spec::isolation::REAL_TIME_PERIOD as PERIOD;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::Resources;
@@ -10,32 +11,12 @@ use crate::container::create::blocking;
 use crate::container::record::Record;
 use crate::engine::Inner;
 
-/// Microseconds; the kernel's own default.
-const PERIOD: u64 = 1_000_000;
-
 /// Room is made by one at a time, who holds it until the container has taken it.
 static ROOM: Mutex<()> = Mutex::const_new(());
 
 /// Runtime and period in microseconds, if asked for.
 pub(super) fn budget(resources: &Resources) -> Option<(u64, u64)> {
     resources.cpu_rt_runtime.map(|runtime| (runtime, resources.cpu_rt_period.unwrap_or(PERIOD)))
-}
-
-pub(super) fn check(resources: &Resources) -> Result<(), EngineError> {
-    let period = resources.cpu_rt_period.unwrap_or(PERIOD);
-    if !(1_000..=PERIOD).contains(&period) {
-        return Err(EngineError::invalid("cpu-rt-period", "must be from 1000 to 1000000 microseconds"));
-    }
-    match resources.cpu_rt_runtime {
-        Some(runtime) if !(1_000..=period).contains(&runtime) => {
-            let rule = format!("{runtime} is not from 1000 to the period, {period} microseconds");
-            Err(EngineError::invalid("cpu-rt-runtime", rule))
-        }
-        None if resources.cpu_rt_period.is_some() => {
-            Err(EngineError::invalid("cpu-rt-period", "says of what cpu-rt-runtime is a part; give that too"))
-        }
-        _ => Ok(()),
-    }
 }
 
 /// Makes room for a container with these resources in the cgroup `path`. What is answered is held until its own
@@ -75,17 +56,6 @@ mod tests {
 
     fn asked(runtime: Option<u64>, period: Option<u64>) -> Resources {
         Resources { cpu_rt_runtime: runtime, cpu_rt_period: period, ..Resources::default() }
-    }
-
-    #[test]
-    fn a_budget_is_a_part_of_its_period() {
-        for good in [asked(None, None), asked(Some(1_000), None), asked(Some(5_000), Some(5_000))] {
-            assert!(check(&good).is_ok(), "{good:?}");
-        }
-        for bad in [asked(Some(999), None), asked(Some(6_000), Some(5_000)), asked(None, Some(5_000))] {
-            assert!(check(&bad).is_err(), "{bad:?}");
-        }
-        assert!(check(&asked(Some(1_000), Some(2_000_000))).is_err());
     }
 
     #[test]

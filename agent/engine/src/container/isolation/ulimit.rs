@@ -1,64 +1,31 @@
 //! Limits of processes, by the names of `ulimit`.
 
 use oci_spec::runtime::{PosixRlimit, PosixRlimitBuilder, PosixRlimitType, Spec};
-use serde::{Deserialize, Serialize};
 
+use super::Ulimit;
 use crate::EngineError;
 
-/// One limit. -1 is "unlimited".
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ulimit {
-    /// `nofile`, `nproc`, ...
-    pub name: String,
-    /// What the program starts with.
-    pub soft: i64,
-    /// What it may raise that to.
-    pub hard: i64,
+/// Refuses more than this host allows.
+pub(super) fn check(ulimit: &Ulimit) -> Result<(), EngineError> {
+    let limit = rlimit(ulimit)?;
+    let (most, reason) = most(limit.typ());
+    // An unlimited number of files has become the host's maximum, which the soft limit may exceed.
+    let asked = limit.hard().max(limit.soft());
+    if asked > most && asked != u64::MAX {
+        let rule = format!("{}: {asked} is more than this host allows, {most} ({reason})", ulimit.name);
+        return Err(EngineError::invalid("ulimit", rule));
+    }
+    Ok(())
 }
 
-impl Ulimit {
-    pub(super) fn check(&self) -> Result<(), EngineError> {
-        let limit = self.parse()?;
-        let (most, reason) = most(limit.typ());
-        if limit.hard() > most && limit.hard() != u64::MAX {
-            let rule =
-                format!("{}: {} is more than this host allows, {most} ({reason})", self.name, self.hard);
-            return Err(EngineError::invalid("ulimit", rule));
-        }
-        Ok(())
-    }
-
-    fn parse(&self) -> Result<PosixRlimit, EngineError> {
-        let refuse = |rule: String| EngineError::invalid("ulimit", rule);
-        let kind = kind(&self.name).ok_or_else(|| {
-            refuse(format!(
-                "{:?} is no limit; known are {}",
-                self.name,
-                NAMES.map(|(name, _)| name).join(", ")
-            ))
-        })?;
-        // Nobody may open files without end: "unlimited" is as many as this host allows.
-        let unlimited = if kind == PosixRlimitType::RlimitNofile { most(kind).0 } else { u64::MAX };
-        let number = |value: i64| match value {
-            -1 => Ok(unlimited),
-            _ => u64::try_from(value).map_err(|_| {
-                refuse(format!("{}: {value} is neither a number from 0 on nor -1 (unlimited)", self.name))
-            }),
-        };
-        let (soft, hard) = (number(self.soft)?, number(self.hard)?);
-        if soft > hard {
-            return Err(refuse(format!(
-                "{}: the soft limit {} exceeds the hard limit {}",
-                self.name, self.soft, self.hard
-            )));
-        }
-        PosixRlimitBuilder::default()
-            .typ(kind)
-            .soft(soft)
-            .hard(hard)
-            .build()
-            .map_err(|error| refuse(error.to_string()))
-    }
+fn rlimit(ulimit: &Ulimit) -> Result<PosixRlimit, EngineError> {
+    let refuse = |rule: String| EngineError::invalid("ulimit", rule);
+    let kind = kind(&ulimit.name).ok_or_else(|| refuse(format!("unknown limit {:?}", ulimit.name)))?;
+    // Nobody may open files without end: "unlimited" is as many as this host allows.
+    let unlimited = if kind == PosixRlimitType::RlimitNofile { most(kind).0 } else { u64::MAX };
+    let number = |value: i64| u64::try_from(value).unwrap_or(unlimited);
+    let limit = PosixRlimitBuilder::default().typ(kind).soft(number(ulimit.soft)).hard(number(ulimit.hard));
+    limit.build().map_err(|error| refuse(error.to_string()))
 }
 
 /// Replaces limits of the specification; a later one of the same name wins.
@@ -66,7 +33,7 @@ pub(super) fn apply(ulimits: &[Ulimit], oci: &mut Spec) -> Result<(), EngineErro
     let Some(process) = oci.process_mut() else { return Ok(()) };
     let mut limits = process.rlimits().clone().unwrap_or_default();
     for ulimit in ulimits {
-        let limit = ulimit.parse()?;
+        let limit = rlimit(ulimit)?;
         limits.retain(|known| known.typ() != limit.typ());
         limits.push(limit);
     }
@@ -141,20 +108,15 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_refused() {
-        for bad in
-            [ulimit("files", 1, 1), ulimit("nofile", 2, 1), ulimit("nofile", -2, 1), ulimit("nofile", -1, 5)]
-        {
-            assert!(bad.check().is_err(), "{bad:?}");
-        }
-        ulimit("nofile", 5, -1).check().expect("unlimited is more than 5");
+    fn every_limit_that_is_accepted_can_be_set() {
+        assert_eq!(NAMES.map(|(name, _)| name), Ulimit::NAMES);
     }
 
     #[test]
     fn more_files_than_the_host_allows_are_refused_and_unlimited_is_all_of_them() {
         let most = i64::try_from(most(PosixRlimitType::RlimitNofile).0).expect("a limit");
-        ulimit("nofile", 5, most).check().expect("as many as there may be");
-        let said = ulimit("nofile", 5, most + 1).check().unwrap_err().to_string();
+        check(&ulimit("nofile", 5, most)).expect("as many as there may be");
+        let said = check(&ulimit("nofile", 5, most + 1)).unwrap_err().to_string();
         assert!(said.contains(&most.to_string()), "{said}");
         let mut oci = agent_runtime::defaults::spec(None);
         apply(&[ulimit("nofile", -1, -1)], &mut oci).expect("limits");

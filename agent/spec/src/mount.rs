@@ -1,14 +1,17 @@
 //! What a caller wants mounted into a container, as plain data, and the rules it must keep.
 //!
-//! Opening the sources is `container/mounting.rs`; nothing here touches the host.
+//! `mount/long.rs` reads `--mount`, `mount/short.rs` reads `--volume` and `--tmpfs`. The engine opens the sources.
 
 use std::collections::BTreeMap;
+use std::path::{Component, Path};
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::EngineError;
-use crate::volume;
-pub use agent_runtime::detached::Propagation;
+use crate::Invalid;
+
+pub mod long;
+pub mod short;
 
 /// The most mounts a container can be given.
 pub const MOST: usize = 100;
@@ -64,6 +67,16 @@ impl Kind {
     }
 }
 
+impl FromStr for Kind {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let known =
+            [Kind::Bind, Kind::Volume, Kind::Tmpfs, Kind::Image].into_iter().find(|kind| kind.name() == text);
+        known.ok_or_else(|| format!("mount type {text:?} is not supported; use bind, volume, tmpfs or image"))
+    }
+}
+
 /// What only binds have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -82,7 +95,7 @@ pub struct Bind {
     pub no_exec: bool,
 }
 
-/// [`Propagation`] as records have it.
+/// Mount propagation other than private.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Spread {
@@ -90,6 +103,26 @@ pub enum Spread {
     Slave,
     /// And the host what the container mounts.
     Shared,
+}
+
+impl Spread {
+    /// Reads a propagation mode; `None` is private. Every mode is recursive.
+    pub fn parse(text: &str) -> Result<Option<Self>, String> {
+        match text {
+            "" | "private" | "rprivate" => Ok(None),
+            "slave" | "rslave" => Ok(Some(Self::Slave)),
+            "shared" | "rshared" => Ok(Some(Self::Shared)),
+            other => Err(format!("invalid propagation mode {other:?}; use rprivate, rslave or rshared")),
+        }
+    }
+
+    /// As `bind-propagation=` has it.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Slave => "rslave",
+            Self::Shared => "rshared",
+        }
+    }
 }
 
 /// What only volumes have.
@@ -125,14 +158,14 @@ impl Mount {
     }
 
     /// The names of the target, from the root on.
-    pub(crate) fn depth(&self) -> usize {
+    pub fn depth(&self) -> usize {
         self.target.split('/').filter(|name| !name.is_empty()).count()
     }
 
     /// Checks what can be told without the host, and cleans the target.
-    pub(crate) fn check(&mut self) -> Result<(), EngineError> {
+    pub fn check(&mut self) -> Result<(), Invalid> {
         self.target = clean_target(&self.target)?;
-        let of = |rule: String| Err(EngineError::invalid("mount", rule));
+        let of = |rule: String| Err(Invalid::new("mount", rule));
         let target = &self.target;
         let has_nul = |text: &str| text.contains('\0');
         if has_nul(&self.source) || has_nul(&self.subpath) {
@@ -148,12 +181,12 @@ impl Mount {
             Kind::Bind if !self.subpath.is_empty() => {
                 return of(format!("{target}: a bind has no subpath, name the whole path as its source"));
             }
-            Kind::Volume if !self.source.is_empty() => volume::check_name(&self.source)?,
+            Kind::Volume if !self.source.is_empty() => check_volume_name(&self.source)?,
             Kind::Volume if !self.subpath.is_empty() => {
                 return of(format!("{target}: must not set Subpath when using anonymous volumes"));
             }
             Kind::Image if self.source.is_empty() => {
-                return of(format!("{target}: say which image to mount"));
+                return of(format!("{target}: an image mount needs source=IMAGE"));
             }
             Kind::Tmpfs if !self.source.is_empty() || !self.subpath.is_empty() => {
                 return of(format!("{target}: a tmpfs has no source"));
@@ -168,9 +201,46 @@ impl Mount {
     }
 }
 
+/// Whether a volume may have this name.
+pub fn is_volume_name(name: &str) -> bool {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    let begins_well = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
+    begins_well && name.len() <= 200 && name.bytes().all(is_plain)
+}
+
+fn check_volume_name(name: &str) -> Result<(), Invalid> {
+    if is_volume_name(name) {
+        return Ok(());
+    }
+    let name: String = name.chars().take(80).collect();
+    let rule = format!(
+        "volume name {name:?} is not allowed: use 1 to 200 letters, digits, '_', '.' and '-', beginning with a letter or \
+         digit; to bind a directory of the host, give its absolute path"
+    );
+    Err(Invalid::new("mount", rule))
+}
+
+/// Resolves a path that begins with `.` or `..` against `directory`, by its text alone.
+fn absolute(path: &str, directory: &Path) -> String {
+    if !path.starts_with('.') {
+        return path.to_owned();
+    }
+    let mut whole = directory.to_path_buf();
+    for part in Path::new(path).components() {
+        match part {
+            Component::ParentDir => {
+                whole.pop();
+            }
+            Component::Normal(name) => whole.push(name),
+            _ => {}
+        }
+    }
+    whole.display().to_string()
+}
+
 /// The target without needless parts; `..` is resolved by the text, as Docker does.
-fn clean_target(target: &str) -> Result<String, EngineError> {
-    let of = |rule: String| EngineError::invalid("mount target", rule);
+fn clean_target(target: &str) -> Result<String, Invalid> {
+    let of = |rule: String| Invalid::new("mount target", rule);
     if !target.starts_with('/') || target.contains('\0') || target.len() > 4000 {
         return Err(of(format!("{target:?} is not an absolute path")));
     }
@@ -186,23 +256,24 @@ fn clean_target(target: &str) -> Result<String, EngineError> {
     }
     match names.as_slice() {
         [] => Err(of("the destination can't be '/'".to_owned())),
-        ["proc", ..] | ["dev"] => {
-            Err(of(format!("/{}: the kernel's own view of a container is mounted there", names.join("/"))))
-        }
+        ["proc", ..] | ["dev"] => Err(of(format!(
+            "/{}: the kernel's own view of a container is mounted there; choose another target",
+            names.join("/")
+        ))),
         _ => Ok(format!("/{}", names.join("/"))),
     }
 }
 
-fn check_subpath(subpath: &str) -> Result<(), EngineError> {
+fn check_subpath(subpath: &str) -> Result<(), Invalid> {
     if subpath.starts_with('/') || subpath.split('/').any(|name| name == "..") {
         let rule = format!("{subpath:?} must be a relative path inside the volume or image, without '..'");
-        return Err(EngineError::invalid("mount subpath", rule));
+        return Err(Invalid::new("mount subpath", rule));
     }
     Ok(())
 }
 
 /// Options of a tmpfs that a container may choose.
-fn check_tmpfs_option(option: &str) -> Result<(), EngineError> {
+fn check_tmpfs_option(option: &str) -> Result<(), Invalid> {
     let flags = [
         "rw",
         "ro",
@@ -230,22 +301,22 @@ fn check_tmpfs_option(option: &str) -> Result<(), EngineError> {
         None => flags.contains(&option),
     };
     let rule =
-        || format!("{option:?} is not one; there are for example size=64m, mode=1770, uid=101 and noexec");
-    if known { Ok(()) } else { Err(EngineError::invalid("tmpfs option", rule())) }
+        || format!("{option:?} is not supported; use for example size=64m, mode=1770, uid=101 and noexec");
+    if known { Ok(()) } else { Err(Invalid::new("tmpfs option", rule())) }
 }
 
 /// Checks the mounts a caller asks for: each by itself, and that no two have one target.
-pub(crate) fn check(mounts: &mut [Mount]) -> Result<(), EngineError> {
+pub fn check(mounts: &mut [Mount]) -> Result<(), Invalid> {
     if mounts.len() > MOST {
-        return Err(EngineError::invalid(
+        return Err(Invalid::new(
             "mounts",
-            format!("{} are asked for, at most {MOST}", mounts.len()),
+            format!("{} mounts are too many; the maximum is {MOST}", mounts.len()),
         ));
     }
     mounts.iter_mut().try_for_each(Mount::check)?;
     for (index, mount) in mounts.iter().enumerate() {
         if mounts[..index].iter().any(|other| other.target == mount.target) {
-            return Err(EngineError::invalid("mounts", format!("Duplicate mount point: {}", mount.target)));
+            return Err(Invalid::new("mounts", format!("Duplicate mount point: {}", mount.target)));
         }
     }
     Ok(())
@@ -293,6 +364,15 @@ mod tests {
         assert!(check(twice).unwrap_err().to_string().contains("Duplicate mount point: /x"));
         let mut many: Vec<Mount> = (0..=MOST).map(|n| mount(Kind::Tmpfs, "", &format!("/x{n}"))).collect();
         assert!(check(&mut many).is_err());
+    }
+
+    #[test]
+    fn relative_paths_are_those_of_the_command() {
+        let at = Path::new("/home/me/project");
+        assert_eq!(absolute("./src", at), "/home/me/project/src");
+        assert_eq!(absolute(".", at), "/home/me/project");
+        assert_eq!(absolute("../other", at), "/home/me/other");
+        assert_eq!(absolute("/srv", at), "/srv");
     }
 
     #[test]

@@ -2,14 +2,13 @@
 
 use std::net::IpAddr;
 
-use oci_spec::runtime::Spec;
 use serde::{Deserialize, Serialize};
 
 use super::bounded;
-use crate::EngineError;
+use crate::Invalid;
 
 /// Stands for an address of this host that the container reaches.
-pub(crate) const HOST_GATEWAY: &str = "host-gateway";
+const HOST_GATEWAY: &str = "host-gateway";
 
 /// What is written for it; all empty: what the host has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +29,23 @@ pub struct Names {
 }
 
 impl Names {
-    pub(super) fn check(&self) -> Result<(), EngineError> {
+    /// Reads `NAME:ADDRESS` or `NAME=ADDRESS`; an IPv6 address may stand in brackets.
+    pub fn parse_host(text: &str) -> Result<(String, String), String> {
+        let at = text.find([':', '=']).filter(|at| *at > 0);
+        let (name, address) = at.map(|at| (&text[..at], &text[at + 1..])).unwrap_or_default();
+        let address = address.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(address);
+        if name.is_empty() || address.is_empty() {
+            return Err(format!("{text:?} is not NAME:ADDRESS; expected for example db:10.0.0.5"));
+        }
+        Ok((name.to_owned(), address.to_owned()))
+    }
+
+    /// Reads the address of a DNS server.
+    pub fn parse_server(text: &str) -> Result<IpAddr, Invalid> {
+        text.parse().map_err(|_| Invalid::new("dns", format!("{text:?} is not an IP address")))
+    }
+
+    pub(super) fn validate(&self) -> Result<(), Invalid> {
         for (field, count) in [
             ("add-host", self.hosts.len()),
             ("dns", self.dns.len()),
@@ -41,22 +56,25 @@ impl Names {
             bounded(field, count)?;
         }
         if let Some((_, alias)) = self.links.iter().find(|(_, alias)| !is_name(alias, 253)) {
-            return Err(EngineError::invalid("link", format!("{alias:?} is not a host name")));
+            return Err(Invalid::new("link", format!("{alias:?} is not a host name")));
         }
         if !is_name(&self.domainname, 64) && !self.domainname.is_empty() {
-            return Err(EngineError::invalid("domainname", format!("{:?} is not one", self.domainname)));
+            return Err(Invalid::new(
+                "domainname",
+                format!("{:?} is not a domain name of at most 64 characters", self.domainname),
+            ));
         }
         for (name, address) in &self.hosts {
             if !is_name(name, 253) {
-                return Err(EngineError::invalid("add-host", format!("{name:?} is not a host name")));
+                return Err(Invalid::new("add-host", format!("{name:?} is not a host name")));
             }
             if address != HOST_GATEWAY && address.parse::<IpAddr>().is_err() {
-                let rule = format!("{address:?} is neither an address nor {HOST_GATEWAY}");
-                return Err(EngineError::invalid("add-host", rule));
+                let rule = format!("{address:?} is neither an IP address nor {HOST_GATEWAY}");
+                return Err(Invalid::new("add-host", rule));
             }
         }
         if let Some(bad) = self.dns_search.iter().find(|name| *name != "." && !is_name(name, 253)) {
-            return Err(EngineError::invalid("dns-search", format!("{bad:?} is not a domain")));
+            return Err(Invalid::new("dns-search", format!("{bad:?} is not a domain")));
         }
         let is_option = |text: &String| {
             !text.is_empty()
@@ -64,20 +82,14 @@ impl Names {
         };
         match self.dns_options.iter().find(|option| !is_option(option)) {
             Some(bad) => {
-                Err(EngineError::invalid("dns-option", format!("{bad:?} is not an option of a resolver")))
+                Err(Invalid::new("dns-option", format!("{bad:?} is not a resolver option such as ndots:2")))
             }
             None => Ok(()),
         }
     }
 
-    pub(super) fn apply(&self, oci: &mut Spec) {
-        if !self.domainname.is_empty() {
-            oci.set_domainname(Some(self.domainname.clone()));
-        }
-    }
-
     /// Lines to add to `/etc/hosts`.
-    pub(crate) fn hosts_lines(&self, gateway: Option<IpAddr>) -> String {
+    pub fn hosts_lines(&self, gateway: Option<IpAddr>) -> String {
         let line = |(name, address): &(String, String)| {
             let address = if address == HOST_GATEWAY { gateway?.to_string() } else { address.clone() };
             Some(format!("{address}\t{name}\n"))
@@ -86,7 +98,7 @@ impl Names {
     }
 
     /// A host name with the domain behind it, if that is not in it.
-    pub(crate) fn full(&self, hostname: &str) -> String {
+    pub fn full(&self, hostname: &str) -> String {
         match self.domainname.as_str() {
             "" => hostname.to_owned(),
             domain => format!("{hostname}.{domain}"),
@@ -94,7 +106,7 @@ impl Names {
     }
 
     /// By which names a container is in its own `/etc/hosts`: the full one, and its first word.
-    pub(crate) fn own(&self, hostname: &str) -> String {
+    pub fn own(&self, hostname: &str) -> String {
         let full = self.full(hostname);
         match full.split_once('.') {
             Some((first, _)) => format!("{full} {first}"),
@@ -103,7 +115,7 @@ impl Names {
     }
 
     /// Domains that were asked for; `None`: the host's.
-    pub(crate) fn search(&self) -> Option<Vec<String>> {
+    pub fn search(&self) -> Option<Vec<String>> {
         let domains = self.dns_search.iter().filter(|name| *name != ".").cloned().collect();
         (!self.dns_search.is_empty()).then_some(domains)
     }
@@ -111,7 +123,7 @@ impl Names {
     /// `/etc/resolv.conf` with this one name server, which asks those that were given. A name is asked for as it is first, for it
     /// may be a container's; the server itself looks for it in the domains. What the host says of that is for its own names: in
     /// Kubernetes five dots, and every name would be a Service's first.
-    pub(crate) fn asking(&self, resolver: IpAddr, host: &str) -> String {
+    pub fn asking(&self, resolver: IpAddr, host: &str) -> String {
         const DOTS: &str = "ndots:";
         let mut names = Names { dns: vec![resolver], ..self.clone() };
         if names.dns_options.is_empty() {
@@ -127,7 +139,7 @@ impl Names {
     }
 
     /// `/etc/resolv.conf`, made of the host's where nothing is said.
-    pub(crate) fn resolv_conf(&self, host: &str) -> String {
+    pub fn resolv_conf(&self, host: &str) -> String {
         let given = [
             ("nameserver", !self.dns.is_empty()),
             ("search", !self.dns_search.is_empty()),
@@ -205,14 +217,28 @@ mod tests {
         for (name, address) in
             [("a b", "10.0.0.1"), ("a\n10.0.0.1 b", "10.0.0.1"), ("", "10.0.0.1"), ("a", "x"), ("a", "")]
         {
-            assert!(host(name, address).check().is_err(), "{name:?} {address:?}");
+            assert!(host(name, address).validate().is_err(), "{name:?} {address:?}");
         }
-        host("db", HOST_GATEWAY).check().expect("a name of the host");
+        host("db", HOST_GATEWAY).validate().expect("a name of the host");
         assert!(
-            Names { dns_options: strings(&["a\nnameserver 1.2.3.4"]), ..Names::default() }.check().is_err()
+            Names { dns_options: strings(&["a\nnameserver 1.2.3.4"]), ..Names::default() }
+                .validate()
+                .is_err()
         );
-        assert!(Names { dns_search: strings(&["a b"]), ..Names::default() }.check().is_err());
-        assert!(Names { domainname: "a\0".into(), ..Names::default() }.check().is_err());
+        assert!(Names { dns_search: strings(&["a b"]), ..Names::default() }.validate().is_err());
+        assert!(Names { domainname: "a\0".into(), ..Names::default() }.validate().is_err());
+    }
+
+    #[test]
+    fn hosts_may_have_ipv6_addresses() {
+        for (text, address) in
+            [("db:10.0.0.5", "10.0.0.5"), ("db=::1", "::1"), ("db:::1", "::1"), ("db:[fe80::1]", "fe80::1")]
+        {
+            assert_eq!(Names::parse_host(text), Ok(("db".into(), address.into())));
+        }
+        for bad in ["db", ":1.2.3.4", "db:", ""] {
+            assert!(Names::parse_host(bad).is_err(), "{bad}");
+        }
     }
 
     #[test]

@@ -1,0 +1,76 @@
+//! The options of a service's containers, and their check before any node is chosen.
+
+use std::time::Duration;
+
+use crate::health::Healthcheck;
+use crate::isolation::{Context, Isolation};
+use crate::limits::Limits;
+use crate::mount::{self, Mount};
+use crate::{Invalid, placeholder};
+
+/// What the containers of a service have beyond image, command and limits.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct TaskOptions {
+    /// The health check; `None`: the image's.
+    pub health: Option<Healthcheck>,
+    /// Mounts; their paths and names may contain [`placeholder`]s.
+    pub mounts: Vec<Mount>,
+    /// Isolation, and access to the host.
+    pub isolation: Isolation,
+    /// Time between the stop signal and SIGKILL; `None`: the service's.
+    pub stop_grace: Option<Duration>,
+    /// The root file system is read-only.
+    pub read_only: bool,
+    /// Allocates a terminal.
+    pub terminal: bool,
+    /// Keeps standard input open.
+    pub stdin: bool,
+}
+
+impl TaskOptions {
+    /// Refuses what every node would refuse, whatever the image.
+    pub fn validate(&self, limits: &Limits) -> Result<(), Invalid> {
+        if let Some(health) = &self.health {
+            // Without a command the check is the image's, which is not known here.
+            let restart_unhealthy = health.restart_unhealthy && !health.test.is_empty();
+            Healthcheck { restart_unhealthy, ..health.clone() }.validate()?;
+        }
+        // Every real value is a word of letters, digits, dots and dashes, as the placeholder's own name is.
+        let samples = placeholder::NAMES.map(|name| (name, name.trim_start_matches('.').to_owned()));
+        let mut mounts = self.mounts.clone();
+        for mount in &mut mounts {
+            for text in [&mut mount.source, &mut mount.target, &mut mount.subpath] {
+                placeholder::fill(text, &samples);
+            }
+        }
+        mount::check(&mut mounts)?;
+        self.isolation.validate(&Context { limits, has_hostname: true, has_ports: false, is_task: true })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mounted(texts: &[&str]) -> Result<(), Invalid> {
+        let mounts = texts.iter().map(|text| mount::long::parse(text, "/".as_ref()).unwrap()).collect();
+        TaskOptions { mounts, ..TaskOptions::default() }.validate(&Limits::default())
+    }
+
+    #[test]
+    fn placeholders_in_mounts_are_accepted_and_unknown_ones_are_not() {
+        mounted(&["src={{.Service.Name}}-{{ .Task.Slot }},dst=/{{.Task.ID}}", "dst=/{{.Node.ID}}"]).unwrap();
+        assert!(mounted(&["src=data-{{.Task.Slit}},dst=/data"]).is_err());
+        assert!(mounted(&["dst=/{{.Task.ID}}", "dst=/{{ .Task.ID }}"]).is_err());
+    }
+
+    #[test]
+    fn the_image_may_have_the_health_check() {
+        let check = |test: &[&str]| {
+            let test = test.iter().map(|word| (*word).to_owned()).collect();
+            let health = Some(Healthcheck { test, restart_unhealthy: true, ..Healthcheck::default() });
+            TaskOptions { health, ..TaskOptions::default() }.validate(&Limits::default())
+        };
+        assert!(check(&[]).is_ok() && check(&["NONE"]).is_err() && check(&["true"]).is_err());
+    }
+}

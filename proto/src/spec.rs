@@ -1,0 +1,76 @@
+//! Between the wire and the types of [`container_spec`], as `From` and `TryFrom`. Only the form is judged here; values are
+//! judged by `validate` of those types.
+
+mod isolation;
+mod mount;
+mod port;
+
+use std::time::Duration;
+
+use container_spec::Invalid;
+use container_spec::health::Healthcheck;
+use container_spec::limits::Limits;
+use container_spec::task::TaskOptions;
+
+use crate::v1;
+
+const DAMAGED: &str = "the stored container options of this service are damaged; roll it back, or remove it and create it again";
+
+fn invalid<T>(field: &'static str, rule: impl Into<String>) -> Result<T, Invalid> {
+    Err(Invalid::new(field, rule))
+}
+
+impl v1::TaskOptions {
+    /// Stands for stored options that cannot be decoded. Converting it fails, in agents of every version: it has the
+    /// reason where a port must be.
+    pub fn damaged() -> Self {
+        let isolation = v1::Isolation { expose: vec![DAMAGED.to_owned()], ..v1::Isolation::default() };
+        Self { isolation: Some(Box::new(isolation)), ..Self::default() }
+    }
+}
+
+impl TryFrom<v1::TaskOptions> for TaskOptions {
+    type Error = Invalid;
+
+    fn try_from(given: v1::TaskOptions) -> Result<Self, Invalid> {
+        let isolation = *given.isolation.unwrap_or_default();
+        if isolation.expose.iter().any(|text| text == DAMAGED) {
+            return invalid("service", DAMAGED);
+        }
+        Ok(Self {
+            health: given.health.map(Into::into),
+            mounts: given.mounts.into_iter().map(TryInto::try_into).collect::<Result<_, _>>()?,
+            stop_grace: isolation.stop_grace(),
+            isolation: isolation.try_into()?,
+            read_only: given.read_only,
+            terminal: given.terminal,
+            stdin: given.stdin,
+        })
+    }
+}
+
+impl From<v1::HealthCheck> for Healthcheck {
+    fn from(check: v1::HealthCheck) -> Self {
+        let time = |milliseconds: Option<u64>| milliseconds.map(Duration::from_millis);
+        Healthcheck {
+            test: check.test,
+            interval: time(check.interval_ms),
+            timeout: time(check.timeout_ms),
+            retries: check.retries,
+            start_period: time(check.start_period_ms),
+            start_interval: time(check.start_interval_ms),
+            restart_unhealthy: check.restart_unhealthy,
+        }
+    }
+}
+
+impl From<v1::Resources> for Limits {
+    fn from(given: v1::Resources) -> Self {
+        let limit = |value: u64| (value != 0).then_some(value);
+        Self {
+            nano_cpus: limit(given.nano_cpus),
+            memory_bytes: limit(given.memory_bytes),
+            pids: limit(given.pids),
+        }
+    }
+}
