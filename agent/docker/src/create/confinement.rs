@@ -1,6 +1,7 @@
 //! How far a new container is trusted.
 
 use agent_engine::isolation::{Confinement, MASKED_PATHS, READ_ONLY_PATHS, Seccomp};
+use container_spec::isolation::SecurityOption;
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -49,21 +50,20 @@ impl Asked {
                 )));
             }
         }
-        for option in &self.security_opt {
+        for option in self.security_opt.iter().filter(|option| !option.starts_with("credentialspec")) {
             let refuse =
-                || ApiError::BadRequest(format!("invalid --security-opt: {option:?} is not applied here"));
-            let (key, value) = option.split_once(['=', ':']).unwrap_or((option, ""));
-            match (key, value) {
-                ("no-new-privileges", "" | "true") => confinement.no_new_privileges = Some(true),
-                ("no-new-privileges", "false") => confinement.no_new_privileges = Some(false),
-                ("seccomp", "unconfined") => confinement.seccomp = Seccomp::Unconfined,
-                // What there is none of confines nothing.
-                ("seccomp", "builtin" | "default") | ("apparmor", "unconfined") | ("label", "disable") => {}
-                ("credentialspec", _) => {}
-                ("seccomp", profile) if profile.trim_start().starts_with('{') => {
-                    confinement.seccomp = Seccomp::Profile(profile.to_owned());
+                |rule: &str| ApiError::BadRequest(format!("invalid --security-opt {option:?}: {rule}"));
+            match option.parse::<SecurityOption>().map_err(|rule| refuse(&rule))? {
+                SecurityOption::NoNewPrivileges(is_set) => confinement.no_new_privileges = Some(is_set),
+                SecurityOption::SeccompUnconfined => confinement.seccomp = Seccomp::Unconfined,
+                SecurityOption::SeccompProfile(profile) if profile.trim_start().starts_with('{') => {
+                    confinement.seccomp = Seccomp::Profile(profile);
                 }
-                _ => return Err(refuse()),
+                SecurityOption::SeccompProfile(_) => return Err(refuse("send the profile itself, as JSON")),
+                SecurityOption::SystemPathsUnconfined => {
+                    return Err(refuse("send empty MaskedPaths and ReadonlyPaths instead"));
+                }
+                SecurityOption::NoChange => {}
             }
         }
         Ok(confinement)

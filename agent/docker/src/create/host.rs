@@ -1,10 +1,9 @@
 //! `HostConfig`: how a new container is on its host.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 
-use agent_engine::isolation::{IpcMode, NamespaceModes};
 use agent_engine::{ContainerConfig, Logging, WindowSize};
+use container_spec::isolation::{Modes, Names, NamespaceModes};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -128,15 +127,19 @@ impl HostConfig {
         config.log = Some(Logging::new(if named.is_empty() { log_driver } else { &named }, options)?);
         config.window = self.console_size.and_then(window);
         config.volumes_from = self.volumes_from;
+        let modes = Modes {
+            network: "",
+            pid: &self.pid_mode,
+            ipc: &self.ipc_mode,
+            uts: &self.uts_mode,
+            cgroup: &self.cgroupns_mode,
+            user: &self.userns_mode,
+        };
         config.isolation.namespaces = NamespaceModes {
             network: std::mem::take(&mut config.isolation.namespaces.network),
-            ..namespaces(
-                &self.pid_mode,
-                &self.ipc_mode,
-                &self.uts_mode,
-                &self.cgroupns_mode,
-                &self.userns_mode,
-            )?
+            ..modes.parse().map_err(|error| {
+                wrong(format!("invalid {} mode: {}", error.field.to_uppercase(), error.rule))
+            })?
         };
         ports::fill(self.port_bindings, config)?;
         let binds = self.binds.iter().map(|text| mounts::bind(text)).collect::<Result<Vec<_>, _>>()?;
@@ -158,9 +161,7 @@ impl HostConfig {
         isolation.init = self.init.unwrap_or(false);
         isolation.publish_all = self.publish_all_ports;
         isolation.sysctls = self.sysctls;
-        let server = |text: &String| {
-            text.parse::<IpAddr>().map_err(|_| wrong(format!("dns: invalid address {text:?}")))
-        };
+        let server = |text: &String| Names::parse_server(text).map_err(|error| wrong(error.to_string()));
         isolation.names.dns = self.dns.iter().map(server).collect::<Result<_, _>>()?;
         isolation.names.dns_search = self.dns_search;
         isolation.names.dns_options = self.dns_options;
@@ -176,42 +177,13 @@ pub(crate) fn window([rows, columns]: [u16; 2]) -> Option<WindowSize> {
 }
 
 fn host(text: &str) -> Result<(String, String), ApiError> {
-    let parts = text.split_once(':').filter(|(name, address)| !name.is_empty() && !address.is_empty());
-    let (name, address) = parts.ok_or_else(|| wrong(format!("bad format for add-host: {text:?}")))?;
-    Ok((name.to_owned(), address.to_owned()))
-}
-
-fn namespaces(pid: &str, ipc: &str, uts: &str, cgroup: &str, user: &str) -> Result<NamespaceModes, ApiError> {
-    let joined =
-        |text: &str| text.strip_prefix("container:").filter(|name| !name.is_empty()).map(str::to_owned);
-    let host = |kind: &str, text: &str| match text {
-        "" | "private" => Ok(false),
-        "host" => Ok(true),
-        other => Err(wrong(format!("invalid {kind} mode: {other}"))),
-    };
-    let (pid_of, users_of) = (joined(pid), joined(user));
-    Ok(NamespaceModes {
-        pid_host: pid_of.is_none() && host("PID", pid)?,
-        pid_of,
-        ipc: match ipc {
-            "" | "private" => IpcMode::Private,
-            "none" => IpcMode::None,
-            "shareable" => IpcMode::Shareable,
-            "host" => IpcMode::Host,
-            other => {
-                IpcMode::Container(joined(other).ok_or_else(|| wrong(format!("invalid IPC mode: {other}")))?)
-            }
-        },
-        uts_host: host("UTS", uts)?,
-        cgroup_host: host("cgroup namespace", cgroup)?,
-        user_host: if user.is_empty() { None } else { Some(users_of.is_none() && host("user", user)?) },
-        users_of,
-        ..NamespaceModes::default()
-    })
+    Names::parse_host(text).map_err(|rule| wrong(format!("bad format for add-host: {rule}")))
 }
 
 #[cfg(test)]
 mod tests {
+    use container_spec::isolation::IpcMode;
+
     use super::*;
 
     fn filled(text: &str) -> Result<ContainerConfig, String> {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use agent_engine::container::mount::{Bind, Kind, Mount, Spread, Tmpfs, VolumeOptions};
+use container_spec::mount::{Bind, Kind, Mount, Spread, Tmpfs, VolumeOptions, short};
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -62,13 +62,7 @@ struct TmpfsOptions {
 
 impl Asked {
     pub(super) fn mount(self) -> Result<Mount, ApiError> {
-        let kind = match self.r#type.as_str() {
-            "bind" => Kind::Bind,
-            "volume" => Kind::Volume,
-            "tmpfs" => Kind::Tmpfs,
-            "image" => Kind::Image,
-            other => return Err(ApiError::BadRequest(format!("mount type {other:?} unknown"))),
-        };
+        let kind: Kind = self.r#type.parse().map_err(ApiError::BadRequest)?;
         let (bind, volume, tmpfs) = (self.bind_options, self.volume_options, self.tmpfs_options);
         Ok(Mount {
             kind,
@@ -77,7 +71,7 @@ impl Asked {
             read_only: self.read_only || kind == Kind::Image,
             subpath: if kind == Kind::Image { self.image_options.subpath } else { volume.subpath },
             bind: Bind {
-                propagation: propagation(&bind.propagation)?,
+                propagation: Spread::parse(&bind.propagation).map_err(ApiError::BadRequest)?,
                 non_recursive: bind.non_recursive,
                 read_only_non_recursive: bind.read_only_non_recursive,
                 create_source: bind.create_mountpoint,
@@ -112,15 +106,6 @@ pub(super) async fn check_sources(mounts: &[Mount]) -> Result<(), ApiError> {
     Ok(())
 }
 
-fn propagation(text: &str) -> Result<Option<Spread>, ApiError> {
-    match text {
-        "" | "private" | "rprivate" => Ok(None),
-        "slave" | "rslave" => Ok(Some(Spread::Slave)),
-        "shared" | "rshared" => Ok(Some(Spread::Shared)),
-        other => Err(ApiError::BadRequest(format!("invalid mount config: propagation {other:?}"))),
-    }
-}
-
 /// A volume without a name, at this path.
 pub(super) fn anonymous(target: String) -> Mount {
     Mount { target, ..Mount::default() }
@@ -128,45 +113,14 @@ pub(super) fn anonymous(target: String) -> Mount {
 
 /// One of `Tmpfs`: a path and options with commas between them.
 pub(super) fn tmpfs((target, options): (String, String)) -> Mount {
-    let words = options.split(',').filter(|word| !word.is_empty());
-    let (read_only, options) = words.partition::<Vec<_>, _>(|word| *word == "ro");
-    let options = options.into_iter().map(str::to_owned).collect();
-    let tmpfs = Tmpfs { options, ..Tmpfs::default() };
-    Mount { kind: Kind::Tmpfs, target, read_only: !read_only.is_empty(), tmpfs, ..Mount::default() }
+    short::tmpfs(&target, &options)
 }
 
 /// One of `Binds`: `SOURCE:TARGET[:OPTIONS]`, where a source that is no path is the name of a volume.
 pub(super) fn bind(text: &str) -> Result<Mount, ApiError> {
-    let wrong = || ApiError::BadRequest(format!("invalid volume specification: '{text}'"));
-    let parts: Vec<&str> = text.split(':').collect();
-    let (source, target, options) = match parts[..] {
-        [target] => ("", target, ""),
-        [source, target] => (source, target, ""),
-        [source, target, options] => (source, target, options),
-        _ => return Err(wrong()),
-    };
-    if source.is_empty() && parts.len() > 1 {
-        return Err(wrong());
-    }
-    let is_path = source.starts_with('/');
-    let mut mount = Mount {
-        kind: if is_path { Kind::Bind } else { Kind::Volume },
-        source: source.to_owned(),
-        target: target.to_owned(),
-        ..Mount::default()
-    };
-    mount.bind.create_source = is_path;
-    for option in options.split(',').filter(|option| !option.is_empty()) {
-        match option {
-            "ro" => mount.read_only = true,
-            // Labels of SELinux, which is not used, and consistency, which means nothing on Linux.
-            "rw" | "z" | "Z" | "consistent" | "cached" | "delegated" => {}
-            "nocopy" if !is_path => mount.volume.no_copy = true,
-            other if is_path => mount.bind.propagation = propagation(other).map_err(|_| wrong())?,
-            _ => return Err(wrong()),
-        }
-    }
-    Ok(mount)
+    // Unlike Docker's client, its daemon takes an empty list of options.
+    let text = text.strip_suffix(':').filter(|rest| rest.matches(':').count() == 1).unwrap_or(text);
+    short::parse(text, None).map(|parsed| parsed.mount).map_err(ApiError::BadRequest)
 }
 
 #[cfg(test)]
@@ -187,6 +141,7 @@ mod tests {
             (Kind::Volume, "data", true)
         );
         assert!(bind("a:b:c:d").is_err() && bind("data:/data:rslave").is_err() && bind("/a:/b:odd").is_err());
+        assert_eq!(bind("/a:/b:").unwrap(), bind("/a:/b").unwrap());
         let memory = tmpfs(("/run".to_owned(), "size=64m,ro".to_owned()));
         assert_eq!((memory.read_only, memory.tmpfs.options), (true, vec!["size=64m".to_owned()]));
     }

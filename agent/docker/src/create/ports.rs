@@ -17,20 +17,8 @@ pub(super) struct Binding {
 
 /// Reads `80`, `80/tcp` or `53/udp`.
 pub(super) fn target(text: &str) -> Result<(u16, Protocol), ApiError> {
-    let (number, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = match protocol {
-        "tcp" => Protocol::Tcp,
-        "udp" => Protocol::Udp,
-        "sctp" => Protocol::Sctp,
-        other => {
-            let rule = format!("port {text}: {other:?} is none of tcp, udp and sctp");
-            return Err(ApiError::BadRequest(rule));
-        }
-    };
-    let number = number.parse().ok().filter(|number| *number > 0);
-    number
-        .map(|number| (number, protocol))
-        .ok_or_else(|| ApiError::BadRequest(format!("invalid port {text:?}")))
+    container_spec::port::exposed(text)
+        .map_err(|rule| ApiError::BadRequest(format!("invalid port {text:?}: {rule}")))
 }
 
 /// Adds what is published; rows of ports, which clients take apart, are one again.

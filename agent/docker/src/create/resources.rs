@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use agent_engine::ContainerConfig;
 use agent_engine::isolation::{self, DeviceValue, Devices, Ulimit};
+use container_spec::notation;
 use serde::Deserialize;
 
 use crate::error::ApiError;
@@ -108,7 +109,9 @@ impl Resources {
     pub(super) fn fill(self, config: &mut ContainerConfig) -> Result<(), ApiError> {
         let root_bytes = match self.storage_opt.into_iter().next() {
             None => None,
-            Some((key, size)) if key == "size" => Some(bytes(&size)?),
+            Some((key, size)) if key == "size" => Some(
+                notation::size(&size).map_err(|rule| ApiError::BadRequest(format!("storage-opt: {rule}")))?,
+            ),
             Some((key, _)) => return Err(ApiError::BadRequest(format!("unknown option {key} of storage"))),
         };
         let rates = |list: Vec<Throttle>| -> Vec<DeviceValue> {
@@ -167,22 +170,6 @@ impl Resources {
     }
 }
 
-/// Reads `10G`, `512m` or a number of bytes.
-fn bytes(text: &str) -> Result<u64, ApiError> {
-    let digits = text.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(text.len());
-    let shift = match text[digits..].to_ascii_lowercase().trim_end_matches('b').trim_end_matches('i') {
-        "" => 0,
-        "k" => 10,
-        "m" => 20,
-        "g" => 30,
-        "t" => 40,
-        _ => u32::MAX,
-    };
-    let number = text[..digits].parse::<u64>().ok();
-    let size = number.and_then(|number| 1_u64.checked_shl(shift).and_then(|unit| number.checked_mul(unit)));
-    size.ok_or_else(|| ApiError::BadRequest(format!("invalid size: '{text}'")))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -210,14 +197,5 @@ mod tests {
         assert_eq!(devices.names, ["a.com/b=c", "nvidia.com/gpu=all", "d.com/e=f"]);
         assert_eq!(devices.devices[0].host, "/dev/fuse");
         assert!(filled(r#"{"DeviceRequests":[{"Driver":"odd"}]}"#).is_err());
-    }
-
-    #[test]
-    fn sizes_have_units() {
-        assert_eq!(
-            (bytes("10G").unwrap(), bytes("512mb").unwrap(), bytes("7").unwrap()),
-            (10 << 30, 512 << 20, 7)
-        );
-        assert!(bytes("x").is_err() && bytes("1q").is_err() && bytes("99999999t").is_err());
     }
 }

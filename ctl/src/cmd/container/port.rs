@@ -18,23 +18,8 @@ pub struct Args {
     port: Option<(u32, Protocol)>,
 }
 
-/// Reads a protocol's name.
-pub(super) fn protocol(text: &str) -> Result<Protocol, String> {
-    match text {
-        "tcp" => Ok(Protocol::Tcp),
-        "udp" => Ok(Protocol::Udp),
-        "sctp" => Ok(Protocol::Sctp),
-        other => Err(format!("protocol {other:?} is none of tcp, udp and sctp")),
-    }
-}
-
 fn target(text: &str) -> Result<(u32, Protocol), String> {
-    let (number, name) = text.split_once('/').unwrap_or((text, "tcp"));
-    let protocol = protocol(name)?;
-    match number.parse::<u16>() {
-        Ok(number) if number > 0 => Ok((number.into(), protocol)),
-        _ => Err(format!("{text:?} is no port; expected PORT[/udp]")),
-    }
+    container_spec::port::exposed(text).map(|(port, protocol)| (port.into(), protocol.into()))
 }
 
 /// Lists them, or only what leads to one port.

@@ -39,12 +39,7 @@ fn long(text: &str) -> Result<PublishedPort, String> {
 }
 
 fn port(published: &str, target: &str, protocol: &str, mode: Mode) -> Result<PublishedPort, String> {
-    let protocol = match protocol {
-        "tcp" => Protocol::Tcp,
-        "udp" => Protocol::Udp,
-        "sctp" => Protocol::Sctp,
-        other => return Err(format!("protocol {other:?} is none of tcp, udp and sctp")),
-    };
+    let protocol = Protocol::from(protocol.parse::<container_spec::port::Protocol>()?);
     let ((published, count), (target, targets)) = (range(published)?, range(target)?);
     if count != targets {
         return Err(format!("{count} published ports cannot lead to {targets}"));
@@ -102,12 +97,8 @@ pub(super) fn change(ports: &mut Vec<PublishedPort>, removed: &[Removal], added:
 
 /// The first port and how many there are.
 fn range(text: &str) -> Result<(u32, u32), String> {
-    let number = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0).map(u32::from);
-    let (first, last) = text.split_once('-').unwrap_or((text, text));
-    match (number(first), number(last)) {
-        (Some(first), Some(last)) if first <= last => Ok((first, last - first + 1)),
-        _ => Err(format!("{text:?} is no port from 1 to 65535; {EXPECTED}")),
-    }
+    let range = container_spec::port::range(text).map_err(|rule| format!("{rule}; {EXPECTED}"))?;
+    Ok((u32::from(*range.start()), u32::from(range.end() - range.start()) + 1))
 }
 
 #[cfg(test)]

@@ -1,30 +1,9 @@
 //! The flags that describe containers, as Docker's users know them, and their
 //! parsers. The controller checks the values; here only the notation is read.
 
+use container_spec::notation;
+pub use container_spec::notation::{cpus, size};
 use proto::v1::Resources;
-
-use crate::cmd::container::options::notation;
-
-/// Reads a size such as `512m`, `1g`, `64MiB` or plain bytes.
-///
-/// # Errors
-/// With the notation that is expected.
-pub fn size(text: &str) -> Result<u64, String> {
-    let lower = text.to_ascii_lowercase();
-    let digits = lower.find(|c: char| !c.is_ascii_digit()).unwrap_or(lower.len());
-    let shift = match &lower[digits..] {
-        "" | "b" => 0,
-        "k" | "kb" | "kib" => 10,
-        "m" | "mb" | "mib" => 20,
-        "g" | "gb" | "gib" => 30,
-        "t" | "tb" | "tib" => 40,
-        _ => return Err(format!("{text:?} is no size; expected for example 64m or 2g")),
-    };
-    let count: u64 = lower[..digits]
-        .parse()
-        .map_err(|_| format!("{text:?} is no size; expected for example 64m or 2g"))?;
-    count.checked_mul(1 << shift).ok_or_else(|| format!("{text} is more than any machine has"))
-}
 
 /// Reads a time such as `1m30s`, or a number of seconds, into whole seconds.
 ///
@@ -44,18 +23,6 @@ pub fn milliseconds(text: &str) -> Result<u32, String> {
         Err(_) => notation::duration(text)?,
     };
     u32::try_from(time.as_millis()).map_err(|_| format!("{text} is too long"))
-}
-
-/// Reads a number of cores such as `0.5` into billionths of a core.
-///
-/// # Errors
-/// When it is no number between 0.001 and 100,000.
-#[expect(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "the range was just checked")]
-pub fn cpus(text: &str) -> Result<u64, String> {
-    match text.parse::<f64>() {
-        Ok(cores) if (0.001..=100_000.0).contains(&cores) => Ok((cores * 1e9).round() as u64),
-        _ => Err(format!("{text:?} is no number of cores; expected for example 0.5 or 2")),
-    }
 }
 
 /// A command in one option.
@@ -150,29 +117,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_have_binary_units() {
-        let cases = [("1024", 1024), ("64m", 64 << 20), ("2GiB", 2 << 30), ("1k", 1024)];
-        for (text, expected) in cases {
-            assert_eq!(size(text), Ok(expected));
-        }
-        for text in ["", "m", "-1", "1x", "99999999999999999999", "99999999t"] {
-            assert!(size(text).is_err(), "{text}");
-        }
-    }
-
-    #[test]
     fn times_have_units_or_are_seconds() {
         assert_eq!((seconds("90"), seconds("1m30s"), seconds("1500ms")), (Ok(90), Ok(90), Ok(2)));
         assert_eq!((milliseconds("500ms"), milliseconds("2")), (Ok(500), Ok(2000)));
         assert!(seconds("soon").is_err() && seconds("99999999h").is_err());
-    }
-
-    #[test]
-    fn cores_are_billionths() {
-        assert_eq!(cpus("0.5"), Ok(500_000_000));
-        for text in ["0", "-1", "nan", "inf", "x"] {
-            assert!(cpus(text).is_err(), "{text}");
-        }
     }
 
     #[test]

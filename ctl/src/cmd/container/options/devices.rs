@@ -1,5 +1,6 @@
 //! The devices of the host that a container may use.
 
+use container_spec::isolation::Device;
 use proto::v1::{self, CreateContainerRequest};
 
 use super::gpus;
@@ -37,37 +38,7 @@ impl Devices {
 /// Adds a device by its path, or by its CDI name.
 pub(in crate::cmd) fn add(devices: &mut v1::Devices, text: &str) {
     match text.starts_with('/') {
-        true => devices.devices.push(device(text)),
+        true => devices.devices.push(Device::parse(text).into()),
         false => devices.names.push(text.to_owned()),
-    }
-}
-
-/// The second part is an access when it is made of its letters, as in Docker.
-fn device(text: &str) -> v1::Device {
-    let is_access = |part: &str| !part.is_empty() && part.chars().all(|letter| "rwm".contains(letter));
-    let mut parts = text.splitn(3, ':');
-    let host = parts.next().unwrap_or_default().to_owned();
-    let (container, access) = match (parts.next(), parts.next()) {
-        (Some(access), None) if is_access(access) => ("", access),
-        (second, third) => (second.unwrap_or_default(), third.unwrap_or_default()),
-    };
-    v1::Device { host, container: container.to_owned(), access: access.to_owned() }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn devices_are_read_as_docker_writes_them() {
-        let read = |text| {
-            let device = device(text);
-            (device.host, device.container, device.access)
-        };
-        let expected = |a: &str, b: &str, c: &str| (a.to_owned(), b.to_owned(), c.to_owned());
-        assert_eq!(read("/dev/kvm"), expected("/dev/kvm", "", ""));
-        assert_eq!(read("/dev/kvm:r"), expected("/dev/kvm", "", "r"));
-        assert_eq!(read("/dev/kvm:/dev/x"), expected("/dev/kvm", "/dev/x", ""));
-        assert_eq!(read("/dev/kvm:/dev/x:rw"), expected("/dev/kvm", "/dev/x", "rw"));
     }
 }

@@ -1,14 +1,10 @@
 //! What is mounted into a container: `--volume`, `--mount`, `--tmpfs`, `--volumes-from`, `--read-only`.
 //!
-//! Only the notation is read here, with Docker's words for what is wrong with it; the agent judges the rest. Relative
+//! The notation is [`container_spec::mount`]'s; the agent judges the rest. Relative
 //! paths are those of this command, so they are made absolute before they leave.
 
-mod long;
-mod short;
-
-use std::path::Path;
-
-use proto::v1::{CreateContainerRequest, Mount, MountKind};
+use container_spec::mount::{self, long, short};
+use proto::v1::{CreateContainerRequest, Mount};
 
 use crate::error::{CommandError, Kind};
 use crate::output;
@@ -43,21 +39,25 @@ impl Mounts {
             CommandError::new(Kind::Environment, format!("the current directory: {error}"))
         })?;
         for text in &self.volume {
-            let short::Parsed { mut mount, labelled } = short::parse(text, &directory).map_err(usage)?;
-            if mount.kind() == MountKind::Volume {
-                mount.driver.clone_from(&self.volume_driver);
+            let short::Parsed { mut mount, labelled } =
+                short::parse(text, Some(&directory)).map_err(usage)?;
+            if mount.kind == mount::Kind::Volume {
+                mount.volume.driver.clone_from(&self.volume_driver);
             }
             if labelled {
                 output::note(&format!(
                     "{text}: z and Z do nothing, as this host has no SELinux labels to set"
                 ));
             }
-            request.mounts.push(mount);
+            request.mounts.push(mount.into());
         }
         for text in &self.mount {
-            request.mounts.push(long::parse(text, &directory).map_err(usage)?);
+            request.mounts.push(long::parse(text, &directory).map_err(usage)?.into());
         }
-        request.mounts.extend(self.tmpfs.iter().map(|text| tmpfs(text)));
+        for text in &self.tmpfs {
+            let (target, options) = text.split_once(':').unwrap_or((text, ""));
+            request.mounts.push(short::tmpfs(target, options).into());
+        }
         request.volumes_from = self.volumes_from;
         request.read_only = self.read_only;
         Ok(())
@@ -70,62 +70,9 @@ impl Mounts {
 /// With the notation that is expected.
 pub(in crate::cmd) fn mount(text: &str) -> Result<Mount, String> {
     let directory = std::env::current_dir().map_err(|error| format!("the current directory: {error}"))?;
-    long::parse(text, &directory)
+    long::parse(text, &directory).map(Mount::from)
 }
 
 fn usage(message: String) -> CommandError {
     CommandError::new(Kind::Usage, message).hint("how things are mounted:  ctl container run --help")
-}
-
-fn tmpfs(text: &str) -> Mount {
-    let (target, options) = text.split_once(':').unwrap_or((text, ""));
-    let words = options.split(',').filter(|word| !word.is_empty());
-    let (read_only, options) = words.partition::<Vec<_>, _>(|word| *word == "ro");
-    Mount {
-        kind: MountKind::Tmpfs.into(),
-        target: target.to_owned(),
-        read_only: !read_only.is_empty(),
-        tmpfs_options: options.into_iter().map(str::to_owned).collect(),
-        ..Mount::default()
-    }
-}
-
-/// A path of the host as the agent understands it: `.` and `..` at its beginning are this command's.
-fn absolute(path: &str, directory: &Path) -> String {
-    if !path.starts_with('.') {
-        return path.to_owned();
-    }
-    let mut whole = directory.to_path_buf();
-    for part in Path::new(path).components() {
-        match part {
-            std::path::Component::ParentDir => {
-                whole.pop();
-            }
-            std::path::Component::Normal(name) => whole.push(name),
-            _ => {}
-        }
-    }
-    whole.display().to_string()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn relative_paths_are_those_of_the_command() {
-        let at = Path::new("/home/me/project");
-        assert_eq!(absolute("./src", at), "/home/me/project/src");
-        assert_eq!(absolute(".", at), "/home/me/project");
-        assert_eq!(absolute("../other", at), "/home/me/other");
-        assert_eq!(absolute("/srv", at), "/srv");
-    }
-
-    #[test]
-    fn a_tmpfs_has_a_target_and_options() {
-        let mount = tmpfs("/run:ro,size=64m,noexec");
-        assert_eq!((mount.target.as_str(), mount.read_only), ("/run", true));
-        assert_eq!(mount.tmpfs_options, ["size=64m", "noexec"]);
-        assert_eq!(tmpfs("/run").tmpfs_options, Vec::<String>::new());
-    }
 }

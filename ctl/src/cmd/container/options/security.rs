@@ -1,5 +1,6 @@
 //! How a container is confined.
 
+use container_spec::isolation::SecurityOption;
 use proto::v1::{Confinement, CreateContainerRequest};
 
 use crate::cmd::service::spec;
@@ -49,26 +50,12 @@ impl Security {
 
 /// One option, with `=` or, as older scripts have it, `:`.
 pub(in crate::cmd) fn read(option: &str, confinement: &mut Confinement) -> Result<(), String> {
-    let (key, value) = option.split_once(['=', ':']).unwrap_or((option, ""));
-    match (key, value) {
-        ("no-new-privileges", "" | "true") => confinement.no_new_privileges = Some(true),
-        ("no-new-privileges", "false") => confinement.no_new_privileges = Some(false),
-        ("seccomp", "unconfined") => confinement.seccomp_unconfined = true,
-        ("seccomp", "default" | "builtin") => {}
-        ("seccomp", "") => return Err("expected unconfined, default or a file with a profile".to_owned()),
-        ("seccomp", file) => confinement.seccomp_profile = profile(file)?,
-        ("systempaths", "unconfined") => confinement.system_paths_unconfined = true,
-        // What there is none of is never confined by it.
-        ("apparmor", "unconfined") | ("label", "disable") => {}
-        ("apparmor", _) => {
-            return Err("AppArmor profiles are not applied; only apparmor=unconfined is taken".to_owned());
-        }
-        ("label", _) => return Err("SELinux labels are not applied; only label=disable is taken".to_owned()),
-        _ => {
-            return Err("expected no-new-privileges[=false], seccomp=unconfined, seccomp=FILE or \
-                        systempaths=unconfined"
-                .to_owned());
-        }
+    match option.parse()? {
+        SecurityOption::NoNewPrivileges(is_set) => confinement.no_new_privileges = Some(is_set),
+        SecurityOption::SeccompUnconfined => confinement.seccomp_unconfined = true,
+        SecurityOption::SeccompProfile(file) => confinement.seccomp_profile = profile(&file)?,
+        SecurityOption::SystemPathsUnconfined => confinement.system_paths_unconfined = true,
+        SecurityOption::NoChange => {}
     }
     Ok(())
 }
