@@ -26,6 +26,7 @@ pub(crate) use self::{
     network::{addresses, network, network_spec},
     node::{clock_set, description},
     object::{convergence, node, revisions, service, task},
+    options::check as check_options,
     spec::{service_spec, to_wire as spec_to_wire},
     state::availability,
 };

@@ -17,6 +17,7 @@ pub(super) async fn create(
 ) -> Result<v1::CreateServiceResponse, ApiError> {
     access::check_spec(&context.store.state(), request.spec.as_ref(), None)?;
     let spec = convert::service_spec(request.spec)?;
+    convert::check_options(&spec, None)?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
     let asked = image::Asked { service: id, wanted: &spec, before: None, auth: request.auth, lookup };
@@ -37,6 +38,7 @@ pub(super) async fn update(
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
     access::check_spec(&state, request.spec.as_ref(), same)?;
     let spec = convert::service_spec(request.spec)?;
+    convert::check_options(&spec, Some(&before.spec))?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),
         (false, true) => (request.auth, Lookup::Again),

@@ -196,12 +196,14 @@ async fn planned(
     Ok(match request.change {
         Some(Change::Create(create)) => {
             let spec = convert::service_spec(create.spec).map_err(ApiError::from)?;
+            convert::check_options(&spec, None).map_err(ApiError::from)?;
             Command::CreateService { id: context.ids.service(), spec, source, trace, at }
         }
         Some(Change::Update(update)) => {
             let service = find_service(state, &update.service)?;
             let (id, version) = (service.id, service.version);
             let spec = convert::service_spec(update.spec).map_err(ApiError::from)?;
+            convert::check_options(&spec, Some(&service.spec)).map_err(ApiError::from)?;
             Command::UpdateService { id, version, spec, source, trace, at }
         }
         Some(Change::RollBack(request)) => roll_back(state, &request)?.1,

@@ -11,6 +11,7 @@ mod images;
 mod logs;
 mod network;
 mod node_api;
+mod options;
 mod rig;
 mod secrets;
 mod trace;

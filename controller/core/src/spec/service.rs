@@ -135,7 +135,7 @@ pub struct ServiceSpec {
     pub schedule: Option<Schedule>,
     /// What each of them runs.
     pub container: ContainerSpec,
-    /// How containers are made beyond that, as text that only agents read.
+    /// How containers are made beyond that, as encoded text. The API checks it before it is proposed.
     pub options: Arc<str>,
     /// Another number replaces all tasks, and runs a job again, though nothing else has changed.
     pub force: u64,

@@ -8,7 +8,7 @@ use crate::spec::{Constraint, ContainerSpec, Placement, ServiceSpec, file, image
 /// The most replicas one service may have.
 pub const MOST_REPLICAS: u32 = 10_000;
 /// The smallest memory limit a container can start under, in bytes.
-pub const LEAST_MEMORY: u64 = 6 << 20;
+pub const LEAST_MEMORY: u64 = container_spec::limits::MEMORY_MINIMUM;
 /// The most bytes the lists of one container may hold together; an entry of the log has to carry them.
 const MOST_TEXT: usize = 256 << 10;
 /// The most ports one service may publish.
