@@ -1,8 +1,8 @@
 //! What this node does for the cluster: tasks, its networks and the ports that lead to them.
 
-use crate::assignment::Change;
 use crate::fabric::Fabric;
 use crate::task::supervisor::Handle;
+use agent_task::assignment::Change;
 
 /// Where the cluster's wishes go.
 #[derive(Debug, Clone)]

@@ -7,8 +7,8 @@
 //! | [`daemon`], [`shutdown`] | making all parts, and ending them |
 //! | [`cluster`] | what an agent does only as a node of a cluster |
 //! | [`identity`], [`tls`] | the node's certificate; connections to controllers |
-//! | [`session`], [`assignment`], [`report`] | what the controller wants, what it is told |
-//! | [`task`] | the task machine, its supervisor, and tasks as containers |
+//! | [`session`], [`report`] | what the controller wants, what it is told |
+//! | [`task`] | the supervisor that runs `agent_task`'s machine, and tasks as containers |
 //! | [`peer`] | layers of images from and for other nodes |
 //! | [`fabric`] | the cluster's networks on this host |
 //! | [`publish`], [`convert`], [`clock`] | published ports; wire and engine words; the time |
@@ -20,7 +20,6 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
-pub mod assignment;
 pub mod clock;
 pub mod cluster;
 pub mod config;

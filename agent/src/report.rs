@@ -11,7 +11,7 @@ use std::time::Duration;
 use proto::v1::TaskStatus;
 use tokio::sync::Notify;
 
-use crate::task::status::Status;
+use agent_task::status::Status;
 
 /// How long the first status of a batch waits for more.
 const BATCH: Duration = Duration::from_millis(50);

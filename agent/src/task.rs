@@ -11,8 +11,8 @@ pub mod container;
 pub mod fetch;
 mod file;
 mod generic;
-pub mod machine;
 mod names;
-pub mod status;
 pub mod supervisor;
 pub mod world;
+
+use agent_task::machine;

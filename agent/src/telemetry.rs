@@ -27,7 +27,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 pub use self::steps::start_steps;
-use crate::task::machine::Action;
+use agent_task::machine::Action;
 
 /// The standard variable that turns export on.
 const ENDPOINT: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";

@@ -2,10 +2,10 @@
 
 use controller_core::{Service, State, TaskState, schedule};
 
-use crate::agent::task::machine::Seen;
 use crate::member::Member;
 use crate::people::GOOD;
 use crate::world::World;
+use agent_task::machine::Seen;
 
 impl World {
     /// Why the cluster has not come to rest; `None` when it has.

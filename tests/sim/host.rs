@@ -1,7 +1,7 @@
 //! A host: containers, which are only remembered states here, and the agent, if it runs.
 //!
-//! The agent is made of the real parts: [`crate::agent::task::machine::step`] decides about tasks and
-//! [`crate::agent::assignment`] keeps the set. What its tasks do between them is done here: [`session`] as the
+//! The agent is made of the real parts: [`agent_task::machine::step`] decides about tasks and
+//! [`agent_task::assignment`] keeps the set. What its tasks do between them is done here: [`session`] as the
 //! session, [`tasks`] as the supervisor, [`engine`] as the engine.
 
 use std::collections::BTreeMap;
@@ -10,10 +10,10 @@ use std::sync::Arc;
 use controller_core::NodeId;
 use proto::v1::TaskAssignment;
 
-use crate::agent::assignment::AssignmentSet;
-use crate::agent::task::machine::{Desired, Seen};
-use crate::agent::task::status::Status;
 use crate::queue::Time;
+use agent_task::assignment::AssignmentSet;
+use agent_task::machine::{Desired, Seen};
+use agent_task::status::Status;
 
 pub(crate) mod engine;
 pub(crate) mod removal;

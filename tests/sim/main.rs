@@ -18,12 +18,7 @@
 //! `sim story SEED` tells the story of one. `sim first SEEDS` ends with the first broken rule, in one line.
 
 #![cfg_attr(not(test), expect(clippy::print_stdout, reason = "what came of the runs is what it is for"))]
-// The agent's files bring their own tests along, which belong to the agent.
-#![cfg(not(test))]
 
-#[rustfmt::skip]
-#[expect(dead_code, unreachable_pub, reason = "they are written for another crate")]
-mod agent;
 mod calm;
 mod campaign;
 mod disk;

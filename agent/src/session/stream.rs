@@ -14,10 +14,10 @@ use tonic::{Code, Streaming};
 use tracing::info;
 
 use super::{Link, Session, host};
-use crate::assignment::{AssignmentSet, ChainError};
 use crate::fabric::Fabric;
 use crate::identity::Identity;
 use crate::tls::{self, DialError};
+use agent_task::assignment::{AssignmentSet, ChainError};
 
 /// Messages that may wait to go up; a session that does not take them has ended.
 const QUEUE: usize = 64;

@@ -13,9 +13,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::*;
 use crate::identity::testing::{Authority, listen};
-use crate::task::machine::{Health, Seen};
 use crate::task::supervisor;
 use crate::task::world::World;
+use agent_task::machine::{Health, Seen};
 
 /// One session as the controller sees it.
 struct Peer {

@@ -13,13 +13,13 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, info, warn};
 
-use super::machine::{self, Action, Desired, Observed, Task, retry_pause};
-use super::status::Status;
 use super::world::World;
-use crate::assignment::Change;
 use crate::clock::now_ms;
 use crate::report::Reports;
 use crate::telemetry;
+use agent_task::assignment::Change;
+use agent_task::machine::{self, Action, Desired, Observed, Task, retry_pause};
+use agent_task::status::Status;
 
 /// Tasks that are prepared side by side; more would only contend for disk and network.
 const PREPARATIONS: usize = 16;

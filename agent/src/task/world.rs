@@ -6,7 +6,7 @@ use std::sync::Arc;
 use proto::v1::TaskAssignment;
 use tokio_util::sync::CancellationToken;
 
-use super::machine::Seen;
+use agent_task::machine::Seen;
 
 /// The containers of tasks.
 ///

@@ -1,2 +1,12 @@
-//! What an agent does next about a task.
+//! What an agent does next about a task, as pure functions: no IO, no clock, no async.
+//!
+//! - [`assignment`] holds the tasks that the controller assigned to this node, and applies its changes.
+//! - [`machine`] decides the next step of one task.
+//! - [`status`] is what the agent reports about a task.
+//!
+//! The agent performs the steps on real containers, the simulator (`tests/sim`) on simulated ones.
 #![forbid(unsafe_code)]
+
+pub mod assignment;
+pub mod machine;
+pub mod status;

@@ -1,11 +1,11 @@
 //! Containers without a kernel: how long work on them takes, what comes of it, and what ends them.
 
 use super::{Container, Work};
-use crate::agent::task::machine::{Ended, Health, Seen};
 use crate::event::Event;
 use crate::queue::{MS, SECOND, Time};
 use crate::rng::Rng;
 use crate::world::World;
+use agent_task::machine::{Ended, Health, Seen};
 
 impl Work {
     /// How long it takes.

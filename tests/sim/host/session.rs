@@ -4,12 +4,12 @@ use controller_core::{DISK_FULL, NodeDescription, Resources, Task};
 use proto::v1::{Assignments, Report, TaskState};
 
 use super::{Agent, Entry};
-use crate::agent::task::status::Status;
 use crate::event::{Event, Up};
 use crate::network::Place;
 use crate::queue::{MS, SECOND};
 use crate::wire::Line;
 use crate::world::World;
+use agent_task::status::Status;
 
 /// The most statuses in one message.
 const BATCH_MAX: usize = 1000;

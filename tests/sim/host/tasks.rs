@@ -6,11 +6,11 @@ use std::sync::Arc;
 use proto::v1::{TaskAssignment, TaskState};
 
 use super::{Entry, Work};
-use crate::agent::assignment::Change;
-use crate::agent::task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
 use crate::event::Event;
 use crate::queue::MS;
 use crate::world::World;
+use agent_task::assignment::Change;
+use agent_task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
 
 impl Entry {
     fn state(&self) -> TaskState {

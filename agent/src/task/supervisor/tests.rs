@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use proto::v1::TaskStatus;
 
 use super::*;
-use crate::task::machine::{Ended, Health, Seen};
+use agent_task::machine::{Ended, Health, Seen};
 
 /// Containers that do as they are told, with a record of it.
 #[derive(Default)]

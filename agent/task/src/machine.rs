@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use proto::v1::TaskState;
 
-use super::status::Status;
+use crate::status::Status;
 
 /// What the controller wants of the task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
