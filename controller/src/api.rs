@@ -22,7 +22,6 @@ mod watch;
 pub(crate) use self::controller::ControllersApi;
 pub(crate) use self::file::SecretsApi;
 pub(crate) use self::key_lock::KeyLockApi;
-pub use self::network::ensure_ingress;
 pub(crate) use self::network::find as find_network;
 pub(crate) use self::root::RootsApi;
 pub(crate) use self::steer::SteerApi;
@@ -31,7 +30,7 @@ use proto::v1::{self, control_server::Control};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::server::Context;
+use crate::context::Context;
 
 /// Answers of a stream; bounded, so a slow reader slows only its own stream.
 type Answers<T> = ReceiverStream<Result<T, Status>>;

@@ -27,7 +27,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
 use self::registry::Sessions;
-use crate::server::{Context, known_node};
+use crate::context::{Context, known_node};
 
 /// Serves the Dispatch service.
 #[derive(Clone, Debug)]

@@ -14,9 +14,9 @@ use proto::v1::{self, identity_server::Identity};
 use tonic::{Request, Response, Status};
 
 use crate::ca::{PeerName, Role, VerifiedRequest, hash_secret};
+use crate::clock::clock;
+use crate::context::{Context, known_node};
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::{Context, known_node};
 
 /// Longest fields that are looked at at all.
 const MAX_SECRET: usize = 256;

@@ -25,7 +25,7 @@ use serde::{Deserialize, Serialize};
 use self::kubernetes::{Api, SecretError};
 pub use self::standing::keep_tokens;
 use crate::ca::{Authority, Ca, CaError};
-use crate::leader::clock;
+use crate::clock::clock;
 
 /// How long after the keys were made a cluster may be founded with them.
 const FOUNDING: Duration = Duration::from_secs(60 * 60);

@@ -19,10 +19,10 @@
 //! which follow the store's changes themselves.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use controller_core::command::TaskStatus;
-use controller_core::{Clock, Command, Control, Ids, Input, NodeId, Timestamp};
+use controller_core::{Clock, Command, Control, Ids, Input, NodeId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
@@ -30,6 +30,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use crate::calendar;
+pub(crate) use crate::clock::clock;
 use crate::store::{ProposeError, Store};
 
 /// How often time passes for the core.
@@ -191,10 +192,4 @@ fn merge(waiting: &mut Vec<TaskStatus>, newer: Vec<TaskStatus>) {
             None => waiting.push(status),
         }
     }
-}
-
-/// Milliseconds since the epoch; the one clock the state machine's times come from.
-pub fn clock() -> Timestamp {
-    let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Timestamp(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }

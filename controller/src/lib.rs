@@ -7,7 +7,7 @@
 //!   committed commands to the state and publishes it in the [`store`];
 //! * one task ([`leader`]) that feeds the reconcilers and performs what they
 //!   decide, and only while this controller leads;
-//! * links to the other controllers ([`server::group`]), which passes on what they say;
+//! * links to the other controllers ([`group`]), which passes on what they say;
 //! * the gRPC server ([`server`]) with the people's interface ([`api`]), the
 //!   agents' ([`dispatch`]) and the issue of certificates ([`ca`]).
 //!
@@ -19,20 +19,27 @@ pub mod api;
 pub mod backup;
 pub mod ca;
 mod calendar;
+mod cause;
+pub mod clock;
 pub mod config;
 pub mod consensus;
+mod context;
 pub mod convert;
 pub mod data_dir;
 pub mod dispatch;
 pub mod error;
+pub mod group;
 pub mod health;
 mod host_access;
 pub mod identity;
+pub mod ids;
+pub mod ingress;
 mod kept_file;
 pub mod keys;
 pub mod leader;
 mod near;
 pub mod node_client;
+pub mod own;
 pub mod rebirth;
 mod registry_login;
 mod rotation;

@@ -24,21 +24,24 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, anyhow};
 use clap::Parser;
 use controller::ca::{Ca, CaError, JoinToken, fingerprint};
+use controller::clock::clock;
 use controller::config::{Cli, Command as Begin, Config, Join, Recover, Restore};
 use controller::consensus::{
     self, EngineLog, LogError, OpenError, RaftError, RaftSettings, RaftThread, SnapshotPolicy,
 };
 use controller::data_dir::{DataDir, DataDirError};
 use controller::identity::join::{self, Introduction, JoinError};
+use controller::ids::SharedIds;
+use controller::ingress::ensure_ingress;
 use controller::keys::{self, Keys};
+use controller::own::{Exile, Own};
 use controller::rebirth::{self, Kept, RebirthError};
 use controller::seat::{FOUNDER, Seat};
-use controller::server::group::{Exile, Own};
-use controller::server::{self, Services, SharedIds};
+use controller::server::{self, Services};
 use controller::store::{ProposeError, Store};
 use controller::tls::Limits;
 use controller::unlock::{self, UnlockError};
-use controller::{api, health, leader, shutdown, systemd, telemetry};
+use controller::{health, leader, shutdown, systemd, telemetry};
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -240,7 +243,7 @@ async fn seat(
             let joined = join::join(&config.data_dir, &read_token(&token)?, &controllers, own).await;
             let (Err(error), Some(keys)) = (&joined, keys) else { return Ok(Some(joined?)) };
             let nobody_answers = matches!(error, JoinError::Unreachable(_));
-            if nobody_answers && keys.found(&config.ca_dir(), own.name, leader::clock())? {
+            if nobody_answers && keys.found(&config.ca_dir(), own.name, clock())? {
                 break;
             }
             // All are started at once there, and the token may be about to be replaced.
@@ -291,7 +294,7 @@ async fn found(
     own: &Own,
     (ids, pools): (&SharedIds, &NetworkPools),
 ) -> Result<(), ProposeError> {
-    let at = leader::clock();
+    let at = clock();
     if store.state().cluster().is_none()
         && let Ok(cluster_id) = ca.cluster_id().parse()
     {
@@ -304,7 +307,7 @@ async fn found(
     let root = fingerprint(&ca.root_der());
     let release = Release::own();
     store.propose_checked(Command::DescribeController { number, name, address, root, release, at }).await?;
-    api::ensure_ingress(store, ids, pools).await
+    ensure_ingress(store, ids, pools).await
 }
 
 /// Waits until this controller knows its leader and the cluster, and checks that keys and state belong together.

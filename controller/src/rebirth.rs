@@ -16,8 +16,8 @@ use tokio::time::timeout;
 
 use crate::backup::{BackupError, Saved};
 use crate::ca::{Ca, CaError};
+use crate::clock::clock;
 use crate::consensus::{EngineLog, LogError, RaftError, begin, replay};
-use crate::leader::clock;
 use crate::node_client::{Destination, NodeClients};
 use crate::seat::{FOUNDER, Seat, SeatError};
 use crate::tls::{self, OwnCertificate, TlsError};

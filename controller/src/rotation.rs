@@ -11,7 +11,7 @@ use controller_core::{Cluster, Command, State};
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::ca::{Ca, fingerprint};
-use crate::leader::clock;
+use crate::clock::clock;
 use crate::store::{Store, settled};
 use crate::tls::{OwnCertificate, TlsError};
 

@@ -4,17 +4,16 @@
 mod access;
 mod caller;
 mod forward;
-pub mod group;
 mod lead;
 mod permission;
 pub(crate) mod person;
 
 use std::future::Future;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use controller_core::{FileId, Ids, NetworkId, NetworkPools, NodeId, ServiceId, TaskId, UserId};
+use controller_core::NetworkPools;
 use proto::v1::control_server::ControlServer;
 use proto::v1::controller_entry_server::ControllerEntryServer;
 use proto::v1::controllers_server::ControllersServer;
@@ -35,19 +34,21 @@ use tonic::transport::Server;
 use self::access::AccessLayer;
 use self::caller::CallerLayer;
 use self::forward::ForwardLayer;
-pub(crate) use self::forward::root_cause;
-use self::group::{EntryApi, Own, RaftApi};
 use self::lead::LeadLayer;
 use crate::api::{ControlApi, ControllersApi, KeyLockApi, RootsApi, SecretsApi, SteerApi, UsersApi};
-use crate::ca::{Ca, CaError, Role};
+use crate::ca::{Ca, CaError};
+use crate::context::Closing;
+pub(crate) use crate::context::Context;
 use crate::dispatch::DispatchApi;
-use crate::error::ApiError;
+use crate::group::{self, EntryApi, RaftApi};
 use crate::identity::IdentityApi;
+use crate::ids::SharedIds;
 use crate::leader::LeaderHandle;
 use crate::node_client::NodeClients;
+use crate::own::Own;
 use crate::rotation;
 use crate::store::Store;
-use crate::tls::{self, Limits, OwnCertificate, Peer, TlsError};
+use crate::tls::{self, Limits, OwnCertificate, TlsError};
 
 /// How long another controller may take to take over the leadership.
 const HAND_OVER: Duration = Duration::from_secs(3);
@@ -73,69 +74,6 @@ pub enum ServerError {
     /// HTTP/2 or the listener failed.
     #[error("the gRPC server failed: {0}")]
     Transport(#[from] tonic::transport::Error),
-    /// The system has no random numbers.
-    #[error("the system gives no random numbers")]
-    Random,
-}
-
-/// Ids for what people and agents ask for, shared by all calls. Its seed must
-/// differ from that of the leader's own ids.
-#[derive(Clone, Debug)]
-pub struct SharedIds(Arc<Mutex<Ids>>);
-
-impl SharedIds {
-    /// Ids from a seed; equal seeds give equal ids.
-    #[must_use]
-    pub fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(Ids::new(seed))))
-    }
-
-    /// Ids from the system's random source.
-    ///
-    /// # Errors
-    /// When it has none.
-    pub fn random() -> Result<Self, ServerError> {
-        let mut seed = [0; 8];
-        let random = rustls::crypto::ring::default_provider().secure_random;
-        random.fill(&mut seed).map_err(|_| ServerError::Random)?;
-        Ok(Self::new(u64::from_le_bytes(seed)))
-    }
-
-    /// A new service id.
-    #[must_use]
-    pub fn service(&self) -> ServiceId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).service()
-    }
-
-    /// A new id of a secret or config.
-    #[must_use]
-    pub fn file(&self) -> FileId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).file()
-    }
-
-    /// A new id of a user.
-    #[must_use]
-    pub fn user(&self) -> UserId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).user()
-    }
-
-    /// A new network id.
-    #[must_use]
-    pub fn network(&self) -> NetworkId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).network()
-    }
-
-    /// An id for a plain container on a network of the cluster.
-    #[must_use]
-    pub fn task(&self) -> TaskId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).task()
-    }
-
-    /// A new node id.
-    #[must_use]
-    pub fn node(&self) -> NodeId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).node()
-    }
 }
 
 /// What the server is made of.
@@ -157,47 +95,6 @@ pub struct Services {
     pub pools: NetworkPools,
     /// Who this controller is among the others.
     pub own: Own,
-}
-
-/// What every call has at hand; clones are cheap.
-#[derive(Clone, Debug)]
-pub(crate) struct Context {
-    pub(crate) store: Store,
-    pub(crate) leader: LeaderHandle,
-    pub(crate) ca: Ca,
-    pub(crate) ids: SharedIds,
-    pub(crate) nodes: NodeClients,
-    pub(crate) controllers: NodeClients,
-    pub(crate) own: Own,
-    pub(crate) pools: Arc<NetworkPools>,
-    pub(crate) closing: Closing,
-}
-
-/// Says to long calls that the controller stops.
-#[derive(Clone, Debug)]
-pub(crate) struct Closing(watch::Receiver<bool>);
-
-impl Closing {
-    /// Returns when the controller stops.
-    pub(crate) async fn closed(&self) {
-        // An error means that the server is gone already.
-        let _ = self.0.clone().wait_for(|closing| *closing).await;
-    }
-}
-
-/// The node that calls, if it still belongs to the cluster. Asked anew for each
-/// call: a certificate outlives the node's removal.
-pub(crate) fn known_node(context: &Context, extensions: &http::Extensions) -> Result<NodeId, ApiError> {
-    let peer = extensions.get::<Peer>().and_then(|peer| peer.verified.as_deref());
-    let name = peer.map(|peer| &peer.name).filter(|name| name.role == Role::Node);
-    let name = name.ok_or_else(|| ApiError::Denied("only a node may call this".to_owned()))?;
-    let id = name.id.parse().ok().filter(|id| context.store.state().node(id).is_some());
-    id.ok_or_else(|| {
-        ApiError::Denied(format!(
-            "node {} is not in this cluster; it has to join again with a token",
-            name.id
-        ))
-    })
 }
 
 /// Serves until `shutdown` resolves; then open calls are told, and what has not

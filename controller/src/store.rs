@@ -13,8 +13,8 @@ use std::time::Duration;
 use controller_core::{Command, Event, Refusal, State, apply};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::clock::clock;
 use crate::consensus::{EncodeError, Member, MemberChange, encode_command};
-use crate::leader::clock;
 use crate::near;
 use crate::server::person;
 

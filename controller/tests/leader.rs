@@ -33,7 +33,7 @@ async fn rig() -> Result<Rig, Box<dyn Error>> {
     tokio::spawn(run);
     store.status_changes().wait_for(|status| status.leading).await?;
     let mut ids = Ids::new(1);
-    let at = leader::clock();
+    let at = controller::clock::clock();
     store.propose_checked(Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at }).await?;
     let nodes = [ids.node(), ids.node()];
     for (node, name) in nodes.into_iter().zip(["n1", "n2"]) {

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use controller::consensus::{Consensus, RaftInput, Standing};
-use controller::server::group::is_over_for;
+use controller::group::is_over_for;
 use controller_core::{Clock, Control, Ids, NodeId, State, TaskStatus};
 
 use self::group::Arrival;

@@ -5,7 +5,7 @@ use controller_core::control::LEASE;
 use controller_core::object::ABSENCE;
 use proto::v1;
 
-use crate::server::Context;
+use crate::context::Context;
 
 pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
     let (state, raft) = (context.store.state(), context.store.status());

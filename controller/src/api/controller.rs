@@ -9,9 +9,9 @@ use tonic::{Request, Response, Status};
 use super::Answers;
 use crate::backup::{self, Saved};
 use crate::consensus::Member;
+use crate::context::Context;
 use crate::error::ApiError;
-use crate::server::Context;
-use crate::server::group::is_safe_without;
+use crate::group::is_safe_without;
 
 /// Bytes of a backup in one piece.
 const PIECE: usize = 1 << 20;

@@ -9,11 +9,11 @@ use proto::v1::{self, secrets_server::Secrets};
 use tonic::{Request, Response, Status};
 
 use super::access;
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
 use crate::kept_file;
-use crate::leader::clock;
-use crate::server::Context;
 use crate::store::ProposeError;
 
 /// How often a change that names no version is made anew because somebody else was faster.

@@ -10,10 +10,10 @@ use controller_core::{ImageSource, Node, Service, ServiceId, ServiceSpec, State,
 use proto::v1;
 use tokio::time::timeout;
 
+use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::Destination;
 use crate::registry_login;
-use crate::server::Context;
 
 /// For all of it: the person waits.
 const PATIENCE: Duration = Duration::from_secs(6);

@@ -4,8 +4,8 @@ use proto::v1::{self, key_lock_server::KeyLock};
 use tonic::{Request, Response, Status};
 
 use crate::ca::UnlockKey;
+use crate::context::Context;
 use crate::error::ApiError;
-use crate::server::Context;
 
 /// Serves the KeyLock service.
 #[derive(Clone, Debug)]

@@ -21,8 +21,8 @@ use tracing::Instrument as _;
 
 use self::reader::{Reader, Wish};
 use super::{Answers, task};
+use crate::context::Context;
 use crate::error::ApiError;
-use crate::server::Context;
 
 /// Lines on their way to the caller; beyond them nodes are read no further.
 const BUFFERED_LINES: usize = 256;

@@ -1,35 +1,17 @@
 //! Networks of the cluster. A range that is not named is chosen here, from the pool that this controller was given, and
 //! becomes part of what is proposed.
 
-use controller_core::{Command, INGRESS, Network, NetworkPools, NetworkSpec, State};
+use controller_core::{Command, INGRESS, Network, State};
 use proto::v1;
 
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::{Context, SharedIds};
-use crate::store::{ProposeError, Store};
+use crate::store::ProposeError;
 
 /// How often a range is chosen anew because somebody else got it first.
 const ATTEMPTS: usize = 5;
-
-/// Makes the network that everything is on that names none, in a cluster that does not have it yet.
-///
-/// # Errors
-/// When the pool has no room for it, or the change cannot be made.
-pub async fn ensure_ingress(
-    store: &Store,
-    ids: &SharedIds,
-    pools: &NetworkPools,
-) -> Result<(), ProposeError> {
-    let state = store.state();
-    if state.network_by_name(INGRESS).is_some() {
-        return Ok(());
-    }
-    let mut spec = NetworkSpec { name: INGRESS.to_owned(), ..NetworkSpec::default() };
-    pools.complete(&state, &mut spec, true, true).map_err(ProposeError::Refused)?;
-    store.propose_checked(Command::CreateNetwork { id: ids.network(), spec, at: clock() }).await.map(drop)
-}
 
 pub(super) async fn create(
     context: &Context,

@@ -3,9 +3,9 @@
 use controller_core::{Node, State};
 use proto::v1;
 
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::server::Context;
 
 pub(super) fn list(context: &Context) -> v1::ListNodesResponse {
     let state = context.store.state();

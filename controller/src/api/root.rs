@@ -8,10 +8,10 @@ use proto::v1::{self, roots_server::Roots};
 use tonic::{Request, Response, Status};
 
 use crate::ca::fingerprint;
+use crate::clock::clock;
+use crate::context::Context;
 use crate::error::ApiError;
-use crate::leader::clock;
 use crate::rotation;
-use crate::server::Context;
 
 /// Serves the Roots service.
 #[derive(Clone, Debug)]

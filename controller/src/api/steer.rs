@@ -9,10 +9,10 @@ use tonic::{Request, Response, Status};
 use super::access;
 use super::node::find as find_node;
 use super::service::find as find_service;
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 use crate::store::ProposeError;
 use crate::telemetry::current_traceparent;
 

@@ -6,10 +6,10 @@ use controller_core::{ServiceId, State, Task};
 use proto::v1;
 
 use super::{node, service};
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 
 pub(super) fn list(
     context: &Context,

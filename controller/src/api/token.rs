@@ -5,9 +5,9 @@ use std::time::Duration;
 use controller_core::{Command, Role, SpecError};
 use proto::v1;
 
+use crate::clock::clock;
+use crate::context::Context;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 
 const DEFAULT_LIFE: Duration = Duration::from_secs(60 * 60);
 /// A token that leaks should have expired long ago.

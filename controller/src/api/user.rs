@@ -7,11 +7,12 @@ use proto::v1::{self, users_server::Users};
 use tonic::{Request, Response, Status};
 
 use crate::ca::{PeerName, Role, VerifiedRequest};
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
 use crate::host_access;
-use crate::leader::clock;
-use crate::server::{Context, person};
+use crate::server::person;
 
 /// Life of a certificate when nobody says, and the longest, in days.
 const DAYS: u32 = 90;

@@ -11,10 +11,10 @@ use tonic::Status;
 use tracing::Instrument as _;
 
 use super::{Answers, task};
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 
 /// The shortest time between two snapshots.
 const MERGE: Duration = Duration::from_millis(50);

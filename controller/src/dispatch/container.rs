@@ -6,9 +6,9 @@ use controller_core::{Command, Event, NodeId, SpecError};
 use proto::v1;
 
 use crate::api::find_network;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::server::Context;
 
 /// The most bytes of an id or a name, and the most of either in one request.
 const LONGEST: usize = 253;

@@ -8,10 +8,10 @@ use proto::v1::{self, session_request::Message as Up};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 
 /// The shortest time between two messages of one agent: it batches reports for
 /// 50 ms anyway, so an agent in order never waits.

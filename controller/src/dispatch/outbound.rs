@@ -12,8 +12,8 @@ use proto::v1::{self, session_response::Message as Down};
 
 use super::session::Sender;
 use crate::ca::{Ca, wanted_roots};
+use crate::context::Context;
 use crate::error::ApiError;
-use crate::server::Context;
 use crate::{convert, kept_file, registry_login};
 
 /// Changes within this time become one message.

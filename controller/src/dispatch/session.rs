@@ -15,10 +15,10 @@ use tracing::Instrument as _;
 
 use super::registry::{Seat, Sessions};
 use super::{inbound, outbound};
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 use crate::store::settled;
 
 /// How long an agent may take to register.

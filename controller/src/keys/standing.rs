@@ -9,7 +9,7 @@ use controller_core::{Command, Role};
 
 use super::{Keys, KeysError};
 use crate::ca::JoinToken;
-use crate::leader::clock;
+use crate::clock::clock;
 use crate::store::Store;
 
 const LIFE: Duration = Duration::from_secs(48 * 60 * 60);

@@ -18,8 +18,8 @@ use tracing::{Instrument as _, Span};
 
 use super::{forward, permission, person};
 use crate::ca::{PeerName, Role, fingerprint};
+use crate::clock::clock;
 use crate::error::ApiError;
-use crate::leader::clock;
 use crate::store::{ProposeError, Store};
 use crate::telemetry;
 use crate::tls::Peer;

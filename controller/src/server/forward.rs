@@ -12,9 +12,11 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
 
+use crate::cause::root_cause;
+use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::Destination;
-use crate::server::{Context, person};
+use crate::server::person;
 use crate::telemetry::current_traceparent;
 
 /// Metadata that names the node: its name, its id, or a unique beginning of the id.
@@ -129,15 +131,6 @@ fn destination(state: &State, name: &str) -> Result<Destination, ApiError> {
     let unique = || by_id.next().filter(|_| by_id.next().is_none());
     let node = state.node_by_name(name).or_else(unique);
     node.map(|node| Destination::of(node)).ok_or_else(|| ApiError::unknown(state, "node", name))
-}
-
-/// The innermost cause says what happened; the outer ones say "transport error".
-pub(crate) fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut cause = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
-    }
-    cause.to_string()
 }
 
 #[cfg(test)]

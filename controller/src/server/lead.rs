@@ -15,8 +15,8 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt as _};
 
-use super::Context;
 use super::caller::{Forwarded, state_caller};
+use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::{Destination, NotConnected};
 use crate::telemetry::current_traceparent;

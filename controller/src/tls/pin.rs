@@ -110,7 +110,7 @@ pub(crate) async fn controller(address: &str, config: Arc<ClientConfig>) -> Resu
     let connecting = endpoint.connect_with_connector(connector);
     match tokio::time::timeout(CONNECT, connecting).await {
         Ok(Ok(channel)) => Ok(channel),
-        Ok(Err(error)) => Err(crate::server::root_cause(&error)),
+        Ok(Err(error)) => Err(crate::cause::root_cause(&error)),
         Err(_) => Err("no answer in time".to_owned()),
     }
 }

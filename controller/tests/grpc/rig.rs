@@ -6,8 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use controller::ca::{Ca, PeerName, Role, VerifiedRequest};
 use controller::consensus::{MemoryLog, RaftSettings, RaftThread, SnapshotPolicy};
-use controller::server::group::Own;
-use controller::server::{Services, SharedIds};
+use controller::ids::SharedIds;
+use controller::own::Own;
+use controller::server::Services;
 use controller::store::Store;
 use controller::tls::Limits;
 use controller_core::{Command, NetworkPools, NodeId, Timestamp};
@@ -73,7 +74,7 @@ impl Rig {
         let mut status = store.status_changes();
         let lead = status.wait_for(|status| status.leading);
         drop(tokio::time::timeout(PATIENCE, lead).await.unwrap().unwrap());
-        controller::api::ensure_ingress(&store, &SharedIds::new(3), &pools).await.unwrap();
+        controller::ingress::ensure_ingress(&store, &SharedIds::new(3), &pools).await.unwrap();
         // The server writes the bundle before it answers, and the certificate last.
         let bundle = async {
             while !dir.path().join("admin/cert.pem").exists() {

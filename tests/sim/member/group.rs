@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use controller::consensus::RaftInput;
-use controller::server::group::{Step, View, is_safe_without, successor};
+use controller::group::{Step, View, is_safe_without, successor};
 use controller_core::Command;
 
 use super::Purpose;

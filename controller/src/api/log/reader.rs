@@ -8,9 +8,9 @@ use proto::v1;
 use tonic::{Code, Request, Status};
 
 use super::Sender;
+use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::Destination;
-use crate::server::Context;
 use crate::telemetry::current_traceparent;
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);

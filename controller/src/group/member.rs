@@ -11,10 +11,10 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use super::plan::{Step, View};
 use crate::ca::fingerprint;
+use crate::clock::clock;
 use crate::consensus::Member;
-use crate::leader::clock;
+use crate::context::Context;
 use crate::node_client::Destination;
-use crate::server::Context;
 
 /// How often the group is looked at.
 const LOOK: Duration = Duration::from_millis(250);

@@ -11,9 +11,9 @@ use proto::v1::{self, controller_entry_server::ControllerEntry};
 use tonic::{Request, Response, Status};
 
 use crate::ca::{PeerName, Role, VerifiedRequest, hash_secret};
+use crate::clock::clock;
+use crate::context::Context;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 use crate::tls::Peer;
 
 /// Longest fields that are looked at at all.

@@ -8,8 +8,9 @@ use proto::v1::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{ADDRESS, Exile, INCARNATION, is_over_for};
-use crate::server::Context;
+use super::{ADDRESS, INCARNATION, is_over_for};
+use crate::context::Context;
+use crate::own::Exile;
 use crate::tls::Peer;
 
 /// The largest snapshot that is taken, in bytes; a State of a million tasks has some 500 MB.

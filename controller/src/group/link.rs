@@ -11,9 +11,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use super::{ADDRESS, Exile, INCARNATION, Own};
+use super::{ADDRESS, INCARNATION};
 use crate::consensus::Letter;
 use crate::node_client::{Destination, NodeClients};
+use crate::own::{Exile, Own};
 use crate::store::Store;
 
 /// Before the next attempt. Short: an election may wait for it.

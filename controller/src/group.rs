@@ -7,7 +7,7 @@
 //! ```
 //!
 //! A controller that others refuse, because it was removed or because the cluster was recovered without it, learns
-//! that from their answers and ends ([`Exile`]).
+//! that from their answers and ends ([`crate::own::Exile`]).
 //!
 //! Deliberately absent: agreement itself (`consensus`), and the calls of people (`api/controller.rs`).
 
@@ -18,75 +18,22 @@ mod plan;
 mod serve;
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use controller_core::State;
-use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 pub(crate) use self::entry::EntryApi;
 pub use self::plan::{Step, View, is_over_for, is_safe_without, successor};
 pub(crate) use self::serve::RaftApi;
 use crate::ca::Role;
-use crate::consensus::Outbox;
 use crate::node_client::{Destination, NodeClients};
+use crate::own::Own;
 use crate::store::{Store, settled};
 
 /// The metadata that says which incarnation of the cluster a controller belongs to.
 const INCARNATION: &str = "roadstead-incarnation";
 /// The metadata that says where to answer it: who joins or was away does not find that in its State yet.
 const ADDRESS: &str = "roadstead-address";
-
-/// Who this controller is among the others.
-#[derive(Debug, Clone)]
-pub struct Own {
-    /// As people call it.
-    pub name: String,
-    /// host:port at which others reach it. Empty: nobody needs to.
-    pub address: String,
-    /// Grows when the cluster is recovered or restored.
-    pub incarnation: u64,
-    /// Messages for the others.
-    pub outbox: Outbox,
-    /// How long a voter may be silent before it is removed, where enough others are left; none: for ever.
-    pub patience: Option<Duration>,
-    /// Where controllers that called said they are, by number.
-    pub heard: watch::Sender<BTreeMap<u64, String>>,
-    /// Told when the others do not want this controller any more.
-    pub exile: watch::Sender<Option<Exile>>,
-}
-
-impl Own {
-    /// A controller that has no others.
-    #[must_use]
-    pub fn alone() -> Self {
-        Self {
-            name: "controller".to_owned(),
-            address: String::new(),
-            incarnation: 0,
-            outbox: Outbox::default(),
-            patience: None,
-            heard: watch::Sender::default(),
-            exile: watch::Sender::new(None),
-        }
-    }
-}
-
-/// Why a controller has to end.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Exile {
-    /// Somebody removed it.
-    #[error(
-        "this controller was removed from its cluster; to join again, delete its data directory and use a new token"
-    )]
-    Removed,
-    /// The cluster went on without it.
-    #[error(
-        "the cluster was recovered or restored without this controller; to join again, delete its data directory and \
-         use a new token"
-    )]
-    LeftBehind,
-}
 
 /// Keeps up a link to every other controller that the State names.
 pub(crate) async fn keep_links(store: Store, own: Own, clients: NodeClients) {

@@ -1,0 +1,25 @@
+//! The cluster's default network, which the controller creates by itself when the cluster starts.
+
+use controller_core::{Command, INGRESS, NetworkPools, NetworkSpec};
+
+use crate::clock::clock;
+use crate::ids::SharedIds;
+use crate::store::{ProposeError, Store};
+
+/// Makes the network that everything is on that names none, in a cluster that does not have it yet.
+///
+/// # Errors
+/// When the pool has no room for it, or the change cannot be made.
+pub async fn ensure_ingress(
+    store: &Store,
+    ids: &SharedIds,
+    pools: &NetworkPools,
+) -> Result<(), ProposeError> {
+    let state = store.state();
+    if state.network_by_name(INGRESS).is_some() {
+        return Ok(());
+    }
+    let mut spec = NetworkSpec { name: INGRESS.to_owned(), ..NetworkSpec::default() };
+    pools.complete(&state, &mut spec, true, true).map_err(ProposeError::Refused)?;
+    store.propose_checked(Command::CreateNetwork { id: ids.network(), spec, at: clock() }).await.map(drop)
+}
