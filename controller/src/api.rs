@@ -30,6 +30,7 @@ use proto::v1::{self, control_server::Control};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use crate::caller::Caller;
 use crate::context::Context;
 
 /// Answers of a stream; bounded, so a slow reader slows only its own stream.
@@ -64,28 +65,32 @@ impl Control for ControlApi {
         &self,
         request: Request<v1::CreateJoinTokenRequest>,
     ) -> Result<Response<v1::CreateJoinTokenResponse>, Status> {
-        Ok(Response::new(token::create(&self.context, request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(token::create(&self.context, &caller, request.into_inner()).await?))
     }
 
     async fn create_service(
         &self,
         request: Request<v1::CreateServiceRequest>,
     ) -> Result<Response<v1::CreateServiceResponse>, Status> {
-        Ok(Response::new(service::create(&self.context, request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(service::create(&self.context, &caller, request.into_inner()).await?))
     }
 
     async fn update_service(
         &self,
         request: Request<v1::UpdateServiceRequest>,
     ) -> Result<Response<v1::UpdateServiceResponse>, Status> {
-        Ok(Response::new(service::update(&self.context, request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(service::update(&self.context, &caller, request.into_inner()).await?))
     }
 
     async fn remove_service(
         &self,
         request: Request<v1::RemoveServiceRequest>,
     ) -> Result<Response<v1::RemoveServiceResponse>, Status> {
-        Ok(Response::new(service::remove(&self.context, &request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(service::remove(&self.context, &caller, &request.into_inner()).await?))
     }
 
     async fn get_service(
@@ -120,7 +125,8 @@ impl Control for ControlApi {
         &self,
         request: Request<v1::CreateNetworkRequest>,
     ) -> Result<Response<v1::CreateNetworkResponse>, Status> {
-        Ok(Response::new(network::create(&self.context, request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(network::create(&self.context, &caller, request.into_inner()).await?))
     }
 
     async fn list_networks(
@@ -141,7 +147,8 @@ impl Control for ControlApi {
         &self,
         request: Request<v1::RemoveNetworkRequest>,
     ) -> Result<Response<v1::RemoveNetworkResponse>, Status> {
-        Ok(Response::new(network::remove(&self.context, &request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(network::remove(&self.context, &caller, &request.into_inner()).await?))
     }
 
     async fn list_tasks(

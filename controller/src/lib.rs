@@ -19,6 +19,7 @@ pub mod api;
 pub mod backup;
 pub mod ca;
 mod calendar;
+mod caller;
 mod cause;
 pub mod clock;
 pub mod config;

@@ -6,7 +6,6 @@ mod caller;
 mod forward;
 mod lead;
 mod permission;
-pub(crate) mod person;
 
 use std::future::Future;
 use std::path::PathBuf;

@@ -13,10 +13,10 @@ use std::time::Duration;
 use controller_core::{Command, Event, Refusal, State, apply};
 use tokio::sync::{mpsc, oneshot, watch};
 
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::consensus::{EncodeError, Member, MemberChange, encode_command};
 use crate::near;
-use crate::server::person;
 
 /// Proposals that may wait for the `raft` thread; a proposer beyond them waits.
 const WAITING_PROPOSALS: usize = 4096;
@@ -230,14 +230,8 @@ impl Store {
     ///
     /// Dropping the future does not take the command back.
     ///
-    /// Within a person's call it is carried out in that person's name.
+    /// The command is the controller's own. What a user asks for goes through `propose_as`.
     pub async fn propose(&self, command: Command) -> Result<Vec<Event>, ProposeError> {
-        let command = match person::user() {
-            Some(user) if !matches!(command, Command::Note { .. }) => {
-                Command::By { user: user.to_string(), command: Box::new(command), at: clock() }
-            }
-            _ => command,
-        };
         let generation = command.generation();
         if generation > 0
             && let Some(behind) = self.state().behind(generation)
@@ -261,6 +255,17 @@ impl Store {
             Some(refusal) => Err(ProposeError::Refused(near::refused(&self.state(), refusal))),
             None => Ok(events),
         }
+    }
+
+    /// As [`Store::propose_checked`], in a user's name: the step that applies the command also authorises it and writes
+    /// it to the audit log.
+    pub(crate) async fn propose_as(
+        &self,
+        caller: &Caller,
+        command: Command,
+    ) -> Result<Vec<Event>, ProposeError> {
+        let user = caller.id().to_owned();
+        self.propose_checked(Command::By { user, command: Box::new(command), at: clock() }).await
     }
 
     /// Asks the `raft` thread to end.

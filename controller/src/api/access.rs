@@ -1,24 +1,21 @@
 //! Refuses calls by which a user would get more of the hosts than an administrator has allowed. The rules are in
 //! [`crate::host_access`]; here are the ways that lead to them: specifications, rollbacks, secrets and configs, node labels.
 
-use controller_core::{File, State, User};
+use controller_core::{File, State};
 use proto::v1;
 
+use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::server::person;
 use crate::{convert, host_access};
-
-fn caller(state: &State) -> Option<&User> {
-    person::user().and_then(|id| id.parse().ok()).and_then(|id| state.user(&id)).map(AsRef::as_ref)
-}
 
 /// Checks what a service is to be. A change that leaves the containers as they were `before` needs no host access.
 pub(super) fn check_spec(
     state: &State,
+    caller: &Caller,
     wanted: Option<&v1::ServiceSpec>,
     before: Option<v1::ServiceSpec>,
 ) -> Result<(), ApiError> {
-    let (Some(user), Some(wanted)) = (caller(state), wanted) else { return Ok(()) };
+    let (Some(user), Some(wanted)) = (caller.user(state), wanted) else { return Ok(()) };
     if let Some(constraint) = host_access::missing_constraint(wanted, user) {
         return Err(ApiError::Denied(format!(
             "user {} may use only some nodes, so service {} needs the constraint {constraint}",
@@ -39,16 +36,16 @@ pub(super) fn check_spec(
 }
 
 /// Checks a new value of a secret or config. It may be a script, so it counts as a change of every service that mounts it.
-pub(super) fn check_file(state: &State, file: &File) -> Result<(), ApiError> {
+pub(super) fn check_file(state: &State, caller: &Caller, file: &File) -> Result<(), ApiError> {
     state
         .services()
         .filter(|service| service.template.files.iter().any(|mounted| mounted.file == file.id))
-        .try_for_each(|service| check_spec(state, Some(&convert::spec_to_wire(&service.spec)), None))
+        .try_for_each(|service| check_spec(state, caller, Some(&convert::spec_to_wire(&service.spec)), None))
 }
 
 /// Checks a change of node labels: a user whom labels restrict could lift the restriction by it.
-pub(super) fn check_node_labels(state: &State) -> Result<(), ApiError> {
-    match caller(state).filter(|user| host_access::node_labels(user).next().is_some()) {
+pub(super) fn check_node_labels(state: &State, caller: &Caller) -> Result<(), ApiError> {
+    match caller.user(state).filter(|user| host_access::node_labels(user).next().is_some()) {
         Some(user) => Err(ApiError::Denied(format!(
             "user {} is restricted to nodes with certain labels and may not change labels; ask an administrator",
             user.name

@@ -8,6 +8,7 @@ use tonic::{Request, Response, Status};
 
 use super::Answers;
 use crate::backup::{self, Saved};
+use crate::caller::Caller;
 use crate::consensus::Member;
 use crate::context::Context;
 use crate::error::ApiError;
@@ -44,6 +45,7 @@ impl Controllers for ControllersApi {
         &self,
         request: Request<v1::SetControllerStandingRequest>,
     ) -> Result<Response<v1::SetControllerStandingResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let v1::SetControllerStandingRequest { controller, standing } = request.into_inner();
         let number = find(&self.context.store.state(), &controller)?.number;
         let standing = match standing.as_str() {
@@ -55,7 +57,7 @@ impl Controllers for ControllersApi {
             spare(&self.context, number)?;
         }
         let command = Command::StandController { number, standing };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetControllerStandingResponse {}))
     }
 
@@ -63,10 +65,11 @@ impl Controllers for ControllersApi {
         &self,
         request: Request<v1::RemoveControllerRequest>,
     ) -> Result<Response<v1::RemoveControllerResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let number = find(&self.context.store.state(), &request.into_inner().controller)?.number;
         spare(&self.context, number)?;
         let command = Command::RemoveController { number };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveControllerResponse {}))
     }
 

@@ -9,6 +9,7 @@ use proto::v1::{self, secrets_server::Secrets};
 use tonic::{Request, Response, Status};
 
 use super::access;
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
@@ -38,24 +39,27 @@ impl Secrets for SecretsApi {
         &self,
         request: Request<v1::CreateFileRequest>,
     ) -> Result<Response<v1::CreateFileResponse>, Status> {
-        Ok(Response::new(create(&self.context, request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(create(&self.context, &caller, request.into_inner()).await?))
     }
 
     async fn update_file(
         &self,
         request: Request<v1::UpdateFileRequest>,
     ) -> Result<Response<v1::UpdateFileResponse>, Status> {
-        Ok(Response::new(update(&self.context, &request.into_inner()).await?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(update(&self.context, &caller, &request.into_inner()).await?))
     }
 
     async fn remove_file(
         &self,
         request: Request<v1::RemoveFileRequest>,
     ) -> Result<Response<v1::RemoveFileResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let kind = convert::file_kind("kind", request.kind).map_err(ApiError::from)?;
         let id = find(&self.context.store.state(), kind, &request.name)?.id;
-        let removed = self.context.store.propose_checked(Command::RemoveFile { id }).await;
+        let removed = self.context.store.propose_as(&caller, Command::RemoveFile { id }).await;
         removed.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveFileResponse {}))
     }
@@ -82,6 +86,7 @@ impl Secrets for SecretsApi {
 
 async fn create(
     context: &Context,
+    caller: &Caller,
     request: v1::CreateFileRequest,
 ) -> Result<v1::CreateFileResponse, ApiError> {
     let (id, at) = (context.ids.file(), clock());
@@ -99,7 +104,7 @@ async fn create(
         created_at: at,
         updated_at: at,
     };
-    context.store.propose_checked(Command::CreateFile { file: Box::new(file) }).await?;
+    context.store.propose_as(caller, Command::CreateFile { file: Box::new(file) }).await?;
     let state = context.store.state();
     let file = find(&state, kind, id.as_str())?;
     Ok(v1::CreateFileResponse { file: Some(convert::file(&state, file)) })
@@ -122,6 +127,7 @@ fn version(
 
 async fn update(
     context: &Context,
+    caller: &Caller,
     request: &v1::UpdateFileRequest,
 ) -> Result<v1::UpdateFileResponse, ApiError> {
     let kind = convert::file_kind("kind", request.kind)?;
@@ -136,7 +142,7 @@ async fn update(
             newest.is_none_or(|newest| newest != value.data)
         };
         if request.value.is_some() {
-            access::check_file(&state, file)?;
+            access::check_file(&state, caller, file)?;
         }
         let value = request.value.as_ref().filter(is_new);
         let number = file.newest() + 1;
@@ -145,7 +151,7 @@ async fn update(
         let value = value.transpose()?;
         let read = if request.version == 0 { file.version } else { request.version };
         let command = Command::UpdateFile { id: file.id, version: read, labels, value, at: clock() };
-        match context.store.propose_checked(command).await {
+        match context.store.propose_as(caller, command).await {
             Err(ProposeError::Refused(Refusal::Stale { .. }))
                 if request.version == 0 && attempt < ATTEMPTS => {}
             outcome => {

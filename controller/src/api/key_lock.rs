@@ -4,6 +4,7 @@ use proto::v1::{self, key_lock_server::KeyLock};
 use tonic::{Request, Response, Status};
 
 use crate::ca::UnlockKey;
+use crate::caller::Caller;
 use crate::context::Context;
 use crate::error::ApiError;
 
@@ -33,6 +34,7 @@ impl KeyLock for KeyLockApi {
         &self,
         request: Request<v1::LockKeysRequest>,
     ) -> Result<Response<v1::LockKeysResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let v1::LockKeysRequest { locked, another_key } = request.into_inner();
         let unlock_key = self.current();
         if locked != unlock_key.is_empty() && !another_key {
@@ -40,7 +42,7 @@ impl KeyLock for KeyLockApi {
         }
         let key = locked.then(UnlockKey::make).transpose().map_err(ApiError::from)?;
         let command = self.context.ca.lock_keys(key.as_ref()).map_err(ApiError::from)?;
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let unlock_key = key.map(|key| key.to_text()).unwrap_or_default();
         Ok(Response::new(v1::LockKeysResponse { unlock_key }))
     }

@@ -4,6 +4,7 @@
 use controller_core::{Command, INGRESS, Network, State};
 use proto::v1;
 
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
@@ -15,6 +16,7 @@ const ATTEMPTS: usize = 5;
 
 pub(super) async fn create(
     context: &Context,
+    caller: &Caller,
     request: v1::CreateNetworkRequest,
 ) -> Result<v1::CreateNetworkResponse, ApiError> {
     let wanted = request.spec.unwrap_or_default();
@@ -27,7 +29,7 @@ pub(super) async fn create(
             .complete(&context.store.state(), &mut spec, ipv4, ipv6)
             .map_err(ProposeError::Refused)?;
         let chosen = spec != asked;
-        match context.store.propose_checked(Command::CreateNetwork { id, spec, at: clock() }).await {
+        match context.store.propose_as(caller, Command::CreateNetwork { id, spec, at: clock() }).await {
             Err(ProposeError::Refused(controller_core::Refusal::RangeTaken { .. }))
                 if chosen && attempt < ATTEMPTS => {}
             outcome => {
@@ -60,10 +62,11 @@ pub(super) fn get(
 
 pub(super) async fn remove(
     context: &Context,
+    caller: &Caller,
     request: &v1::RemoveNetworkRequest,
 ) -> Result<v1::RemoveNetworkResponse, ApiError> {
     let id = find(&context.store.state(), &request.network)?.id;
-    context.store.propose_checked(Command::RemoveNetwork { id }).await?;
+    context.store.propose_as(caller, Command::RemoveNetwork { id }).await?;
     Ok(v1::RemoveNetworkResponse {})
 }
 

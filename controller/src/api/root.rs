@@ -8,6 +8,7 @@ use proto::v1::{self, roots_server::Roots};
 use tonic::{Request, Response, Status};
 
 use crate::ca::fingerprint;
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
@@ -30,11 +31,12 @@ impl RootsApi {
 impl Roots for RootsApi {
     async fn replace_root(
         &self,
-        _: Request<v1::ReplaceRootRequest>,
+        request: Request<v1::ReplaceRootRequest>,
     ) -> Result<Response<v1::ReplaceRootResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         self.context.ca.follow(|| self.context.store.state()).map_err(ApiError::from)?;
         let command = self.context.ca.next_root(SystemTime::now(), clock()).map_err(ApiError::from)?;
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let state = self.context.store.state();
         let sha256 = state.cluster().map(|cluster| fingerprint(&cluster.root_der)).unwrap_or_default();
         Ok(Response::new(v1::ReplaceRootResponse { sha256 }))

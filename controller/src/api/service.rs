@@ -5,6 +5,7 @@ use proto::v1;
 
 use super::access;
 use super::image::{self, Lookup};
+use crate::caller::Caller;
 use crate::convert;
 use crate::error::ApiError;
 use crate::leader::clock;
@@ -13,9 +14,10 @@ use crate::telemetry::current_traceparent;
 
 pub(super) async fn create(
     context: &Context,
+    caller: &Caller,
     request: v1::CreateServiceRequest,
 ) -> Result<v1::CreateServiceResponse, ApiError> {
-    access::check_spec(&context.store.state(), request.spec.as_ref(), None)?;
+    access::check_spec(&context.store.state(), caller, request.spec.as_ref(), None)?;
     let spec = convert::service_spec(request.spec)?;
     convert::check_options(&spec, None)?;
     let id = context.ids.service();
@@ -23,12 +25,13 @@ pub(super) async fn create(
     let asked = image::Asked { service: id, wanted: &spec, before: None, auth: request.auth, lookup };
     let (source, warnings) = image::source(context, asked).await?;
     let command = Command::CreateService { id, spec, source, trace: current_traceparent(), at: clock() };
-    context.store.propose_checked(command).await?;
+    context.store.propose_as(caller, command).await?;
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
 }
 
 pub(super) async fn update(
     context: &Context,
+    caller: &Caller,
     request: v1::UpdateServiceRequest,
 ) -> Result<v1::UpdateServiceResponse, ApiError> {
     let state = context.store.state();
@@ -36,7 +39,7 @@ pub(super) async fn update(
     let id = before.id;
     // An image that is looked up again may be another one under the same name.
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
-    access::check_spec(&state, request.spec.as_ref(), same)?;
+    access::check_spec(&state, caller, request.spec.as_ref(), same)?;
     let spec = convert::service_spec(request.spec)?;
     convert::check_options(&spec, Some(&before.spec))?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
@@ -48,12 +51,13 @@ pub(super) async fn update(
     let (source, warnings) = image::source(context, asked).await?;
     let (version, trace) = (request.version, current_traceparent());
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
-    context.store.propose_checked(command).await?;
+    context.store.propose_as(caller, command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
 }
 
 pub(super) async fn remove(
     context: &Context,
+    caller: &Caller,
     request: &v1::RemoveServiceRequest,
 ) -> Result<v1::RemoveServiceResponse, ApiError> {
     let state = context.store.state();
@@ -61,7 +65,7 @@ pub(super) async fn remove(
     if request.unless_it_ran && has_worked(&state, &id, clock()) {
         return Err(ApiError::HasRun);
     }
-    context.store.propose_checked(Command::RemoveService { id, at: clock() }).await?;
+    context.store.propose_as(caller, Command::RemoveService { id, at: clock() }).await?;
     Ok(v1::RemoveServiceResponse {})
 }
 

@@ -9,6 +9,7 @@ use tonic::{Request, Response, Status};
 use super::access;
 use super::node::find as find_node;
 use super::service::find as find_service;
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
@@ -44,6 +45,7 @@ impl Steer for SteerApi {
         &self,
         request: Request<v1::RollBackServiceRequest>,
     ) -> Result<Response<v1::RollBackServiceResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let store = &self.context.store;
         let state = store.state();
         let mut request = request.into_inner();
@@ -51,12 +53,12 @@ impl Steer for SteerApi {
         if let Some(revision) = service.rollback_target((request.to != 0).then_some(request.to)) {
             let mut spec = service.spec.clone();
             revision.restore(&mut spec);
-            access::check_spec(&state, Some(&convert::spec_to_wire(&spec)), None)?;
+            access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
             // The revision that was checked, also if another change comes first.
             request.to = revision.spec_version;
         }
         let (name, command) = roll_back(&state, &request)?;
-        store.propose_checked(command).await.map_err(ApiError::from)?;
+        store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let state = store.state();
         let service = Some(convert::service(&state, find_service(&state, &name)?, clock()));
         Ok(Response::new(v1::RollBackServiceResponse { service }))
@@ -66,13 +68,14 @@ impl Steer for SteerApi {
         &self,
         request: Request<v1::RebalanceServiceRequest>,
     ) -> Result<Response<v1::RebalanceServiceResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let store = &self.context.store;
         let name = request.into_inner().service;
         let (id, tasks) = misplaced(store.state(), &name).await?;
         let moves = u32::try_from(tasks.len()).unwrap_or(u32::MAX);
         if moves > 0 {
             let command = Command::MoveTasks { service: id, tasks, at: clock() };
-            store.propose_checked(command).await.map_err(ApiError::from)?;
+            store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         }
         let state = store.state();
         let service = Some(convert::service(&state, find_service(&state, id.as_str())?, clock()));
@@ -122,18 +125,19 @@ impl Steer for SteerApi {
         &self,
         request: Request<v1::UpdateNodeRequest>,
     ) -> Result<Response<v1::UpdateNodeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let store = &self.context.store;
         let id = find_node(&store.state(), &request.node)?.id;
         if !request.remove_labels.is_empty() || !request.set_labels.is_empty() {
-            access::check_node_labels(&store.state())?;
+            access::check_node_labels(&store.state(), &caller)?;
         }
         let availability = request.availability.map(convert::availability).transpose();
         let removed = request.remove_labels.into_iter().map(|name| (name, None));
         let set = request.set_labels.into_iter().map(|(name, value)| (name, Some(value)));
         let (availability, labels) = (availability.map_err(ApiError::from)?, removed.chain(set).collect());
         let command = Command::UpdateNode { id, availability, labels, at: clock() };
-        store.propose_checked(command).await.map_err(ApiError::from)?;
+        store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let state = store.state();
         let node = Some(convert::node(&state, find_node(&state, id.as_str())?));
         Ok(Response::new(v1::UpdateNodeResponse { node }))
@@ -143,10 +147,11 @@ impl Steer for SteerApi {
         &self,
         request: Request<v1::RemoveNodeRequest>,
     ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let id = find_node(&self.context.store.state(), &request.node)?.id;
         let command = Command::RemoveNode { id, force: request.force, at: clock() };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveNodeResponse {}))
     }
 
@@ -154,8 +159,9 @@ impl Steer for SteerApi {
         &self,
         request: Request<v1::SetLostAfterRequest>,
     ) -> Result<Response<v1::SetLostAfterResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let command = Command::SetLostAfter { seconds: request.into_inner().seconds };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetLostAfterResponse {}))
     }
 
@@ -163,8 +169,9 @@ impl Steer for SteerApi {
         &self,
         request: Request<v1::SetCertificateExpiryRequest>,
     ) -> Result<Response<v1::SetCertificateExpiryResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let command = Command::SetAbsence { hours: request.into_inner().hours };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetCertificateExpiryResponse {}))
     }
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 use controller_core::{Command, Role, SpecError};
 use proto::v1;
 
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
@@ -15,6 +16,7 @@ const LONGEST_LIFE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 pub(super) async fn create(
     context: &Context,
+    caller: &Caller,
     request: v1::CreateJoinTokenRequest,
 ) -> Result<v1::CreateJoinTokenResponse, ApiError> {
     let broken = |field: &str, rule: String| SpecError { field: field.to_owned(), rule };
@@ -37,6 +39,6 @@ pub(super) async fn create(
     let at = clock();
     let expires = at.plus(life);
     let command = Command::CreateToken { hash: token.secret_hash(), role, expires, at };
-    context.store.propose_checked(command).await?;
+    context.store.propose_as(caller, command).await?;
     Ok(v1::CreateJoinTokenResponse { token: token.to_string(), expires_at_ms: expires.0 })
 }

@@ -7,12 +7,12 @@ use proto::v1::{self, users_server::Users};
 use tonic::{Request, Response, Status};
 
 use crate::ca::{PeerName, Role, VerifiedRequest};
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
 use crate::host_access;
-use crate::server::person;
 
 /// Life of a certificate when nobody says, and the longest, in days.
 const DAYS: u32 = 90;
@@ -42,12 +42,13 @@ impl Users for UsersApi {
         &self,
         request: Request<v1::CreateUserRequest>,
     ) -> Result<Response<v1::CreateUserResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let user = from_wire(request.user, self.context.ids.user())?;
         // Before the user is made, so that a refused request leaves none behind.
         let chain_der = certify(&self.context, &user.id, &request.csr_der, request.days)?;
         let command = Command::CreateUser { user: user.clone() };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::CreateUserResponse { user: Some(to_wire(&user)), chain_der }))
     }
 
@@ -55,6 +56,7 @@ impl Users for UsersApi {
         &self,
         request: Request<v1::UpdateUserRequest>,
     ) -> Result<Response<v1::UpdateUserResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let mut user = from_wire(request.user, self.context.ids.user())?;
         let chain_der = match request.csr_der.is_empty() {
@@ -67,7 +69,7 @@ impl Users for UsersApi {
             false => certify(&self.context, &user.id, &request.csr_der, request.days)?,
         };
         let command = Command::UpdateUser { user: user.clone() };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::UpdateUserResponse { user: Some(to_wire(&user)), chain_der }))
     }
 
@@ -75,8 +77,9 @@ impl Users for UsersApi {
         &self,
         request: Request<v1::RemoveUserRequest>,
     ) -> Result<Response<v1::RemoveUserResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let command = Command::RemoveUser { name: request.into_inner().name };
-        self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveUserResponse {}))
     }
 
@@ -94,8 +97,9 @@ impl Users for UsersApi {
         &self,
         request: Request<v1::RenewUserRequest>,
     ) -> Result<Response<v1::RenewUserResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let id = person::user().filter(|user| &**user != ADMIN).and_then(|user| user.parse().ok());
+        let id = Some(caller.id()).filter(|user| *user != ADMIN).and_then(|user| user.parse().ok());
         let why = "the certificate of the controllers' own bundle is renewed there, on their disk";
         let id = id.ok_or_else(|| ApiError::Denied(why.to_owned()))?;
         let chain_der = certify(&self.context, &id, &request.csr_der, request.days)?;

@@ -6,7 +6,6 @@
 //! the services that serve nodes.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::SystemTime;
 
@@ -16,8 +15,9 @@ use tonic::body::Body;
 use tower::{Layer, Service};
 use tracing::{Instrument as _, Span};
 
-use super::{forward, permission, person};
+use super::{forward, permission};
 use crate::ca::{PeerName, Role, fingerprint};
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::error::ApiError;
 use crate::store::{ProposeError, Store};
@@ -66,13 +66,8 @@ fn parts(path: &str) -> (&str, &str) {
     path.strip_prefix('/').and_then(|path| path.split_once('/')).unwrap_or_default()
 }
 
-/// Decides about one call. Of a person's it answers with the id in the certificate.
-fn check(
-    path: &str,
-    peer: Option<&Peer>,
-    state: &State,
-    now: SystemTime,
-) -> Result<Option<Arc<str>>, Status> {
+/// Decides about one call. If it is a user's, the answer says whose.
+fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Result<Option<Caller>, Status> {
     let (service, method) = parts(path);
     let Some(rule) = rule(service, method) else {
         return Err(Status::unimplemented(format!(
@@ -103,7 +98,7 @@ fn check(
     match (rule, name.role) {
         (Rule::Node, Role::Node) | (Rule::Controller, Role::Controller) => Ok(None),
         (Rule::Person(role), Role::User) => {
-            person(&name.id, role, service, method, state).map(|()| Some(name.id.as_str().into()))
+            person(&name.id, role, service, method, state).map(|()| Some(Caller::new(&name.id)))
         }
         _ => Err(Status::permission_denied(format!("{} {} may not call {path}", name.role, name.id))),
     }
@@ -190,7 +185,7 @@ where
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: http::Request<Body>) -> Self::Future {
+    fn call(&mut self, mut request: http::Request<Body>) -> Self::Future {
         let path = request.uri().path();
         let peer = request.extensions().get::<Peer>();
         let user = match check(path, peer, &self.store.state(), SystemTime::now()) {
@@ -201,10 +196,13 @@ where
                 return Box::pin(std::future::ready(Ok(status.into_http())));
             }
         };
-        let note = note(user.as_deref(), &request);
+        let note = note(user.as_ref().map(Caller::id), &request);
         let store = self.store.clone();
         let span = telemetry::rpc_span(path);
         telemetry::continue_trace(&span, request.headers());
+        if let Some(user) = user {
+            request.extensions_mut().insert(user);
+        }
         let call = span.in_scope(|| self.inner.call(request));
         let answer = async move {
             // Before the deed: what cannot be noted is not done.
@@ -216,7 +214,7 @@ where
                     Err(error) => return Ok(Status::from(ApiError::from(error)).into_http()),
                 }
             }
-            let answer = person::within(user, call).await?;
+            let answer = call.await?;
             // An answer that is nothing but an error has its status among the headers.
             if let Some(status) = Status::from_header_map(answer.headers()) {
                 telemetry::record_status(&Span::current(), &status);
@@ -239,6 +237,7 @@ fn note(user: Option<&str>, request: &http::Request<Body>) -> Option<Command> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
     use std::time::Duration;
 
     use super::*;

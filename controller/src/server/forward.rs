@@ -12,11 +12,11 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
 
+use crate::caller::Caller;
 use crate::cause::root_cause;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::Destination;
-use crate::server::person;
 use crate::telemetry::current_traceparent;
 
 /// Metadata that names the node: its name, its id, or a unique beginning of the id.
@@ -94,13 +94,14 @@ where
 
 async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http::Response<Body>, Status> {
     let (mut parts, body) = request.into_parts();
+    let caller = Caller::of(&parts.extensions)?;
     let name = parts.headers.remove(NODE);
     let name = name.as_ref().and_then(|name| name.to_str().ok()).ok_or_else(|| {
         Status::invalid_argument(format!("this call is for a node: say which one in the metadata {NODE}"))
     })?;
     let node = destination(&context.store.state(), name)?;
     let channel = context.nodes.channel(&node).map_err(ApiError::from)?;
-    if is_kept_in_containers(&context.store.state()) {
+    if is_kept_in_containers(&caller, &context.store.state()) {
         parts.headers.insert(CONTAINERS_ONLY, HeaderValue::from_static("1"));
     }
     // The node's spans belong below this call's.
@@ -120,9 +121,10 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
 }
 
 /// Whether the caller is a user who is no administrator and was not allowed to enter all containers.
-fn is_kept_in_containers(state: &State) -> bool {
-    let user = person::user().and_then(|id| id.parse().ok()).and_then(|id| state.user(&id));
-    user.is_some_and(|user| user.role < UserRole::Admin && !user.allowed.iter().any(|rule| rule == "exec"))
+fn is_kept_in_containers(caller: &Caller, state: &State) -> bool {
+    caller
+        .user(state)
+        .is_some_and(|user| user.role < UserRole::Admin && !user.allowed.iter().any(|rule| rule == "exec"))
 }
 
 /// The one node that is called so.
