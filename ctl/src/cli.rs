@@ -11,7 +11,8 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, Parser, Subcommand};
 
 use crate::cmd;
-use crate::output::Format;
+pub(crate) use crate::global::Global;
+use crate::global::{OnHost, Short};
 
 /// Manage a Roadstead cluster, or the containers on a single host.
 #[derive(Debug, Parser)]
@@ -23,65 +24,6 @@ pub struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub command: Command,
-}
-
-/// Options of every command.
-#[derive(Debug, Clone, clap::Args)]
-pub struct Global {
-    /// Use this context instead of the current one (or set ROADSTEAD_CONTEXT)
-    #[arg(long, global = true, env = "ROADSTEAD_CONTEXT", hide_env = true, value_name = "NAME")]
-    pub context: Option<String>,
-    /// Connect to the agent at this socket, overriding the context (or set ROADSTEAD_AGENT)
-    #[arg(long, global = true, env = "ROADSTEAD_AGENT", hide_env = true, value_name = "SOCKET")]
-    pub agent_socket: Option<std::path::PathBuf>,
-    /// Output format: table or json
-    #[arg(long, short = 'o', global = true, value_enum, value_name = "FORMAT", default_value_t = Format::Table)]
-    #[arg(hide_possible_values = true)]
-    pub output: Format,
-    /// Allow stale reads from any controller; works even without a leader
-    #[arg(long, global = true)]
-    pub stale: bool,
-    /// Set by [`OnHost`]: the node whose agent is meant.
-    #[arg(skip)]
-    pub node: Option<String>,
-}
-
-/// A group of commands for one host: this one, or a node of the cluster.
-#[derive(Debug, clap::Args)]
-pub struct OnHost<C: Subcommand> {
-    /// Run the command on this cluster node instead of the local host
-    #[arg(long, global = true, value_name = "NODE", conflicts_with = "agent_socket")]
-    node: Option<String>,
-    /// What to do there.
-    #[command(subcommand)]
-    pub command: C,
-}
-
-impl<C: Subcommand> OnHost<C> {
-    /// The global options with the host that is meant.
-    pub fn scope<'g>(&self, global: &'g mut Global) -> &'g Global {
-        global.node.clone_from(&self.node);
-        global
-    }
-}
-
-/// One command for one host, in short.
-#[derive(Debug, clap::Args)]
-pub struct Short<A: clap::Args> {
-    /// Run the command on this cluster node instead of the local host
-    #[arg(long, value_name = "NODE", conflicts_with = "agent_socket")]
-    node: Option<String>,
-    /// Its own arguments.
-    #[command(flatten)]
-    pub args: A,
-}
-
-impl<A: clap::Args> Short<A> {
-    /// The global options with the host that is meant.
-    pub fn scope<'g>(&self, global: &'g mut Global) -> &'g Global {
-        global.node.clone_from(&self.node);
-        global
-    }
 }
 
 /// Reads a command line. Switches may have a value, as scripts for Docker write them (`--rm=true`, `--init=false`);

@@ -25,65 +25,10 @@ pub mod user;
 pub mod version;
 pub mod volume;
 
-use std::process::ExitCode;
-
-use proto::v1::FileKind;
-
-use crate::cli::{Cli, Command, Global, Short};
 use crate::client;
 use crate::context::Config;
 use crate::error::CommandError;
-
-/// Performs the command.
-///
-/// # Errors
-/// Whatever it says to the user.
-pub async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
-    let mut global = cli.global;
-    match cli.command {
-        Command::Dev(args) => dev::run(args).await,
-        Command::Service(command) => service::run(&global, command).await,
-        Command::Node(command) => node::run(&global, command).await,
-        Command::Secret(command) => secret::run(&global, FileKind::Secret, command).await,
-        Command::Config(command) => secret::run(&global, FileKind::Config, command).await,
-        Command::User(command) => user::run(&global, command).await,
-        Command::Audit(command) => audit::run(&global, command).await,
-        Command::Cluster(command) => cluster::run(&global, command).await,
-        Command::Context(command) => context::run(&global, command),
-        Command::Controller(command) => controller::run(&global, command).await,
-        Command::Container(group) => container::run(group.scope(&mut global), group.command).await,
-        Command::Image(group) => image::run(group.scope(&mut global), group.command).await,
-        Command::Volume(group) => volume::run(group.scope(&mut global), group.command).await,
-        Command::Network(group) => network::run(group.scope(&mut global), group.command).await,
-        Command::Builder(group) => builder::run(group.scope(&mut global), group.command).await,
-        Command::System(group) => system::run(group.scope(&mut global), group.command).await,
-        Command::Images(short) => image::run(short.scope(&mut global), image::Command::Ls(short.args)).await,
-        Command::Pull(short) => image::run(short.scope(&mut global), image::Command::Pull(short.args)).await,
-        Command::Rmi(short) => image::run(short.scope(&mut global), image::Command::Rm(short.args)).await,
-        Command::Run(short) => {
-            let short: Short<_> = *short;
-            container::run(short.scope(&mut global), container::Command::Run(Box::new(short.args))).await
-        }
-        Command::Exec(short) => {
-            let short: Short<_> = *short;
-            container::run(short.scope(&mut global), container::Command::Exec(Box::new(short.args))).await
-        }
-        Command::Ps(short) => {
-            container::run(short.scope(&mut global), container::Command::Ls(short.args)).await
-        }
-        Command::Logs(short) => {
-            container::run(short.scope(&mut global), container::Command::Logs(short.args)).await
-        }
-        Command::Events(short) => container::all_events(short.scope(&mut global), short.args).await,
-        Command::Inspect(short) => inspect::run(short.scope(&mut global), short.args).await,
-        Command::Version(short) => version::run(short.scope(&mut global), short.args).await,
-        Command::Info(short) => info::run(short.scope(&mut global), short.args).await,
-        Command::Push(short) => image::run(short.scope(&mut global), image::Command::Push(short.args)).await,
-        Command::Login(short) => login::login(short.scope(&mut global), short.args).await,
-        Command::Logout(args) => login::logout(args).await,
-        Command::Completion(args) => completion::run(&args),
-    }
-}
+use crate::global::Global;
 
 /// A client of the selected context's cluster.
 pub(crate) async fn control(global: &Global) -> Result<client::Control, CommandError> {

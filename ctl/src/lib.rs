@@ -2,6 +2,7 @@
 //!
 //! - [`cli`] is the grammar; [`cmd`] has one file per command: its arguments,
 //!   its help text and the function that performs it.
+//! - [`global`] has the options that all commands share; `dispatch` calls the one that was named.
 //! - [`client`] opens gRPC channels; [`context`] knows to whom.
 //! - [`output`] owns the terminal: data goes to stdout, all else to stderr.
 //! - `complete` answers shells that complete a line.
@@ -19,7 +20,9 @@ pub mod cmd;
 mod complete;
 pub mod context;
 pub mod credentials;
+mod dispatch;
 pub mod error;
+pub mod global;
 pub mod moment;
 pub mod output;
 pub mod telemetry;
@@ -59,7 +62,7 @@ pub fn run() -> ExitCode {
     let outcome = runtime.block_on(async {
         let telemetry = telemetry::start();
         let span = telemetry::command_span(&name);
-        let outcome = cmd::run(cli).instrument(span.clone()).await;
+        let outcome = dispatch::run(cli).instrument(span.clone()).await;
         if let Err(error) = &outcome {
             telemetry::record_failure(&span, &error.to_string());
         }

@@ -6,8 +6,8 @@ use proto::v1::users_client::UsersClient;
 use proto::v1::{AuditEntry, ListAuditRequest};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Row, time};
 
 /// Show the audit log of the cluster

@@ -6,9 +6,9 @@ use proto::v1::builds_client::BuildsClient;
 use proto::v1::{CachedBuildStep, ListBuildCacheRequest, PruneBuildCacheRequest};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::cmd::service::spec::size;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Row, time};
 
 /// Manage the build cache

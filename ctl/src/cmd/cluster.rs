@@ -12,9 +12,9 @@ use proto::v1::{
 };
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::cmd::container::options::notation;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Format, Row, time};
 
 /// Manage the cluster: settings, join tokens, backups and certificates

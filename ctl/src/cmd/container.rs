@@ -44,8 +44,8 @@ pub use list::Args as ListArgs;
 pub use logs::Args as LogsArgs;
 pub use run::Args as RunArgs;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Manage standalone containers on this host
 #[derive(Debug, clap::Subcommand)]

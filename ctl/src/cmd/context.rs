@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::context::{Config, Context, path};
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, Row};
 
 /// Manage contexts, which select the cluster that ctl connects to

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::{Controller, ListControllersRequest, RemoveControllerRequest, SetControllerStandingRequest};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Row, time};
 
 /// Manage controllers, which store the cluster state (like Swarm managers)

@@ -21,9 +21,9 @@ use std::process::ExitCode;
 
 use proto::v1::images_client::ImagesClient;
 
-use crate::cli::Global;
 use crate::client::Host;
 use crate::error::CommandError;
+use crate::global::Global;
 
 pub use list::Args as ListArgs;
 pub use remove::Args as RemoveArgs;

@@ -8,8 +8,8 @@ use std::time::Duration;
 use proto::v1::{GetClusterRequest, GetClusterResponse, GetInfoRequest, GetInfoResponse};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::rows::{bytes as size, short};
 use crate::output::{self, Format};
 

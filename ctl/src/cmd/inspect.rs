@@ -6,8 +6,8 @@ use serde_json::Value;
 
 use super::container::several::Failures;
 use super::{container, image, network, volume};
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 
 /// Show details of containers, images, networks or volumes as JSON

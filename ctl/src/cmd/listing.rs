@@ -6,8 +6,8 @@ use std::process::ExitCode;
 use proto::v1::{KeptFile, Node, Service};
 
 use super::container::filter::{self, Filter};
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::rows::{FileRow, NodeRow, ServiceRow};
 use crate::output::shape::{self, Named, Shape};
 use crate::output::{self, Format};

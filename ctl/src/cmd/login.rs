@@ -7,9 +7,9 @@ use std::process::ExitCode;
 use proto::v1::registries_client::RegistriesClient;
 use proto::v1::{CheckLoginRequest, RegistryAuth};
 
-use crate::cli::Global;
 use crate::credentials::{DockerConfig, Place, registry};
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::{cmd, output, terminal};
 
 /// Longest password, in bytes; tokens of cloud registries take some thousands.

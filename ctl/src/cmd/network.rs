@@ -12,8 +12,8 @@ mod remove;
 
 use std::process::ExitCode;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::rows::NetworkRow;
 
 /// Manage the networks of this host and of the cluster

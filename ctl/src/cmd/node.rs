@@ -11,8 +11,8 @@ use proto::v1::{ListNodesRequest, ListTasksRequest};
 
 use super::listing::Listing;
 use super::service::ps;
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Manage the nodes of the cluster
 #[derive(Debug, clap::Subcommand)]

@@ -13,9 +13,9 @@ use proto::v1::{
 use super::container::options::refused::{OfFile, OfInspect, Refused};
 use super::listing::Listing;
 use super::service::spec::label;
-use crate::cli::Global;
 use crate::client::Cluster;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, rows::FileRow};
 

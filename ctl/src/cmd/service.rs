@@ -30,8 +30,8 @@ use std::process::ExitCode;
 use proto::v1::ListServicesRequest;
 
 use super::listing::Listing;
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Manage services: sets of containers that the cluster keeps running
 #[derive(Debug, clap::Subcommand)]

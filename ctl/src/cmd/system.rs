@@ -6,8 +6,8 @@ mod prune;
 
 use std::process::ExitCode;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Show disk usage and remove unused data on this host
 #[derive(Debug, clap::Subcommand)]

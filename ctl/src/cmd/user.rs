@@ -14,10 +14,10 @@ use proto::v1::{
 use serde::Serialize;
 
 use self::bundle::Bundle;
-use crate::cli::Global;
 use crate::client::Cluster;
 use crate::context::Config;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Row, time};
 
 /// Manage users and their access to the cluster

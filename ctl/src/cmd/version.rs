@@ -6,8 +6,8 @@ use proto::v1::{GetClusterRequest, GetNodeRequest};
 use serde::Serialize;
 use serde_json::json;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Row};
 

@@ -11,9 +11,9 @@ use std::process::ExitCode;
 use proto::v1::GetVolumeRequest;
 use proto::v1::volumes_client::VolumesClient;
 
-use crate::cli::Global;
 use crate::client::Host;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::rows::VolumeRow;
 
 /// Manage volumes on this host

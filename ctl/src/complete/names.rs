@@ -12,9 +12,10 @@ use proto::v1::{
     ListVolumesRequest,
 };
 
-use crate::cli::{Cli, Global};
+use crate::cli::Cli;
 use crate::cmd;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::Format;
 use crate::output::rows::{short, short_image};
 

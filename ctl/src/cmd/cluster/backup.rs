@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use proto::v1::BackupRequest;
 
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// What a backup in a directory is called; between these is when it was made.

@@ -6,8 +6,8 @@ use proto::v1::key_lock_client::KeyLockClient;
 use proto::v1::{LockKeysRequest, ShowUnlockKeyRequest};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, Format};
 
 #[derive(Debug, Serialize)]

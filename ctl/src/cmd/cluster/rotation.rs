@@ -7,8 +7,8 @@ use proto::v1::{GetRootRequest, GetRootResponse, ReplaceRootRequest};
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, Row};
 
 /// Between two looks at how far it is.

@@ -18,9 +18,9 @@ use super::detach::Keys;
 use super::exec;
 pub(super) use super::session::Options;
 use super::session::{Down, End, Input, Line, Up, is_gone, relay};
-use crate::cli::Global;
 use crate::client::Node;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 use crate::terminal::RawMode;
 

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::CommitContainerRequest;
 use proto::v1::container_files_client::ContainerFilesClient;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Create an image from a container's changes

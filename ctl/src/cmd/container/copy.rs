@@ -16,9 +16,9 @@ use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1::container_files_client::ContainerFilesClient;
 
 use crate::archive::Copied;
-use crate::cli::Global;
 use crate::client::Host;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, rows};
 
 pub(super) use outward::{pass_on, refuse_terminal};

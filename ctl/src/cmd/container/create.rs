@@ -3,8 +3,8 @@
 use std::process::ExitCode;
 
 use super::options::Options;
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// Create a container, to be started later

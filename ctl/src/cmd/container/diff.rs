@@ -8,8 +8,8 @@ use proto::v1::{FileChange, ListChangesRequest};
 use serde::Serialize;
 
 use crate::archive::printable;
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Format};
 
 /// List the files that a container has added, changed or deleted

@@ -7,8 +7,8 @@ use proto::v1::events_client::EventsClient;
 use proto::v1::follow_events_response::Message;
 
 use super::filter::{self, Filter};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::moment;
 use crate::output::rows::{self, EventRow};
 use crate::output::shape::{self, Shape};

@@ -20,10 +20,10 @@ use super::attach::{PATIENCE, RETRY};
 use super::detach::Keys;
 use super::options::variables_of;
 use super::session::{Down, End, Input, Line, Options, Up, relay};
-use crate::cli::Global;
 use crate::client::Host;
 use crate::cmd::program::{self, misplaced};
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::terminal::RawMode;
 use crate::{output, terminal};
 

@@ -10,8 +10,8 @@ use proto::v1::read_files_response::Message;
 
 use super::copy;
 use crate::archive::Whole;
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// Export a container's file system as a tar archive

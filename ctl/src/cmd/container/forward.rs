@@ -11,9 +11,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::cli::Global;
 use crate::client::Host;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// The most bytes in one message.

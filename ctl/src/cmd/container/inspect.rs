@@ -6,9 +6,9 @@ use proto::v1::InspectContainerRequest;
 use serde_json::Value;
 
 use super::several::{Containers, Failures};
-use crate::cli::Global;
 use crate::client::Node;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 
 /// Show details of containers as JSON

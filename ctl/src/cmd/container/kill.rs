@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::KillContainerRequest;
 
 use super::several::{Containers, each};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Send a signal to running containers
 #[derive(Debug, clap::Args)]

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::ListContainersRequest;
 
 use super::filter::{self, Filter};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 use crate::output::rows::{ContainerRow, SizedContainerRow};
 use crate::output::shape::{self, Shape};

@@ -4,9 +4,9 @@
 use proto::v1::{ListTasksRequest, Task, TaskState};
 use tonic::Code;
 
-use crate::cli::Global;
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::rows::state_name;
 
 /// Characters of an id in a cluster, and of its beginning that lists show.

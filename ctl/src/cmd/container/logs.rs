@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use proto::v1::{ContainerLogsRequest, LogLine};
 
-use crate::cli::Global;
 use crate::cmd::lines::{Joiner, JsonLine, Which};
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Format};
 
 /// Show the logs of a container

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::{PauseContainerRequest, UnpauseContainerRequest};
 
 use super::several::{Containers, each};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Pause or resume all processes in containers
 #[derive(Debug, clap::Args)]

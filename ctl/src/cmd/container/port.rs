@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::{InspectContainerRequest, Protocol};
 
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, rows::PortRow};
 
 /// List the published ports of a container

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::PruneContainersRequest;
 
 use super::filter::{self, Filter};
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, rows, time};
 use crate::{moment, terminal};
 

@@ -6,8 +6,8 @@ use proto::v1::RemoveContainerRequest;
 
 use super::options::refused::{OfRemove, Refused};
 use super::several::{Containers, each};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Remove containers
 #[derive(Debug, clap::Args)]

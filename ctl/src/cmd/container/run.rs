@@ -10,10 +10,10 @@ use tonic::Code;
 use super::attach;
 use super::detach::Keys;
 use super::options::{Options, Stream};
-use crate::cli::Global;
 use crate::client::Node;
 use crate::cmd::program::misplaced;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::{output, terminal};
 
 /// Run a program in a new container

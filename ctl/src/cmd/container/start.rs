@@ -9,8 +9,8 @@ use super::attach;
 use super::detach::Keys;
 use super::options::refused::{OfStart, Refused};
 use super::several::{Containers, each};
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 
 /// Start stopped containers
 #[derive(Debug, clap::Args)]

@@ -9,8 +9,8 @@ use std::time::Duration;
 use proto::v1::{ContainerUsageResponse, ListContainerUsageRequest};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Format, rows::UsageRow};
 

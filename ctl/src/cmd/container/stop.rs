@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::{RestartContainerRequest, StopContainerRequest};
 
 use super::several::{Containers, each};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Stop containers: send the stop signal, then SIGKILL after a timeout
 #[derive(Debug, clap::Args)]

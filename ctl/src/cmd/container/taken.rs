@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use proto::v1::{ListServicesRequest, PublishedPort, Service};
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::rows::protocol;
 
 /// How the agent says that a service has the port.

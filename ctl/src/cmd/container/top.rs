@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::TopContainerRequest;
 
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, rows::ProcessRow};
 
 /// List the processes of a running container, with their PIDs on the host

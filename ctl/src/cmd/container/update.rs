@@ -7,9 +7,9 @@ use proto::v1::UpdateContainerRequest;
 use super::options::notation;
 use super::options::refused::{OfUpdate, Refused};
 use super::several::{Containers, each};
-use crate::cli::Global;
 use crate::cmd::service::spec;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 
 /// Change the resource limits or restart policy of containers, with immediate effect
 #[derive(Debug, clap::Args)]

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::WaitContainerRequest;
 
 use super::several::{Containers, Failures};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Wait for containers to exit, then print their exit codes

@@ -21,8 +21,8 @@ use proto::v1::{ListNodesRequest, Node, node};
 use serde_json::{Map, Value, json};
 
 pub(super) use self::args::Args;
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, Format};
 
 fn file_error(path: &Path, error: &std::io::Error) -> CommandError {

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::ImageHistoryRequest;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 use crate::output::rows::{HistoryRow, short_digest};
 use crate::output::shape::{self, Shape};

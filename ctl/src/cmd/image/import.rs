@@ -7,8 +7,8 @@ use proto::v1::import_image_request::Message;
 use proto::v1::{ImportImageOpen, ImportImageRequest};
 
 use super::archive;
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// Create an image from a tar archive of a file system (plain or gzip), as written by `container export`

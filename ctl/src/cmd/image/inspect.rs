@@ -6,9 +6,9 @@ use proto::v1::InspectImageRequest;
 use proto::v1::images_client::ImagesClient;
 use serde_json::Value;
 
-use crate::cli::Global;
 use crate::client::Host;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 
 /// Show details of images as JSON

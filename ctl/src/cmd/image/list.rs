@@ -5,9 +5,9 @@ use std::process::ExitCode;
 
 use proto::v1::{Image, ListImagesRequest};
 
-use crate::cli::Global;
 use crate::cmd::container::filter::{self, Filter};
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::rows::{DigestRow, ImageRow, VariantRow};
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Format};

@@ -8,8 +8,8 @@ use proto::v1::load_images_response::Message as Answer;
 use proto::v1::{LoadImagesOpen, LoadImagesRequest};
 
 use super::archive;
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Format, rows};
 
 /// Load images from a tar archive (plain or gzip), as written by `save` or `docker save`

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use proto::v1;
 use proto::v1::{PruneImagesRequest, PruneImagesResponse};
 
-use crate::cli::Global;
 use crate::cmd::container::filter::{self, Filter};
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, Format, rows, time};
 use crate::{moment, terminal};
 

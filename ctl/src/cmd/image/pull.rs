@@ -4,9 +4,9 @@ use std::process::ExitCode;
 
 use proto::v1::{PullImageRequest, TransferPhase};
 
-use crate::cli::Global;
 use crate::client::Node;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::transfer::Transfers;
 use crate::{credentials, output};
 

@@ -6,8 +6,8 @@ use proto::v1::registries_client::RegistriesClient;
 use proto::v1::{PushImageRequest, PushedImage};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::transfer::Transfers;
 use crate::output::{self, Format};
 use crate::{cmd, credentials};

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::RemoveImageRequest;
 use tonic::Code;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Format};
 
 /// Remove or untag images; an image is removed along with its last tag

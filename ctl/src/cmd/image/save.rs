@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use proto::v1::SaveImagesRequest;
 
 use crate::archive::Whole;
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// Save images to a tar archive in OCI image layout, which `docker load` can also read

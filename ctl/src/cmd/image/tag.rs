@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::TagImageRequest;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Add a tag to an image; if another image has that tag, the tag is moved
 #[derive(Debug, clap::Args)]

@@ -4,10 +4,10 @@ use proto::v1::networks_client::NetworksClient;
 use proto::v1::{Filter, GetNetworkRequest, ListNetworksRequest, Network};
 use tonic::Code;
 
-use crate::cli::Global;
 use crate::client::{self, Control, Host};
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// The networks of the host that is meant.

@@ -5,10 +5,10 @@ use std::process::ExitCode;
 
 use proto::v1::{ConnectNetworkRequest, EndpointSpec};
 
-use crate::cli::Global;
 use crate::cmd::container::refused::{LINK_LOCAL, List, Refusal, Refused, valued};
 use crate::cmd::volume::pair;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Connect a container to a network
 #[derive(Debug, clap::Args)]

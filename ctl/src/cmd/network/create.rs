@@ -6,10 +6,10 @@ use proto::v1::{CreateNetworkRequest, NetworkSpec};
 
 use super::addresses::Addresses;
 use super::cluster;
-use crate::cli::Global;
 use crate::cmd::container::refused::{List, Refusal, Refused, switch, valued};
 use crate::cmd::volume::pair;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Create a network

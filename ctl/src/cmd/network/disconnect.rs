@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::DisconnectNetworkRequest;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 
 /// Disconnect a container from a network
 #[derive(Debug, clap::Args)]

@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::rows::NetworkRow;
 use crate::output::shape::{self, Shape};
 

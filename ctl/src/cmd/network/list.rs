@@ -2,9 +2,9 @@
 
 use std::process::ExitCode;
 
-use crate::cli::Global;
 use crate::cmd::container::filter::{self, Filter};
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, rows::NetworkRow};
 

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use proto::v1::PruneNetworksRequest;
 
-use crate::cli::Global;
 use crate::cmd::container::filter::{self, Filter};
 use crate::cmd::image::prune::filters;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, Format};
 use crate::terminal;
 

@@ -5,9 +5,9 @@ use std::process::ExitCode;
 use proto::v1::RemoveNetworkRequest;
 
 use super::cluster;
-use crate::cli::Global;
 use crate::cmd::container::several::Failures;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// Remove networks

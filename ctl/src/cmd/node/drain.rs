@@ -6,8 +6,8 @@ use std::time::Duration;
 use proto::v1::{ListTasksRequest, Task, TaskState, node::Availability, plan_service_request::Change};
 
 use super::update;
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, progress::Progress};
 
 /// Between two looks at what is left.

@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::RemoveNodeRequest;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Remove nodes that have permanently left the cluster

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use proto::v1::{UpdateNodeRequest, node::Availability};
 
-use crate::cli::Global;
 use crate::cmd::container::options::refused::{OfNode, Refused};
 use crate::cmd::service::spec;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// What a node may do.

@@ -15,11 +15,11 @@ use super::converge::{self, Change};
 use super::lists::Lists;
 use super::waiting::Waiting;
 use super::{file, network, policy, publish, spec};
-use crate::cli::Global;
 use crate::client::Control;
 use crate::cmd::logging::Logging;
 use crate::cmd::program;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::{credentials, output};
 
 /// Create a service and wait until its tasks are running

@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::{ExplainServiceRequest, ExplainServiceResponse};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Format};
 
 /// Explain why a service's tasks are pending, and whether each node can run another

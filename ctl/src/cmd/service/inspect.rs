@@ -6,9 +6,9 @@ use std::process::ExitCode;
 use proto::v1::{GetServiceRequest, ListTasksRequest};
 use serde::Serialize;
 
-use crate::cli::Global;
 use crate::cmd::container::options::refused::{OfInspect, Refused};
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 use crate::output::rows::{ServiceRow, TaskRow, specification};
 use crate::output::shape::{self, Shape};

@@ -9,11 +9,11 @@ use proto::v1::{LogLine, ServiceLogsRequest, ServiceLogsResponse};
 use tonic::Status;
 
 use super::patience;
-use crate::cli::Global;
 use crate::client::Control;
 use crate::cmd::container::options::refused::{OfServiceLogs, Refused};
 use crate::cmd::lines::{Joiner, JsonLine, Which};
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::{self, Format, rows};
 
 /// Show the logs of a service's tasks

@@ -9,8 +9,8 @@ use proto::v1::{
 use serde::Serialize;
 
 use super::update::Changes;
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::rows::short_image;
 use crate::output::{self, Row};
 

@@ -4,10 +4,10 @@ use std::process::ExitCode;
 
 use proto::v1::{ListTasksRequest, Task, TaskState};
 
-use crate::cli::Global;
 use crate::cmd::container::filter::{self, Filter};
 use crate::cmd::listing;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, rows::TaskRow, rows::state_name, time};
 

@@ -7,8 +7,8 @@ use proto::v1::{RebalanceServiceRequest, plan_service_request};
 use super::converge::{self, Change};
 use super::waiting::Waiting;
 use super::{plan, rollback};
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Even out a service's tasks across nodes, for example after new nodes have joined

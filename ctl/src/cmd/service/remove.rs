@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use proto::v1::{GetServiceRequest, RemoveServiceRequest, TaskState, WatchServiceRequest};
 
 use super::patience::{self, broken};
-use crate::cli::Global;
 use crate::client::Control;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, progress::Progress};
 
 /// Remove services and wait until their tasks are removed

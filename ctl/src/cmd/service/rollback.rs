@@ -7,8 +7,8 @@ use serde::Serialize;
 
 use super::converge::{self, Change};
 use super::waiting::Waiting;
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::rows::{short_digest, short_image};
 use crate::output::{self, Row, time};
 

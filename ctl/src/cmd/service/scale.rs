@@ -6,9 +6,9 @@ use proto::v1::{GetServiceRequest, UpdateServiceRequest};
 
 use super::converge::{self, Change};
 use super::waiting::Waiting;
-use crate::cli::Global;
 use crate::client::Control;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
 /// Set the number of replicas of services: NAME=REPLICAS

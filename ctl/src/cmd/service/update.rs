@@ -12,9 +12,9 @@ use super::converge::{self, Change};
 use super::lists::{Added, Removed};
 use super::waiting::Waiting;
 use super::{file, network, policy, publish, rollback, spec};
-use crate::cli::Global;
 use crate::cmd::logging::Logging;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::{credentials, output};
 
 /// Update a service, replacing its tasks in a rolling update

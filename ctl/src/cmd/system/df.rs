@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::DiskUsageRequest;
 use proto::v1::images_client::ImagesClient;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::rows::{ContainerSpaceRow, ImageSpaceRow, SpaceRow, VolumeSpaceRow};
 use crate::output::shape::{self, Shape};
 use crate::output::{self, Format};

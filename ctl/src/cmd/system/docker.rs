@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use tokio::io::{AsyncWriteExt, copy, stdin, stdout};
 use tokio::net::UnixStream;
 
-use crate::cli::Global;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 
 /// Where Docker's own clients look first.
 const USUAL: &str = "/run/docker.sock";

@@ -7,11 +7,11 @@ use proto::v1::networks_client::NetworksClient;
 use proto::v1::volumes_client::VolumesClient;
 use proto::v1::{PruneContainersRequest, PruneImagesRequest, PruneNetworksRequest, PruneVolumesRequest};
 
-use crate::cli::Global;
 use crate::client::Node;
 use crate::cmd::container::filter::{self, Filter};
 use crate::cmd::image::prune::{as_json, filters};
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output::{self, Format, rows};
 use crate::terminal;
 

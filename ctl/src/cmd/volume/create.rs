@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::CreateVolumeRequest;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Create a volume

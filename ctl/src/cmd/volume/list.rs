@@ -4,8 +4,8 @@ use std::process::ExitCode;
 
 use proto::v1::{ListVolumesRequest, Volume};
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, rows::VolumeRow};
 

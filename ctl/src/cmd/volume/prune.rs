@@ -5,8 +5,8 @@ use std::process::ExitCode;
 
 use proto::v1::PruneVolumesRequest;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Remove unused anonymous volumes

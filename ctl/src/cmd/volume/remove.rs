@@ -5,8 +5,8 @@ use std::process::ExitCode;
 use proto::v1::RemoveVolumeRequest;
 use tonic::Code;
 
-use crate::cli::Global;
 use crate::error::CommandError;
+use crate::global::Global;
 use crate::output;
 
 /// Remove volumes and their data
