@@ -7,6 +7,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "control",
         "controllers",
         "dispatch",
+        "errors",
         "events",
         "exec",
         "files",

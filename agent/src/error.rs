@@ -8,6 +8,8 @@ use agent_engine::image::PullError;
 use agent_engine::network::NetworkError;
 use agent_engine::volume::VolumeError;
 use agent_engine::{CgroupError, EngineError};
+use proto::v1::ErrorReason;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::convert::Invalid;
@@ -49,10 +51,28 @@ pub fn engine(error: &EngineError) -> Status {
         EngineError::Closed => Code::Unavailable,
         _ => Code::Internal,
     };
-    let mut status = Status::new(code, describe(error));
+    let reason = match error {
+        EngineError::NoSuchImage(_) => ErrorReason::ImageNotPresent,
+        EngineError::Files(FilesError::Missing { .. }) => ErrorReason::PathNotFound,
+        EngineError::Network(NetworkError::PortOfService { .. }) => ErrorReason::PortOfService,
+        _ => ErrorReason::Unspecified,
+    };
+    let mut status = with_reason(code, error, reason);
+    if let EngineError::Network(NetworkError::PortOfService { ports }) = error
+        && let Ok(ports) = ports.to_string().parse()
+    {
+        status.metadata_mut().insert("roadstead-ports", ports);
+    }
     if let EngineError::Start { exit_code, .. } | EngineError::Exec { exit_code, .. } = error {
         status.metadata_mut().insert("exit-code", (*exit_code).into());
     }
+    status
+}
+
+/// A status that says why in its metadata, as `errors.proto` describes.
+fn with_reason(code: Code, error: &dyn Error, reason: ErrorReason) -> Status {
+    let mut status = Status::new(code, describe(error));
+    status.metadata_mut().insert("roadstead-reason", MetadataValue::from_static(reason.as_str_name()));
     status
 }
 
@@ -83,7 +103,11 @@ fn volume_code(error: &VolumeError) -> Code {
 
 /// The status of an image that could not be had.
 pub fn pull(error: &PullError) -> Status {
-    Status::new(pull_code(error), describe(error))
+    let reason = match error {
+        PullError::Absent { .. } => ErrorReason::ImageNotPresent,
+        _ => ErrorReason::Unspecified,
+    };
+    with_reason(pull_code(error), error, reason)
 }
 
 /// Why a node does not get the image of a service, for the person who made the service elsewhere.
@@ -136,4 +160,56 @@ pub fn invalid(error: &Invalid) -> Status {
 /// The status of a request that lacks or garbles `field`.
 pub fn invalid_field(field: &str, rule: impl std::fmt::Display) -> Status {
     Status::invalid_argument(format!("{field}: {rule}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use agent_engine::network::{HostPorts, Protocol};
+
+    use super::*;
+
+    fn no_image() -> Status {
+        engine(&EngineError::NoSuchImage("web:1".to_owned()))
+    }
+
+    fn absent_image() -> Status {
+        engine(&EngineError::Image(PullError::Absent { image: "web:1".to_owned() }))
+    }
+
+    fn no_path() -> Status {
+        engine(&EngineError::Files(FilesError::Missing { path: "/a".to_owned() }))
+    }
+
+    fn port_of_service() -> Status {
+        let ports = HostPorts { protocol: Protocol::Tcp, address: None, first: 8080, count: 2 };
+        engine(&NetworkError::PortOfService { ports }.into())
+    }
+
+    #[test]
+    fn failures_that_clients_act_on_carry_their_reason() {
+        let no_container = engine(&EngineError::NoSuchContainer("web".to_owned()));
+        for (status, code, reason) in [
+            (no_image(), Code::NotFound, ErrorReason::ImageNotPresent),
+            (absent_image(), Code::NotFound, ErrorReason::ImageNotPresent),
+            (no_path(), Code::NotFound, ErrorReason::PathNotFound),
+            (port_of_service(), Code::FailedPrecondition, ErrorReason::PortOfService),
+            (no_container, Code::NotFound, ErrorReason::Unspecified),
+        ] {
+            assert_eq!(status.code(), code, "{status}");
+            assert_eq!(status.metadata().get("roadstead-reason").unwrap(), reason.as_str_name(), "{status}");
+        }
+        assert_eq!(port_of_service().metadata().get("roadstead-ports").unwrap(), "8080-8081/tcp");
+    }
+
+    /// A `ctl` from before `errors.proto`, such as that of 9839070, matches these words. Without them its `run` no longer
+    /// pulls, and its `cp` no longer creates files.
+    #[test]
+    fn messages_keep_the_words_that_older_clients_match() {
+        for status in [no_image(), absent_image()] {
+            assert!(status.message().starts_with("image "), "{status}");
+        }
+        assert!(no_path().message().ends_with("in the container"), "{}", no_path());
+        let port = "8080-8081/tcp is already in use on this host by a service of the cluster";
+        assert!(port_of_service().message().ends_with(port), "{}", port_of_service());
+    }
 }

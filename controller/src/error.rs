@@ -2,7 +2,9 @@
 //! are for the person at the terminal: what is wrong, with which object, and
 //! what to do.
 
-use controller_core::{Refusal, SpecError, State};
+use controller_core::{Refusal, SpecError, State, UserRole};
+use proto::v1::ErrorReason;
+use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 use crate::ca::CaError;
@@ -35,6 +37,18 @@ pub enum ApiError {
     /// The caller may not do this.
     #[error("{0}")]
     Denied(String),
+    /// The user's role does not allow the call.
+    #[error("{method} needs the role {needed}, user {user} is {role}")]
+    RoleTooLow {
+        /// The RPC.
+        method: String,
+        /// The lowest role that may call it.
+        needed: UserRole,
+        /// The user's name.
+        user: String,
+        /// The user's role.
+        role: UserRole,
+    },
     /// Only a service that never ran was to be removed.
     #[error("tasks of the service have run, so it stays")]
     HasRun,
@@ -80,7 +94,7 @@ impl From<ApiError> for Status {
         let code = match &error {
             ApiError::Field(_) | ApiError::Protocol(_) => Code::InvalidArgument,
             ApiError::NotFound { .. } => Code::NotFound,
-            ApiError::Denied(_) => Code::PermissionDenied,
+            ApiError::Denied(_) | ApiError::RoleTooLow { .. } => Code::PermissionDenied,
             ApiError::HasRun => Code::FailedPrecondition,
             ApiError::Dial(_) | ApiError::NotLeading | ApiError::NoLeader | ApiError::ShuttingDown => {
                 Code::Unavailable
@@ -99,7 +113,12 @@ impl From<ApiError> for Status {
         if code == Code::Internal {
             tracing::error!(%error, "an RPC failed");
         }
-        Self::new(code, error.to_string())
+        let mut status = Self::new(code, error.to_string());
+        if let ApiError::RoleTooLow { .. } = error {
+            let reason = MetadataValue::from_static(ErrorReason::RoleTooLow.as_str_name());
+            status.metadata_mut().insert("roadstead-reason", reason);
+        }
+        status
     }
 }
 
@@ -135,6 +154,17 @@ mod tests {
     use controller_core::PublishedPort;
 
     use super::*;
+
+    #[test]
+    fn a_role_that_is_too_low_has_its_reason_and_the_words_that_older_clients_match() {
+        let (method, user) = ("UpdateService".to_owned(), "dora".to_owned());
+        let (needed, role) = (UserRole::Operator, UserRole::Viewer);
+        let status = Status::from(ApiError::RoleTooLow { method, needed, user, role });
+        assert_eq!(status.code(), Code::PermissionDenied);
+        assert_eq!(status.metadata().get("roadstead-reason").unwrap(), "ERROR_REASON_ROLE_TOO_LOW");
+        // The `ctl` of 9839070 knows no reasons.
+        assert!(status.message().contains("needs the role"), "{status}");
+    }
 
     #[test]
     fn each_refusal_has_the_code_that_the_interface_promises() {

@@ -50,6 +50,17 @@ pub enum DialError {
 #[error("{0}")]
 pub(crate) struct NotConnected(pub(crate) String);
 
+impl NotConnected {
+    /// Finds it among the causes of a failed call.
+    pub(crate) fn among<'e>(error: &'e (dyn std::error::Error + 'static)) -> Option<&'e Self> {
+        std::iter::successors(Some(error), |cause| cause.source()).find_map(|cause| {
+            // An `io::Error` hides what it was made of from the chain of causes.
+            let inner = cause.downcast_ref::<io::Error>().and_then(io::Error::get_ref);
+            inner.and_then(|inner| inner.downcast_ref()).or_else(|| cause.downcast_ref())
+        })
+    }
+}
+
 /// Where a node or a controller is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Destination {

@@ -1,9 +1,13 @@
 //! Failures as people see them: what failed and why, what to do next, and an
 //! exit code that scripts can tell apart.
 
+mod reason;
+
 use std::fmt;
 
 use tonic::{Code, Status};
+
+pub use self::reason::Reason;
 
 /// What went wrong, as far as the exit code tells.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,12 +78,14 @@ pub struct CommandError {
     pub message: String,
     /// What to do next, a line each.
     pub hints: Vec<String>,
+    /// Why a server refused, if it said so.
+    pub reason: Option<Reason>,
 }
 
 impl CommandError {
     /// An error of a kind.
     pub fn new(kind: Kind, message: impl Into<String>) -> Self {
-        Self { kind, message: message.into(), hints: Vec::new() }
+        Self { kind, message: message.into(), hints: Vec::new(), reason: None }
     }
 
     /// An error without a class of its own.
@@ -126,13 +132,13 @@ impl From<Status> for CommandError {
             Some(_) => Kind::Run,
             None => kind,
         };
-        let error = Self::new(kind, status.message().to_owned());
+        let error = Self { reason: Reason::of(&status), ..Self::new(kind, status.message()) };
         match status.code() {
             Code::Aborted => {
                 error.hint("someone else changed it in the meantime: look at it again and repeat")
             }
             // Who is known and may not do it is told why; a fresh certificate would not help.
-            Code::PermissionDenied if status.message().contains("needs the role") => {
+            Code::PermissionDenied if error.reason == Some(Reason::RoleTooLow) => {
                 error.hint("an administrator can change that:  ctl user role NAME ROLE")
             }
             Code::Unauthenticated => {

@@ -200,8 +200,8 @@ impl<'a> Change<'a> {
             (true, Some(code)) => format!("the container exited with code {code}"),
             (true, None) => "the task failed".to_owned(),
         };
-        // "This host" is one of many.
-        let node = task.node.and_then(|id| self.state.node(&id)).filter(|_| reason.contains("this host"));
+        // An agent's error is about its own host, which is one of many.
+        let node = task.node.and_then(|id| self.state.node(&id)).filter(|_| !task.error.is_empty());
         Convergence::failed(match node {
             Some(node) => format!("node {}: {reason}", node.name),
             None => reason,

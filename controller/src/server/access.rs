@@ -138,8 +138,8 @@ fn person(id: &str, needed: UserRole, service: &str, method: &str, state: &State
         ));
     };
     if user.role < needed {
-        let why = format!("{method} needs the role {needed}, user {} is {}", user.name, user.role);
-        return Err(Status::permission_denied(why));
+        let (method, role) = (method.to_owned(), user.role);
+        return Err(ApiError::RoleTooLow { method, needed, user: user.name.clone(), role }.into());
     }
     // Which service a container belongs to, only its node knows.
     if !user.services.is_empty() && permission::is_deed_on_a_node(service, method) {

@@ -16,7 +16,7 @@ use crate::caller::Caller;
 use crate::cause::root_cause;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::node_client::Destination;
+use crate::node_client::{Destination, NotConnected};
 use crate::telemetry::current_traceparent;
 
 /// Metadata that names the node: its name, its id, or a unique beginning of the id.
@@ -111,10 +111,11 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
     let call = channel.oneshot(http::Request::from_parts(parts, body));
     tokio::select! {
         answer = call => answer.map_err(|error| {
-            let why = root_cause(&error);
-            // Who could not be dialled is named already.
-            let is_named = why.starts_with(&format!("node {} ", node.name));
-            Status::unavailable(if is_named { why } else { format!("node {} does not answer: {why}", node.name) })
+            Status::unavailable(match NotConnected::among(&error) {
+                // It names the node already.
+                Some(why) => why.to_string(),
+                None => format!("node {} does not answer: {}", node.name, root_cause(&error)),
+            })
         }),
         () = context.closing.closed() => Err(ApiError::ShuttingDown.into()),
     }

@@ -16,6 +16,7 @@ use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt as _};
 
 use super::caller::{Forwarded, state_caller};
+use crate::cause::root_cause;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::{Destination, NotConnected};
@@ -152,23 +153,10 @@ async fn pass_on(
 }
 
 fn broken(error: &(dyn std::error::Error + 'static)) -> Status {
-    let mut cause = error;
-    loop {
-        if let Some(why) = not_connected(cause) {
-            return Status::unavailable(why);
-        }
-        match cause.source() {
-            Some(inner) => cause = inner,
-            None => return Status::unknown(format!("the connection to the leader broke: {cause}")),
-        }
+    match NotConnected::among(error) {
+        Some(why) => Status::unavailable(why.to_string()),
+        None => Status::unknown(format!("the connection to the leader broke: {}", root_cause(error))),
     }
-}
-
-/// An [`std::io::Error`] hides what it was made of from the chain of causes.
-fn not_connected(cause: &(dyn std::error::Error + 'static)) -> Option<String> {
-    let inner = cause.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
-    let found = inner.and_then(|inner| inner.downcast_ref::<NotConnected>());
-    found.or_else(|| cause.downcast_ref::<NotConnected>()).map(ToString::to_string)
 }
 
 #[cfg(test)]

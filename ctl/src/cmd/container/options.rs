@@ -22,12 +22,11 @@ use std::path::PathBuf;
 
 pub(in crate::cmd) use process::variables_of;
 use proto::v1::{ContainerSpec, CreateContainerRequest, CreateContainerResponse, Isolation, PullPolicy};
-use tonic::Code;
 
 use crate::client::Node;
 use crate::cmd::image::fetch;
 use crate::cmd::program;
-use crate::error::{CommandError, Kind};
+use crate::error::{CommandError, Kind, Reason};
 use crate::output;
 
 /// What a new container is to be.
@@ -203,9 +202,7 @@ async fn create(
     };
     match missing {
         // The agent was told not to pull, so that the pull can show its progress.
-        Some((image, quiet))
-            if refused.code() == Code::NotFound && refused.message().starts_with("image ") =>
-        {
+        Some((image, quiet)) if Reason::of(&refused) == Some(Reason::ImageNotPresent) => {
             fetch(agent, image, &request.platform, quiet).await?;
             Ok(agent.create_container(request).await?.into_inner())
         }

@@ -4,18 +4,16 @@ use std::time::Duration;
 
 use proto::v1::{ListServicesRequest, PublishedPort, Service};
 
-use crate::error::CommandError;
+use crate::error::{CommandError, Reason};
 use crate::global::Global;
 use crate::output::rows::protocol;
 
-/// How the agent says that a service has the port.
-const BY_A_SERVICE: &str = " is already in use on this host by a service of the cluster";
 /// The error can be told without.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// The error, with the service's name if it is about the port of one.
 pub(super) async fn by_whom(global: &Global, error: CommandError) -> CommandError {
-    let Some(port) = error.message.strip_suffix(BY_A_SERVICE).and_then(|text| text.rsplit(' ').next()) else {
+    let Some(Reason::PortOfService(port)) = &error.reason else {
         return error;
     };
     let asked = async {

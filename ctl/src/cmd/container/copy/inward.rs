@@ -8,12 +8,11 @@ use proto::v1::{FileInfo, StatFileRequest, WriteFilesOpen, WriteFilesRequest};
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Code;
 
 use super::rules::{self, Found, Source, Target};
 use super::{Files, Meter, Options, bytes_of, counted};
 use crate::archive::{Copied, PIECE, PieceWriter, pack};
-use crate::error::{CommandError, Kind};
+use crate::error::{CommandError, Kind, Reason};
 
 /// Pieces on their way.
 const QUEUE: usize = 4;
@@ -104,9 +103,7 @@ async fn destination(
         };
         let file: FileInfo = match files.stat_file(request).await {
             Ok(answer) => answer.into_inner().file.unwrap_or_default(),
-            Err(status)
-                if status.code() == Code::NotFound && status.message().ends_with("in the container") =>
-            {
+            Err(status) if Reason::of(&status) == Some(Reason::PathNotFound) => {
                 return Ok((path, Found::Nothing));
             }
             Err(status) => return Err(status.into()),
