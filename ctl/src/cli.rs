@@ -2,6 +2,7 @@
 //! Each command's own arguments stand in its file under `cmd/`.
 
 mod absent;
+mod help;
 
 pub(crate) use absent::absent;
 
@@ -34,6 +35,14 @@ pub struct Cli {
 pub fn parse(line: &[OsString]) -> Result<ArgMatches, clap::Error> {
     let plain = Cli::command().try_get_matches_from(line);
     match plain {
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+            ) =>
+        {
+            Err(help::for_help(Cli::command()).try_get_matches_from(line).err().unwrap_or(error))
+        }
         Err(error) if error.kind() == ErrorKind::InvalidValue => match with_own_option(line) {
             Some(line) => Cli::command().try_get_matches_from(line).map_err(|_| error),
             None => Err(error),

@@ -93,7 +93,10 @@ pub(in crate::cmd) struct OfRemove;
 impl List for OfRemove {
     const ALL: &'static [Refusal] = &[Refusal {
         short: Some('l'),
-        ..switch("link", "there are no links between containers that could be removed alone")
+        ..switch(
+            "link",
+            "only Docker's client removes links: run `docker rm --link NAME/ALIAS` against the agent's Docker socket",
+        )
     }];
 }
 
