@@ -135,7 +135,7 @@ impl Cluster {
                 Err(error) => return Err(error.into()),
             };
             let pause = backoff.pause();
-            warn!("not joined yet ({error}); again in {} ms", pause.as_millis());
+            warn!("not joined yet ({error}); retrying in {} ms", pause.as_millis());
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
                 () = self.stop.cancelled() => return Ok(None),

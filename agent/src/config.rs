@@ -253,13 +253,13 @@ impl FromStr for Label {
             Some((key, value)) if !key.is_empty() => {
                 Ok(Self { key: key.to_owned(), value: value.to_owned() })
             }
-            _ => Err("write a label as key=value".to_owned()),
+            _ => Err("expected a label as key=value".to_owned()),
         }
     }
 }
 
 fn host_port(text: &str) -> Result<String, String> {
-    let rule = || "write it as host:port, for instance 10.0.0.5:7443".to_owned();
+    let rule = || "expected host:port, for instance 10.0.0.5:7443".to_owned();
     let (host, port) = text.rsplit_once(':').ok_or_else(rule)?;
     let port: u16 = port.parse().map_err(|_| rule())?;
     if host.is_empty() || port == 0 {

@@ -48,7 +48,7 @@ pub enum Failure {
     #[error(transparent)]
     Identity(#[from] StoreError),
     /// `--join` without `--token`, before the node has joined.
-    #[error("this node is in no cluster yet: --join needs --token; get one with `ctl cluster token`")]
+    #[error("this node has not joined a cluster yet: --join needs --token; get one with `ctl cluster token`")]
     NoToken,
     /// The cluster does not want this node, or is not the token's.
     #[error(transparent)]
@@ -117,7 +117,7 @@ async fn until_told(config: Config) -> Result<(), Failure> {
         info!("this host has no {}: {}", lack.name, lack.detail);
     }
     for orphan in &engine.swept().removed {
-        warn!("removed what belonged to no container: {orphan}");
+        warn!("removed an orphan: {orphan}");
     }
     let served = serve(&config, &engine, store, identity, listener, &shutdown).await;
     let stopping = shutdown.stop_containers() && served.is_ok();
@@ -126,7 +126,7 @@ async fn until_told(config: Config) -> Result<(), Failure> {
     } else {
         engine.shutdown(stopping).await?;
     }
-    info!("ended{}", if stopping { ", with all containers" } else { "; containers go on" });
+    info!("ended{}", if stopping { ", with all containers" } else { "; containers keep running" });
     served
 }
 
@@ -135,8 +135,8 @@ async fn until_told(config: Config) -> Result<(), Failure> {
 /// # Errors
 /// When the registries are not to be read, or this program's file is not to be found.
 pub(crate) fn engine_config(config: &Config, in_cluster: bool) -> Result<EngineConfig, Failure> {
-    let keeper_program =
-        std::env::current_exe().map_err(|error| Failure::System("cannot find this program's file", error))?;
+    let keeper_program = std::env::current_exe()
+        .map_err(|error| Failure::System("cannot find the agent's executable", error))?;
     Ok(EngineConfig {
         data_dir: config.data_dir.clone(),
         run_dir: config.run_dir.clone(),
@@ -251,7 +251,7 @@ async fn until_stopped(
             () = stop.cancelled() => return Ok(()),
             Some(ended) = parts.join_next() => match ended {
                 Ok(result) => result?,
-                Err(error) => return Err(Failure::System("a part of the agent broke", error.into())),
+                Err(error) => return Err(Failure::System("a component of the agent failed", error.into())),
             },
         }
     }

@@ -53,7 +53,7 @@ impl FromStr for DockerSocket {
                     Some(folder) => keys = Some(PathBuf::from(folder)),
                     None => {
                         return Err(format!(
-                            "{other:?} is none of scope=read, scope=all, optional and certs=DIR"
+                            "{other:?} is not an option: expected scope=read, scope=all, optional or certs=DIR"
                         ));
                     }
                 },
@@ -61,9 +61,9 @@ impl FromStr for DockerSocket {
         }
         let place = match (place.strip_prefix("tcp://"), keys) {
             (None, None) => Place::File(place.strip_prefix("unix://").unwrap_or(place).into()),
-            (None, Some(_)) => return Err("certs= belongs to tcp://IP:PORT".to_owned()),
+            (None, Some(_)) => return Err("certs= is only valid with tcp://IP:PORT".to_owned()),
             (Some(_), None) => {
-                let why = "whoever reaches it would be root on this host";
+                let why = "without TLS, anyone who can connect has root access to this host";
                 return Err(format!(
                     "{place} needs certs=DIR with ca.pem, server-cert.pem and server-key.pem: {why}"
                 ));
@@ -157,12 +157,12 @@ impl DockerSockets {
             let door = match door {
                 Ok(door) => door,
                 Err(error) if socket.optional => {
-                    info!(%error, "Docker's clients are answered elsewhere");
+                    info!(%error, "skipping an optional Docker API socket");
                     continue;
                 }
                 Err(error) => return Err(error),
             };
-            info!(place = ?socket.place, scope = ?socket.scope, "Docker's clients are answered");
+            info!(place = ?socket.place, scope = ?socket.scope, "serving the Docker API");
             if let Some(path) = socket.file() {
                 if let Some(error) = group.and_then(|group| chown(path, None, Some(group)).err()) {
                     warn!(socket = %path.display(), %error, "only root can use the socket");
@@ -273,7 +273,7 @@ mod tests {
         let socket: DockerSocket = "tcp://0.0.0.0:2376,certs=/etc/x".parse().unwrap();
         assert_eq!(socket.place, Place::Network("0.0.0.0:2376".parse().unwrap(), "/etc/x".into()));
         let refused = "tcp://0.0.0.0:2375".parse::<DockerSocket>().unwrap_err();
-        assert!(refused.contains("root on this host"), "{refused}");
+        assert!(refused.contains("root access to this host"), "{refused}");
         assert!("tcp://everywhere:2376,certs=/etc/x".parse::<DockerSocket>().is_err());
         assert_eq!(paths(&["--docker-socket", "tcp://[::]:1,certs=/x"]).len(), 2, "beside the agent's own");
     }

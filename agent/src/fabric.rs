@@ -121,7 +121,7 @@ impl Fabric {
 impl Inner {
     fn key(&self) -> Option<PrivateKey> {
         let failed = |error: &NetworkError| {
-            warn!(error = describe(error), "this node can be on no encrypted network");
+            warn!(error = describe(error), "this node cannot join encrypted networks");
         };
         PrivateKey::kept(&self.key).inspect_err(failed).ok()
     }
@@ -135,7 +135,7 @@ impl Inner {
         if touched.nodes || state.is_behind {
             self.renew(state).await;
         } else if let Err(error) = self.change(&state.known, touched).await {
-            warn!(error = describe(&error), "the cluster's networks are not as they are to be");
+            warn!(error = describe(&error), "cannot configure the cluster's networks");
             state.is_behind = true;
         }
         for ((network, service), names) in names {
@@ -160,14 +160,14 @@ impl Inner {
         let made = self.make(state).await;
         state.is_behind = made.is_err();
         if let Err(error) = made {
-            warn!(error = describe(&error), "the cluster's networks are not as they are to be");
+            warn!(error = describe(&error), "cannot configure the cluster's networks");
         }
     }
 
     async fn make(&self, state: &State) -> Result<(), NetworkError> {
         let known = &state.known;
         if let Err(error) = self.engine.set_cluster_networks(known.specs()).await {
-            warn!(error = describe(&error), "networks of the cluster are not written down");
+            warn!(error = describe(&error), "cannot save the cluster's networks");
         }
         let mut routes = known.routes(&state.own, self.port);
         routes.own_key = if routes.encrypted.is_empty() { None } else { self.key() };
@@ -194,7 +194,7 @@ impl Inner {
         if touched.networks
             && let Err(error) = self.engine.set_cluster_networks(known.specs()).await
         {
-            warn!(error = describe(&error), "networks of the cluster are not written down");
+            warn!(error = describe(&error), "cannot save the cluster's networks");
         }
         self.engine.host_network().overlay().change(touched.routes).await?;
         let rules = touched.networks.then(|| known.rules());
@@ -239,7 +239,7 @@ impl Inner {
             tokio::fs::rename(&new, &self.file).await
         };
         if let Err(error) = written.await {
-            warn!(%error, file = %self.file.display(), "an agent that starts without a controller will not know names");
+            warn!(%error, file = %self.file.display(), "cannot save the cluster's DNS names; after a restart they are unknown until a controller is reachable");
         }
     }
 }

@@ -29,7 +29,7 @@ pub async fn import(engine: &Engine) -> Result<(), HelloError> {
     let name: Reference = NAME.parse().map_err(|error| failed(&error))?;
     let layer = layer(BINARY).map_err(|error| failed(&error))?;
     let image = engine.images().import(&name, vec![layer], config()).await.map_err(|error| failed(&error))?;
-    tracing::debug!(digest = %image.manifest_digest, "the image roadstead/hello is there");
+    tracing::debug!(digest = %image.manifest_digest, "the image roadstead/hello is available");
     Ok(())
 }
 

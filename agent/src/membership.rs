@@ -67,7 +67,7 @@ impl Membership {
                 },
                 () = sleep_until(leave_at.unwrap_or_else(Instant::now)), if leave_at.is_some() => {
                     leave_at = self.leave().await.err().map(|reason| {
-                        debug!(reason, "addresses of removed containers are not given back yet");
+                        debug!(reason, "cannot release the addresses of removed containers yet");
                         Instant::now() + AGAIN
                     });
                 }

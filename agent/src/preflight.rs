@@ -130,9 +130,9 @@ fn check_cgroups() -> Result<(), Obstacle> {
     }
     match layout.make_writable() {
         Ok(_) => Ok(()),
-        Err(_) => Err(Obstacle::NoCgroups(
-            "those that are there may not be written to: this host is a container itself",
-        )),
+        Err(_) => {
+            Err(Obstacle::NoCgroups("the mounted cgroups are read-only: this host is itself a container"))
+        }
     }
 }
 

@@ -86,7 +86,11 @@ impl Publisher {
     pub async fn leave(&self, task_id: &str) {
         self.leaving().insert(task_id.to_owned());
         if let Err(error) = self.refresh().await {
-            warn!(error = describe(&error), task = task_id, "it is stopped while its ports still lead to it");
+            warn!(
+                error = describe(&error),
+                task = task_id,
+                "stopping a task whose published ports still forward to it"
+            );
         }
     }
 

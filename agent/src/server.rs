@@ -92,10 +92,10 @@ fn remove_dead(path: &Path) -> io::Result<()> {
         Err(error) => return Err(error),
     };
     if !found.file_type().is_socket() {
-        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "what is there is no socket"));
+        return Err(io::Error::new(io::ErrorKind::AlreadyExists, "the path exists and is not a socket"));
     }
     if std::os::unix::net::UnixStream::connect(path).is_ok() {
-        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another program answers there"));
+        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another program is listening on it"));
     }
     fs::remove_file(path)
 }
@@ -182,7 +182,7 @@ async fn accept<E: Display + Send>(
         let (stream, peer) = match connection {
             Ok(connection) => connection,
             Err(error) => {
-                warn!(%error, "a connection was not accepted");
+                warn!(%error, "cannot accept a connection");
                 tokio::time::sleep(Duration::from_millis(50)).await;
                 continue;
             }
@@ -190,7 +190,7 @@ async fn accept<E: Display + Send>(
         let config = match config() {
             Ok(config) => config,
             Err(error) => {
-                warn!(%error, "this host's certificate cannot be shown");
+                warn!(%error, "cannot load this host's certificate");
                 continue;
             }
         };
@@ -198,7 +198,7 @@ async fn accept<E: Display + Send>(
         tokio::spawn(async move {
             match shake_hands(stream, TlsAcceptor::from(config)).await {
                 Ok(stream) => drop(accepted.send(Ok(stream)).await),
-                Err(error) => debug!(%peer, %error, "no TLS handshake"),
+                Err(error) => debug!(%peer, %error, "TLS handshake failed"),
             }
             drop(place);
         });

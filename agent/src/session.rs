@@ -98,10 +98,10 @@ impl Session {
             let pause = backoff.pause();
             let milliseconds = pause.as_millis();
             match ended.map_err(|error| error.to_string()) {
-                Ok(()) => info!("the controller ended the session; again in {milliseconds} ms"),
+                Ok(()) => info!("the controller ended the session; retrying in {milliseconds} ms"),
                 Err(error) if logged.as_ref() == Some(&error) => debug!(error, "still no session"),
                 Err(error) => {
-                    warn!("no session with the controller ({error}); again in {milliseconds} ms");
+                    warn!("no session with the controller ({error}); retrying in {milliseconds} ms");
                     logged = Some(error);
                 }
             }

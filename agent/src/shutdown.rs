@@ -76,7 +76,7 @@ impl Shutdown {
                     _ => {}
                 }
             }
-            shutdown.request("standard input has ended", false);
+            shutdown.request("standard input was closed", false);
         });
     }
 }

@@ -23,7 +23,7 @@ fn tell(what: &str) {
     };
     let told = address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(what.as_bytes(), &address));
     if let Err(error) = told {
-        tracing::warn!(%error, what, "systemd could not be told");
+        tracing::warn!(%error, what, "cannot notify systemd");
     }
 }
 

@@ -100,7 +100,7 @@ pub async fn dial_any<'a>(
             Ok((_, Ok(stream))) => return Ok(stream),
             Ok((0, Err(error))) => first = Some(error),
             Ok((_, Err(error))) => tracing::debug!(%error, "another controller"),
-            Err(error) => tracing::warn!(%error, "an attempt to connect broke off"),
+            Err(error) => tracing::warn!(%error, "a connection attempt was interrupted"),
         }
     }
     Err(first.unwrap_or_else(|| DialError::Unreachable {
@@ -137,7 +137,7 @@ fn certificate_fault(error: &io::Error) -> Option<String> {
             Some(other.0.to_string())
         }
         rustls::Error::InvalidCertificate(fault) => Some(fault.to_string()),
-        rustls::Error::NoCertificatesPresented => Some("it shows no certificate".to_owned()),
+        rustls::Error::NoCertificatesPresented => Some("it presented no certificate".to_owned()),
         _ => None,
     }
 }
@@ -184,7 +184,7 @@ async fn over(
         let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
         std::future::ready(match stream {
             Some(stream) => Ok(TokioIo::new(stream)),
-            None => Err(io::Error::new(io::ErrorKind::NotConnected, "the connection is gone")),
+            None => Err(io::Error::new(io::ErrorKind::NotConnected, "the connection was closed")),
         })
     });
     endpoint

@@ -37,16 +37,16 @@ pub struct Saved {
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// Not a backup at all.
-    #[error("it is not a backup of this version")]
+    #[error("the file is not a backup, or its format is not supported by this version")]
     Format,
     /// The passphrase opens nothing, or bytes were changed.
-    #[error("the passphrase is another one, or the file is damaged")]
+    #[error("the passphrase is wrong, or the file is damaged")]
     Closed,
     /// No passphrase.
     #[error("the passphrase must have at least 8 characters")]
     Short,
     /// The system has no random numbers.
-    #[error("the system gives no random numbers")]
+    #[error("cannot read random data from the operating system")]
     Random,
     /// What was decrypted is not a cluster.
     #[error("its contents cannot be read: {0}")]

@@ -83,28 +83,28 @@ pub enum CaError {
     #[error("the keys in {} are locked: name a file that holds the unlock key, with --unlock-key-file", .0.display())]
     Locked(PathBuf),
     /// The keys are locked with another key.
-    #[error("this key does not open {}: it is another controller's or an earlier one, or the file is damaged", .0.display())]
+    #[error("this key does not open {}: it belongs to another controller or is outdated, or the file is damaged", .0.display())]
     WrongKey(PathBuf),
     /// A text is no unlock key.
-    #[error("this is no unlock key; it looks like RDUL1-7f3a...")]
+    #[error("this is not an unlock key; expected something like RDUL1-7f3a...")]
     UnlockKeyForm,
     /// No random numbers.
-    #[error("the system gives no random numbers")]
+    #[error("cannot read random data from the operating system")]
     Random,
     /// A key could not be made.
-    #[error("a key could not be made: {0}")]
+    #[error("cannot generate a key: {0}")]
     Key(#[source] rcgen::Error),
     /// A certificate could not be signed.
     #[error("a certificate could not be signed: {0}")]
     Sign(#[source] rcgen::Error),
     /// A name can't stand in a certificate.
-    #[error("a name can't stand in a certificate: {0}")]
+    #[error("invalid name for a certificate: {0}")]
     Name(#[source] rcgen::Error),
     /// Something could not be encrypted.
     #[error("a secret could not be encrypted")]
     Seal,
     /// The clock of this host is far off.
-    #[error("the clock of this host shows a time no certificate can hold")]
+    #[error("the clock of this host is out of range for a certificate")]
     Clock,
     /// A signing request that does not parse or was not signed by its key.
     #[error("csr_der: not a valid signing request: {0}")]
@@ -172,7 +172,7 @@ impl Ca {
         let sealing = if keys.state_key.is_empty() {
             SealingKey::derive(&cluster_id, root.issuer.key().serialized_der())?
         } else {
-            let why = || (authority::STATE_KEY, "it is no key".to_owned());
+            let why = || (authority::STATE_KEY, "it is not a key".to_owned());
             SealingKey::from_text(&keys.state_key).ok_or_else(|| damaged(why()))?
         };
         Ok(Self::new(dir, cluster_id, root, sealing))

@@ -15,7 +15,7 @@ use jiff::tz::{TimeZone, TimeZoneDatabase};
 pub(crate) fn check(schedule: &Schedule) -> Result<(), String> {
     match next(&cron(schedule)?, zone(schedule)?, Timestamp::default()) {
         Some(_) => Ok(()),
-        None => Err(format!("there is never a time like {:?}", schedule.cron)),
+        None => Err(format!("the schedule {:?} never matches", schedule.cron)),
     }
 }
 
@@ -39,7 +39,7 @@ fn cron(schedule: &Schedule) -> Result<Cron, String> {
     let hint = "write MINUTE HOUR DAY MONTH WEEKDAY, for instance 0 3 * * *";
     parser.parse(&schedule.cron).map_err(|error| {
         let error = error.to_string();
-        format!("{:?} is no time: {}; {hint}", schedule.cron, error.trim_end_matches('.'))
+        format!("{:?} is not a valid schedule: {}; {hint}", schedule.cron, error.trim_end_matches('.'))
     })
 }
 
@@ -48,7 +48,7 @@ fn zone(schedule: &Schedule) -> Result<TimeZone, String> {
         "" => Ok(TimeZone::UTC),
         name => TimeZoneDatabase::bundled()
             .get(name)
-            .map_err(|_| format!("there is no time zone {name:?}; write it like Europe/Berlin")),
+            .map_err(|_| format!("unknown time zone {name:?}; expected a name like Europe/Berlin")),
     }
 }
 

@@ -50,17 +50,18 @@ pub enum ApiError {
         role: UserRole,
     },
     /// Only a service that never ran was to be removed.
-    #[error("tasks of the service have run, so it stays")]
+    #[error("the service was not removed because some of its tasks have run")]
     HasRun,
     /// A node could not be dialled.
     #[error(transparent)]
     Dial(#[from] DialError),
     /// This controller does not lead, or knows no leader.
-    #[error("this controller does not lead just now; try again")]
+    #[error("this controller is not the leader right now; try again")]
     NotLeading,
     /// No leader was elected in time.
     #[error(
-        "the controllers have no leader: a majority of them has to run and reach each other (`ctl controller ls --stale`)"
+        "the controllers have no leader: a majority of them (a quorum) must be running and able to \
+         reach each other (`ctl controller ls --stale`)"
     )]
     NoLeader,
     /// This controller ends.

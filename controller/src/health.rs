@@ -74,7 +74,7 @@ fn judge(line: &str, store: Option<&Store>) -> (&'static str, &'static str) {
         (Some("/startupz" | "/readyz"), None) => unfit("the log is being read"),
         (Some("/readyz"), Some(store)) if store.status().leader.is_some() => FINE,
         (Some("/readyz"), Some(_)) => unfit("no leader is known; most controllers cannot be reached"),
-        _ => ("404 Not Found", "there are /livez, /startupz and /readyz"),
+        _ => ("404 Not Found", "not found; use /livez, /startupz or /readyz"),
     }
 }
 

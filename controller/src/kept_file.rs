@@ -68,7 +68,7 @@ fn files(ca: &Ca, task: &Assignment) -> Vec<v1::AssignedFile> {
         let (_, version) = task.files.iter().find(|(known, _)| known == has)?;
         let Sealed(sealed) = &version.value;
         let Some(data) = ca.unseal(&purpose(&has.file, has.version), sealed) else {
-            tracing::error!(file = %has.file, version = has.version, "a value cannot be decrypted: state it again");
+            tracing::error!(file = %has.file, version = has.version, "cannot decrypt the value of a secret or config: set it again");
             return None;
         };
         let data = Some(v1::FileValue { data });

@@ -135,7 +135,11 @@ impl Loop {
         }
         tracing::info!(
             "{}",
-            if leading { "this controller leads" } else { "this controller does not lead any more" }
+            if leading {
+                "this controller is now the leader"
+            } else {
+                "this controller is no longer the leader"
+            }
         );
         self.reports.clear();
         self.flush_at = None;
@@ -178,7 +182,7 @@ impl Loop {
         match outcome {
             Ok(()) => {}
             // Decided again from the state as it is by now.
-            Err(ProposeError::Refused(refusal)) => tracing::debug!(%refusal, "a decision came too late"),
+            Err(ProposeError::Refused(refusal)) => tracing::debug!(%refusal, "dropped a stale decision"),
             Err(error) => tracing::debug!(%error, "a decision was not committed"),
         }
     }

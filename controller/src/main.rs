@@ -100,7 +100,7 @@ async fn perform(cli: Cli, begun: Instant) -> anyhow::Result<()> {
         Some(Begin::Restore(wanted)) => return restore(&wanted),
     };
     let telemetry = telemetry::init("controller")?;
-    let stop = Box::pin(shutdown::listen(config.exit_with_stdin).context("signals cannot be handled")?);
+    let stop = Box::pin(shutdown::listen(config.exit_with_stdin).context("cannot install signal handlers")?);
     let outcome = Box::pin(control(&config, join, begun, stop)).await;
     // Blocks while it sends the last spans.
     let _ = tokio::task::spawn_blocking(|| telemetry.shutdown()).await;
@@ -114,7 +114,7 @@ fn restore(wanted: &Restore) -> anyhow::Result<()> {
         .with_context(|| format!("cannot read {}", wanted.passphrase_file.display()))?;
     match rebirth::restore(directory, &wanted.file, passphrase.trim_end_matches('\n'), UNDESCRIBED) {
         Err(occupied @ RebirthError::Occupied(_)) if wanted.if_empty => {
-            eprintln!("nothing is restored: {occupied}");
+            eprintln!("cannot restore: {occupied}");
         }
         restored => say_kept(&restored?),
     }
@@ -122,7 +122,7 @@ fn restore(wanted: &Restore) -> anyhow::Result<()> {
 }
 
 fn say_kept(kept: &Kept) {
-    eprintln!("kept: entry {} and all before it", kept.index);
+    eprintln!("kept: the log up to entry {}", kept.index);
     eprintln!("      {} services, {} tasks, {} nodes", kept.services, kept.tasks, kept.nodes);
     eprintln!("this is now controller {} and the only one; start it, then let others join", kept.number);
 }
@@ -154,7 +154,7 @@ async fn control(
     let (store, mut raft) =
         consensus::start_in_group(&settings, SnapshotPolicy::default(), Arc::new(log), own.outbox.clone())?;
     opened.send_replace(Some(store.clone()));
-    let cluster = ca.cluster_id().parse().context("the cluster's keys name no cluster id")?;
+    let cluster = ca.cluster_id().parse().context("the cluster's keys contain no cluster id")?;
     let (ids, pools) = (SharedIds::random()?, NetworkPools::new(&config.network_pool, &cluster));
     if is_alone(&store, number, &mut raft).await? {
         lead(&store, &mut raft).await?;
@@ -280,7 +280,7 @@ async fn lead(store: &Store, raft: &mut RaftThread) -> anyhow::Result<()> {
     let mut status = store.status_changes();
     tokio::select! {
         led = tokio::time::timeout(LEAD_WITHIN, status.wait_for(|status| status.leading)) => {
-            led.context("this controller did not come to lead its cluster of one")??;
+            led.context("this controller did not become the leader of its single-controller cluster")??;
             Ok(())
         }
         error = raft.failed() => Err(error.into()),
@@ -301,7 +301,7 @@ async fn found(
         store
             .propose_checked(Command::Bootstrap { cluster_id, root_der: ca.root_der().to_vec(), at })
             .await?;
-        tracing::info!(cluster = %cluster_id, "made a new cluster");
+        tracing::info!(cluster = %cluster_id, "created a new cluster");
     }
     let (number, name, address) = (store.status().id, own.name.clone(), own.address.clone());
     let root = fingerprint(&ca.root_der());
@@ -333,8 +333,10 @@ fn same_cluster(state: &State, keys: ClusterId) -> anyhow::Result<()> {
 /// From the kernel, so that no two leaders ever make the same ids.
 fn random_seed() -> anyhow::Result<u64> {
     let mut seed = [0_u8; 8];
-    let mut source = std::fs::File::open("/dev/urandom").context("the system gives no random numbers")?;
-    io::Read::read_exact(&mut source, &mut seed).context("the system gives no random numbers")?;
+    let mut source =
+        std::fs::File::open("/dev/urandom").context("cannot read random data from the operating system")?;
+    io::Read::read_exact(&mut source, &mut seed)
+        .context("cannot read random data from the operating system")?;
     Ok(u64::from_le_bytes(seed))
 }
 

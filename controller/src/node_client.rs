@@ -227,7 +227,7 @@ impl Dialler {
         let tcp = TcpStream::connect(&self.node.address).await?;
         tcp.set_nodelay(true)?;
         let name = self.node.role.dns_name().and_then(|name| ServerName::try_from(name).ok());
-        let name = name.ok_or_else(|| io::Error::other("users serve nothing"))?;
+        let name = name.ok_or_else(|| io::Error::other("cannot connect to a user"))?;
         let tls = self.tls.connect(name, tcp).await?;
         let leaf = tls.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let leaf = leaf.ok_or_else(|| io::Error::other("it showed no certificate"))?;

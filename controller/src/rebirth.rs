@@ -31,8 +31,8 @@ const ANSWER: Duration = Duration::from_secs(5);
 pub enum RebirthError {
     /// Another controller knows more.
     #[error(
-        "controller {name} at {address} has more of the log (entry {theirs}, here {ours}): recover there, or stop it \
-         for good first"
+        "controller {name} at {address} has a longer log (entry {theirs}, here {ours}): recover there, \
+         or shut it down permanently first"
     )]
     Behind {
         /// Of that controller.
@@ -46,7 +46,8 @@ pub enum RebirthError {
     },
     /// There is nothing to recover from.
     #[error(
-        "{answering} of {voters} voters run: the cluster has its majority, or gets it when this controller starts"
+        "{answering} of {voters} voters are running: no recovery is needed, the cluster has a quorum or \
+         regains it when this controller starts"
     )]
     Majority {
         /// Voters that answer, this one included.
@@ -55,7 +56,7 @@ pub enum RebirthError {
         voters: usize,
     },
     /// The directory holds no cluster.
-    #[error("{} holds no state of a cluster", .0.display())]
+    #[error("{} contains no cluster state", .0.display())]
     Empty(PathBuf),
     /// The directory holds a cluster already.
     #[error("{} holds a cluster already; choose an empty data directory", .0.display())]

@@ -56,7 +56,7 @@ pub(crate) fn open(
     let plain = ca.unseal(&purpose(service, &registry), sealed);
     let parts = plain.and_then(|plain| serde_json::from_slice::<[String; 3]>(&plain).ok());
     let Some([username, password, identity_token]) = parts else {
-        tracing::warn!(%service, registry, "credentials cannot be decrypted; state them again (--with-registry-auth)");
+        tracing::warn!(%service, registry, "credentials cannot be decrypted; send them again (--with-registry-auth)");
         return None;
     };
     Some(v1::RegistryAuth { registry, username, password, identity_token })

@@ -29,12 +29,14 @@ pub(crate) async fn run(store: Store, ca: Ca, own: Arc<OwnCertificate>, admin_di
         if state.cluster() != followed.as_ref() {
             match follow(&store, &ca, &own, admin_dir.clone()).await {
                 Ok(()) => followed = state.cluster().cloned(),
-                Err(error) => tracing::error!(%error, "the cluster's root cannot be taken over"),
+                Err(error) => tracing::error!(%error, "cannot switch to the cluster's new root certificate"),
             }
         }
         if store.status().leading && is_complete(&state) {
             match store.propose_checked(Command::RetireRoot { at: clock() }).await {
-                Ok(_) => tracing::info!("the old root is retired: all who can be reached have the new one"),
+                Ok(_) => tracing::info!(
+                    "retired the old root certificate: all reachable nodes and controllers have the new one"
+                ),
                 Err(error) => tracing::warn!(%error, "the old root is not retired yet"),
             }
         }

@@ -165,7 +165,7 @@ pub async fn serve(
     match timeout(GRACE, server).await {
         Ok(result) => Ok(result?),
         Err(_) => {
-            tracing::info!("some calls did not end in time and were cut off");
+            tracing::info!("cancelled calls that were still open at the shutdown timeout");
             Ok(())
         }
     }
@@ -180,8 +180,8 @@ pub async fn hand_over(store: &Store) {
     let mut status = store.status_changes();
     let taken = status.wait_for(|status| status.leader.is_some_and(|leader| leader != own));
     match timeout(HAND_OVER, taken).await {
-        Ok(_) => tracing::info!("controller {successor} leads from now on"),
-        Err(_) => tracing::warn!("nobody took over the leadership in time"),
+        Ok(_) => tracing::info!("controller {successor} is now the leader"),
+        Err(_) => tracing::warn!("the leadership transfer timed out"),
     }
 }
 

@@ -63,14 +63,14 @@ pub(crate) async fn settled(changes: &mut watch::Receiver<u64>) -> Result<(), wa
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
     /// This controller does not lead; nothing was changed.
-    #[error("this controller is not the leader{}", match leader { Some(id) => format!(", controller {id} is"), None => " and knows none just now".to_owned() })]
+    #[error("this controller is not the leader{}", match leader { Some(id) => format!(", controller {id} is"), None => " and no leader is known right now".to_owned() })]
     NotLeader {
         /// Who does, if known.
         leader: Option<u64>,
     },
     /// Leadership was lost while the command was under way: it may or may not be carried out. Read before trying again.
     #[error(
-        "leadership was lost before the change was confirmed; look whether it was made before trying again"
+        "leadership was lost before the change was confirmed; check whether it was applied before you retry"
     )]
     Unconfirmed {
         /// Who leads now, if known.

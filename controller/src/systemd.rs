@@ -13,6 +13,6 @@ pub fn ready() {
     };
     let told = address.and_then(|address| UnixDatagram::unbound()?.send_to_addr(b"READY=1", &address));
     if let Err(error) = told {
-        tracing::warn!(%error, "systemd could not be told that this program is ready");
+        tracing::warn!(%error, "cannot notify systemd of readiness");
     }
 }

@@ -38,7 +38,7 @@ pub enum TlsError {
     #[error(transparent)]
     Ca(#[from] crate::ca::CaError),
     /// A certificate names no member of this cluster.
-    #[error("the certificate of {address} does not say who it is: {why}")]
+    #[error("the certificate of {address} has no valid identity: {why}")]
     Nameless {
         /// Of the peer.
         address: String,

@@ -38,7 +38,7 @@ pub enum UnlockError {
         source: io::Error,
     },
     /// Nobody is there to be unlocked.
-    #[error("no controller waits for its unlock key in {}", .0.display())]
+    #[error("no controller is waiting for its unlock key in {}", .0.display())]
     NotWaiting(PathBuf),
     /// What the waiting controller says.
     #[error("{0}")]
@@ -75,7 +75,7 @@ pub async fn wait(data_dir: &Path, key_file: Option<&Path>) -> Result<Option<Ca>
     // It does what it can; whoever starts it must not wait for a person.
     systemd::ready();
     let command = format!("controller unlock --data-dir {}", data_dir.display());
-    tracing::warn!("the cluster's keys are locked on this disk; bring the unlock key:  {command}");
+    tracing::warn!("the cluster's keys are locked on this disk; provide the unlock key:  {command}");
     loop {
         let (stream, _) = listener.accept().await.map_err(failed)?;
         match timeout(PATIENCE, attempt(&keys, stream)).await {
@@ -85,7 +85,7 @@ pub async fn wait(data_dir: &Path, key_file: Option<&Path>) -> Result<Option<Ca>
                 return Ok(Some(ca));
             }
             Ok(Err(error)) => tracing::warn!(%error, "the keys stay locked"),
-            Err(_) => tracing::warn!("whoever connected sent no key"),
+            Err(_) => tracing::warn!("the client sent no unlock key"),
         }
     }
 }

@@ -128,8 +128,8 @@ pub async fn agent(socket: &Path) -> Result<Host, CommandError> {
 /// [`Kind::Unavailable`] when no controller answers; [`Kind::Usage`] when that can't be a node's name.
 pub async fn node(context: &Context, name: &str) -> Result<Host, CommandError> {
     let node = name.parse().map_err(|_| {
-        CommandError::new(Kind::Usage, format!("{name:?} can't be the name of a node"))
-            .hint("the nodes of the cluster:  ctl node ls")
+        CommandError::new(Kind::Usage, format!("{name:?} is not a valid node name"))
+            .hint("list the nodes:  ctl node ls")
     })?;
     Ok(InterceptedService::new(controller(context).await?, Propagate { node: Some(node), stale: false }))
 }
@@ -154,8 +154,8 @@ fn client_tls(context: &Context) -> Result<ClientTlsConfig, CommandError> {
                 Kind::Environment,
                 format!("cannot read {} of the context: {error}", path.display()),
             )
-            .hint("a cluster of `ctl dev` belongs to the user who started it, and writes a fresh context")
-            .hint("for any other, an administrator makes what you need:  ctl user create NAME --out DIR")
+            .hint("a `ctl dev` cluster belongs to the user who started it; starting it writes a new context")
+            .hint("for other clusters, ask an administrator for credentials:  ctl user create NAME --out DIR")
         })
     };
     Ok(ClientTlsConfig::new()

@@ -42,7 +42,7 @@ pub struct Config {
 
 /// What names the file.
 const VARIABLE: &str = "ROADSTEAD_CONFIG";
-const HINT: &str = "the file with the contexts can be named:  ROADSTEAD_CONFIG=FILE ctl ...";
+const HINT: &str = "choose a context file:  ROADSTEAD_CONFIG=FILE ctl ...";
 
 /// Where the file is to be written.
 ///
@@ -50,7 +50,7 @@ const HINT: &str = "the file with the contexts can be named:  ROADSTEAD_CONFIG=F
 /// When `$ROADSTEAD_CONFIG` is not set and this user has no home directory.
 pub fn path() -> Result<PathBuf, CommandError> {
     found(std::env::var_os(VARIABLE).map(PathBuf::from), std::env::home_dir()).ok_or_else(|| {
-        let text = "there is no place for contexts: this user has no home directory";
+        let text = "cannot locate the context file: this user has no home directory";
         CommandError::new(Kind::Environment, text).hint(HINT)
     })
 }
@@ -145,7 +145,7 @@ impl Config {
         if wanted.is_empty() {
             return Err(CommandError::new(Kind::Environment, "ctl does not know any cluster yet")
                 .hint("start one on this machine:  ctl dev")
-                .hint("or make an existing one known:  ctl context create")
+                .hint("or add an existing one:  ctl context create")
                 .hint(HINT));
         }
         self.contexts.get(wanted).ok_or_else(|| {
@@ -167,7 +167,7 @@ impl Config {
             return Ok(PathBuf::from(AGENT_SOCKET));
         }
         self.select(name)?.agent.clone().ok_or_else(|| {
-            CommandError::new(Kind::Environment, "the context names no agent on this host")
+            CommandError::new(Kind::Environment, "the context has no agent socket for this host")
                 .hint("run this on a host with an agent, or name its socket with --agent-socket")
         })
     }
@@ -179,7 +179,7 @@ fn is_withheld(path: &Path) -> bool {
 
 fn broken(path: &Path, error: &dyn std::fmt::Display) -> CommandError {
     CommandError::new(Kind::Environment, format!("cannot read the context file {}: {error}", path.display()))
-        .hint("mend it, or move it away and run `ctl dev` to get a fresh one")
+        .hint("fix it, or move it away and run `ctl dev` to get a fresh one")
 }
 
 #[cfg(test)]

@@ -47,13 +47,13 @@ pub async fn for_image(image: &str) -> Option<RegistryAuth> {
     let config = match DockerConfig::load_from(&place()?) {
         Ok(config) => config,
         Err(error) => {
-            output::note(&format!("going on without credentials: {error}"));
+            output::note(&format!("continuing without credentials: {error}"));
             return None;
         }
     };
     let registry = of_image(image);
     config.find(&registry).await.unwrap_or_else(|error| {
-        output::note(&format!("going on without credentials for {registry}: {error}"));
+        output::note(&format!("continuing without credentials for {registry}: {error}"));
         None
     })
 }
@@ -120,7 +120,7 @@ impl DockerConfig {
     /// When it cannot be read or is not Docker's.
     pub fn load() -> Result<Self, CommandError> {
         let path = place().ok_or_else(|| {
-            CommandError::new(Kind::Environment, "there is no place for credentials")
+            CommandError::new(Kind::Environment, "cannot locate the credentials file")
                 .hint("set DOCKER_CONFIG or HOME")
         })?;
         Self::load_from(&path)
@@ -134,8 +134,9 @@ impl DockerConfig {
         let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
         let members = match fs::read(&path) {
             // Not the parser's own words: they may quote a secret.
-            Ok(bytes) => serde_json::from_slice(&bytes)
-                .map_err(|fault| failed(format!("line {} is not what docker login writes", fault.line())))?,
+            Ok(bytes) => serde_json::from_slice(&bytes).map_err(|fault| {
+                failed(format!("line {} is not valid in Docker's config.json", fault.line()))
+            })?,
             Err(fault) if matches!(fault.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
                 Map::new()
             }

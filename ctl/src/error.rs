@@ -135,16 +135,16 @@ impl From<Status> for CommandError {
         let error = Self { reason: Reason::of(&status), ..Self::new(kind, status.message()) };
         match status.code() {
             Code::Aborted => {
-                error.hint("someone else changed it in the meantime: look at it again and repeat")
+                error.hint("someone else changed it in the meantime: check its current state and retry")
             }
             // Who is known and may not do it is told why; a fresh certificate would not help.
             Code::PermissionDenied if error.reason == Some(Reason::RoleTooLow) => {
                 error.hint("an administrator can change that:  ctl user role NAME ROLE")
             }
             Code::Unauthenticated => {
-                error.hint("the context's certificate was refused; an administrator makes another:  ctl user rekey NAME --out DIR")
+                error.hint("the context's certificate was refused; an administrator can issue a new one:  ctl user rekey NAME --out DIR")
             }
-            Code::Unknown => error.hint("whether it was done is not known: look before you repeat it"),
+            Code::Unknown => error.hint("the result is unknown; check before you retry"),
             _ => error,
         }
     }

@@ -20,7 +20,7 @@ pub fn when(text: &str) -> Result<u64, String> {
 /// # Errors
 /// With the notations there are.
 pub fn parse(text: &str, now_ns: u64) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is no moment; {NOTATION}");
+    let wrong = || format!("{text:?} is not a time; {NOTATION}");
     let since_epoch = |moment: Timestamp| u64::try_from(moment.as_nanosecond()).map_err(|_| wrong());
     if let Some(seconds) = seconds(text) {
         return seconds.ok_or_else(wrong);

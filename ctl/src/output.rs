@@ -122,7 +122,7 @@ pub fn misread(error: &clap::Error) {
     let (mut stderr, text) = (std::io::stderr(), error.render());
     let text = if is_coloured(&stderr) { text.ansi().to_string() } else { text.to_string() };
     // What the standard library says of a number.
-    let text = text.replace("invalid digit found in string", "it is no whole number");
+    let text = text.replace("invalid digit found in string", "expected a whole number");
     let _ = write!(stderr, "{text}");
 }
 

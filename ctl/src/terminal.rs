@@ -22,7 +22,7 @@ pub fn needed_for(typing: bool) -> Result<(), CommandError> {
         return Ok(());
     }
     // Docker's words first: scripts look for them.
-    Err(CommandError::new(Kind::Usage, "the input device is not a TTY: standard input is no terminal")
+    Err(CommandError::new(Kind::Usage, "the input device is not a TTY: standard input is not a terminal")
         .hint("leave out --tty (-t) to send it a file or a pipe, or --interactive (-i) to send it nothing"))
 }
 
@@ -32,8 +32,8 @@ pub fn needed_for(typing: bool) -> Result<(), CommandError> {
 /// When there is nobody to ask.
 pub fn confirm(question: &str) -> Result<bool, CommandError> {
     if !stdin_is_terminal() {
-        return Err(CommandError::new(Kind::Usage, "standard input is no terminal, so nobody can be asked")
-            .hint("say --force (-f) to do it without asking"));
+        return Err(CommandError::new(Kind::Usage, "cannot prompt: standard input is not a terminal")
+            .hint("use --force (-f) to skip the confirmation"));
     }
     let mut stderr = std::io::stderr();
     // Without a question there is no answer either.
@@ -77,7 +77,7 @@ fn prompt(question: &str) -> Result<(), CommandError> {
 }
 
 fn nobody() -> CommandError {
-    CommandError::new(Kind::Usage, "standard input is no terminal, so nobody can be asked")
+    CommandError::new(Kind::Usage, "cannot prompt: standard input is not a terminal")
         .hint("give --username, and the password on standard input with --password-stdin")
 }
 

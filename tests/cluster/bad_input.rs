@@ -55,7 +55,7 @@ fn a_service_that_cannot_be_is_refused_and_leaves_nothing() {
     refused(&dev, &create(&["localhost:5000/none:1"]), 7, &["localhost:5000/none:1", "not found"]);
     refused(&dev, &create(&["localhost:5999/none:1"]), 7, &["localhost:5999", "refused"]);
     let ends = ["localhost:5000/busybox:1", "sh", "-c", "echo my last words"];
-    refused(&dev, &create(&ends), 7, &["exit code 0", "bad.1 | my last words", "replicated-job"]);
+    refused(&dev, &create(&ends), 7, &["exited with code 0", "bad.1 | my last words", "replicated-job"]);
     let ends = ["--restart-condition", "none", "localhost:5000/busybox:1", "sh", "-c", "exit 3"];
     refused(&dev, &create(&ends), 7, &["code 3"]);
     refused(&dev, &["service", "scale", "none=3"], 3, &["none"]);

@@ -144,7 +144,7 @@ fn all_tasks_run_one_digest_and_credentials_go_where_a_task_is() {
         programs::output(&mut dev::ctl(&first, dir.path(), &["service", "update", "--image", &name, "app"]));
     let said = programs::said(&update);
     assert!(
-        update.status.success() && said.contains(&format!("stays with {}", newer.as_str().unwrap_or("?"))),
+        update.status.success() && said.contains(&format!("keeps using {}", newer.as_str().unwrap_or("?"))),
         "{said}"
     );
 

@@ -179,7 +179,7 @@ fn archives_go_from_host_to_host_by_files_and_by_pipes() {
     let mut terminal = Command::new("script");
     terminal.args(["-qec", &words.join(" "), "/dev/null"]).stdin(Stdio::null());
     let said = programs::said(&programs::output(&mut terminal));
-    assert!(said.contains("does not go to a terminal"), "{line}: {said}");
+    assert!(said.contains("refusing to write an archive to a terminal"), "{line}: {said}");
     let piped = script.stdout(Stdio::piped()).output().expect("ctl starts");
     assert!(piped.status.success());
     drop(one);

@@ -272,9 +272,9 @@ fn habits_from_docker_work() {
         (&["run", "--network", "lan", image][..], "no network \"lan\""),
         (&["run", "--pid", "other", image], "pid: \"other\" is not one of private, host and container:NAME"),
         (&["run", "--log-driver", "disk", image], "log driver: there is no \"disk\""),
-        (&["container", "stop", "-t", "soon", "web"], "\"soon\" is no number of seconds"),
-        (&["ps", "-n", "few"], "\"few\" is no number of containers"),
-        (&["run", "--health-retries", "few", image], "it is no whole number"),
+        (&["container", "stop", "-t", "soon", "web"], "\"soon\" is not a number of seconds"),
+        (&["ps", "-n", "few"], "\"few\" is not a number of containers"),
+        (&["run", "--health-retries", "few", image], "expected a whole number"),
         (&["run", "--tmpfs", "/x:size=much", image], "size=64m"),
     ] {
         let (_, said) = solo.refused(line);

@@ -157,7 +157,7 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     });
     works(&group, "one controller leads");
     if generation_before() < controller_core::GENERATION {
-        use_the_newest(&group, first, Err("is of an earlier version"));
+        use_the_newest(&group, first, Err("an earlier version"));
     }
 
     programs::take("controller", None);

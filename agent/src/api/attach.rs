@@ -61,7 +61,7 @@ pub(super) async fn attach(
 ) -> Result<Answers<v1::AttachContainerResponse>, Status> {
     let open = match requests.message().await? {
         Some(v1::AttachContainerRequest { message: Some(Message::Open(open)) }) => open,
-        _ => return Err(error::invalid_field("open", "the first message names the container")),
+        _ => return Err(error::invalid_field("open", "the first message must name the container")),
     };
     let container = api.engine.inspect(&open.container).map_err(|fault| error::engine(&fault))?;
     reach.check(&api.engine, &container.id, false)?;
@@ -109,7 +109,7 @@ pub(super) async fn attach(
 pub(super) async fn output_down<T>(from: ReadHalf<Attachment>, raw: bool, output: &Output<T>) {
     let result = if raw { copy_raw(from, output).await } else { copy_frames(from, output).await };
     if let Err(fault) = result {
-        let status = Status::internal(format!("the container's output broke off: {fault}"));
+        let status = Status::internal(format!("the container's output was interrupted: {fault}"));
         let _ = output.to.send(Err(status)).await;
     }
 }

@@ -37,8 +37,9 @@ fn check_is_no_task(container: &Container, verb: &str, instead: &str) -> Result<
 fn signal_of(name: &str, number: i32) -> Result<i32, Status> {
     if !name.is_empty() {
         return signal::parse(name).ok_or_else(|| {
-            let rule =
-                format!("{name:?} is no signal: a name such as TERM or SIGRTMIN+3, or 1 to {SIGNAL_MAX}");
+            let rule = format!(
+                "{name:?} is not a signal: expected a name such as TERM or SIGRTMIN+3, or 1 to {SIGNAL_MAX}"
+            );
             error::invalid_field("signal", rule)
         });
     }
@@ -82,7 +83,7 @@ pub(super) async fn restart(
 ) -> Result<v1::RestartContainerResponse, Status> {
     let options = stop_options(&request.signal, request.grace_seconds, request.wait_forever)?;
     let container = find(api, &request.container)?;
-    check_is_no_task(&container, "restarted", "stop it, and another takes its place")?;
+    check_is_no_task(&container, "restarted", "stop it instead, and the service replaces it")?;
     let restarted = api.engine.restart(&container.id, options, telemetry::context(""));
     restarted.await.map_err(|fault| error::engine(&fault))?;
     Ok(v1::RestartContainerResponse {})
@@ -109,7 +110,7 @@ pub(super) async fn rename(
     request: &v1::RenameContainerRequest,
 ) -> Result<v1::RenameContainerResponse, Status> {
     let container = find(api, &request.container)?;
-    check_is_no_task(&container, "renamed", "its name tells service, slot and task")?;
+    check_is_no_task(&container, "renamed", "its name identifies the service, slot and task")?;
     api.engine.rename(&container.id, &request.name).await.map_err(|fault| error::engine(&fault))?;
     Ok(v1::RenameContainerResponse {})
 }
@@ -150,7 +151,7 @@ pub(super) async fn remove(
         check_is_no_task(
             &container,
             "removed",
-            "change the service, or force it and another takes its place",
+            "scale or remove the service, or use --force and the service replaces it",
         )?;
     }
     let removed = if request.volumes {

@@ -106,7 +106,9 @@ async fn session(
             let attachment = api.engine.exec_attach(&id).await.map_err(|fault| error::engine(&fault))?;
             (id, attachment)
         }
-        _ => return Err(error::invalid_field("start", "the first message says what to run or attach to")),
+        _ => {
+            return Err(error::invalid_field("start", "the first message must say what to run or attach to"));
+        }
     };
     let (to, stream) = mpsc::channel(STREAM_QUEUE);
     let started = v1::ExecStarted { id: id.clone(), terminal: attachment.raw };

@@ -23,13 +23,13 @@ impl Filters {
         if given.len() > MOST {
             return Err(error::invalid_field(
                 "filters",
-                format!("{} are given, at most {MOST}", given.len()),
+                format!("{} were given, the limit is {MOST}", given.len()),
             ));
         }
         let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for filter in given {
             if !known.contains(&filter.key.as_str()) {
-                let rule = format!("there is no filter {:?}; there are {}", filter.key, known.join(", "));
+                let rule = format!("unknown filter {:?}; expected {}", filter.key, known.join(", "));
                 return Err(error::invalid_field("filter", rule));
             }
             values.entry(filter.key).or_default().push(filter.value);
@@ -41,7 +41,7 @@ impl Filters {
     pub(super) fn check(&self, key: &str, known: &[&str]) -> Result<(), Status> {
         match self.values(key).iter().find(|value| !known.contains(&value.as_str())) {
             Some(value) => {
-                let rule = format!("there is no {key} {value:?}; there are {}", known.join(", "));
+                let rule = format!("unknown {key} {value:?}; expected {}", known.join(", "));
                 Err(error::invalid_field("filter", rule))
             }
             None => Ok(()),

@@ -26,7 +26,7 @@ const KEYS: [&str; 7] = ["before", "dangling", "label", "label!", "reference", "
 /// A reference to one tag, or with `all` to a repository, whose every tag is meant.
 pub(super) fn reference_or_repository(text: &str, all: bool) -> Result<Reference, Status> {
     if all && !Reference::is_repository(text) {
-        return Err(error::invalid_field("image", "it names a tag or a digest, but all tags are asked for"));
+        return Err(error::invalid_field("image", "a tag or digest cannot be combined with --all-tags"));
     }
     reference(text)
 }
@@ -165,11 +165,10 @@ fn filter(filters: Vec<v1::Filter>) -> Result<ImageFilter, Status> {
         [] => None,
         [value] if value == "true" || value == "1" => Some(true),
         [value] if value == "false" || value == "0" => Some(false),
-        _ => return Err(wrong("dangling", "it is true or false")),
+        _ => return Err(wrong("dangling", "expected true or false")),
     };
     let until = filters.values("until").last().map(|text| text.parse::<u64>());
-    let until_ms =
-        until.transpose().map_err(|_| wrong("until", "it is a moment in milliseconds since 1970"))?;
+    let until_ms = until.transpose().map_err(|_| wrong("until", "expected a Unix time in milliseconds"))?;
     Ok(ImageFilter {
         dangling,
         references: filters.values("reference").to_vec(),

@@ -14,7 +14,7 @@ use crate::session::host;
 /// How a container is confined that asks for nothing else, whatever its host.
 const CONFINEMENT: [&str; 4] = [
     "14 capabilities, none inheritable or ambient",
-    "Docker's list of system calls",
+    "Docker's default seccomp profile",
     "private pid, network, ipc, host name and cgroup namespaces",
     "hidden and read-only paths below /proc and /sys",
 ];
@@ -22,11 +22,11 @@ const CONFINEMENT: [&str; 4] = [
 /// The same in words, with what follows from this host and its settings.
 fn confinement(host: &Host, no_new_privileges: bool) -> Vec<String> {
     let users = match host.has_own_users() {
-        true => "user namespace of its own, with 65,536 ids that nobody else has",
-        false => "the host's users, as this kernel maps no ids of layers",
+        true => "private user namespace with 65,536 exclusive ids",
+        false => "the host's user namespace, because this kernel has no idmapped mounts for layers",
     };
     let privileges = match no_new_privileges {
-        true => "no new privileges: sudo and its like need --security-opt no-new-privileges=false",
+        true => "no new privileges: setuid programs such as sudo need --security-opt no-new-privileges=false",
         false => "programs such as sudo may gain privileges (--no-new-privileges=false)",
     };
     let processes = format!("at most {} processes and threads", agent_engine::host::pids_limit());
@@ -39,7 +39,7 @@ pub(super) async fn get(api: &Api) -> Result<v1::GetInfoResponse, Status> {
     let config = engine.config().clone();
     let directories = config.cdi_dirs.clone();
     let data_dir = config.data_dir.clone();
-    let failed = |_| Status::internal("the host could not be looked at");
+    let failed = |_| Status::internal("cannot inspect the host");
     let (cdi, disk) =
         tokio::task::spawn_blocking(move || (Registry::read(&directories), Host::disk(&data_dir)))
             .await

@@ -50,16 +50,16 @@ fn select(
     let wrong =
         |key: &str, value: &str, rule: &str| error::invalid_field("filter", format!("{key}={value}: {rule}"));
     if let Some(state) = filters.values("status").iter().find(|state| !STATES.contains(&state.as_str())) {
-        return Err(wrong("status", state, &format!("it is one of {}", STATES.join(", "))));
+        return Err(wrong("status", state, &format!("expected one of {}", STATES.join(", "))));
     }
     let mut codes: Vec<i32> = Vec::new();
     for text in filters.values("exited") {
-        codes.push(text.parse().map_err(|_| wrong("exited", text, "it is an exit code"))?);
+        codes.push(text.parse().map_err(|_| wrong("exited", text, "expected an exit code"))?);
     }
     let mut ports = Vec::new();
     for text in filters.values("publish") {
         let port = ports_of(text);
-        ports.push(port.ok_or_else(|| wrong("publish", text, "it is PORT[-PORT][/tcp|/udp|/sctp]"))?);
+        ports.push(port.ok_or_else(|| wrong("publish", text, "expected PORT[-PORT][/tcp|/udp|/sctp]"))?);
     }
     let before = bound(filters, "before", &containers)?;
     let since = bound(filters, "since", &containers)?;

@@ -134,10 +134,10 @@ fn prune_filter(given: Vec<v1::Filter>) -> Result<PruneFilter, Status> {
             "label!" => filter.without_labels.push(value),
             "until" => {
                 let until = value.parse();
-                filter.until_ms = Some(until.map_err(|_| error::invalid_field("until", "it is no time"))?);
+                filter.until_ms = Some(until.map_err(|_| error::invalid_field("until", "expected a time"))?);
             }
             other => {
-                let rule = format!("there is no filter {other:?} here; there are until, label and label!");
+                let rule = format!("unknown filter {other:?}; expected until, label or label!");
                 return Err(error::invalid_field("filter", rule));
             }
         }

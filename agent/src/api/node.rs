@@ -29,6 +29,6 @@ fn count(number: usize) -> u32 {
 }
 
 pub(super) fn shutdown(api: &Api, request: v1::ShutdownRequest) -> v1::ShutdownResponse {
-    api.shutdown.request("asked to over its API", request.stop_containers);
+    api.shutdown.request("shutdown requested through the API", request.stop_containers);
     v1::ShutdownResponse {}
 }

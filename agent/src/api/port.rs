@@ -40,7 +40,7 @@ async fn connect(
     mut requests: Streaming<v1::ConnectPortRequest>,
 ) -> Result<Answers<v1::ConnectPortResponse>, Status> {
     let Some(v1::ConnectPortRequest { message: Some(Up::Open(target)) }) = requests.message().await? else {
-        return Err(error::invalid_field("open", "the first message names the port"));
+        return Err(error::invalid_field("open", "the first message must name the port"));
     };
     let container = api.engine.inspect(&target.container).map_err(|fault| error::engine(&fault))?;
     let connection = reach(&container, &target).await?;
@@ -59,7 +59,7 @@ async fn connect(
 async fn reach(container: &Container, target: &v1::PortTarget) -> Result<TcpStream, Status> {
     let name = &container.name;
     let Some(address) = container.address.filter(|_| container.state.is_alive()) else {
-        let text = format!("container {name} does not run, or has no network of its own");
+        let text = format!("container {name} is not running, or has no network of its own");
         return Err(Status::failed_precondition(text));
     };
     let port = match u16::try_from(target.port) {

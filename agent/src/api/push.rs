@@ -38,7 +38,7 @@ impl Registries for Api {
             if named.is_err() || named.is_ok_and(|named| named.domain() != auth.registry) {
                 return Err(error::invalid_field(
                     "auth.registry",
-                    format!("{:?} is no registry", auth.registry),
+                    format!("{:?} is not a registry", auth.registry),
                 ));
             }
             let images = self.engine.images();

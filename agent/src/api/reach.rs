@@ -32,8 +32,8 @@ impl Reach {
             return Ok(());
         }
         Err(Status::permission_denied(format!(
-            "container {} has files, devices, namespaces or privileges of its host, which are for administrators, and for \
-             whom they allow it: ctl user allow NAME exec",
+            "container {} has access to files, devices, namespaces or privileges of its host, so only \
+             administrators may enter it; they can allow others: ctl user allow NAME exec",
             found.name
         )))
     }

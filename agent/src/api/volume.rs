@@ -66,7 +66,7 @@ impl Volumes for Api {
 
 async fn create(api: &Api, request: v1::CreateVolumeRequest) -> Result<v1::CreateVolumeResponse, Status> {
     if !matches!(request.driver.as_str(), "" | "local") {
-        let rule = format!("there is no driver {:?}, the only one is local", request.driver);
+        let rule = format!("unknown driver {:?}; only local is supported", request.driver);
         return Err(error::invalid_field("driver", rule));
     }
     let config = VolumeConfig {

@@ -18,7 +18,7 @@ impl FromStr for Stock {
         let (kind, units) = text
             .split_once('=')
             .filter(|(kind, units)| is_kind(kind) && units.split(',').all(|unit| !unit.is_empty()))
-            .ok_or("write it as KIND=NUMBER or KIND=NAME,NAME, for instance gpu=/dev/card0,/dev/card1")?;
+            .ok_or("expected KIND=NUMBER or KIND=NAME,NAME, for instance gpu=/dev/card0,/dev/card1")?;
         let kind = kind.to_owned();
         Ok(Self(match units.parse() {
             Ok(count) => GenericResource { kind, count, names: Vec::new() },

@@ -21,8 +21,8 @@ pub enum Loss {
 impl fmt::Display for Loss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Expired => "this node was away for longer than its certificate lives",
-            Self::Refused => "there is another cluster at the address of its controllers",
+            Self::Expired => "this node's certificate expired while it was offline",
+            Self::Refused => "a different cluster answers at its controllers' address",
             Self::Removed => "this node was removed from its cluster",
         })
     }
@@ -44,8 +44,8 @@ pub struct Again {
 pub enum AgainError {
     /// There is no token that it may use.
     #[error(
-        "{0}: to join again, it needs --join and a new token of `ctl cluster token` (--token, or ROADSTEAD_JOIN_TOKEN in \
-         /etc/roadstead/agent.conf), and a restart of the agent"
+        "{0}: to join again, it needs --join and a new token from `ctl cluster token` (--token, or \
+         ROADSTEAD_JOIN_TOKEN in /etc/roadstead/agent.conf), and a restart of the agent"
     )]
     NoToken(Loss),
     /// It has one, which did not help.

@@ -15,7 +15,7 @@ use sha2::{Digest, Sha256};
 
 /// The server showed no root with the hash of the token.
 #[derive(Debug, thiserror::Error)]
-#[error("it is another cluster than the token's: no certificate it shows has the token's hash")]
+#[error("this is not the cluster that issued the token (certificate hash differs)")]
 pub struct WrongRoot;
 
 /// A verifier that trusts one root, of which it only knows the hash.

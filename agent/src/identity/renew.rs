@@ -158,7 +158,7 @@ pub async fn follow_controllers(
         }
         let knowing = Identity { controllers, ..Identity::clone(&known) };
         if let Err(error) = store.save(&knowing) {
-            warn!(%error, "the addresses of the controllers are not kept");
+            warn!(%error, "cannot save the controllers' addresses");
         }
         identity.send_replace(Arc::new(knowing));
     }

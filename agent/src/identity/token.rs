@@ -39,10 +39,10 @@ pub enum TokenError {
     #[error("a join token begins with RDST1-; get one with `ctl cluster token`")]
     Prefix,
     /// The part that pins the root certificate.
-    #[error("the token's hash is not 64 hexadecimal digits; copy the token whole")]
+    #[error("the token's hash is not 64 hexadecimal digits; copy the whole token")]
     Hash,
     /// The part that only the cluster knows.
-    #[error("the token's secret is missing or has unusual characters; copy the token whole")]
+    #[error("the token's secret is missing or has unusual characters; copy the whole token")]
     Secret,
 }
 

@@ -57,7 +57,7 @@ fn given(runtime: &Runtime, arguments: &Executing) -> Result<Process, OciError> 
         process.set_no_new_privileges(Some(true));
     }
     if let Some(user) = &arguments.user {
-        let wrong = || OciError::Usage(format!("--user {user}: write numbers, UID or UID:GID"));
+        let wrong = || OciError::Usage(format!("--user {user}: expected a numeric UID or UID:GID"));
         let (uid, gid) = user.split_once(':').unwrap_or((user, "0"));
         let (uid, gid) = (uid.parse().map_err(|_| wrong())?, gid.parse().map_err(|_| wrong())?);
         process.user_mut().set_uid(uid).set_gid(gid);

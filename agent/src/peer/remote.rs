@@ -52,7 +52,7 @@ impl Remote {
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let member = leaf.and_then(|leaf| server::member(leaf, &identity.cluster_id));
         if member != Some(("node".to_owned(), self.node.node_id.clone())) {
-            return Err(format!("another one answers at {}", self.node.address));
+            return Err(format!("a different node answers at {}", self.node.address));
         }
         tls::bulk_channel(stream).await.map_err(|error| format!("HTTP/2: {error}"))
     }

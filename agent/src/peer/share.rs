@@ -99,7 +99,9 @@ impl Peer for Share {
 
 fn status(fault: &PeerFault) -> Status {
     match fault {
-        PeerFault::Busy => Status::resource_exhausted("this node sends as much as it may"),
+        PeerFault::Busy => {
+            Status::resource_exhausted("this node has reached its limit of concurrent layer transfers")
+        }
         PeerFault::Absent => Status::not_found("this node does not have the layer"),
         PeerFault::Failed(reason) => Status::internal(reason.clone()),
     }

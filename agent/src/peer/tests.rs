@@ -78,7 +78,7 @@ async fn only_nodes_are_answered_and_only_the_node_that_is_meant_is_asked() {
         other => panic!("{other:?}"),
     };
     refused(ask("controller", "n1", &address).await, "only nodes");
-    refused(ask("node", "n3", &address).await, "another one answers");
+    refused(ask("node", "n3", &address).await, "a different node answers");
     refused(ask("node", "n1", "127.0.0.1:1").await, "cannot reach it");
     stop.cancel();
 }

@@ -39,13 +39,13 @@ pub(super) enum SessionError {
     Transport(#[from] tonic::transport::Error),
     #[error("{}", .0.message())]
     Status(#[from] tonic::Status),
-    #[error("the controller said nothing for {} s", PATIENCE.as_secs())]
+    #[error("timed out: no message from the controller for {} s", PATIENCE.as_secs())]
     Silence,
     #[error("the controller broke the protocol: {0}")]
     Protocol(&'static str),
     #[error("this node has a certificate of the cluster's new root")]
     OtherRoots,
-    #[error("the controller is to know how full this node's disk is")]
+    #[error("reconnecting to report this node's disk usage")]
     Disk,
     #[error(transparent)]
     Chain(#[from] ChainError),
@@ -118,7 +118,7 @@ async fn disk_changes(session: &Session, known: u32) {
 async fn welcome(down: &mut Streaming<SessionResponse>) -> Result<Welcome, SessionError> {
     match within(down.message()).await??.and_then(|response| response.message) {
         Some(Down::Welcome(welcome)) if welcome.heartbeat_ms > 0 => Ok(welcome),
-        _ => Err(SessionError::Protocol("its first message is not a Welcome with a heartbeat time")),
+        _ => Err(SessionError::Protocol("its first message is not a Welcome with a heartbeat interval")),
     }
 }
 
@@ -150,7 +150,7 @@ async fn converse(
                     }
                     session.duties.tasks.assign(set.apply(assignments)?).await;
                 }
-                Some(_) => return Err(SessionError::Protocol("a message that is no Assignments")),
+                Some(_) => return Err(SessionError::Protocol("expected an Assignments message")),
                 None => return Ok(()),
             },
             _ = beat.tick() => {

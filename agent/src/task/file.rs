@@ -29,9 +29,9 @@ pub(super) fn all(task: &TaskAssignment, names: &Names, env: &[String]) -> Resul
         let content = match &file.template {
             None => file.value.clone().unwrap_or_default().data,
             Some(template) => String::from_utf8(template.data.clone())
-                .map_err(|_| "it is no text".to_owned())
+                .map_err(|_| "it is not UTF-8 text".to_owned())
                 .and_then(|text| Template::of_file(&text)?.fill(&names.tree(), &find))
-                .map_err(|why| format!("{} {} cannot be filled in: {why}", word(wanted), wanted.source))?
+                .map_err(|why| format!("{} {} cannot be rendered: {why}", word(wanted), wanted.source))?
                 .into_bytes(),
         };
         Ok(MemoryFile { path: file.path.clone(), uid: file.uid, gid: file.gid, mode: file.mode, content })
@@ -55,7 +55,7 @@ fn text(pairs: &[(&ServiceFile, &AssignedFile)], kind: &str, asked: &str) -> Res
         return Err(format!("the service has no {kind} {asked}; it has {known}"));
     };
     let value = file.value.as_ref().or(file.template.as_ref()).cloned().unwrap_or_default();
-    String::from_utf8(value.data).map_err(|_| format!("{kind} {asked} is no text"))
+    String::from_utf8(value.data).map_err(|_| format!("{kind} {asked} is not UTF-8 text"))
 }
 
 fn word(file: &ServiceFile) -> &'static str {
@@ -118,9 +118,9 @@ mod tests {
         for (template, said) in [
             (
                 "{{secret \"k\"}}",
-                "config app.conf cannot be filled in: the service has no secret k; it has key",
+                "config app.conf cannot be rendered: the service has no secret k; it has key",
             ),
-            ("{{.Task.Name.First}}", "config app.conf cannot be filled in: there is no .Task.Name.First"),
+            ("{{.Task.Name.First}}", "config app.conf cannot be rendered: there is no .Task.Name.First"),
         ] {
             assert_eq!(filled(template), Err(said.to_owned()));
         }

@@ -214,7 +214,7 @@ impl<W: World> Supervisor<W> {
             match machine::step(&Task { state: entry.state() }, desired, &observed, now_ms()) {
                 Action::Wait => return,
                 Action::Forget => {
-                    debug!(task = id, "nothing is left of the task");
+                    debug!(task = id, "the task is cleaned up");
                     self.entries.remove(id);
                     self.reports.drop_task(id);
                     return;

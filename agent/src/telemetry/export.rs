@@ -31,7 +31,7 @@ impl Export for Audible {
         if let Err(error) = &result
             && !self.said.swap(true, Ordering::Relaxed)
         {
-            tracing::warn!(%error, "traces do not reach the collector; this is said only once");
+            tracing::warn!(%error, "cannot send traces to the collector; further failures are not logged");
         }
         result
     }

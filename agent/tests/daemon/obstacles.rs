@@ -62,7 +62,7 @@ fn a_docker_socket_that_belongs_to_somebody_is_named() {
         assert!(!home.path().join("run/keeper.sock").exists());
         said
     };
-    one_line(&refused_with(&path), &["theirs.sock", "another program answers there"]);
+    one_line(&refused_with(&path), &["theirs.sock", "another program is listening on it"]);
     theirs.set_nonblocking(true).unwrap();
     assert!(theirs.accept().is_ok(), "it is still theirs");
     one_line(&refused_with(&home.path().join("nowhere/docker.sock")), &["nowhere", "No such file"]);

@@ -193,7 +193,7 @@ impl<'a> Change<'a> {
     fn reason(&self, task: &Task) -> Convergence {
         let reason = match (task.error.is_empty(), task.exit_code) {
             (true, Some(0)) => {
-                let reason = "its program ends by itself with exit code 0, and a service is to go on running";
+                let reason = "its program exited with code 0, but a service is expected to keep running";
                 return Convergence::Failed { reason: reason.to_owned(), ends: true };
             }
             (false, _) => task.error.clone(),

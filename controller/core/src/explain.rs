@@ -106,13 +106,13 @@ pub fn explain(state: &State, id: &ServiceId, now: Timestamp) -> Option<Explanat
 
 fn leaving_text(state: &State, task: &Task) -> String {
     let name = task.node.and_then(|id| state.node(&id)).map_or("its node", |node| &node.name);
-    format!("runs on {name}, which it is to leave; it stays until another one can take over")
+    format!("must move off {name}; it keeps running there until a replacement can take over")
 }
 
 /// All nodes were down, or they still are.
 fn awaited_text(state: &State, task: &Task) -> String {
     let name = task.node.and_then(|id| state.node(&id)).map_or("its node", |node| &node.name);
-    format!("is on {name}, which is down; it is waited for until others have been up for a minute")
+    format!("is on {name}, which is down; it is rescheduled once the other nodes have been up for a minute")
 }
 
 /// What a slot waits for; `None` when it has what it is to have.
@@ -128,10 +128,10 @@ fn slot_text(service: &Service, tasks: &[&Task], now: Timestamp) -> Option<Strin
         return None;
     }
     if service.waits && live.is_empty() {
-        return Some("waits for the time of its schedule".into());
+        return Some("waits for its next scheduled run".into());
     }
     let Some(task) = newest(&live).or_else(|| newest(tasks)) else {
-        return Some("its task is not made yet".into());
+        return Some("its task has not been created yet".into());
     };
     let said = if task.error.is_empty() { &task.message } else { &task.error };
     let said = if said.is_empty() { String::new() } else { format!(": {said}") };
@@ -141,8 +141,8 @@ fn slot_text(service: &Service, tasks: &[&Task], now: Timestamp) -> Option<Strin
     match restart::due(service, &task) {
         Some(due) => {
             let wait = due.since(now).as_secs_f64();
-            Some(format!("{}{said}; its next task comes in {wait:.0} s", task.state))
+            Some(format!("{}{said}; next restart in {wait:.0} s", task.state))
         }
-        None => Some(format!("{}{said}; the restart policy allows no further task", task.state)),
+        None => Some(format!("{}{said}; the restart policy allows no more restarts", task.state)),
     }
 }

@@ -13,7 +13,7 @@ pub const ID_LENGTH: usize = 25;
 
 /// A text that is not an id.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("an id has {ID_LENGTH} characters of a-z and 0-9, this one has another form")]
+#[error("invalid id: expected {ID_LENGTH} characters of a-z and 0-9")]
 pub struct IdError;
 
 fn parse(text: &str) -> Result<[u8; ID_LENGTH], IdError> {

@@ -32,7 +32,7 @@ pub enum Refusal {
     },
     /// Another network has addresses of the range.
     #[error(
-        "{range} overlaps with {taken} of network {network}: choose another range, or leave it to the cluster"
+        "{range} overlaps with {taken} of network {network}: choose another range, or omit --subnet to get a free one"
     )]
     RangeTaken {
         /// What was asked for.
@@ -50,13 +50,15 @@ pub enum Refusal {
         pools: Vec<Subnet>,
     },
     /// Only tasks of services are on the network.
-    #[error("network {network} is for services alone: create it with --attachable to put containers on it")]
+    #[error(
+        "network {network} is not attachable: create it with --attachable to connect standalone containers"
+    )]
     NotAttachable {
         /// Its name.
         network: String,
     },
     /// Somebody else has the address, or it is none of the network's.
-    #[error("{address} is not free on network {network}")]
+    #[error("{address} is not available on network {network}")]
     AddressTaken {
         /// What was asked for.
         address: IpAddr,
@@ -70,7 +72,7 @@ pub enum Refusal {
         network: String,
     },
     /// Something needs the object.
-    #[error("{object} is used by {}: remove them first, or take them off it", by.join(", "))]
+    #[error("{object} is used by {}: remove or update them first", by.join(", "))]
     InUse {
         /// `network backend`.
         object: String,
@@ -78,7 +80,7 @@ pub enum Refusal {
         by: Vec<String>,
     },
     /// The cluster cannot be without the object.
-    #[error("{object} is always there")]
+    #[error("{object} is built in and cannot be removed")]
     AlwaysThere {
         /// `network ingress`.
         object: String,
@@ -92,7 +94,9 @@ pub enum Refusal {
         wished: String,
     },
     /// The service has no such revision any more, or never had.
-    #[error("service {service} has no {revision} to return to: see what is kept with ctl service revisions")]
+    #[error(
+        "service {service} has no {revision} to roll back to: list its revisions with ctl service revisions"
+    )]
     NoRevision {
         /// Its name.
         service: String,
@@ -100,13 +104,15 @@ pub enum Refusal {
         revision: String,
     },
     /// What runs on the node would be lost.
-    #[error("node {name} is up: drain it and stop its agent first, or say  ctl node rm --force {name}")]
+    #[error("node {name} is up: drain it and stop its agent first, or run  ctl node rm --force {name}")]
     NodeUp {
         /// Its name.
         name: String,
     },
     /// The object was written since it was read.
-    #[error("{object} has changed: version {read} was read, it is {have} now; read it again")]
+    #[error(
+        "{object} has changed: version {read} is stale, the current one is {have}; read it again and retry"
+    )]
     Stale {
         /// `service web`.
         object: String,
@@ -143,15 +149,15 @@ pub enum Refusal {
     },
     /// A controller would have to stop if this were written down.
     #[error(
-        "controller {controller} is of an earlier version that does not know this, or has not started yet: upgrade all \
-         controllers first (`ctl controller ls`)"
+        "controller {controller} runs an earlier version that does not support this, or has not started \
+         yet: upgrade all controllers first (`ctl controller ls`)"
     )]
     Behind {
         /// Its name.
         controller: String,
     },
     /// One after the other.
-    #[error("the root certificate is being replaced already; a node or controller has yet to follow")]
+    #[error("a root certificate rotation is already in progress; `ctl cluster root` shows what it waits for")]
     RootChanging,
     /// The join token is not known (any more).
     #[error("the join token is unknown or has expired")]
@@ -163,6 +169,6 @@ pub enum Refusal {
         node: NodeId,
     },
     /// Another plan was carried out first.
-    #[error("the plan builds on another state")]
+    #[error("the plan is stale: the cluster state has changed")]
     PlanOutdated,
 }

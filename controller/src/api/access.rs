@@ -30,8 +30,8 @@ pub(super) fn check_spec(
     }
     let (name, service, all) = (&user.name, &wanted.name, refused.join(" "));
     Err(ApiError::Denied(format!(
-        "user {name} may not use {all} in service {service}, which reaches beyond its own containers; \
-         an administrator can allow it: ctl user allow {name} {all}"
+        "user {name} may not use {all} in service {service}, because it gives access beyond the \
+         service's containers; an administrator can allow it: ctl user allow {name} {all}"
     )))
 }
 

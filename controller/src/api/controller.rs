@@ -159,7 +159,7 @@ fn spare(context: &Context, number: u64) -> Result<(), Status> {
         return Ok(());
     }
     Err(Status::failed_precondition(format!(
-        "without controller {number} too few of the others answer to decide anything: bring them back, remove those \
-         that are lost, or let others join first"
+        "without controller {number} the cluster would lose its quorum: first bring back the \
+         unreachable controllers, remove those that are lost, or add new ones"
     )))
 }

@@ -78,10 +78,10 @@ pub(super) async fn source(
 
 fn unresolved(image: &str, reason: &str, known: Option<&str>) -> String {
     let effect = match known {
-        Some(digest) => format!("the service stays with {digest}"),
-        None => "tasks get it by its name, and may come to run different versions".to_owned(),
+        Some(digest) => format!("the service keeps using {digest}"),
+        None => "each node pulls it by tag, so tasks may run different versions".to_owned(),
     };
-    format!("what {image} stands for could not be looked up: {reason}; {effect}")
+    format!("cannot resolve {image} to a digest: {reason}; {effect}")
 }
 
 /// Asks for the digest of an image, with these credentials or the node's own. `None`: there is none, and nothing to say
@@ -101,7 +101,7 @@ async fn resolve(
         return if is_digest(&digest) {
             Ok(Some(digest))
         } else {
-            Err("a node answered what is no digest".into())
+            Err("a node returned an invalid digest".into())
         };
     }
     // Whether an image is missing the tasks will say; and one node has nobody to differ from.
@@ -120,7 +120,7 @@ async fn ask(
     nodes: &[Arc<Node>],
     request: &v1::ResolveImageRequest,
 ) -> Result<v1::ResolveImageResponse, String> {
-    let mut why = "no node is ready that may run its tasks".to_owned();
+    let mut why = "no eligible node is ready".to_owned();
     for node in nodes.iter().take(NODES) {
         let mut client = match context.nodes.node(&Destination::of(node)) {
             Ok(client) => client,
@@ -132,7 +132,7 @@ async fn ask(
         match client.resolve_image(request.clone()).await {
             Ok(answer) => return Ok(answer.into_inner()),
             Err(status) => {
-                why = format!("node {} could not ask its registry: {}", node.name, status.message());
+                why = format!("node {} could not query the registry: {}", node.name, status.message());
             }
         }
     }

@@ -222,7 +222,7 @@ async fn planned(
             let (service, tasks) = misplaced(state.clone(), &name).await?;
             Command::MoveTasks { service, tasks, at }
         }
-        None => return Err(ApiError::Protocol("say which change is meant").into()),
+        None => return Err(ApiError::Protocol("change: must be given").into()),
     })
 }
 

@@ -100,7 +100,7 @@ impl Users for UsersApi {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
         let id = Some(caller.id()).filter(|user| *user != ADMIN).and_then(|user| user.parse().ok());
-        let why = "the certificate of the controllers' own bundle is renewed there, on their disk";
+        let why = "the built-in admin certificate cannot be renewed this way: the controllers renew it in their data directory";
         let id = id.ok_or_else(|| ApiError::Denied(why.to_owned()))?;
         let chain_der = certify(&self.context, &id, &request.csr_der, request.days)?;
         Ok(Response::new(v1::RenewUserResponse { chain_der }))
@@ -115,7 +115,7 @@ impl Users for UsersApi {
         let user = state.user_by_name(&user).ok_or_else(|| ApiError::unknown(&state, "user", &user))?;
         let mut reasons = Vec::new();
         if user.role < UserRole::Operator {
-            reasons.push(format!("the role {} only looks", user.role));
+            reasons.push(format!("the role {} is read-only", user.role));
         }
         if !user.may_change(&service) {
             reasons.push(format!("only services {} may be changed", user.services.join(", ")));

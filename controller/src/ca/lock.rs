@@ -115,7 +115,7 @@ impl Ca {
             return Err(CaError::Unopened);
         }
         self.export().replace(&self.0.dir, key.as_deref(), Some(cluster.lock_changes))?;
-        tracing::info!(locked = key.is_some(), "the cluster's keys on this disk follow the lock");
+        tracing::info!(locked = key.is_some(), "applied the autolock setting to the keys on this disk");
         self.lock_with(key);
         Ok(())
     }

@@ -16,10 +16,10 @@ const MAX_BYTES: usize = 32 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum EncodeError {
     /// It does not serialise.
-    #[error("the change cannot be written down: {0}")]
+    #[error("cannot encode the change: {0}")]
     Json(#[from] serde_json::Error),
     /// It is too large.
-    #[error("the change is {bytes} bytes large, the limit is {MAX_BYTES}")]
+    #[error("the change is {bytes} bytes, the limit is {MAX_BYTES}")]
     TooLarge {
         /// Its size.
         bytes: usize,
@@ -30,7 +30,7 @@ pub enum EncodeError {
 #[derive(Debug, thiserror::Error)]
 pub enum DecodeError {
     /// Written by a newer controller.
-    #[error("it is in format {found}, this controller understands {VERSION}; use the newer one")]
+    #[error("it is in format {found}, this controller understands {VERSION}; upgrade this controller")]
     Version {
         /// The entry's version.
         found: u8,

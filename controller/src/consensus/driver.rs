@@ -210,7 +210,11 @@ impl Consensus {
         };
         let (from, kind) = (message.from, message.get_msg_type());
         if message.to != self.raw.raft.id || self.was_removed(from) {
-            return tracing::debug!(from, to = message.to, "dropped a message of a stranger, or for one");
+            return tracing::debug!(
+                from,
+                to = message.to,
+                "dropped a message from or to an unknown controller"
+            );
         }
         if kind == MessageType::MsgHeartbeat && message.commit > self.raw.raft.raft_log.last_index() {
             return tracing::error!(

@@ -89,7 +89,7 @@ impl EngineLog {
         self.reserve.make_room();
         let written = match catch_unwind(AssertUnwindSafe(|| engine.write(batch, true))) {
             Ok(result) => result.map(drop).map_err(|error| LogError::write(&self.directory, error)),
-            Err(_) => Err(LogError::write(&self.directory, "fdatasync failed, the line above says how")),
+            Err(_) => Err(LogError::write(&self.directory, "fdatasync failed; see the previous log line")),
         };
         if written.is_err() {
             std::mem::forget(inner.engine.take());

@@ -121,8 +121,8 @@ pub struct Contents {
 pub enum LogError {
     /// Something that was written cannot be read back.
     #[error(
-        "the log is damaged: {}: {what}; nothing was changed. Restore the data directory from a backup; or move {} \
-         away: this controller then joins its group afresh, or, if it is the only one, begins with an empty state",
+        "the log is damaged: {}: {what}; nothing was changed. Restore the data directory from a backup; \
+         or move {} away: this controller then rejoins its cluster, or, if it is the only one, begins with an empty state",
         file.display(), directory.display()
     )]
     Damaged {
@@ -134,7 +134,7 @@ pub enum LogError {
         what: String,
     },
     /// The log was written by a version that this one does not understand.
-    #[error("{} was written in format {found}, this controller understands {understood}; use the newer one", file.display())]
+    #[error("{} was written in format {found}, this controller understands {understood}; upgrade this controller", file.display())]
     Format {
         /// The file.
         file: PathBuf,
@@ -144,7 +144,7 @@ pub enum LogError {
         understood: u8,
     },
     /// A write or its fsync failed. What is on disk is unknown now.
-    #[error("the log in {} could not be made durable: {why}; the controller ends, because it could not keep its word", path.display())]
+    #[error("cannot sync the log in {}: {why}; stopping, so that no confirmed write is lost", path.display())]
     Write {
         /// File or directory.
         path: PathBuf,

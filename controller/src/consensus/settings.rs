@@ -48,8 +48,8 @@ pub enum OpenError {
     Log(#[from] LogError),
     /// The log is that of another voter or group.
     #[error(
-        "the log belongs to the voters {found:?}, this controller is number {id}: it was removed from its cluster, or this \
-         is another one's data directory"
+        "the log belongs to the voters {found:?}, this controller is number {id}: it was removed from \
+         its cluster, or this data directory belongs to another controller"
     )]
     Foreign {
         /// This voter.

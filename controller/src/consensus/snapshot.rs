@@ -40,7 +40,7 @@ impl Default for SnapshotPolicy {
 pub enum SnapshotError {
     /// Written by a newer controller.
     #[error(
-        "the snapshot at entry {index} is in format {found}, this controller understands {VERSION}; use the newer one"
+        "the snapshot at entry {index} is in format {found}, this controller understands {VERSION}; upgrade this controller"
     )]
     Version {
         /// Which snapshot.
@@ -116,7 +116,7 @@ impl Snapshots {
         };
         match thread::Builder::new().name("snapshot".to_owned()).spawn(write) {
             Ok(_) => self.writing = Some(receiver),
-            Err(error) => tracing::warn!(%error, "no thread to write a snapshot; trying again later"),
+            Err(error) => tracing::warn!(%error, "cannot start a thread to write a snapshot; will retry"),
         }
     }
 
@@ -138,10 +138,12 @@ impl Snapshots {
             match outcome {
                 Ok(Ok(index)) => return index.saturating_sub(self.policy.keep),
                 Ok(Err(error)) => {
-                    tracing::warn!(%error, "no snapshot was written; the log stays until the next one");
+                    tracing::warn!(%error, "cannot write a snapshot; the log is not compacted until the next one");
                 }
                 Err(_) => {
-                    tracing::warn!("the thread that wrote a snapshot died; the log stays until the next one");
+                    tracing::warn!(
+                        "the thread that wrote a snapshot died; the log is not compacted until the next one"
+                    );
                 }
             }
         }

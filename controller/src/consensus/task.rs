@@ -56,7 +56,7 @@ pub enum RaftError {
         error: DecodeError,
     },
     /// The operating system gives no thread.
-    #[error("no thread for raft: {0}")]
+    #[error("cannot start the raft thread: {0}")]
     Thread(#[from] std::io::Error),
     /// A bug.
     #[error("the raft thread died, which is a bug: {0}")]
@@ -75,7 +75,7 @@ impl RaftThread {
     pub async fn failed(&mut self) -> RaftError {
         match (&mut self.ended).await {
             Ok(Err(error)) => error,
-            Ok(Ok(())) | Err(_) => RaftError::Panic("it ended unasked".to_owned()),
+            Ok(Ok(())) | Err(_) => RaftError::Panic("it exited unexpectedly".to_owned()),
         }
     }
 
@@ -139,5 +139,5 @@ pub fn start_in_group(
 /// What a panic said.
 fn words(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "without a word".to_owned())
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "no panic message".to_owned())
 }

@@ -28,7 +28,7 @@ pub(super) async fn attach(
     let parsed: Result<Vec<IpAddr>, _> = addresses.iter().map(|address| address.parse()).collect();
     let addresses = parsed.map_err(|_| SpecError {
         field: "addresses".to_owned(),
-        rule: format!("{} is no list of IP addresses", addresses.join(", ")),
+        rule: format!("{} is not a list of IP addresses", addresses.join(", ")),
     })?;
     let network = find_network(&context.store.state(), &network)?.id;
     let id = context.ids.task();

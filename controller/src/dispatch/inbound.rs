@@ -59,7 +59,7 @@ async fn follow_clock(context: &Context, id: NodeId, clock_ms: u64) {
     if let Err(error) =
         context.store.propose_checked(Command::RegisterNode { id, description, at: now }).await
     {
-        tracing::debug!(%error, "the clock of a node is not noted yet");
+        tracing::debug!(%error, "cannot record a node's clock offset yet");
     }
 }
 
@@ -70,7 +70,10 @@ fn own(state: &State, node: NodeId, statuses: Vec<TaskStatus>) -> Vec<TaskStatus
     let is_own = |status: &TaskStatus| state.task(&status.task).is_some_and(|task| task.node == Some(node));
     let statuses: Vec<_> = statuses.into_iter().filter(is_own).collect();
     if statuses.len() < count {
-        tracing::debug!(left_out = count - statuses.len(), "statuses of tasks that are not its own");
+        tracing::debug!(
+            left_out = count - statuses.len(),
+            "ignored statuses of tasks that are not assigned to this node"
+        );
     }
     statuses
 }

@@ -68,7 +68,7 @@ async fn run(
 ) -> Result<(), Status> {
     let register = match timeout(REGISTER_TIMEOUT, requests.message()).await {
         Ok(message) => message?,
-        Err(_) => return Err(ApiError::Protocol("no Register came within 10 s").into()),
+        Err(_) => return Err(ApiError::Protocol("timed out after 10 s waiting for Register").into()),
     };
     let Some(Up::Register(register)) = register.and_then(|request| request.message) else {
         return Err(ApiError::Protocol("the first message of a session must be Register").into());

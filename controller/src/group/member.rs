@@ -31,7 +31,7 @@ pub(crate) async fn run(context: Context) {
         let state = context.store.state();
         let own = context.store.status().id;
         if !is_described(&context, &state, own) && timeout(PATIENCE, describe(&context, own)).await.is_err() {
-            tracing::info!("the leader does not hear yet where this controller is");
+            tracing::info!("timed out sending this controller's address to the leader; will retry");
         }
         if !context.store.status().leading {
             silent.clear();
@@ -59,7 +59,7 @@ fn note_silence(silent: &mut BTreeMap<u64, Instant>, members: &[Member]) {
 }
 
 async fn perform(context: &Context, step: Step) {
-    tracing::info!(?step, "the group of controllers changes");
+    tracing::info!(?step, "changing the controller membership");
     let outcome = match step {
         Step::Change(change) => context.store.change_members(change).await,
         Step::Transfer(to) => {
@@ -69,12 +69,12 @@ async fn perform(context: &Context, step: Step) {
             Ok(())
         }
         Step::Forget(number) => {
-            tracing::warn!("controller {number} was silent for too long and is removed");
+            tracing::warn!("controller {number} was unreachable for too long and is being removed");
             context.store.propose_checked(Command::RemoveController { number }).await.map(drop)
         }
     };
     if let Err(error) = outcome {
-        tracing::info!(%error, "the group of controllers did not change");
+        tracing::info!(%error, "cannot change the controller membership");
     }
 }
 
@@ -107,6 +107,6 @@ async fn describe(context: &Context, number: u64) {
         told.map(drop).map_err(|status| status.message().to_owned())
     };
     if let Err(error) = outcome {
-        tracing::debug!(error, "the cluster was not told where this controller is");
+        tracing::debug!(error, "cannot send this controller's address to the cluster");
     }
 }

@@ -39,7 +39,9 @@ impl RaftApi {
             Ordering::Less => return Err(Status::failed_precondition(Exile::LeftBehind.to_string())),
             Ordering::Greater => {
                 own.exile.send_replace(Some(Exile::LeftBehind));
-                return Err(Status::unavailable("this controller was left behind and ends"));
+                return Err(Status::unavailable(
+                    "the cluster was recovered without this controller, which is stopping",
+                ));
             }
             Ordering::Equal => {}
         }

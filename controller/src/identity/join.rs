@@ -27,10 +27,12 @@ pub enum JoinError {
     #[error("no controller of the token's cluster answers ({0})")]
     Unreachable(String),
     /// The token is not wanted.
-    #[error("the cluster refuses: {0}; make a new token with `ctl cluster token --role controller`")]
+    #[error(
+        "the cluster refused the join: {0}; create a new token with `ctl cluster token --role controller`"
+    )]
     Refused(String),
     /// The cluster cannot answer now.
-    #[error("the cluster could not let this controller in: {0}; try again")]
+    #[error("the cluster could not admit this controller: {0}; try again")]
     Unavailable(String),
     /// What it answered makes no sense.
     #[error("the cluster's answer cannot be used: {0}")]
@@ -117,7 +119,7 @@ fn member_config(
 
 async fn within<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, JoinError> {
     let answer = tokio::time::timeout(PATIENCE, call).await;
-    let answer = answer.map_err(|_| JoinError::Unavailable("no answer in time".to_owned()))?;
+    let answer = answer.map_err(|_| JoinError::Unavailable("timed out".to_owned()))?;
     answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
         Code::PermissionDenied | Code::InvalidArgument | Code::Unauthenticated => {
             JoinError::Refused(status.message().to_owned())

@@ -27,10 +27,10 @@ const LARGEST: u64 = 4 << 20;
 #[derive(Debug, thiserror::Error)]
 pub enum SecretError {
     /// Not in a pod, or in one without a service account.
-    #[error("this is no pod with a service account: {0}")]
+    #[error("not running in a pod with a service account: {0}")]
     NoPod(String),
     /// The API cannot be reached.
-    #[error("the API of Kubernetes cannot be reached at {0}: {1}")]
+    #[error("the Kubernetes API cannot be reached at {0}: {1}")]
     Unreachable(String, #[source] io::Error),
     /// It says no.
     #[error("Kubernetes refuses the Secret {name}: {status} {message}")]
@@ -43,7 +43,7 @@ pub enum SecretError {
         message: String,
     },
     /// The Secret is another one's.
-    #[error("the Secret {0} is there, but holds no {1}; remove it, or choose another name")]
+    #[error("the Secret {0} exists, but has no {1}; remove it, or choose another name")]
     Foreign(String, String),
 }
 
@@ -66,7 +66,7 @@ impl Api {
         let variable =
             |name: &str| std::env::var(name).map_err(|_| SecretError::NoPod(format!("{name} is not set")));
         let port = variable("KUBERNETES_SERVICE_PORT")?;
-        let port = port.parse().map_err(|_| SecretError::NoPod(format!("{port:?} is no port")))?;
+        let port = port.parse().map_err(|_| SecretError::NoPod(format!("{port:?} is not a port")))?;
         Self::new(variable("KUBERNETES_SERVICE_HOST")?, port, Path::new(ACCOUNT))
     }
 
@@ -148,8 +148,9 @@ impl Api {
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
             _ => {}
         }
-        parse(&answer)
-            .ok_or_else(|| io::Error::new(io::ErrorKind::InvalidData, "it does not answer in HTTP and JSON"))
+        parse(&answer).ok_or_else(|| {
+            io::Error::new(io::ErrorKind::InvalidData, "its response is not valid HTTP with JSON")
+        })
     }
 }
 

@@ -30,7 +30,7 @@ async fn keep(file: &Path, store: &Store) -> ! {
     loop {
         match tokens(file) {
             Ok(wanted) => look_after(&wanted, &mut known, store).await,
-            Err(error) => tracing::warn!(%error, "the standing join tokens are not looked after"),
+            Err(error) => tracing::warn!(%error, "cannot read the preconfigured join tokens"),
         }
         // Another one may lead, or time has passed.
         let _ = tokio::time::timeout(EVERY, status.changed()).await;
@@ -71,7 +71,7 @@ async fn keep_one(store: &Store, hash: &str, role: Role, is_wanted: bool) {
     }
     let command = Command::CreateToken { hash: hash.to_owned(), role, expires, at };
     if let Err(error) = store.propose_checked(command).await {
-        tracing::warn!(%error, "a standing join token could not be changed; it is tried again");
+        tracing::warn!(%error, "cannot update a preconfigured join token; will retry");
     }
 }
 

@@ -71,7 +71,7 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
     let (service, method) = parts(path);
     let Some(rule) = rule(service, method) else {
         return Err(Status::unimplemented(format!(
-            "this controller does not know {path}; if it is of an earlier version, upgrade it first"
+            "this controller does not know {path}; if it runs an earlier version, upgrade it first"
         )));
     };
     let verified = peer.and_then(|peer| peer.verified.as_deref());
@@ -80,7 +80,7 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
     }
     let Some(verified) = verified else {
         return Err(Status::unauthenticated(
-            "this needs a client certificate of the cluster; ctl finds its own through the context in use",
+            "this call needs a client certificate of the cluster; ctl uses the one of its current context",
         ));
     };
     let name = &verified.name;
@@ -92,7 +92,8 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
     }
     if verified.late && !has_expired && !may_come_late(service, method, name, state) {
         return Err(Status::unauthenticated(
-            "the cluster's root certificate was replaced; renew this one (ctl user renew), within a day of that",
+            "the cluster's root certificate was replaced; renew your certificate within one day of the \
+             rotation (ctl user renew)",
         ));
     }
     match (rule, name.role) {
@@ -207,7 +208,7 @@ where
         let answer = async move {
             // Before the deed: what cannot be noted is not done.
             if let Some(note) = note {
-                tracing::info!(?note, "a person changes something on a node");
+                tracing::info!(?note, "a user is changing something on a node");
                 match store.propose(note).await {
                     // Only the leader can write it down: here the line above has to do.
                     Ok(_) | Err(ProposeError::NotLeader { .. }) => {}

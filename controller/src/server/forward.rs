@@ -97,7 +97,7 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
     let caller = Caller::of(&parts.extensions)?;
     let name = parts.headers.remove(NODE);
     let name = name.as_ref().and_then(|name| name.to_str().ok()).ok_or_else(|| {
-        Status::invalid_argument(format!("this call is for a node: say which one in the metadata {NODE}"))
+        Status::invalid_argument(format!("this call needs a node: name it in the metadata {NODE}"))
     })?;
     let node = destination(&context.store.state(), name)?;
     let channel = context.nodes.channel(&node).map_err(ApiError::from)?;

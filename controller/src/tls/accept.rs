@@ -114,7 +114,7 @@ async fn accept(
                     let _ = accepted.send(Ok(connection)).await;
                 }
                 Ok(Err(error)) => tracing::debug!(%address, %error, "handshake failed"),
-                Err(_) => tracing::debug!(%address, "handshake took too long"),
+                Err(_) => tracing::debug!(%address, "TLS handshake timed out"),
             }
         });
     }

@@ -27,12 +27,12 @@ impl VerifiedPeer {
     /// Says why the certificate names no member of the cluster.
     pub fn from_leaf(leaf: &CertificateDer<'_>, cluster_id: &str) -> Result<Self, String> {
         let (_, leaf) = X509Certificate::from_der(leaf).map_err(|error| error.to_string())?;
-        let uri = ca::san_uri(&leaf).ok_or("it has not exactly one SAN URI")?;
+        let uri = ca::san_uri(&leaf).ok_or("it must have exactly one SAN URI")?;
         let name = PeerName::parse(uri).map_err(|error| error.to_string())?;
         if name.cluster != cluster_id {
-            return Err(format!("{name} is of another cluster"));
+            return Err(format!("{name} belongs to another cluster"));
         }
-        let not_after = ca::not_after(&leaf).ok_or("it has no end")?;
+        let not_after = ca::not_after(&leaf).ok_or("it has no valid expiry date")?;
         Ok(Self { name, not_after, late: false })
     }
 }

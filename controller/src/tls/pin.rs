@@ -111,6 +111,6 @@ pub(crate) async fn controller(address: &str, config: Arc<ClientConfig>) -> Resu
     match tokio::time::timeout(CONNECT, connecting).await {
         Ok(Ok(channel)) => Ok(channel),
         Ok(Err(error)) => Err(crate::cause::root_cause(&error)),
-        Err(_) => Err("no answer in time".to_owned()),
+        Err(_) => Err("timed out".to_owned()),
     }
 }

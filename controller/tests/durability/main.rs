@@ -122,7 +122,7 @@ async fn a_log_that_fails_ends_the_thread_and_acknowledges_nothing() -> Outcome 
     assert!(!has_token(&store.state(), 1));
     let failure = thread.failed().await;
     assert!(matches!(failure, RaftError::Log(_)), "{failure}");
-    assert!(failure.to_string().contains("could not be made durable"), "{failure}");
+    assert!(failure.to_string().contains("cannot sync the log"), "{failure}");
     Ok(())
 }
 

@@ -37,7 +37,7 @@ async fn generic_resources_are_told_again_once_every_controller_knows_them() {
     };
     let refused = create().await.unwrap_err();
     assert_eq!(refused.code(), Code::FailedPrecondition);
-    assert!(refused.message().contains("controller c1 is of an earlier version"), "{refused}");
+    assert!(refused.message().contains("controller c1 runs an earlier version"), "{refused}");
 
     let (_, card) = rig.node("n1").await;
     let known = async || {

@@ -119,17 +119,17 @@ async fn a_registry_out_of_reach_stops_nobody_and_is_told() {
     let create =
         |name: &str| v1::CreateServiceRequest { spec: Some(wanted(name, 1, "n1")), ..Default::default() };
     let made = admin.create_service(create("early")).await.unwrap().into_inner();
-    assert!(made.warnings[0].contains("no node is ready"), "{:?}", made.warnings);
+    assert!(made.warnings[0].contains("no eligible node is ready"), "{:?}", made.warnings);
 
     let (node, _agent) = join(&rig, "n1").await;
     let made = admin.create_service(create("old")).await.unwrap().into_inner();
-    assert!(made.warnings[0].contains("node n1 could not ask"), "{:?}", made.warnings);
+    assert!(made.warnings[0].contains("node n1 could not query"), "{:?}", made.warnings);
 
     says(&node, "", "cannot reach registry registry.example");
     let made = admin.create_service(create("web")).await.unwrap().into_inner();
     assert_eq!(made.service.unwrap().image_digest, "");
     assert!(
-        made.warnings[0].contains("cannot reach registry registry.example; tasks get it by its name"),
+        made.warnings[0].contains("cannot reach registry registry.example; each node pulls it by tag"),
         "{:?}",
         made.warnings
     );
@@ -146,12 +146,12 @@ async fn a_registry_out_of_reach_stops_nobody_and_is_told() {
     update(&mut admin, wanted("web", 1, "n1"), |request| request.resolve_image = true).await;
     says(&node, "", "cannot reach registry registry.example");
     let kept = update(&mut admin, wanted("web", 1, "n1"), |request| request.resolve_image = true).await;
-    assert!(kept.warnings[0].contains(&format!("stays with {}", digest("a"))), "{:?}", kept.warnings);
+    assert!(kept.warnings[0].contains(&format!("keeps using {}", digest("a"))), "{:?}", kept.warnings);
     assert_eq!(kept.service.unwrap().image_digest, digest("a"));
 
     says(&node, "latest", "");
     let made = admin.create_service(create("odd")).await.unwrap().into_inner();
-    assert!(made.warnings[0].contains("no digest"), "{:?}", made.warnings);
+    assert!(made.warnings[0].contains("invalid digest"), "{:?}", made.warnings);
     rig.stop().await;
 }
 

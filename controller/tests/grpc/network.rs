@@ -55,7 +55,7 @@ async fn a_network_gets_a_range_and_is_kept_while_a_service_is_on_it() {
     assert_eq!((listed.len(), listed[0].services.as_slice()), (1, &["db".to_owned()][..]));
     for (network, code, words) in [
         ("back", Code::FailedPrecondition, "service db"),
-        ("ingress", Code::FailedPrecondition, "always there"),
+        ("ingress", Code::FailedPrecondition, "is built in"),
         ("none", Code::NotFound, "no network"),
     ] {
         let request = v1::RemoveNetworkRequest { network: network.to_owned() };

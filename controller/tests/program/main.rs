@@ -174,7 +174,7 @@ fn a_log_that_cannot_be_written_ends_it_and_loses_nothing() -> Outcome {
     let words = String::from_utf8(failed.stderr)?;
     assert_eq!(failed.status.code(), Some(7), "{words}");
     let last = words.lines().last().unwrap_or_default();
-    assert!(last.contains("could not be made durable"), "{words}");
+    assert!(last.contains("cannot sync the log"), "{words}");
     assert_eq!(Controller::start(&data)?.0.end()?.0, Some(0), "with room again");
     Ok(())
 }

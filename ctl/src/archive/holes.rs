@@ -52,7 +52,7 @@ pub(super) fn list(parts: &[(u64, u64)]) -> Vec<u8> {
 
 /// Reads the list again, and no more. The parts lie in order within a file of this size.
 pub(super) fn read_list(source: &mut impl Read, size: u64) -> io::Result<Parts> {
-    let wrong = || io::Error::other("the archive says of a file's holes what makes no sense");
+    let wrong = || io::Error::other("the archive has an invalid sparse file map");
     let (mut numbers, mut line, mut expected) = (Vec::new(), String::new(), 1);
     while numbers.len() < expected {
         let mut block = [0; BLOCK];

@@ -98,7 +98,7 @@ impl<W: Write> Packer<W> {
         } else if kind.is_block_device() {
             EntryType::Block
         } else {
-            self.copied.note(format!("{} is a socket: left out", printable(&name)));
+            self.copied.note(format!("{} is a socket: skipped", printable(&name)));
             return Ok(());
         };
         let (name, link) = (name.as_slice(), link.as_slice());

@@ -95,7 +95,7 @@ impl Unpacker {
         for part in parts {
             if part == b".." || part.contains(&0) {
                 return Err(io::Error::other(format!(
-                    "the archive names {}, which is refused",
+                    "the archive contains the unsafe path {}",
                     printable(given)
                 )));
             }
@@ -122,7 +122,7 @@ impl Unpacker {
     ) -> io::Result<()> {
         let (parent, last) = split(path);
         let parent = self.open(parent).map_err(|fault| match fault {
-            Errno::LOOP => io::Error::other("a directory above it is a link, which is not followed"),
+            Errno::LOOP => io::Error::other("a parent directory is a symbolic link, which is not followed"),
             fault => fault.into(),
         })?;
         let parent = parent.as_fd();
@@ -148,11 +148,11 @@ impl Unpacker {
                 replace(parent, last, || mknodat(parent, last, FileType::Fifo, mode, 0))?;
             }
             EntryType::Char | EntryType::Block => {
-                self.copied.note(format!("{} is a device: left out", printable(path)));
+                self.copied.note(format!("{} is a device: skipped", printable(path)));
                 return Ok(());
             }
             other => {
-                self.copied.note(format!("{} is of the unknown type {other:?}: left out", printable(path)));
+                self.copied.note(format!("{} has the unknown type {other:?}: skipped", printable(path)));
                 return Ok(());
             }
         }
@@ -177,9 +177,7 @@ impl Unpacker {
                 if FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
                     return Ok(());
                 }
-                return Err(io::Error::other(
-                    "what is there is no directory, and a directory does not take its place",
-                ));
+                return Err(io::Error::other("cannot overwrite a non-directory with a directory"));
             }
             Err(fault) => return Err(fault.into()),
         }
@@ -240,7 +238,10 @@ impl Unpacker {
             let is_own = name == b"security.capability" || name.starts_with(b"system.posix_acl_");
             let is_kept = name.starts_with(b"user.") || (keep == Keep::Owners && is_own);
             if is_kept && fsetxattr(fd, name, record.value_bytes(), XattrFlags::empty()).is_err() {
-                self.copied.note(format!("the attribute {} is not kept everywhere", printable(name)));
+                self.copied.note(format!(
+                    "the extended attribute {} could not be set on some files",
+                    printable(name)
+                ));
             }
         }
         Ok(())
@@ -266,7 +267,7 @@ fn replace<T>(
     }
     match unlinkat(parent, name, AtFlags::empty()) {
         Err(Errno::ISDIR) => {
-            let reason = "a directory is there, and something that is none does not take its place";
+            let reason = "cannot overwrite a directory with a non-directory";
             return Err(io::Error::other(reason));
         }
         outcome => outcome?,

@@ -36,7 +36,7 @@ impl Whole {
     pub fn begin(directory: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Result<Self> {
         let found = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW);
         if found.is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Directory) {
-            let reason = "a directory is there, and something that is none does not take its place";
+            let reason = "cannot overwrite a directory with a non-directory";
             return Err(io::Error::other(reason));
         }
         let (flags, mode) = (OFlags::WRONLY | OFlags::CLOEXEC, Mode::from_raw_mode(mode));
@@ -58,7 +58,7 @@ impl Whole {
     /// As [`Whole::begin`].
     pub fn at(path: &Path) -> io::Result<Self> {
         let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        let name = path.file_name().ok_or_else(|| io::Error::other("that can't be the name of a file"))?;
+        let name = path.file_name().ok_or_else(|| io::Error::other("invalid file name"))?;
         let directory = File::open(folder)?;
         if path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
             let (name, file) = (name.as_bytes().to_vec(), File::create(path)?);

@@ -6,28 +6,24 @@ use crate::error::{CommandError, Kind};
 
 /// Words of Docker's command line, why they are no commands here, and what to do instead.
 const ABSENT: [(&[&str], &str, &str); 6] = [
-    (
-        &["buildx", "bake"],
-        "images are built by `ctl build`, and by Docker's own clients",
-        "ctl build -t app .",
-    ),
+    (&["buildx", "bake"], "build images with `ctl build`, or with Docker's own client", "ctl build -t app ."),
     (
         &["compose"],
         "Docker's own compose works on the agent's socket",
         "DOCKER_HOST=unix:///run/roadstead/docker.sock docker compose up",
     ),
-    (&["stack"], "services are created one by one", "ctl service create --help"),
+    (&["stack"], "stacks are not supported; create each service separately", "ctl service create --help"),
     (
         &["swarm"],
-        "a cluster begins with its controller, and hosts join it with a token",
+        "start a controller to create a cluster, then join hosts to it with a token",
         "on one machine:  ctl dev;  a token for further hosts:  ctl cluster token",
     ),
     (
         &["search"],
-        "no registry is searched; an image is named in full",
+        "searching registries is not supported; pull an image by its full name",
         "ctl pull registry.example/team/app:1",
     ),
-    (&["plugin"], "nothing is extended by plugins", "what a host has:  ctl info"),
+    (&["plugin"], "plugins are not supported", "see the built-in features:  ctl info"),
 ];
 
 /// What is to be said of a command that is one of these.

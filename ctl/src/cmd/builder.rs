@@ -33,7 +33,7 @@ pub struct PruneArgs {
 
 fn seconds(text: &str) -> Result<u64, String> {
     let time = text.parse::<jiff::SignedDuration>().ok().and_then(|time| u64::try_from(time.as_secs()).ok());
-    time.ok_or_else(|| format!("{text:?} is no time; write for example 24h or 30m"))
+    time.ok_or_else(|| format!("{text:?} is not a duration; expected for example 24h or 30m"))
 }
 
 /// One of them.

@@ -20,8 +20,9 @@ pub struct Args {
 /// # Errors
 /// When there is none.
 pub fn run(args: &Args) -> Result<ExitCode, CommandError> {
-    let script = complete::script(&args.shell.to_string())
-        .map_err(|error| CommandError::internal(format!("there is no script for {}: {error}", args.shell)))?;
+    let script = complete::script(&args.shell.to_string()).map_err(|error| {
+        CommandError::internal(format!("cannot generate a completion script for {}: {error}", args.shell))
+    })?;
     // A closed pipe is not an error of ours.
     let _ = output::bytes(&script, false);
     Ok(ExitCode::SUCCESS)

@@ -88,7 +88,7 @@ pub fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> 
         }
         Command::Create(args) => {
             if config.contexts.contains_key(&args.name) {
-                let message = format!("there is a context named {} already", args.name);
+                let message = format!("a context named {} already exists", args.name);
                 return Err(CommandError::new(Kind::Conflict, message)
                     .hint(format!("remove it first:  ctl context rm {}", args.name)));
             }
@@ -124,8 +124,8 @@ fn context(args: CreateArgs) -> Result<Context, CommandError> {
     let known = own.select(None).map(|context| context.controllers.clone()).unwrap_or_default();
     let controllers = if args.controllers.is_empty() { known } else { args.controllers };
     if controllers.is_empty() {
-        return Err(CommandError::new(Kind::Usage, "the bundle does not say where the controllers are")
-            .hint("name them:  --controller HOST:PORT"));
+        return Err(CommandError::new(Kind::Usage, "the bundle contains no controller addresses")
+            .hint("give them with:  --controller HOST:PORT"));
     }
     let [root, cert, key] = ["root.pem", "cert.pem", "key.pem"].map(|name| directory.join(name));
     for file in [&root, &cert, &key] {

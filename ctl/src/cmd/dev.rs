@@ -165,7 +165,7 @@ async fn bring_up(
         output::note(&format!("warning: {error}"));
         let socket = context.agent.unwrap_or_default();
         output::note(&format!(
-            "  the cluster is no context of yours now; its host:  ctl --agent-socket {}",
+            "  no context was saved for this cluster; reach its agent with:  ctl --agent-socket {}",
             socket.display()
         ));
     }
@@ -281,7 +281,8 @@ impl Stop {
     fn listen() -> Result<Self, CommandError> {
         use tokio::signal::unix::{SignalKind, signal};
         let listen = |kind| {
-            signal(kind).map_err(|error| CommandError::internal(format!("cannot wait for signals: {error}")))
+            signal(kind)
+                .map_err(|error| CommandError::internal(format!("cannot install signal handlers: {error}")))
         };
         Ok(Self {
             interrupt: listen(SignalKind::interrupt())?,

@@ -198,9 +198,9 @@ impl Info {
         let of = |state: &'static str| self.features.iter().filter(move |feature| feature.state == state);
         let width = self.features.iter().map(|feature| feature.name.len()).max().unwrap_or_default();
         for (heading, state) in [
-            ("Used of the kernel:", "used"),
-            ("On this host, and not used:", "unused"),
-            ("Not on this host, and what follows from that:", "missing"),
+            ("Kernel features in use:", "used"),
+            ("Kernel features available but not used:", "unused"),
+            ("Kernel features missing, and the consequences:", "missing"),
         ] {
             if of(state).next().is_some() {
                 lines.extend([String::new(), heading.to_owned()]);
@@ -214,7 +214,7 @@ impl Info {
     fn about_the_host(&self) -> Vec<String> {
         let (agent, host, storage) = (&self.agent, &self.host, &self.storage);
         let place = match (&agent.node_id, agent.session) {
-            (None, _) => "by itself, in no cluster".to_owned(),
+            (None, _) => "standalone, not in a cluster".to_owned(),
             (Some(id), true) => format!("node {} ({}), connected", agent.node_name, short(id)),
             (Some(id), false) => format!("node {} ({}), no controller connected", agent.node_name, short(id)),
         };
@@ -278,9 +278,9 @@ impl Info {
                 _ => entry("", &text),
             });
         }
-        let attested = format!("{} starts, {} further processes", self.attested_starts, self.attested_execs);
+        let attested = format!("{} starts, {} execs", self.attested_starts, self.attested_execs);
         let verdict = match self.failed_attestations {
-            0 => "all as asked for".to_owned(),
+            0 => "all isolated as requested".to_owned(),
             failed => format!("{failed} STOPPED: see the agent's log"),
         };
         lines.push(entry("Attested", &format!("{attested}; {verdict}")));
@@ -324,7 +324,7 @@ mod tests {
         let text = Info::new(answer, None).lines().join("\n");
         for wanted in [
             "1.2.3",
-            "in no cluster",
+            "not in a cluster",
             "4: 1 exited, 3 running",
             "2 STOPPED",
             "AppArmor   profiles are refused",

@@ -45,7 +45,7 @@ fn tail(text: &str) -> Result<Tail, String> {
         _ => text
             .parse()
             .map(|lines| Tail(Some(lines)))
-            .map_err(|_| format!("{text:?} is neither a number nor all")),
+            .map_err(|_| format!("{text:?} must be a number or all")),
     }
 }
 

@@ -55,7 +55,7 @@ impl Listing {
         for filter in &self.filter {
             let known = ["name", "id", "label"];
             if !known.contains(&filter.key.as_str()) {
-                let why = format!("there is no filter {:?}; expected {}", filter.key, known.join(", "));
+                let why = format!("unknown filter {:?}; expected {}", filter.key, known.join(", "));
                 return Err(CommandError::new(Kind::Usage, why));
             }
             objects.retain(|object| matches(&object.known(), filter));

@@ -23,7 +23,7 @@ pub struct Logging {
 fn option(text: &str) -> Result<(String, String), String> {
     match text.split_once('=') {
         Some((name, value)) if !name.is_empty() => Ok((name.to_owned(), value.to_owned())),
-        _ => Err(format!("{text:?} is no option; expected NAME=VALUE, for example max-size=10m")),
+        _ => Err(format!("{text:?} is not an option; expected NAME=VALUE, for example max-size=10m")),
     }
 }
 

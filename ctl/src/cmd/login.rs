@@ -50,9 +50,7 @@ pub async fn login(global: &Global, args: LoginArgs) -> Result<ExitCode, Command
     };
     let password = match args.password {
         Some(password) => {
-            output::note(
-                "the password of --password is in the list of processes; --password-stdin keeps it out",
-            );
+            output::note("--password is visible in the process list; use --password-stdin instead");
             password
         }
         None if args.password_stdin => from_stdin()?,
@@ -62,17 +60,20 @@ pub async fn login(global: &Global, args: LoginArgs) -> Result<ExitCode, Command
         return Err(CommandError::new(Kind::Usage, "a login needs a user and a password"));
     }
     if username.contains(':') {
-        return Err(CommandError::new(Kind::Usage, "a user's name has no colon in it"));
+        return Err(CommandError::new(Kind::Usage, "a user name must not contain a colon"));
     }
     let auth = RegistryAuth { registry, username, password, ..RegistryAuth::default() };
     let mut agent = RegistriesClient::new(cmd::host(global).await?);
     agent.check_login(CheckLoginRequest { auth: Some(auth.clone()) }).await?;
     match DockerConfig::load()?.store(&auth).await? {
         Place::Helper(helper) => {
-            output::note(&format!("logged in to {}; kept by docker-credential-{helper}", auth.registry));
+            output::note(&format!(
+                "logged in to {}; credentials stored by docker-credential-{helper}",
+                auth.registry
+            ));
         }
         Place::File(path) => output::note(&format!(
-            "logged in to {}; the password is in {}, not encrypted: a credential helper keeps it better",
+            "logged in to {}; the password is in {}, not encrypted; configure a credential helper to protect it",
             auth.registry,
             path.display()
         )),
@@ -99,7 +100,7 @@ fn from_stdin() -> Result<String, CommandError> {
     let mut text = String::new();
     let read = std::io::stdin().take(MAX_PASSWORD + 1).read_to_string(&mut text);
     if read.is_err() || text.len() as u64 > MAX_PASSWORD {
-        return Err(CommandError::new(Kind::Usage, "standard input holds no password"));
+        return Err(CommandError::new(Kind::Usage, "no password on standard input"));
     }
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }

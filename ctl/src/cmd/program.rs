@@ -13,9 +13,9 @@ pub(super) fn split(mut words: Vec<String>) -> (String, Vec<String>) {
 /// The error of a program that is not there, with where an option should have stood if the program is called like one.
 pub(super) fn misplaced(error: CommandError, command: &[String]) -> CommandError {
     match command.first() {
-        Some(first) if error.kind == Kind::NoProgram && first.starts_with('-') => {
-            error.hint(format!("{first} was taken for the program: options of ctl stand before the name"))
-        }
+        Some(first) if error.kind == Kind::NoProgram && first.starts_with('-') => error.hint(format!(
+            "{first} was treated as the command to run: put options of ctl before the image or container name"
+        )),
         _ => error,
     }
 }

@@ -115,7 +115,7 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
         }
         Command::Update { label_add, label_rm, name, file } => {
             if file.is_none() && label_add.is_empty() && label_rm.is_empty() {
-                let why = "nothing is to be changed: name a file with the new value, or - for standard input";
+                let why = "nothing to update: give a file with the new value, or - for standard input";
                 return Err(CommandError::new(Kind::Usage, why));
             }
             let value = file.map(|file| read(&file)).transpose()?;
@@ -141,9 +141,9 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
 
 async fn inspect(client: &mut Client, kind: i32, asked: &str) -> Result<FileRow, CommandError> {
     let (name, number) = asked.split_once(':').unwrap_or((asked, "0"));
-    let number = number
-        .parse()
-        .map_err(|_| CommandError::new(Kind::Usage, format!("{asked:?}: after the \":\" comes a number")))?;
+    let number = number.parse().map_err(|_| {
+        CommandError::new(Kind::Usage, format!("{asked:?}: expected a version number after the \":\""))
+    })?;
     let request = GetFileRequest { kind, name: name.to_owned(), number };
     let answer = client.get_file(request).await?.into_inner();
     Ok(FileRow::from(answer.file.unwrap_or_default()).with(answer.value))

@@ -197,7 +197,7 @@ fn hand_over(global: &Global, bundle: &Bundle, chain: &[Vec<u8>]) -> Result<(), 
     let config = Config::known()?;
     let file = bundle.write(config.select(global.context.as_deref())?, chain)?;
     output::line(&file.display().to_string());
-    output::note("give the whole directory to the user, who then says, for example:");
+    output::note("give the whole directory to the user, who can then run, for example:");
     output::note(&format!("  ROADSTEAD_CONFIG={} ctl service ls", file.display()));
     Ok(())
 }

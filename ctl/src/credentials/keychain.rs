@@ -34,7 +34,8 @@ pub(super) async fn get(name: &str, key: &str) -> Result<Option<RegistryAuth>, C
     let start = output.iter().position(|byte| *byte == b'{').unwrap_or_default();
     let mut objects = serde_json::Deserializer::from_slice(&output[start..]).into_iter::<Answer>();
     let answer = objects.next().and_then(Result::ok);
-    let answer = answer.ok_or_else(|| failed(name, "what it printed is not what a helper prints"))?;
+    let answer =
+        answer.ok_or_else(|| failed(name, "its output is not a valid credential helper response"))?;
     let found = match (answer.username, answer.secret) {
         (_, secret) if secret.is_empty() => return Ok(None),
         (user, identity_token) if user == "<token>" => {
@@ -65,7 +66,7 @@ fn failed(name: &str, what: &str) -> CommandError {
 async fn run(name: &str, verb: &str, input: &str) -> Result<Option<Vec<u8>>, CommandError> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if !name.bytes().all(plain) {
-        return Err(failed(&name.escape_debug().to_string(), "that is no name of a helper"));
+        return Err(failed(&name.escape_debug().to_string(), "invalid credential helper name"));
     }
     let running = exchange(name, verb, input);
     let ended = tokio::time::timeout(PATIENCE, running).await;
@@ -90,7 +91,7 @@ async fn exchange(name: &str, verb: &str, input: &str) -> Result<Option<Vec<u8>>
         stdout.take(MAX_OUTPUT + 1).read_to_end(&mut output).await.map_err(fault)?;
     }
     if output.len() as u64 > MAX_OUTPUT {
-        return Err(failed(name, "it prints without end"));
+        return Err(failed(name, "its output is too long"));
     }
     let status = child.wait().await.map_err(fault)?;
     if status.success() {

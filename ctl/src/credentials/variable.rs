@@ -16,7 +16,7 @@ pub(super) fn find(registry: &str) -> Option<RegistryAuth> {
 
 fn of(text: &str, registry: &str) -> Option<RegistryAuth> {
     let Ok(members) = serde_json::from_str::<Value>(text) else {
-        output::note(&format!("going on without {NAME}: it is not what docker login writes"));
+        output::note(&format!("ignoring {NAME}: it is not in the format of Docker's config.json"));
         return None;
     };
     let entries = members.get("auths")?.as_object()?;

@@ -142,7 +142,7 @@ fn words(phase: Phase, verb: &str, detail: &str) -> String {
         Phase::Unpacking => "unpacking".to_owned(),
         Phase::Done => "done".to_owned(),
         Phase::Present => "already there".to_owned(),
-        Phase::Mounted => format!("taken over from {detail}"),
+        Phase::Mounted => format!("mounted from {detail}"),
     }
 }
 

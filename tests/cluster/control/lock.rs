@@ -62,7 +62,7 @@ fn locked_keys_are_on_no_disk_and_who_starts_a_controller_brings_the_one_that_op
     let (code, said) = unlock(&group, 1, &format!("RDUL1-{}", "0".repeat(64)));
     assert!(code == Some(4) && said.contains("does not open"), "{code:?}: {said}");
     let (code, said) = unlock(&group, 1, "a word");
-    assert!(code == Some(4) && said.contains("no unlock key"), "{code:?}: {said}");
+    assert!(code == Some(4) && said.contains("not an unlock key"), "{code:?}: {said}");
     assert_eq!(unlock(&group, 1, &first), (Some(0), String::new()));
     group.wait_for_voters(3);
 

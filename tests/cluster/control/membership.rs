@@ -22,7 +22,7 @@ fn a_controller_is_demoted_promoted_removed_and_replaced() {
         if silent { Ok(()) } else { Err(format!("{list:?}")) }
     });
     let refused = group.try_ctl(&["controller", "rm", &format!("c{leader}")]);
-    assert!(programs::said(&refused).contains("too few of the others"), "{}", programs::said(&refused));
+    assert!(programs::said(&refused).contains("would lose its quorum"), "{}", programs::said(&refused));
     group.restart(second);
     group.wait_for_voters(3);
     // The leader itself: it hands over first.

@@ -20,10 +20,13 @@ fn one_of_three_goes_on_and_refuses_the_others() {
     let data = group.data(0).display().to_string();
     let slip = format!("{data}x");
     let (done, said) = controller(&hosts[0], &["recover", "--data-dir", &slip]);
-    assert!(!done && said.contains("holds no state") && !std::path::Path::new(&slip).exists(), "{said}");
+    assert!(
+        !done && said.contains("contains no cluster state") && !std::path::Path::new(&slip).exists(),
+        "{said}"
+    );
     group.kill(0, "KILL");
     let (done, said) = controller(&hosts[0], &["recover", "--data-dir", &data]);
-    assert!(!done && (said.contains("has its majority") || said.contains("has more of the log")), "{said}");
+    assert!(!done && (said.contains("has a quorum") || said.contains("has a longer log")), "{said}");
     group.kill(1, "KILL");
     group.kill(2, "KILL");
     let (done, said) = controller(&hosts[0], &["recover", "--data-dir", &data]);
@@ -63,7 +66,7 @@ fn a_backup_is_a_cluster_for_who_has_the_passphrase() {
     assert!(!done && said.contains("holds a cluster already"), "{said}");
     std::fs::remove_dir_all(&data).expect("it was a data directory");
     let (done, said) = restore("wrong");
-    assert!(!done && said.contains("the passphrase is another one"), "{said}");
+    assert!(!done && said.contains("the passphrase is wrong"), "{said}");
     let (done, said) = restore("right");
     assert!(done, "{said}");
     group.restart(0);

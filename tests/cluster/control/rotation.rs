@@ -36,7 +36,7 @@ fn a_new_root_is_followed_by_all_who_are_there_and_by_who_comes_late() {
     let output = programs::output(&mut dev::ctl(&first, dir.path(), &["cluster", "rotate-root"]));
     let said = programs::said(&output);
     assert!(
-        output.status.success() && said.contains("have a day to renew their certificates: two"),
+        output.status.success() && said.contains("have one day to renew their certificates: two"),
         "{said}"
     );
     let after = std::fs::read(dir.path().join("controller/admin/root.pem")).expect("the bundle is there");
@@ -100,7 +100,7 @@ fn a_controller_that_was_down_gets_the_new_root_when_it_is_back_and_the_old_one_
     group.ctl(&replace);
     all_but(&old, &there);
     let (exit, said) = crate::failure(&group.try_ctl(&replace));
-    assert!(said.contains("is being replaced already"), "{exit}: {said}");
+    assert!(said.contains("is already in progress"), "{exit}: {said}");
     assert_eq!(key(away), old);
     group.restart(away);
     all_but(&old, &[0, 1, 2]);

@@ -75,7 +75,7 @@ fn what_is_pushed_skopeo_reads_and_what_skopeo_copies_is_pulled() {
     assert_eq!(said.lines().count(), 2, "{said}");
     assert!(said.contains(&format!("{ADDRESS}/app:1: {digest}")) && said.contains(&made), "{said}");
     let (worked, said) = lab.try_ctl(&["image", "pull", "--all-tags", &name], "");
-    assert!(!worked && said.contains("all tags are asked for"), "{said}");
+    assert!(!worked && said.contains("cannot be combined with --all-tags"), "{said}");
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn a_blob_that_another_repository_has_is_not_sent_again() {
     let name = format!("{ADDRESS}/second:1");
     lab.ctl(&["container", "commit", id.trim(), &name]);
     let said = lab.ctl(&["image", "push", &name]);
-    assert!(said.contains("taken over from first"), "{said}");
+    assert!(said.contains("mounted from first"), "{said}");
     assert_eq!(lab.registry.inspect(&[], "second:1")["Layers"].as_array().map(Vec::len), Some(2));
 }
 

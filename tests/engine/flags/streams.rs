@@ -53,7 +53,7 @@ fn input_alone_is_sent_and_left(bench: &Bench<'_>) {
 }
 
 fn what_cannot_be_meant_is_refused(bench: &Bench<'_>) {
-    assert!(bench.refused(&["-d", "-a", "stdout"]).contains("contradict"));
+    assert!(bench.refused(&["-d", "-a", "stdout"]).contains("cannot be used together"));
     assert!(bench.refused(&["-a", "stdin"]).contains("--interactive"));
     assert!(bench.refused(&["-a", "nowhere"]).contains("stdout"));
     let (_, said) = bench.solo.refused(&["container", "create", "-a", "stdout", &bench.image]);
@@ -117,7 +117,7 @@ fn what_follows_the_image_is_the_programs(bench: &Bench<'_>) {
     assert_eq!(made, "[\"--privileged\"]\n");
     for line in [&["run", "--rm", &bench.image, "-it", "sh"][..], &["exec", &id, "-it", "sh"]] {
         let (code, said) = bench.solo.refused(line);
-        assert!(code == 127 && said.contains("options of ctl stand before the name"), "{code}: {said}");
+        assert!(code == 127 && said.contains("put options of ctl before the image"), "{code}: {said}");
     }
     assert_eq!(bench.solo.ctl(&["exec", &id, "--", "echo", "as with kubectl"]), "as with kubectl\n");
     bench.solo.ctl(&["rm", "-f", "asked", "plain"]);

@@ -23,7 +23,7 @@ pub(super) async fn save(
     request: v1::SaveImagesRequest,
 ) -> Result<Answers<v1::SaveImagesResponse>, Status> {
     if request.images.is_empty() {
-        return Err(error::invalid_field("images", "none is given"));
+        return Err(error::invalid_field("images", "must not be empty"));
     }
     let platform = platform(&request.platform)?;
     let pieces = api.engine.images().save(&request.images, platform).await;

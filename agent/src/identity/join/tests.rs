@@ -68,7 +68,7 @@ async fn another_cluster_never_hears_the_secret() {
     let (address, secrets) = serve(&theirs, &theirs).await;
     let error = join(&address, &ours.token("right"), "host").await.unwrap_err();
     assert!(!error.is_passing(), "{error}");
-    assert!(error.to_string().contains("another cluster"), "{error}");
+    assert!(error.to_string().contains("not the cluster that issued the token"), "{error}");
     assert!(secrets.lock().unwrap().is_empty());
 }
 

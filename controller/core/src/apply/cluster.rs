@@ -48,7 +48,7 @@ pub(super) fn set_lost_after(state: &mut State, seconds: u32) -> Result<Vec<Even
 /// An hour to ten years: certificates of nodes live for a day beside that.
 pub(super) fn set_absence(state: &mut State, hours: u32) -> Result<Vec<Event>, Refusal> {
     if !(1..=87_600).contains(&hours) {
-        let rule = format!("must be an hour to ten years, not {hours} hours");
+        let rule = format!("must be between one hour and ten years, not {hours} hours");
         return Err(Refusal::Invalid(SpecError { field: "cert_expiry".into(), rule }));
     }
     change(state, |cluster| cluster.absence_hours = hours)

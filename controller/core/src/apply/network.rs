@@ -128,7 +128,7 @@ pub(crate) fn resolve(state: &State, spec: &mut ServiceSpec) -> Result<Vec<Netwo
 
 fn unreachable(port: &PublishedPort) -> SpecError {
     let rule = format!(
-        "nothing from outside reaches {port}: all networks of the service are internal; add one that is not, such as {INGRESS}"
+        "cannot publish {port}: all networks of the service are internal; add one that is not, such as {INGRESS}"
     );
     SpecError { field: "networks".into(), rule }
 }

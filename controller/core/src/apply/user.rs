@@ -23,14 +23,11 @@ fn check(user: &User) -> Result<(), Refusal> {
         return Err(broken("name", "must be 1 to 64 characters of a-z, 0-9, \"-\", \"_\", \".\" and \"@\""));
     }
     if user.name == ADMIN {
-        return Err(broken("name", "admin is the user of the controllers' own bundle"));
+        return Err(broken("name", "admin is reserved for the built-in administrator"));
     }
     if user.services.len() > MOST_SERVICES || user.services.iter().any(|one| one.is_empty() || one.len() > 64)
     {
-        return Err(broken(
-            "services",
-            "must be at most 256 names of services, or their beginnings with a \"*\"",
-        ));
+        return Err(broken("services", "must be at most 256 service names, or prefixes that end in \"*\""));
     }
     let is_rule = |one: &String| (1..=LONGEST_RULE).contains(&one.len());
     if user.allowed.len() > MOST_SERVICES || !user.allowed.iter().all(is_rule) {

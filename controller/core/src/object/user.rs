@@ -35,7 +35,7 @@ impl fmt::Display for UserRole {
 
 /// A text that names no role.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is no role: there are viewer, operator and admin")]
+#[error("{0:?} is not a role: expected viewer, operator or admin")]
 pub struct RoleError(pub String);
 
 impl FromStr for UserRole {

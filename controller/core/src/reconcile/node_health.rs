@@ -24,7 +24,7 @@ pub fn plan(state: &State, ended: &[NodeId], heard: &[NodeId]) -> Vec<Change> {
             // From now on it is down alone, which ends the wait for its tasks.
             Some(NodeStatus::Down) => {
                 changes.push(to(*id, NodeStatus::Unknown, ""));
-                changes.push(to(*id, NodeStatus::Down, "has not come back with the others"));
+                changes.push(to(*id, NodeStatus::Down, "did not reconnect with the other nodes"));
             }
             _ => {}
         }

@@ -65,10 +65,10 @@ impl fmt::Display for Reason {
             Self::Paused => f.write_str("is paused"),
             Self::Drained => f.write_str("is drained"),
             Self::DiskFull => f.write_str("has a full disk"),
-            Self::Enough(most) => write!(f, "has {most} of its tasks already, the most for one node"),
+            Self::Enough(most) => write!(f, "has {most} of its tasks already, the maximum per node"),
             Self::Constraint(constraint) => write!(f, "does not match {constraint}"),
             Self::Processor { wanted, free } => {
-                write!(f, "lacks processor: {} free, {} wanted", Cores(*free), Cores(*wanted))
+                write!(f, "lacks CPU: {} free, {} wanted", Cores(*free), Cores(*wanted))
             }
             Self::Memory { wanted, free } => {
                 write!(f, "lacks memory: {} free, {} wanted", Bytes(*free), Bytes(*wanted))
@@ -157,7 +157,7 @@ pub(super) fn summary(problem: &Problem<'_>, need: &Need) -> String {
             }
             Reason::Processor { wanted, .. } => {
                 let wanted = Cores(*wanted);
-                (format!("lacks processor ({wanted} wanted)"), format!("lack processor ({wanted} wanted)"))
+                (format!("lacks CPU ({wanted} wanted)"), format!("lack CPU ({wanted} wanted)"))
             }
             Reason::Memory { wanted, .. } => {
                 let wanted = Bytes(*wanted);

@@ -73,20 +73,20 @@ fn why(first: &Key<'_>, other: &Key<'_>, service: &Service, strategy: Strategy) 
         let label = preference.trim_start_matches("spread=");
         return match one < two {
             true => format!("with fewer of its tasks in its {label}"),
-            false => "of those that are as good".to_owned(),
+            false => "among equally good nodes".to_owned(),
         };
     }
     let ((avoid, a, b, image, tasks, _), than) = (first.1, other.1);
     let fills = strategy == Strategy::Binpack;
     let words = match () {
-        () if avoid != than.0 => "where fewer of them failed lately",
+        () if avoid != than.0 => "with fewer recent failures",
         () if a != than.1 && fills => "which is fuller",
         () if a != than.1 => "with fewer of its tasks",
         () if b != than.2 && fills => "with more tasks",
-        () if b != than.2 => "with more room",
+        () if b != than.2 => "with more free resources",
         () if image != than.3 => "which has the image",
         () if tasks != than.4 => "with fewer tasks",
-        () => "of those that are as good",
+        () => "among equally good nodes",
     };
     words.to_owned()
 }

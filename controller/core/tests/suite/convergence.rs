@@ -83,7 +83,7 @@ fn a_plan_that_arrives_twice_is_carried_out_once() {
     let plan =
         cluster.log.iter().rfind(|command| matches!(command, Command::Plan(_))).expect("a plan").clone();
     let before = cluster.state.clone();
-    assert_eq!(cluster.refused(&plan).to_string(), "the plan builds on another state");
+    assert_eq!(cluster.refused(&plan).to_string(), "the plan is stale: the cluster state has changed");
     assert_eq!(cluster.state, before);
 }
 

@@ -275,7 +275,7 @@ fn a_network_is_removed_when_nothing_is_on_it() {
     let remove = Command::RemoveNetwork { id };
     assert_eq!(
         cluster.refused(&remove).to_string(),
-        "network back is used by service web: remove them first, or take them off it"
+        "network back is used by service web: remove or update them first"
     );
     cluster.remove("web");
     assert!(cluster.refused(&remove).to_string().contains("tasks of web, which are stopping"));
@@ -284,7 +284,7 @@ fn a_network_is_removed_when_nothing_is_on_it() {
     let ingress = cluster.state.network_by_name(INGRESS).expect("it is there").id;
     assert_eq!(
         cluster.refused(&Command::RemoveNetwork { id: ingress }).to_string(),
-        "network ingress is always there"
+        "network ingress is built in and cannot be removed"
     );
 }
 
@@ -348,7 +348,7 @@ fn a_plain_container_has_an_address_until_its_node_gives_it_back() {
         cluster.must(&command);
     }
     let taken = attach(&mut cluster, "c", network, Some("10.2.0.77"));
-    assert_eq!(cluster.refused(&taken).to_string(), "10.2.0.77 is not free on network open");
+    assert_eq!(cluster.refused(&taken).to_string(), "10.2.0.77 is not available on network open");
     audience.hear(&cluster.state);
     let held = |cluster: &Cluster| {
         let held =

@@ -96,7 +96,7 @@ fn what_a_service_has_is_kept_and_old_versions_are_not() {
     let secret = create(&mut cluster, FileKind::Secret, "key");
     cluster.create(with("web", &[("key", Some(1))]));
     let text = cluster.refused(&Command::RemoveFile { id: secret }).to_string();
-    assert_eq!(text, "secret key is used by service web: remove them first, or take them off it");
+    assert_eq!(text, "secret key is used by service web: remove or update them first");
     for text in 2..=14 {
         rewrite(&mut cluster, secret, &text.to_string());
     }

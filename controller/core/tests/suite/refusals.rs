@@ -73,7 +73,10 @@ fn a_write_that_read_an_older_version_is_refused() {
         at: cluster.now,
     };
     let text = cluster.refused(&stale).to_string();
-    assert_eq!(text, "service web has changed: version 7 was read, it is 1 now; read it again");
+    assert_eq!(
+        text,
+        "service web has changed: version 7 is stale, the current one is 1; read it again and retry"
+    );
 }
 
 #[test]

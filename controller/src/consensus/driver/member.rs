@@ -54,7 +54,7 @@ impl Consensus {
         match applied {
             Ok(members) => tracing::debug!(voters = ?members.voters, learners = ?members.learners, "members"),
             // Every member says the same about it, so they still agree.
-            Err(error) => tracing::error!(%error, "a change of members cannot be carried out"),
+            Err(error) => tracing::error!(%error, "cannot apply a membership change"),
         }
         self.note_members();
         true

@@ -82,18 +82,14 @@ impl EngineLog {
             return damaged(format!("it ends at entry {last}, but {} was committed", hard_state.commit));
         }
         if voters.voters.is_empty() && (snapshot > 0 || last > 0) {
-            return damaged("it does not say who the voters are".to_owned());
+            return damaged("it has no list of voters".to_owned());
         }
         let contents = Contents { hard_state, voters, first, last, snapshot: (snapshot, snapshot_term) };
         if last >= snapshot && same {
             inner.contents = contents;
             return Ok(());
         }
-        tracing::warn!(
-            snapshot,
-            last,
-            "a leader's snapshot was being installed when this controller ended: finishing"
-        );
+        tracing::warn!(snapshot, last, "resuming the interrupted installation of a snapshot from the leader");
         self.replace(&mut inner, Contents { first: snapshot + 1, last: snapshot, ..contents })
     }
 }

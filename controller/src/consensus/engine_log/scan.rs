@@ -59,7 +59,7 @@ pub(super) fn remove_begun(log: &Path) -> Result<(), LogError> {
         let Some((_, path)) = files(log, ending)?.pop_last() else { continue };
         let bytes = fs::read(&path).map_err(|error| LogError::read(&path, error))?;
         if header(0, &bytes).is_none() {
-            tracing::warn!(file = %path.display(), "a file of the log was only begun and is removed");
+            tracing::warn!(file = %path.display(), "removing an incomplete log file");
             fs::remove_file(&path).map_err(|error| LogError::write(&path, error))?;
         }
     }
@@ -108,7 +108,7 @@ fn check_sequence(
             None => {}
             Some(place) if number < newest || readable_after(number, &bytes, place) => {
                 return damaged(format!(
-                    "what is at byte {place} does not match its checksum, and is not the last write"
+                    "the record at byte {place} does not match its checksum, and is not the last write"
                 ));
             }
             Some(place) => report_tail(path, &bytes, place),
@@ -184,7 +184,7 @@ fn report_tail(path: &Path, bytes: &[u8], place: usize) {
     // Zeros are room that was allocated ahead: every killed process leaves some.
     if bytes[place..].iter().any(|&byte| byte != 0) {
         let file = path.display();
-        tracing::warn!(%file, at = place, "the last write was cut short and is removed; nobody was told it succeeded");
+        tracing::warn!(%file, at = place, "discarding a torn last write, which was never acknowledged");
     }
 }
 

@@ -97,5 +97,8 @@ fn only_the_servers_own_certificate_is_trusted() {
 #[test]
 fn outside_of_a_pod_it_says_so() {
     let missing = Api::new("127.0.0.1".into(), 443, Path::new("/nonexistent")).unwrap_err().to_string();
-    assert!(missing.starts_with("this is no pod with a service account: /nonexistent/ca.crt"), "{missing}");
+    assert!(
+        missing.starts_with("not running in a pod with a service account: /nonexistent/ca.crt"),
+        "{missing}"
+    );
 }

@@ -37,7 +37,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
     let passphrase = passphrase.trim_end_matches('\n').to_owned();
     let directory = args.file.is_dir().then_some(args.file.as_path());
     if args.keep.is_some() && directory.is_none() {
-        let message = format!("--keep needs a directory, {} is none", args.file.display());
+        let message = format!("--keep needs a directory, and {} is not one", args.file.display());
         return Err(CommandError::new(Kind::Usage, message));
     }
     let target = directory.map_or_else(|| args.file.clone(), |directory| directory.join(name_of_now()));
@@ -54,7 +54,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
     }
     file.sync_all().and_then(|()| fs::rename(&beside, &target)).map_err(failed(&target))?;
     output::note(&format!(
-        "{bytes} bytes; to begin anew from it:  controller restore {} --passphrase-file FILE --data-dir DIR",
+        "{bytes} bytes; restore it with:  controller restore {} --passphrase-file FILE --data-dir DIR",
         target.display()
     ));
     if let (Some(directory), Some(keep)) = (directory, args.keep) {

@@ -42,7 +42,7 @@ pub(super) async fn key(global: &Global, rotate: bool) -> Result<(), CommandErro
     if rotate {
         let request = LockKeysRequest { locked: true, another_key: true };
         unlock_key = client.lock_keys(request).await?.into_inner().unlock_key;
-        output::note("controllers that are down now need the old key once more");
+        output::note("controllers that are down now will need the old key for their next start");
     }
     print(global, unlock_key);
     Ok(())
@@ -53,7 +53,9 @@ fn print(global: &Global, unlock_key: String) {
         Format::Json => output::json(&Key { unlock_key }),
         Format::Table => {
             output::line(&unlock_key);
-            output::note("keep it: a controller that starts waits for it:  controller unlock --data-dir DIR");
+            output::note(
+                "store this key safely; a restarted controller needs it:  controller unlock --data-dir DIR",
+            );
         }
     }
 }

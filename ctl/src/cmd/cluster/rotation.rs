@@ -34,7 +34,7 @@ impl From<GetRootResponse> for RootRow {
 
 impl Row for RootRow {
     fn headings() -> Vec<&'static str> {
-        vec!["SHA256", "STATUS", "WAITS FOR", "AWAY WITHOUT IT"]
+        vec!["SHA256", "STATUS", "WAITS FOR", "OFFLINE NODES"]
     }
     fn cells(&self) -> Vec<String> {
         let status = if self.replacing { "replacing the old one" } else { "in use" };
@@ -58,11 +58,13 @@ pub(super) async fn run(global: &Global, detach: bool) -> Result<(), CommandErro
         let now = until_retired(global).await?;
         if !now.left_behind.is_empty() {
             let names = now.left_behind.join(", ");
-            output::note(&format!("were away, and have a day to renew their certificates: {names}"));
+            output::note(&format!(
+                "these nodes were offline and have one day to renew their certificates: {names}"
+            ));
         }
-        output::note("users have a day to renew theirs:  ctl user renew");
+        output::note("users have one day to renew their certificates:  ctl user renew");
     } else {
-        output::note("how far it is:  ctl cluster root");
+        output::note("check the progress:  ctl cluster root");
     }
     output::line(&made);
     Ok(())
@@ -86,8 +88,10 @@ async fn until_retired(global: &Global) -> Result<GetRootResponse, CommandError>
         tokio::time::sleep(LOOK_EVERY).await;
     }
     let names = waits_for.join(", ");
-    let late = format!("the old root still counts: {names} did not get a certificate of the new one yet");
+    let late = format!(
+        "the old root certificate is still trusted: waiting for {names} to get a certificate from the new one"
+    );
     Err(CommandError::new(Kind::NotConverged, late).hint(
-        "it goes on by itself; a controller that is gone for good has to be removed:  ctl controller rm",
+        "the rotation continues in the background; remove controllers that are permanently lost:  ctl controller rm",
     ))
 }

@@ -65,7 +65,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let mut agent = crate::cmd::agent(global).await?;
     let (mut session, opened) = describe(&mut agent, &args.container, options).await?;
     if !opened.running {
-        return Err(CommandError::new(Kind::Invalid, format!("container {} does not run", opened.name))
+        return Err(CommandError::new(Kind::Invalid, format!("container {} is not running", opened.name))
             .hint(format!("start it:  ctl container start --attach {}", opened.name)));
     }
     session.options.terminal = opened.terminal;
@@ -167,7 +167,7 @@ impl Session {
         drop(raw);
         if let Ok(None) = outcome {
             output::note(&format!(
-                "\nleft; the container goes on. Come back with:  ctl container attach {}",
+                "\ndetached; the container keeps running. Reattach with:  ctl container attach {}",
                 id.get(..12).unwrap_or(id)
             ));
         }
@@ -200,7 +200,7 @@ async fn keep_attached(
         (agent, session) = match reconnect(global, id, options).await? {
             Some(again) => again,
             None => {
-                return Err(CommandError::new(Kind::Run, "the container ended while the agent was away")
+                return Err(CommandError::new(Kind::Run, "the container exited while the agent was down")
                     .hint("its exit code is lost, because --rm removed its record"));
             }
         };
@@ -240,7 +240,7 @@ async fn reconnect(
             Err(error) if error.kind == Kind::NotFound => return Ok(None),
             Err(error) if tokio::time::Instant::now() > deadline => {
                 return Err(error.hint(format!(
-                    "the container may still run:  ctl container ls; ctl container logs {id}"
+                    "the container may still be running:  ctl container ls; ctl container logs {id}"
                 )));
             }
             Err(_) => tokio::time::sleep(RETRY).await,

@@ -70,8 +70,7 @@ impl End {
         let Some(colon) = colon.filter(|_| !is_path) else { return Ok(End::Local(PathBuf::from(text))) };
         let (container, path) = bytes.split_at(colon);
         let usage = |reason: &str| CommandError::new(Kind::Usage, format!("{}: {reason}", text.display()));
-        let container =
-            std::str::from_utf8(container).map_err(|_| usage("that can't be the name of a container"))?;
+        let container = std::str::from_utf8(container).map_err(|_| usage("invalid container name"))?;
         match path.get(1..).unwrap_or_default() {
             _ if container.is_empty() => Err(usage("the container's name is missing before the colon")),
             [] => Err(usage("the path is missing after the colon; / is the container's root")),
@@ -108,11 +107,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             inward::from_stdin(&mut files, container, path, options, &meter).await
         }
         (End::Container(..), End::Container(..)) => {
-            return usage(
-                "files are copied between a container and this machine, not between two containers",
-            );
+            return usage("copying between two containers is not supported; copy to this machine first");
         }
-        _ => return usage("one of the two must be CONTAINER:PATH"),
+        _ => return usage("either the source or the destination must be CONTAINER:PATH"),
     };
     meter.clear();
     let copied = copied?;

@@ -25,9 +25,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     if !args.options.attach.is_empty() {
         return Err(CommandError::new(
             Kind::Usage,
-            "--attach is not taken: nothing runs yet that writes anything",
+            "--attach is not supported by create, which does not start the container",
         )
-        .hint("start it with its output:  ctl container start --attach NAME"));
+        .hint("start it attached:  ctl container start --attach NAME"));
     }
     let mut agent = crate::cmd::agent(global).await?;
     output::line(&args.options.create(&mut agent).await?);

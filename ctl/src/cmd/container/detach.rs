@@ -43,7 +43,7 @@ fn key(word: &str) -> Result<u8, String> {
         (Some([letter @ b'a'..=b'z']), _) => Ok(letter - b'a' + 1),
         (Some([sign @ (b'@' | b'[' | b'\\' | b']' | b'^' | b'_')]), _) => Ok(sign - b'@'),
         (None, [single]) => Ok(*single),
-        _ => Err(format!("{word:?} is no key: write ctrl-p,ctrl-q or a single character")),
+        _ => Err(format!("{word:?} is not a key: expected ctrl-p,ctrl-q or a single character")),
     }
 }
 

@@ -72,7 +72,7 @@ pub(super) async fn run(
                     return Ok(ExitCode::from(output::READER_GONE));
                 }
             }
-            Some(Message::Missed(count)) => output::note(&format!("{count} events are lost here")),
+            Some(Message::Missed(count)) => output::note(&format!("{count} events were dropped")),
             None => {}
         }
     }

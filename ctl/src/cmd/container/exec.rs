@@ -140,7 +140,7 @@ async fn open(client: &mut Client, first: Request) -> Result<(Line, ExecStarted)
     let mut down: Streaming<ExecSessionResponse> = client.session(requests).await?.into_inner();
     let started = match down.message().await?.and_then(|first| first.message) {
         Some(Response::Started(started)) => started,
-        _ => return Err(CommandError::internal("the agent did not say what it started")),
+        _ => return Err(CommandError::internal("the agent did not confirm that the process started")),
     };
     let down = Box::pin(down.map(|message| message.map(downward)));
     Ok((Line { up, down }, started))
@@ -179,7 +179,7 @@ async fn be_terminal(
     if let Ok(None) = outcome {
         let id = &started.id;
         output::note(&format!(
-            "\nleft; the process goes on. Come back with:  ctl container attach --exec {id}"
+            "\ndetached; the process keeps running. Reattach with:  ctl container attach --exec {id}"
         ));
     }
     Ok(ExitCode::from(outcome?.unwrap_or(0)))
@@ -227,14 +227,13 @@ async fn reconnect(global: &Global, id: &str) -> Result<(Client, Line), CommandE
             Err(error) if error.kind == Kind::NotFound => {
                 return Err(CommandError::new(
                     Kind::Run,
-                    "the process is gone, and nobody knows how it ended",
+                    "the process is gone and its exit code is unknown",
                 )
-                .hint("its container or the keeper may have ended:  ctl container ls --all"));
+                .hint("its container or the agent's keeper process may have exited:  ctl container ls --all"));
             }
             Err(error) if tokio::time::Instant::now() > deadline => {
-                return Err(
-                    error.hint(format!("the process may still run:  ctl container attach --exec {id}"))
-                );
+                return Err(error
+                    .hint(format!("the process may still be running:  ctl container attach --exec {id}")));
             }
             Err(_) => tokio::time::sleep(RETRY).await,
         }

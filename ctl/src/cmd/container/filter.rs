@@ -24,7 +24,7 @@ pub(in crate::cmd) fn parse(text: &str) -> Result<Filter, String> {
         Some((key, value)) if !key.is_empty() => {
             Ok(Filter { key: key.trim().to_ascii_lowercase(), value: value.trim().to_owned() })
         }
-        _ => Err(format!("{text:?} is no filter; expected KEY=VALUE, for example status=exited")),
+        _ => Err(format!("{text:?} is not a filter; expected KEY=VALUE, for example status=exited")),
     }
 }
 

@@ -36,7 +36,7 @@ fn ports(text: &str) -> Result<(u16, u16), String> {
     let (local, target) = text.split_once(':').unwrap_or((text, text));
     match (local.parse(), target.parse()) {
         (Ok(local), Ok(target)) if target != 0 => Ok((local, target)),
-        _ => Err(format!("{text:?} is no port; expected PORT or LOCAL:PORT")),
+        _ => Err(format!("{text:?} is not a port; expected PORT or LOCAL:PORT")),
     }
 }
 
@@ -51,7 +51,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             CommandError::new(Kind::Environment, format!("port {local} of this machine: {error}"))
         })?;
         let own = listener.local_addr().map_or_else(|_| local.to_string(), |address| address.to_string());
-        output::line(&format!("{own} leads to port {port}"));
+        output::line(&format!("{own} forwards to port {port}"));
         let target = PortTarget { container: args.container.clone(), port: port.into() };
         tokio::spawn(accept(listener, client.clone(), target));
     }

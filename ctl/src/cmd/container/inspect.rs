@@ -51,5 +51,5 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 pub(super) async fn one(agent: &mut Node, container: String, size: bool) -> Result<Value, CommandError> {
     let answer = agent.inspect_container(InspectContainerRequest { container, size }).await?;
     let document = serde_json::from_str(&answer.into_inner().json);
-    document.map_err(|error| CommandError::internal(format!("the agent sent no JSON: {error}")))
+    document.map_err(|error| CommandError::internal(format!("the agent sent invalid JSON: {error}")))
 }

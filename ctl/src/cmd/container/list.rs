@@ -43,7 +43,7 @@ pub struct Args {
 }
 
 fn count(text: &str) -> Result<u32, String> {
-    text.parse().map_err(|_| format!("{text:?} is no number of containers"))
+    text.parse().map_err(|_| format!("{text:?} is not a number of containers"))
 }
 
 /// Lists the containers of this host, the newest first.

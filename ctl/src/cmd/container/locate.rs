@@ -73,11 +73,11 @@ pub(super) async fn task(global: &Global, name: &mut String) -> Result<Global, C
     let task = found.ok_or_else(|| {
         let service = name.split('.').next().unwrap_or_default();
         CommandError::new(Kind::NotFound, format!("there is no task {name}"))
-            .hint(format!("those that there are:  ctl service ps {service}"))
+            .hint(format!("list the tasks:  ctl service ps {service}"))
     })?;
     if let Some(why) = without_container(&task) {
         return Err(CommandError::new(Kind::NotFound, why)
-            .hint(format!("more about it:  ctl service explain {}", task.service_name)));
+            .hint(format!("see why:  ctl service explain {}", task.service_name)));
     }
     global.node = Some(task.node_id);
     *name = task.id;

@@ -41,8 +41,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         && rows.is_empty()
     {
         let protocol = output::rows::protocol(protocol);
-        let message =
-            format!("no port of the host leads to port {target}/{protocol} of container {}", found.name);
+        let message = format!("port {target}/{protocol} of container {} is not published", found.name);
         return Err(CommandError::new(Kind::NotFound, message));
     }
     match global.output {

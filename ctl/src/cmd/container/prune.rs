@@ -27,7 +27,7 @@ pub struct Args {
 /// When nobody can be asked and `--force` is not given.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let request = request(args.filter)?;
-    if !args.force && !terminal::confirm("Remove all containers that do not run?")? {
+    if !args.force && !terminal::confirm("Remove all stopped containers?")? {
         output::note("nothing was removed");
         return Ok(ExitCode::from(Kind::Internal.exit_code()));
     }
@@ -67,7 +67,7 @@ fn request(filters: Vec<Filter>) -> Result<PruneContainersRequest, CommandError>
             "label" => request.labels.push(filter.value),
             "label!" => request.without_labels.push(filter.value),
             other => {
-                let message = format!("there is no filter {other:?} here; there are until, label and label!");
+                let message = format!("unknown filter {other:?}; expected until, label or label!");
                 return Err(CommandError::new(Kind::Usage, message));
             }
         }

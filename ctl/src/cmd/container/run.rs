@@ -42,7 +42,7 @@ impl Args {
         let (attach, process) = (&self.options.attach, &self.options.process);
         let wrong = |message: &str| CommandError::new(Kind::Usage, message);
         if self.detach && !attach.is_empty() {
-            return Err(wrong("--attach and --detach contradict each other"));
+            return Err(wrong("--attach and --detach cannot be used together"));
         }
         let sends = attach.contains(&Stream::Stdin);
         if sends && !process.interactive {

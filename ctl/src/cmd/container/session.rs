@@ -134,7 +134,8 @@ pub(super) async fn relay(
     kill: impl AsyncFn(i32),
 ) -> Result<End, CommandError> {
     let signals = |kind| {
-        signal(kind).map_err(|error| CommandError::internal(format!("cannot wait for signals: {error}")))
+        signal(kind)
+            .map_err(|error| CommandError::internal(format!("cannot install signal handlers: {error}")))
     };
     let (mut resized, mut interrupted, mut ended) = (
         signals(SignalKind::window_change())?,

@@ -41,7 +41,7 @@ impl Args {
 }
 
 fn seconds(text: &str) -> Result<i64, String> {
-    text.parse().map_err(|_| format!("{text:?} is no number of seconds; -1 never kills"))
+    text.parse().map_err(|_| format!("{text:?} is not a number of seconds; use -1 to wait without a timeout"))
 }
 
 /// Stops each container; one that does not run is stopped already.

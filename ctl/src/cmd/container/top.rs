@@ -24,9 +24,10 @@ pub struct Args {
 /// When there is no such container, or it does not run.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if let Some(option) = args.options.first() {
-        let text = format!("{option:?}, an option of ps, is not taken: no program is run for the list");
+        let text =
+            format!("the ps option {option:?} is not supported: the process list does not come from ps");
         return Err(CommandError::new(Kind::Usage, text)
-            .hint("all there is to choose from:  ctl container top --output json NAME"));
+            .hint("show all fields:  ctl container top --output json NAME"));
     }
     let mut agent = crate::cmd::agent(global).await?;
     let request = TopContainerRequest { container: args.container };

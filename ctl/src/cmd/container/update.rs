@@ -88,8 +88,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         restart: args.restart,
     };
     if request == UpdateContainerRequest::default() {
-        return Err(CommandError::new(Kind::Usage, "nothing is to be changed")
-            .hint("say what, for example --memory 128m; all options:  ctl container update --help"));
+        return Err(CommandError::new(Kind::Usage, "nothing to update")
+            .hint("give an option, for example --memory 128m; all options:  ctl container update --help"));
     }
     let agent = crate::cmd::agent(global).await?;
     each(args.containers.containers, async |container| {

@@ -36,7 +36,7 @@ fn overlay(filesystems: &str) -> Result<(), CommandError> {
     if filesystems.lines().any(|line| line.split_whitespace().last() == Some("overlay")) {
         return Ok(());
     }
-    Err(CommandError::new(Kind::Environment, "this kernel does not know the overlay file system")
+    Err(CommandError::new(Kind::Environment, "this kernel has no overlay file system")
         .hint("load it:  modprobe overlay"))
 }
 
@@ -45,8 +45,8 @@ fn free(address: SocketAddr, option: &str) -> Result<(), CommandError> {
         Ok(_) => Ok(()),
         Err(error) => {
             Err(CommandError::new(Kind::Environment, format!("cannot listen on {address}: {error}"))
-                .hint(format!("see who does:  ss -ltnp 'sport = :{}'", address.port()))
-                .hint(format!("or take another port:  ctl dev {option} {}:PORT", address.ip())))
+                .hint(format!("see what uses the port:  ss -ltnp 'sport = :{}'", address.port()))
+                .hint(format!("or choose another port:  ctl dev {option} {}:PORT", address.ip())))
         }
     }
 }

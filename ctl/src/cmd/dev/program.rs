@@ -111,7 +111,7 @@ impl Program {
             () = tokio::time::sleep(STOP_WITHIN) => {}
             () = impatience() => {}
         }
-        crate::output::note(&format!("the {} does not end; killing it", self.name));
+        crate::output::note(&format!("the {} did not stop in time; killing it", self.name));
         // It may have ended in this very moment.
         let _ = self.child.kill().await;
     }

@@ -32,7 +32,7 @@ pub(super) fn reset(layout: &Layout) -> Result<(), CommandError> {
     if UnixStream::connect(layout.run().join("keeper.sock")).is_ok() {
         return Err(CommandError::new(
             Kind::Environment,
-            format!("containers of an earlier cluster on {root} still run"),
+            format!("containers of an earlier cluster on {root} are still running"),
         )
         .hint("start it once without --reset and stop it with Ctrl-C, then reset"));
     }

@@ -25,7 +25,7 @@ pub(super) fn open(path: Option<&Path>, command: &str) -> Result<Box<dyn Read + 
             Ok(Box::new(file))
         }
         None if std::io::stdin().is_terminal() => {
-            Err(CommandError::new(Kind::Usage, "standard input is a terminal, and no archive")
+            Err(CommandError::new(Kind::Usage, "standard input is a terminal, not an archive")
                 .hint(format!("name a file, or pipe an archive in:  {command}")))
         }
         None => Ok(Box::new(std::io::stdin())),

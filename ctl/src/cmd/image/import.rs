@@ -38,7 +38,7 @@ pub struct Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let text = args.file.to_string_lossy();
     if text.starts_with("http://") || text.starts_with("https://") {
-        return Err(CommandError::new(Kind::Usage, format!("{text} is an address, and only files are read"))
+        return Err(CommandError::new(Kind::Usage, format!("{text} is a URL; only files can be imported"))
             .hint(format!("fetch it yourself:  curl {text} | ctl image import - NAME")));
     }
     let path = (text != "-").then_some(args.file.as_path());

@@ -50,5 +50,5 @@ pub(super) async fn one(
 ) -> Result<Value, CommandError> {
     let json = client.inspect_image(InspectImageRequest { image, platform }).await?.into_inner().json;
     let document = serde_json::from_str(&json);
-    document.map_err(|error| CommandError::internal(format!("the agent sent no JSON: {error}")))
+    document.map_err(|error| CommandError::internal(format!("the agent sent invalid JSON: {error}")))
 }

@@ -33,7 +33,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let filters = filters(args.filter)?;
     let question = match args.all {
         true => "Remove all images that no container uses?",
-        false => "Remove all images that have no name and no container uses?",
+        false => "Remove all dangling images (untagged and unused)?",
     };
     if !args.force && !terminal::confirm(question)? {
         output::note("nothing was removed");

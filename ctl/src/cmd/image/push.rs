@@ -88,7 +88,8 @@ fn print(format: Format, pushed: Vec<PushedImage>) {
 
 fn partly(image: &PushedImage) -> String {
     format!(
-        "{}: of the index {} only what is on this host was pushed, and the tag stands for that; to push all of it, pull the other platforms first",
+        "{}: only the platforms of index {} that are on this host were pushed, and the tag points to \
+         those; to push all platforms, pull the others first",
         image.image, image.instead_of
     )
 }

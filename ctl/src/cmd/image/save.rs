@@ -31,8 +31,8 @@ pub struct Args {
 /// When an image is not here, or the archive cannot be written.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.file.is_none() && std::io::stdout().is_terminal() {
-        return Err(CommandError::new(Kind::Usage, "an archive does not go to a terminal")
-            .hint("write it to a file with --file, or pipe it on"));
+        return Err(CommandError::new(Kind::Usage, "refusing to write an archive to a terminal")
+            .hint("write it to a file with --file, or redirect the output"));
     }
     let mut client = super::images(global).await?;
     let request = SaveImagesRequest { images: args.images, platform: args.platform };

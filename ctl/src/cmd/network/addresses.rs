@@ -26,8 +26,8 @@ pub(super) struct Addresses {
 }
 
 fn reserved(text: &str) -> Result<(String, IpAddr), String> {
-    let (name, address) = text.split_once('=').ok_or("it is NAME=ADDRESS")?;
-    let address = address.parse().map_err(|_| format!("{address:?} is no address"))?;
+    let (name, address) = text.split_once('=').ok_or("expected NAME=ADDRESS")?;
+    let address = address.parse().map_err(|_| format!("{address:?} is not an IP address"))?;
     Ok((name.to_owned(), address))
 }
 
@@ -44,7 +44,9 @@ impl Addresses {
             .collect();
         let home = |option: &str, first: IpAddr, last: IpAddr| {
             let at = subnets.iter().position(|subnet| subnet.contains(&first) && subnet.contains(&last));
-            at.ok_or_else(|| usage(format!("--{option}: {first} is in no --subnet; say which one it is of")))
+            at.ok_or_else(|| {
+                usage(format!("--{option}: {first} is not in any --subnet; add the subnet that contains it"))
+            })
         };
         for gateway in self.gateway {
             once("gateway", &mut pools[home("gateway", gateway, gateway)?].gateway, &gateway)?;
@@ -65,7 +67,9 @@ impl Addresses {
 
 fn once(option: &str, place: &mut String, value: &dyn std::fmt::Display) -> Result<(), CommandError> {
     if !place.is_empty() {
-        return Err(usage(format!("--{option}: {place} and {value} are in the same subnet, which has one")));
+        return Err(usage(format!(
+            "--{option}: {place} and {value} are in the same subnet, which can have only one"
+        )));
     }
     *place = value.to_string();
     Ok(())

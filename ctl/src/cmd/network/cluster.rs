@@ -39,7 +39,7 @@ pub(crate) async fn list(global: &Global, filters: Vec<Filter>) -> Result<Vec<Ne
         (Ok(own), Ok(shared)) => merged(own, shared),
         (Err(error), Ok(shared)) if is_absent(&error) && !shared.is_empty() => shared,
         (Ok(own), Err(error)) if is_absent(&error) => {
-            output::note(&format!("these are this host's only: {error}"));
+            output::note(&format!("showing only this host's networks: {error}"));
             own
         }
         (Err(error), _) | (_, Err(error)) => return Err(error),

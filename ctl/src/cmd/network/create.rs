@@ -53,12 +53,18 @@ struct OfNetwork;
 
 impl List for OfNetwork {
     const ALL: &'static [Refusal] = &[
-        valued("config-from", "each network has settings of its own; repeat them"),
-        switch("config-only", "each network has settings of its own; there are none without a network"),
-        switch("ingress", "the cluster's network for published ports is always there"),
-        valued("ipam-driver", "the host itself gives addresses"),
-        valued("ipam-opt", "the host itself gives addresses, and has no options for that"),
-        valued("scope", "the driver says it: overlay is the cluster's, all others are the host's"),
+        valued(
+            "config-from",
+            "configuration-only networks are not supported; give the settings for each network",
+        ),
+        switch(
+            "config-only",
+            "configuration-only networks are not supported; give the settings for each network",
+        ),
+        switch("ingress", "the cluster's ingress network is built in"),
+        valued("ipam-driver", "addresses come from the built-in IPAM; there are no other IPAM drivers"),
+        valued("ipam-opt", "addresses come from the built-in IPAM, which has no options"),
+        valued("scope", "the driver sets the scope: overlay networks span the cluster, all others are local"),
     ];
 }
 

@@ -28,7 +28,7 @@ pub struct Args {
 /// When nobody can be asked and `--force` is not given.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let filters = filters(args.filter)?;
-    if !args.force && !terminal::confirm("Remove all networks that no container is on?")? {
+    if !args.force && !terminal::confirm("Remove all unused networks?")? {
         output::note("nothing was removed");
         return Ok(ExitCode::from(Kind::Internal.exit_code()));
     }

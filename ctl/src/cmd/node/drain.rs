@@ -44,14 +44,13 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         let waited = tokio::select! {
             waited = tokio::time::timeout(Duration::from_secs(args.timeout), empty(global, &name)) => waited,
             _ = tokio::signal::ctrl_c() => {
-                output::note("not waiting any longer; the tasks go on moving");
+                output::note("stopped waiting; the drain continues in the background");
                 return Ok(ExitCode::SUCCESS);
             }
         };
         waited.unwrap_or_else(|_| {
             let text = format!("node {name} still has tasks after {}s", args.timeout);
-            Err(CommandError::new(Kind::NotConverged, text)
-                .hint("why one stays:  ctl service explain SERVICE"))
+            Err(CommandError::new(Kind::NotConverged, text).hint("see why:  ctl service explain SERVICE"))
         })?;
     }
     output::line(&name);

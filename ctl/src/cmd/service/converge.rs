@@ -87,7 +87,7 @@ pub(super) async fn wait(
         outcome = tokio::time::timeout(timeout, follow(control, name, change, &mut progress)) => outcome,
         _ = tokio::signal::ctrl_c() => {
             progress.clear();
-            output::note(&format!("not waiting any longer; the service goes on converging (ctl service ps {name})"));
+            output::note(&format!("stopped waiting; the service keeps converging in the background (ctl service ps {name})"));
             return Ok(false);
         }
     };
@@ -114,8 +114,8 @@ fn failed(name: &str, service: &Service, reason: &str) -> CommandError {
     let error = CommandError::new(Kind::NotConverged, format!("service {name}: {reason}"));
     match service.convergence.as_ref().is_some_and(|known| known.ends) {
         true => error
-            .hint("a program that is to end is a job:  --mode replicated-job")
-            .hint("a shell goes on where it has a terminal:  --tty"),
+            .hint("for a program that is meant to exit, create a job:  --mode replicated-job")
+            .hint("to keep a shell running, give it a terminal:  --tty"),
         false => error,
     }
 }
@@ -147,7 +147,9 @@ async fn follow(
         watch(control, name, change, progress, heard).await
     });
     outcome.await.map_err(|error| match error.kind {
-        Kind::Unavailable => error.hint(format!("the change is made; how it goes:  ctl service ps {name}")),
+        Kind::Unavailable => {
+            error.hint(format!("the change was accepted; check its progress:  ctl service ps {name}"))
+        }
         _ => error,
     })
 }
@@ -170,15 +172,15 @@ async fn watch(
             ));
         };
         if change.is_overtaken(&service) {
-            let text = format!("somebody changed service {name} again before this change was carried out");
-            let next = format!("what is wanted and runs now:  ctl service inspect {name}");
+            let text = format!("service {name} was changed again before this update finished");
+            let next = format!("see its current state:  ctl service inspect {name}");
             return Err(CommandError::new(Kind::Conflict, text).hint(next));
         }
         let (state, message) = judged(&service, change);
         let done = if is_job(&service) { service.completed } else { service.running };
         let message = match state {
             State::Converged if done < service.wanted && !service.waits => {
-                "ended, and not to be started again".to_owned()
+                "exited, and will not be restarted".to_owned()
             }
             _ => message,
         };

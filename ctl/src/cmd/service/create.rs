@@ -127,7 +127,7 @@ impl Mode {
 pub(super) fn replicas(text: &str) -> Result<u32, String> {
     text.parse().map_err(|_| match text.parse::<i64>() {
         Ok(number) if number < 0 => "replicas cannot be below 0".to_owned(),
-        _ => format!("{text:?} is no number of replicas"),
+        _ => format!("{text:?} is not a number of replicas"),
     })
 }
 
@@ -195,13 +195,13 @@ async fn take_back(control: &mut Control, name: &str, id: &str, error: CommandEr
     let request = RemoveServiceRequest { service: id.to_owned(), unless_it_ran: true };
     match control.remove_service(request).await {
         Ok(_) => error
-            .hint("the service was removed again; mend the cause and repeat the command")
-            .hint("with --detach it stays and is retried with growing pauses"),
+            .hint("the service was removed; fix the cause and try again")
+            .hint("with --detach the service is kept and retried with backoff"),
         Err(status) if status.code() == Code::FailedPrecondition => error
-            .hint(format!("tasks of it have run, so the service stays:  ctl service ps {name}"))
-            .hint(format!("mend it with `ctl service update {name}`, or remove it:  ctl service rm {name}")),
+            .hint(format!("the service was kept because some of its tasks have run:  ctl service ps {name}"))
+            .hint(format!("fix it with `ctl service update {name}`, or remove it:  ctl service rm {name}")),
         Err(status) => error
-            .hint(format!("and it could not be removed again: {}", status.message()))
+            .hint(format!("the failed service could not be removed: {}", status.message()))
             .hint(format!("remove it yourself:  ctl service rm {name}")),
     }
 }

@@ -60,7 +60,7 @@ impl From<ExplainServiceResponse> for Explanation {
 
 impl Explanation {
     fn lines(&self, service: &str) -> Vec<String> {
-        let mut lines = vec![format!("{} of {} tasks are as wanted", self.running, self.wanted)];
+        let mut lines = vec![format!("{} of {} tasks are in the desired state", self.running, self.wanted)];
         lines.extend(self.slots.iter().map(|slot| format!("{service}.{}  {}", slot.slot, slot.text)));
         lines.extend(self.nodes.iter().map(|node| {
             let has = match node.tasks {

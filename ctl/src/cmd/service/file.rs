@@ -79,12 +79,13 @@ fn read(kind: FileKind, text: &str) -> Result<ServiceFile, String> {
             "gid" => file.gid = number(key, value)?,
             "mode" => {
                 let mode = u32::from_str_radix(value, 8);
-                file.mode =
-                    Some(mode.map_err(|_| format!("{field:?} is no mode; expected for example 0400"))?);
+                file.mode = Some(
+                    mode.map_err(|_| format!("{field:?} is not a file mode; expected for example 0400"))?,
+                );
             }
             _ => {
                 return Err(format!(
-                    "{field:?} is not known; there are source, version, target, uid, gid, mode"
+                    "unknown field {field:?}; expected source, version, target, uid, gid, mode"
                 ));
             }
         }
@@ -93,7 +94,7 @@ fn read(kind: FileKind, text: &str) -> Result<ServiceFile, String> {
 }
 
 fn number<T: std::str::FromStr>(key: &str, value: &str) -> Result<T, String> {
-    value.parse().map_err(|_| format!("{key} {value:?} is no number"))
+    value.parse().map_err(|_| format!("{key} {value:?} is not a number"))
 }
 
 #[cfg(test)]

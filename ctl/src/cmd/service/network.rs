@@ -15,7 +15,7 @@ pub(super) fn read(text: &str) -> Result<ServiceNetwork, String> {
         match field.split_once('=') {
             Some(("name", name)) => name.clone_into(&mut network.network),
             Some(("alias", alias)) => network.aliases.push(alias.to_owned()),
-            _ => return Err(format!("{field:?} is not known; expected NAME or name=NAME[,alias=OTHER]")),
+            _ => return Err(format!("unknown field {field:?}; expected NAME or name=NAME[,alias=OTHER]")),
         }
     }
     if network.network.is_empty() {

@@ -37,7 +37,7 @@ pub(super) fn broken(status: Status) -> CommandError {
         Code::Unknown | Code::Internal | Code::Cancelled | Code::Unavailable => {
             let cause = std::error::Error::source(&status).map(client::root_cause);
             let cause = cause.unwrap_or_else(|| status.message().to_owned());
-            CommandError::new(Kind::Unavailable, format!("the controller went away ({cause})"))
+            CommandError::new(Kind::Unavailable, format!("lost the connection to the controller ({cause})"))
         }
         _ => status.into(),
     }

@@ -99,7 +99,7 @@ pub(in crate::cmd) async fn show(
     }
     output::list(global.output, &moves.into_iter().map(MoveRow::from).collect::<Vec<_>>());
     if is_cut {
-        output::note("and so on: more than this is not worked out");
+        output::note("further steps are not shown");
     }
     Ok(ExitCode::SUCCESS)
 }

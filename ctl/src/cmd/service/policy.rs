@@ -104,7 +104,7 @@ fn wire_order(order: Order) -> update_policy::Order {
 fn permille(text: &str) -> Result<u32, String> {
     match text.parse::<f64>() {
         Ok(ratio) if (0.0..=1.0).contains(&ratio) => Ok((ratio * 1000.0).floor() as u32),
-        _ => Err(format!("{text:?} is no ratio from 0 to 1")),
+        _ => Err(format!("{text:?} is not a ratio from 0 to 1")),
     }
 }
 

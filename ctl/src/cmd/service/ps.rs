@@ -108,7 +108,7 @@ fn condition(filter: &Filter) -> Result<Condition<'_>, CommandError> {
         "id" => Box::new(move |task| task.id.starts_with(value)),
         "name" => Box::new(move |task| format!("{}.{}", task.service_name, task.slot).starts_with(value)),
         key => {
-            let why = format!("there is no filter {key:?}; expected state, desired-state, node, id or name");
+            let why = format!("unknown filter {key:?}; expected state, desired-state, node, id or name");
             return Err(CommandError::new(Kind::Usage, why));
         }
     })

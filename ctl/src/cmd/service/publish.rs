@@ -29,7 +29,7 @@ fn long(text: &str) -> Result<PublishedPort, String> {
             Some(("mode", "host")) => mode = Mode::Host,
             Some(("mode", "ingress")) => mode = Mode::Mesh,
             Some(("mode", other)) => return Err(format!("mode {other:?} is neither host nor ingress")),
-            _ => return Err(format!("{field:?} is not known; {EXPECTED}")),
+            _ => return Err(format!("unknown field {field:?}; {EXPECTED}")),
         }
     }
     if target.is_empty() {
@@ -42,7 +42,7 @@ fn port(published: &str, target: &str, protocol: &str, mode: Mode) -> Result<Pub
     let protocol = Protocol::from(protocol.parse::<container_spec::port::Protocol>()?);
     let ((published, count), (target, targets)) = (range(published)?, range(target)?);
     if count != targets {
-        return Err(format!("{count} published ports cannot lead to {targets}"));
+        return Err(format!("{count} published ports cannot be mapped to {targets}"));
     }
     Ok(PublishedPort {
         protocol: protocol.into(),

@@ -38,7 +38,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let service = answer.service.unwrap_or_default();
     let name = service.spec.clone().unwrap_or_default().name;
     if answer.moves == 0 {
-        output::note(&format!("service {name}: no task would be better off elsewhere"));
+        output::note(&format!("service {name} is already balanced"));
     } else if !args.waiting.detach {
         let mut control = crate::cmd::control(global).await?;
         let waited = converge::wait(&mut control, &name, &Change::of(&service), &args.waiting).await;

@@ -46,7 +46,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             tokio::select! {
                 gone = gone => gone?,
                 _ = tokio::signal::ctrl_c() => {
-                    output::note("not waiting any longer; the tasks go on ending");
+                    output::note("stopped waiting; the tasks keep shutting down in the background");
                     break;
                 }
             }
@@ -66,9 +66,9 @@ async fn wait_until_gone(
     let outcome = tokio::time::timeout(timeout, follow(control, id, &mut progress)).await;
     progress.finish();
     outcome.unwrap_or_else(|_| {
-        let text = format!("tasks of {name} are still there after {}s", timeout.as_secs());
+        let text = format!("tasks of {name} are still shutting down after {}s", timeout.as_secs());
         Err(CommandError::new(Kind::NotConverged, text)
-            .hint("the service is removed; its tasks end when their node answers"))
+            .hint("the service is removed; its tasks stop once their node is reachable"))
     })
 }
 

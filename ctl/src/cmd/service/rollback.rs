@@ -47,7 +47,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 
 /// The error, with how to see what it left behind.
 pub(super) fn what_runs(error: CommandError, service: &str) -> CommandError {
-    let next = format!("what runs now:  ctl service ps {service}");
+    let next = format!("see its tasks:  ctl service ps {service}");
     if error.kind == Kind::NotConverged { error.hint(next) } else { error }
 }
 

@@ -50,8 +50,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         if !args.waiting.detach {
             let waited = converge::wait(&mut control, &name, &change, &args.waiting).await;
             let waited = waited.map_err(|error| {
-                let next =
-                    format!("the service keeps its new size and goes on trying:  ctl service ps {name}");
+                let next = format!(
+                    "the service keeps its new replica count and keeps retrying:  ctl service ps {name}"
+                );
                 if error.kind == Kind::NotConverged { error.hint(next) } else { error }
             })?;
             if !waited {

@@ -134,14 +134,14 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let name = wanted.name.clone();
     if args.rollback {
         if wanted != before {
-            let text = "--rollback returns to an earlier revision as it was: name no other change";
+            let text = "--rollback cannot be combined with other changes";
             return Err(CommandError::new(Kind::Usage, text));
         }
         let Args { waiting, service, .. } = args;
         return rollback::run(global, rollback::Args { to: None, waiting, service }).await;
     }
     if wanted == before && args.changes.image.is_none() && !args.with_registry_auth {
-        output::note(&format!("service {name} is so already: nothing changes (--force replaces its tasks)"));
+        output::note(&format!("service {name} is unchanged (--force replaces its tasks)"));
     }
     let auth = match (args.with_registry_auth, &wanted.container) {
         (true, Some(container)) => Some(credentials::for_service(&container.image).await),

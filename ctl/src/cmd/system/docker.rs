@@ -24,7 +24,7 @@ pub(crate) fn socket(global: &Global) -> Result<PathBuf, CommandError> {
     found.ok_or_else(|| {
         CommandError::new(
             Kind::Environment,
-            format!("no socket for Docker's clients is beside {}", agent.display()),
+            format!("there is no Docker API socket next to {}", agent.display()),
         )
         .hint("is the agent running?  systemctl status roadstead-agent")
     })

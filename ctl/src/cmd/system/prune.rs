@@ -39,14 +39,14 @@ pub struct Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let filters = filters(args.filter)?;
     if args.volumes && !filters.is_empty() {
-        let message = "volumes are not removed by a filter: leave out --volumes or --filter";
+        let message = "--volumes and --filter cannot be used together";
         return Err(CommandError::new(Kind::Usage, message));
     }
     let containers = containers(&filters)?;
-    let images = if args.all { "all images that no container uses" } else { "images without a name" };
-    let volumes = if args.volumes { ", anonymous volumes that no container has" } else { "" };
-    let networks = "networks that no container is on";
-    let question = format!("Remove all containers that do not run, {networks}, {images}{volumes}?");
+    let images = if args.all { "all images that no container uses" } else { "dangling images" };
+    let volumes = if args.volumes { ", unused anonymous volumes" } else { "" };
+    let networks = "unused networks";
+    let question = format!("Remove all stopped containers, {networks}, {images}{volumes}?");
     if !args.force && !terminal::confirm(&question)? {
         output::note("nothing was removed");
         return Ok(ExitCode::from(Kind::Internal.exit_code()));
@@ -91,7 +91,7 @@ fn containers(filters: &[proto::v1::Filter]) -> Result<PruneContainersRequest, C
             "label" => request.labels.push(filter.value.clone()),
             "label!" => request.without_labels.push(filter.value.clone()),
             other => {
-                let message = format!("there is no filter {other:?} here; there are until, label and label!");
+                let message = format!("unknown filter {other:?}; expected until, label or label!");
                 return Err(CommandError::new(Kind::Usage, message));
             }
         }

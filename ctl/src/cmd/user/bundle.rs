@@ -95,7 +95,7 @@ fn parts(chain: &[Vec<u8>]) -> Result<(String, String), CommandError> {
         [leaf, above @ ..] if !above.is_empty() => {
             Ok((pem(leaf), above.iter().map(|one| pem(one)).collect()))
         }
-        _ => Err(CommandError::internal("the controller's answer is no chain of certificates")),
+        _ => Err(CommandError::internal("the controller did not return a certificate chain")),
     }
 }
 

@@ -34,12 +34,12 @@ enum Filter {
 }
 
 fn filter(text: &str) -> Result<Filter, String> {
-    let (key, value) = text.split_once('=').ok_or("it is KEY=VALUE")?;
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE")?;
     match key {
         "dangling" => match value {
             "true" | "1" => Ok(Filter::Dangling(true)),
             "false" | "0" => Ok(Filter::Dangling(false)),
-            other => Err(format!("dangling is true or false, not {other:?}")),
+            other => Err(format!("dangling must be true or false, not {other:?}")),
         },
         "driver" => Ok(Filter::Driver(value.to_owned())),
         "name" => Ok(Filter::Name(value.to_owned())),
@@ -47,7 +47,7 @@ fn filter(text: &str) -> Result<Filter, String> {
             Some((key, value)) => Filter::Label(key.to_owned(), Some(value.to_owned())),
             None => Filter::Label(value.to_owned(), None),
         }),
-        other => Err(format!("no filter {other:?}; there are dangling, driver, label and name")),
+        other => Err(format!("unknown filter {other:?}; expected dangling, driver, label or name")),
     }
 }
 

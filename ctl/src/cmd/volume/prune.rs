@@ -42,12 +42,14 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 fn confirmed(all: bool) -> Result<bool, CommandError> {
     let stdin = std::io::stdin();
     if !stdin.is_terminal() {
-        return Err(super::usage("nobody is there to ask whether volumes and what is in them may go")
-            .hint("say --force to remove them without a question"));
+        return Err(super::usage(
+            "cannot ask for confirmation to remove volumes: standard input is not a terminal",
+        )
+        .hint("use --force to remove them without confirmation"));
     }
     let which = if all { "all volumes" } else { "all anonymous volumes" };
     output::note(&format!(
-        "this removes {which} that no container has, and what is in them. Continue? [y/N]"
+        "this removes {which} that no container uses, including their data. Continue? [y/N]"
     ));
     let mut answer = String::new();
     let read = stdin.lock().read_line(&mut answer);

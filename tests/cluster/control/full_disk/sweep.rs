@@ -137,7 +137,7 @@ fn a_snapshot_loses_nothing() {
         fs::create_dir(&obstacle).expect("the disk is writable");
         let names = (0..).map(|number| format!("large-{number}"));
         fs::write(&value, vec![b'x'; 1000 << 10]).expect("the test's directory is writable");
-        for name in names.take_while(|_| !bench.has_logged("no snapshot was written")) {
+        for name in names.take_while(|_| !bench.has_logged("cannot write a snapshot")) {
             bench.group.ctl(&["config", "create", &name, &value.to_string_lossy()]);
             bench.group.ctl(&["config", "rm", &name]);
         }
@@ -150,7 +150,7 @@ fn a_snapshot_loses_nothing() {
             fs::remove_dir_all(&data).expect("nothing uses it");
             copy(&before, &data);
             bench.attempt_start(at, |bench| {
-                data.join("raft/snapshot").exists() || bench.has_logged("no snapshot was written")
+                data.join("raft/snapshot").exists() || bench.has_logged("cannot write a snapshot")
             })
         });
     });

@@ -115,7 +115,7 @@ async fn destination(
             _ => return Ok((path, Found::Other)),
         }
     }
-    Err(CommandError::new(Kind::Invalid, "the destination is a chain of links without an end"))
+    Err(CommandError::new(Kind::Invalid, "the destination has too many levels of symbolic links"))
 }
 
 async fn send(

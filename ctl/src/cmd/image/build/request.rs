@@ -53,7 +53,7 @@ pub(super) fn prepare(args: &Args) -> Result<(SolveRequest, Offers)> {
         .iter()
         .find(|text| !matches!(&*pair(text).0, "security.insecure" | "network.host" | "device"))
     {
-        return Err(usage("allow", unknown, "there are security.insecure, network.host and device"));
+        return Err(usage("allow", unknown, "expected security.insecure, network.host or device"));
     }
     let imports = args.cache_from.iter().map(|text| cache(text, "src", &mut offers)).collect();
     let exports = args.cache_to.iter().map(|text| cache(text, "dest", &mut offers)).collect();
@@ -139,7 +139,7 @@ fn sources(args: &Args, offers: &mut Offers, options: &mut Fields) -> Result<()>
         .unwrap_or_else(|| if is_local { project.join("Dockerfile") } else { "Dockerfile".into() });
     match args.path.as_str() {
         "-" if file == Path::new("-") => {
-            return Err(usage("file", "-", "standard input is the context already"));
+            return Err(usage("file", "-", "standard input is already used for the build context"));
         }
         "-" => {
             offers.has_stdin = true;

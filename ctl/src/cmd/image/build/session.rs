@@ -87,7 +87,7 @@ fn offered<'m, T>(all: &'m HashMap<String, T>, name: &str) -> Result<&'m T, Stat
 }
 
 fn unused<T>() -> Reply<T> {
-    Err(Status::unimplemented("ctl does not offer this"))
+    Err(Status::unimplemented("ctl does not support this call"))
 }
 
 impl Offers {
