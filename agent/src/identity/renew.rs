@@ -277,7 +277,7 @@ mod tests {
         let old = Identity { joined_with: token.fingerprint(), ..cluster.node_of_2020("n1", &address) };
         assert_eq!(after_a_turn(&old, Some(token)).await.unwrap(), "n2");
         let error = after_a_turn(&old, None).await.unwrap_err().to_string();
-        assert!(error.contains("away") && error.contains("ctl cluster token"), "{error}");
+        assert!(error.contains("expired") && error.contains("ctl cluster token"), "{error}");
     }
 
     #[test]

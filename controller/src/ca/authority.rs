@@ -196,6 +196,6 @@ mod tests {
         Ca::import(&dirs[1].path().join("ca"), &first.export()).unwrap();
         Ca::open_or_create(dirs[2].path()).unwrap();
         let error = Ca::import(dirs[2].path(), &first.export()).unwrap_err().to_string();
-        assert!(error.contains("belongs to another cluster"), "{error}");
+        assert!(error.contains("of another cluster"), "{error}");
     }
 }

@@ -165,6 +165,6 @@ mod tests {
         assert_eq!(say(Phase::Moving, 1024), None);
         assert_eq!(say(Phase::Unpacking, 0), None);
         assert_eq!(say(Phase::Done, 0).as_deref(), Some("abababababab: done"));
-        assert_eq!(say(Phase::Mounted, 0).as_deref(), Some("abababababab: taken over from other/app"));
+        assert_eq!(say(Phase::Mounted, 0).as_deref(), Some("abababababab: mounted from other/app"));
     }
 }

@@ -1,4 +1,4 @@
-//! The switch of the planted bugs. No part of the product: `tests/sim/bugs/run` puts this file into the core of a copy.
+//! The switch of the planted bugs. No part of the product: `tests/sim/bugs/run` puts it into the pure crates of a copy.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -84,7 +84,9 @@ fn other_changes_of_its_node_delay_nothing() {
 
 #[test]
 fn two_failures_in_one_slot_are_told_with_their_reason() {
-    for (image, reason) in [("crash", "the container exited with code 1"), ("missing", "no such image")] {
+    for (image, reason) in
+        [("crash", "the container exited with code 1"), ("missing", "node n2: no such image")]
+    {
         let mut cluster = cluster();
         cluster.create(of(image, 1));
         assert_eq!(failure(&mut cluster, Timestamp(0)), reason);
