@@ -17,7 +17,7 @@
 //! `sim SEEDS [FIRST]` runs so many seeds and prints what came of them; a broken rule is told with its story.
 //! `sim story SEED` tells the story of one. `sim first SEEDS` ends with the first broken rule, in one line.
 
-#![cfg_attr(not(test), expect(clippy::print_stdout, reason = "what came of the runs is what it is for"))]
+#![expect(clippy::print_stdout, reason = "what came of the runs is what it is for")]
 
 mod calm;
 mod campaign;
