@@ -122,6 +122,7 @@ const RULES: &[Rule] = &[
             "controller/src/convert",
             "controller/src/dispatch",
             "controller/src/error.rs",
+            "controller/src/group",
             "controller/src/identity",
             "controller/src/node_client",
             "controller/src/server",

@@ -129,10 +129,9 @@ pub(super) async fn to_path(
         unpacking.await.map_err(|error| CommandError::internal(format!("unpacking: {error}")))?;
     match (failure, outcome) {
         (Some(failure), _) => Err(failure),
-        (None, Err(error)) => Err(CommandError::internal(format!(
-            "{error}; {} entries were copied before the error",
-            copied.entries
-        ))),
+        (None, Err(error)) => {
+            Err(CommandError::internal(format!("{error}; {} entries were already copied", copied.entries)))
+        }
         (None, Ok(())) => {
             copied.notes.extend(notes);
             Ok(copied)
