@@ -1,0 +1,5 @@
+#!/bin/sh
+# Removes everything that up.sh created.
+set -eu
+
+ctl service rm hardened
