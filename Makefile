@@ -3,6 +3,7 @@
 
 CARGO ?= cargo
 RELEASE := target/release
+LINTERS := $(or $(HOME),/root)/.cache/roadstead/lint/bin
 
 .PHONY: help
 help: ## Show the targets
@@ -34,13 +35,13 @@ full-disk: ## Fill the disk before each write of agent and controller; needs roo
 	@ROADSTEAD_SWEEP=1 $(CARGO) test --locked --workspace --test engine --test cluster full_disk::sweep:: -- --nocapture
 
 .PHONY: zoo
-zoo: ## Use real software in 24 images by ctl and docker (ZOO=redis,nginx: these); needs root
+zoo: ## Test 24 images of real software with ctl and docker (ZOO=redis,nginx selects); needs root
 	@tests/install test
 	@$(CARGO) build --locked --workspace --bins
 	@ROADSTEAD_ZOO=$(or $(ZOO),all) $(CARGO) test --locked --workspace --test zoo -- --nocapture
 
 .PHONY: clients
-clients: ## Use real clients of Docker's: compose, buildx, libraries, Testcontainers, act, dev containers, Traefik; needs root
+clients: ## Test real Docker clients: compose, buildx, libraries, Testcontainers, act, dev containers, Traefik; needs root
 	@tests/install clients
 	@$(CARGO) build --locked --workspace --bins
 	@tests/clients/run
@@ -54,10 +55,22 @@ operations: ## Count failed requests during updates, kills and outages, at 250 a
 		$(CARGO) test --locked --workspace --test operations -- --nocapture --test-threads 1 || exit 1; done
 
 .PHONY: lint
-lint: ## Check formatting and lints
-	@tests/install build
+lint: deps ## Check dependencies, formatting and clippy's lints
 	@$(CARGO) fmt --all --check
 	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+
+# cargo-machete reads only a crate's own directory, so it cannot judge proto (generated code) or the fuzz target (the engine's sources).
+.PHONY: deps
+deps: ## Check dependencies: licenses, bans, duplicates and sources (deny.toml), and unused ones
+	@tests/install lint
+	@$(LINTERS)/cargo-deny --locked --all-features check bans licenses sources
+	@found=$$($(LINTERS)/cargo-machete $$(git ls-files '*/Cargo.toml' ':!proto' ':!*/fuzz/*') 2>&1) && echo 'no unused dependencies' || \
+		{ echo "$$found" | grep -v -e '^Analyzing' -e 'Good job'; exit 1; }
+
+.PHONY: audit
+audit: ## Check dependencies for known vulnerabilities; downloads the RustSec database
+	@tests/install lint
+	@$(LINTERS)/cargo-deny --locked --all-features check advisories
 
 .PHONY: soak
 soak: ## Run races, 10,000 containers, killed controllers and power cuts; needs root, takes an hour
@@ -71,17 +84,17 @@ soak: ## Run races, 10,000 containers, killed controllers and power cuts; needs 
 	@ROADSTEAD_FUZZ=100000 $(CARGO) test --locked --workspace --lib damaged_dockerfiles
 
 .PHONY: mutants
-mutants: ## Take out one defence after the other and see its attack succeed; needs root
+mutants: ## Mutation tests: remove each security defence and check that its test fails; needs root
 	@tests/install mutants
 	@tests/engine/mutants/run
 
 .PHONY: sim
-sim: ## Play 1,000 whole clusters under faults (SEEDS), or tell the story of one (SEED)
+sim: ## Simulate 1,000 clusters under faults (SEEDS), or trace one (SEED)
 	@tests/install build
 	@$(CARGO) run --quiet --locked --bin sim -- $(if $(SEED),story $(SEED),$(or $(SEEDS),1000))
 
 .PHONY: sim-bugs
-sim-bugs: ## Plant one bug after the other and see that the simulator finds it
+sim-bugs: ## Inject known bugs and check that the simulator finds each
 	@tests/install mutants
 	@tests/sim/bugs/run
 
@@ -101,13 +114,13 @@ upgrade: ## Upgrade a working cluster from the programs of an earlier commit (FR
 	@tests/upgrade/run $(FROM)
 
 .PHONY: fuzz
-fuzz: ## Look for archives that tar programs read differently, for ten minutes (FUZZ_SECONDS)
+fuzz: ## Fuzz the tar reader against other tar programs, for ten minutes (FUZZ_SECONDS)
 	@tests/install fuzz
 	@mkdir -p target/fuzz/corpus
 	@cd agent/engine/fuzz && $(CARGO) run --release --locked -- -max_len=65536 -max_total_time=$${FUZZ_SECONDS:-600} ../../../target/fuzz/corpus
 
 .PHONY: bench
-bench: build ## Measure beside Docker and Swarm, as ratios (PARTS="run memory": these); needs root
+bench: build ## Benchmark against Docker and Swarm (PARTS="run memory" selects); needs root
 	@tests/install bench
 	@$(CARGO) run --release --locked --features controller/jemalloc --bin bench -- $(PARTS)
 
