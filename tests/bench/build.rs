@@ -56,11 +56,7 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
     let own = format!("{} build --quiet --agent-socket {}", crate::ctl().display(), socket.display());
     let own = Side { name: "ctl build", host: ours, line: own };
     let peers = [
-        Side {
-            name: "docker build",
-            host: theirs,
-            line: format!("/usr/bin/{}", docker.line("build --quiet")),
-        },
+        Side { name: "docker build", host: theirs, line: docker.line("build --quiet") },
         Side {
             name: "podman build",
             host: theirs,

@@ -1,4 +1,4 @@
-//! The peer: Debian's dockerd, started by hand on a host of its own, as a swarm
+//! The peer: the current Docker that `tests/install bench` unpacks, started by hand on a host of its own, as a swarm
 //! of one node.
 
 use std::path::{Path, PathBuf};
@@ -8,6 +8,19 @@ use std::time::Duration;
 use itest::host::Host;
 use itest::image::Image;
 use itest::{dev, programs, wait};
+
+/// A path below the directory that `tests/install bench` fills.
+fn installed(part: &str) -> String {
+    let home = std::env::var("HOME").unwrap_or_else(|_| "/root".to_owned());
+    let path = format!("{home}/.cache/roadstead/docker/{part}");
+    assert!(Path::new(&path).exists(), "{path} is missing: `tests/install bench` installs it");
+    path
+}
+
+/// The path of a program of that Docker: `docker`, `dockerd`, `ctr` or `runc`.
+pub(crate) fn program(name: &str) -> String {
+    installed(&format!("bin/{name}"))
+}
 
 /// A running dockerd.
 pub(crate) struct Docker<'h> {
@@ -20,12 +33,16 @@ pub(crate) struct Docker<'h> {
 impl<'h> Docker<'h> {
     /// Starts it with everything below `root`.
     pub(crate) fn start(host: &'h Host, root: &Path) -> Self {
-        programs::need("dockerd", "docker.io");
         let path = |part: &str| root.join(part).display().to_string();
-        std::fs::create_dir_all(root).expect("/tmp is writable");
+        std::fs::create_dir_all(root.join("client")).expect("/tmp is writable");
+        // `docker build` is the plugin buildx.
+        std::os::unix::fs::symlink(installed("usr/libexec/docker/cli-plugins"), path("client/cli-plugins"))
+            .expect("/tmp is writable");
         let socket = format!("unix://{}", path("docker.sock"));
         let log = std::fs::File::create(root.join("dockerd.log")).expect("/tmp is writable");
-        let mut command = host.command("dockerd");
+        let mut command = host.command(program("dockerd"));
+        // There it finds its containerd, runc and proxy.
+        command.env("PATH", format!("{}:{}", installed("bin"), std::env::var("PATH").unwrap_or_default()));
         command.args(["--data-root", &path("data"), "--exec-root", &path("exec"), "--pidfile", &path("pid")]);
         command.args(["--host", &socket]).stdout(Stdio::null()).stderr(log);
         let child = command.spawn().expect("nsenter starts");
@@ -40,19 +57,26 @@ impl<'h> Docker<'h> {
 
     /// A `docker` command.
     pub(crate) fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = self.host.command("docker");
+        let mut command = self.host.command(program("docker"));
+        command.arg("--config").arg(self.root.join("client"));
         command.args(["--host", &self.socket]).args(arguments).stdin(Stdio::null());
         command
     }
 
     /// A command line for the shell of this host.
     pub(crate) fn line(&self, arguments: &str) -> String {
-        format!("docker --host {} {arguments}", self.socket)
+        format!(
+            "{} --config {}/client --host {} {arguments}",
+            program("docker"),
+            self.root.display(),
+            self.socket
+        )
     }
 
     /// The beginning of a command line for the containerd that it started.
     pub(crate) fn containerd_line(&self) -> String {
-        format!("ctr --address {}/exec/containerd/containerd.sock --namespace bench", self.root.display())
+        let socket = self.root.join("exec/containerd/containerd.sock");
+        format!("{} --address {} --namespace bench", program("ctr"), socket.display())
     }
 
     /// Its processes: the engine and the containerd that it started.
@@ -72,10 +96,10 @@ impl<'h> Docker<'h> {
         programs::succeed(&mut self.command(arguments))
     }
 
-    /// Both versions, on a line.
+    /// The versions of the client, of the engine's components and of the kernel, on a line.
     pub(crate) fn version(&self) -> String {
-        let format =
-            "docker {{.Client.Version}}, engine {{.Server.Version}}, kernel {{.Server.KernelVersion}}";
+        let format = "docker {{.Client.Version}}, {{range .Server.Components}}{{.Name}} {{.Version}}, {{end}}\
+             kernel {{.Server.KernelVersion}}";
         self.must(&["version", "--format", format]).trim().to_owned()
     }
 

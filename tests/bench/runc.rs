@@ -7,6 +7,8 @@ use std::process::Command;
 use itest::image::Image;
 use itest::programs;
 
+use crate::docker;
+
 /// A bundle.
 #[derive(Debug)]
 pub(crate) struct Runc {
@@ -16,10 +18,9 @@ pub(crate) struct Runc {
 impl Runc {
     /// Makes one whose program is `true`.
     pub(crate) fn new(dir: &Path, image: &Image) -> Self {
-        programs::need("runc", "runc");
         let dir = dir.join("runc");
         unpack(image, &dir.join("rootfs"));
-        programs::succeed(Command::new("runc").args(["spec", "--bundle"]).arg(&dir));
+        programs::succeed(Command::new(docker::program("runc")).args(["spec", "--bundle"]).arg(&dir));
         let file = dir.join("config.json");
         let text = std::fs::read_to_string(&file).expect("runc spec wrote it");
         let mut spec: serde_json::Value = serde_json::from_str(&text).expect("runc writes JSON");
@@ -33,7 +34,7 @@ impl Runc {
     /// A command line for one container, from nothing to nothing.
     pub(crate) fn line(&self) -> String {
         let dir = self.dir.display();
-        format!("runc --root {dir}/state run --bundle {dir} bench$$")
+        format!("{} --root {dir}/state run --bundle {dir} bench$$", docker::program("runc"))
     }
 
     /// Where the layer lies unpacked.
