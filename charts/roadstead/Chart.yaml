@@ -1,10 +1,10 @@
 apiVersion: v2
 name: roadstead
-description: The controllers of a Roadstead cluster and, if wished, agents on the nodes
+description: The controllers of a Roadstead cluster and, optionally, an agent on every node
 type: application
-# Of the chart; goes up with every change of it.
+# The chart version; increase it with every change to the chart.
 version: 0.1.0
-# Of the programs, and the default tag of their image.
+# The Roadstead version, and the default image tag.
 appVersion: "0.1.0"
 kubeVersion: ">=1.27.0-0"
 keywords: [containers, orchestration, raft]

@@ -1,41 +1,41 @@
-# Every value of the chart. `values.schema.json` refuses names that are not here.
+# All values of the chart. `values.schema.json` rejects unknown keys.
 
 image:
-  # `make image` builds it; bring it to a registry that the nodes can reach.
+  # Build it with `make image` and push it to a registry that the nodes can reach.
   repository: roadstead
-  # Default: the version of the programs that the chart was made for.
+  # Default: the chart's appVersion.
   tag: ""
-  # sha256:...; it wins over the tag.
+  # sha256:...; takes precedence over the tag.
   digest: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets with credentials for the registry.
+  # Names of image pull Secrets.
   pullSecrets: []
 
-# Instead of RELEASE-roadstead in the names of all objects.
+# Replaces RELEASE-roadstead in the names of all objects.
 fullnameOverride: ""
 
-# More labels for every object and pod.
+# Extra labels for every object and pod.
 labels: {}
 
-# Whatever has no value of its own here, by the kind of the object: {StatefulSet: {spec: {template: {spec: {hostAliases: ...}}}}}.
-# Maps are merged, lists of things with names too; anything else is replaced, and null removes it. `Service/peers` is the Service
-# among the controllers.
+# Patches for fields that have no value here, by object kind: {StatefulSet: {spec: {template: {spec: {hostAliases: ...}}}}}.
+# Maps are merged by key and lists of named items by name; anything else is replaced, and null removes a field. `Service/peers`
+# is the controllers' headless Service.
 patches: {}
 
-# More manifests, which come and go with the release.
+# Extra manifests to install and uninstall with the release.
 objects: []
 
 controllers:
-  # 1, 3 or 5 pods. Who is a member of the cluster is not decided here but by the controllers themselves: a new pod joins, and
-  # after scaling down the surplus is removed with `ctl controller rm`.
+  # 1, 3 or 5. A new pod joins the cluster automatically. Scaling down does not remove a member: run `ctl controller rm`
+  # afterwards.
   replicas: 3
-  # More options of `controller`, for instance ["--network-pool", "10.112.0.0/12"].
+  # Extra command-line options for `controller`, such as ["--network-pool", "10.112.0.0/12"].
   options: []
-  # What RUST_LOG says.
+  # Log level (RUST_LOG).
   log: info
   storage:
     size: 8Gi
-    # Default: the cluster's default class. The disk's time to write is what the cluster's speed depends on.
+    # Default: the default StorageClass. The disk's write latency limits how fast the cluster commits changes.
     className: ""
   resources:
     requests:
@@ -43,54 +43,54 @@ controllers:
       memory: 128Mi
     limits:
       memory: 1Gi
-  # Two controllers on one node are lost together: `required` never allows it, `preferred` does if there is no other way.
+  # Pod anti-affinity: `required` never puts two controllers on one node; `preferred` does if there is no other node.
   spread: required
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
-  # Pods with a lower number keep their version during an upgrade: 2 tries it on the third one.
+  # The StatefulSet's update partition: pods with a lower ordinal keep their version. 2 upgrades only the third pod, as a canary.
   updatePartition: 0
   podAnnotations: {}
 
 service:
-  # How agents and people outside of Kubernetes reach the controllers: ClusterIP, NodePort or LoadBalancer.
+  # How agents and clients outside Kubernetes reach the controllers: ClusterIP, NodePort or LoadBalancer.
   type: ClusterIP
   port: 7443
   annotations: {}
 
 keys:
-  # Two Secrets that are there already, from `controller keys make --print`. Default: a Job makes them at the first installation.
+  # Two existing Secrets, from `controller keys make --print`. Default: a Job creates them on the first install.
   controllersSecret: ""
   agentsSecret: ""
 
 backup:
   enabled: false
   schedule: "17 3 * * *"
-  # So many files; older ones are removed.
+  # Number of backups to keep; older ones are deleted.
   keep: 14
-  # A Secret with an entry `passphrase`. Nobody can use a backup without it.
+  # A Secret with the key `passphrase`, which encrypts the backups. They cannot be restored without it.
   passphraseSecret: ""
-  # A PersistentVolumeClaim that is there already. Default: the chart makes one, which stays when the release is removed.
+  # An existing PersistentVolumeClaim. Default: the chart creates one, which survives `helm uninstall`.
   claim: ""
   size: 1Gi
   className: ""
-  # `newest`, or the name of a file: where the cluster begins anew when the first controller's volume is empty.
+  # The backup to restore if the first controller's volume is empty: `newest`, or a file name.
   restore: ""
 
 networkPolicy:
   enabled: true
-  # Who may call the controllers beside the pods of this release, as in a NetworkPolicy's `from`. Empty: everybody. Whoever
-  # calls needs a certificate or a token all the same.
+  # Who may connect to the controllers besides this release's pods, as in a NetworkPolicy's `from`. Empty allows everyone.
+  # Clients always need a certificate or a join token.
   clients: []
 
 agents:
-  # An agent on every node, beside the kubelet. Hosts outside of Kubernetes are better off with the Debian packages: there
-  # containers go on while the agent is restarted, here they end with its pod.
+  # Run an agent on every node, as a DaemonSet. Its containers stop whenever its pod does. On hosts outside Kubernetes use the
+  # Debian packages, where containers keep running while the agent restarts.
   enabled: false
-  # More options of `agent`, for instance ["--label", "disk=ssd"].
+  # Extra command-line options for `agent`, such as ["--label", "disk=ssd"].
   options: []
   log: info
-  # On the nodes.
+  # Host paths on the nodes.
   dataDir: /var/lib/roadstead/agent
   runDir: /run/roadstead
   port: 7444

@@ -10,14 +10,14 @@
 {{- end -}}
 {{- end -}}
 
-{{/* What never changes of an object. Call with a dict: root, part. */}}
+{{/* Selector labels, which are immutable. Call with a dict: root, part. */}}
 {{- define "roadstead.selector" -}}
 app.kubernetes.io/name: roadstead
 app.kubernetes.io/instance: {{ .root.Release.Name }}
 app.kubernetes.io/component: {{ .part }}
 {{- end -}}
 
-{{/* Of pods: without versions, or every change of the chart would restart them, and end the containers of agents. */}}
+{{/* Pod labels omit the versions; otherwise every chart change would restart the pods and stop the agents' containers. */}}
 {{- define "roadstead.podLabels" -}}
 {{ include "roadstead.selector" . }}
 {{- with .root.Values.labels }}
@@ -51,7 +51,7 @@ imagePullSecrets:
 {{- end }}
 {{- end -}}
 
-{{/* The Secrets of keys: whoever reads the first can do everything, the second lets nodes join. */}}
+{{/* The key Secrets: the first gives full control of the cluster, the second lets nodes join. */}}
 {{- define "roadstead.controllersSecret" -}}
 {{- .Values.keys.controllersSecret | default (printf "%s-keys" (include "roadstead.name" .)) -}}
 {{- end -}}
@@ -59,12 +59,12 @@ imagePullSecrets:
 {{- .Values.keys.agentsSecret | default (printf "%s-join" (include "roadstead.name" .)) -}}
 {{- end -}}
 
-{{/* Where backups are. */}}
+{{/* The PersistentVolumeClaim for backups. */}}
 {{- define "roadstead.backupClaim" -}}
 {{- .Values.backup.claim | default (printf "%s-backup" (include "roadstead.name" .)) -}}
 {{- end -}}
 
-{{/* How every pod but the agents' is confined. */}}
+{{/* The security contexts of all pods except the agents'. */}}
 {{- define "roadstead.podSecurity" -}}
 runAsNonRoot: true
 runAsUser: 65532

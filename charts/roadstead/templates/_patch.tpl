@@ -1,4 +1,4 @@
-{{/* The manifests of a template with what `patches` says of them. Call with a list: the root, the template's name. */}}
+{{/* A template's manifests with `patches` applied. Call with a list: the root, the template's name. */}}
 {{- define "roadstead.patched" -}}
 {{- $root := first . }}
 {{- range $text := include (last .) $root | trim | splitList "\n---\n" }}
@@ -13,8 +13,8 @@
 {{- end }}
 {{- end -}}
 
-{{/* Two values as one, the second on top: maps key by key (null removes one), lists of things with names by these, anything else is replaced. The
-answer is JSON below `it`, for a template can return nothing but text. Call with a list: old, new. */}}
+{{/* Merges the second value into the first: maps by key (null removes one), lists of named items by name; anything else is replaced. The
+result is JSON under the key `it`, because a template can only return text. Call with a list: old, new. */}}
 {{- define "roadstead.merged" -}}
 {{- $old := first . }}
 {{- $new := last . }}

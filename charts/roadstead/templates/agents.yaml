@@ -8,7 +8,7 @@ metadata:
   name: {{ $name }}-agent
   labels: {{- include "roadstead.labels" $part | nindent 4 }}
 spec:
-  # With an agent's pod its containers end, and the cluster starts them elsewhere: one node after the other.
+  # An agent's containers stop with its pod and are rescheduled, so update one node at a time.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -24,7 +24,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It is a container engine: it works on the node's own network, processes and cgroups.
+      # A container engine needs the node's network, processes and cgroups.
       hostNetwork: true
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
@@ -76,7 +76,7 @@ spec:
             - name: node
               containerPort: {{ .port }}
               hostPort: {{ .port }}
-          # Ready when containers can be started. There is no probe for liveness: a restart would end them.
+          # Ready when containers can be started. There is no liveness probe, because a restart would stop them.
           readinessProbe:
             exec:
               command: [/usr/bin/ctl, info]

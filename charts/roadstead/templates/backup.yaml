@@ -1,14 +1,14 @@
 {{- with .Values.backup }}
 {{- if and (or .enabled .restore) (not .passphraseSecret) }}
-{{- fail "backup: name a Secret in passphraseSecret, and keep its passphrase where the cluster's end does not reach it" }}
+{{- fail "backup: set passphraseSecret to the name of a Secret, and keep a copy of the passphrase outside Kubernetes" }}
 {{- end }}
 {{- if and .restore (ne (int $.Values.controllers.replicas) 1) }}
-{{- fail "backup.restore: one controller begins anew; set controllers.replicas=1, and let others join it afterwards" }}
+{{- fail "backup.restore: a backup is restored to a single controller; set controllers.replicas=1 and scale up afterwards" }}
 {{- end }}
 {{- end }}
 {{- define "roadstead.backupClaimOfOurs" }}
 {{- $part := dict "root" . "part" "backup" }}
-# It stays when the release goes: that may be when it is needed.
+# Survives `helm uninstall`, which may be when the backups are needed.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -27,7 +27,7 @@ spec:
 {{- end }}
 {{- define "roadstead.backup" }}
 {{- $part := dict "root" . "part" "backup" }}
-# State and keys of the cluster, encrypted by a controller.
+# Backs up the cluster's state and keys, encrypted by a controller.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -36,7 +36,7 @@ metadata:
 spec:
   schedule: {{ .Values.backup.schedule | quote }}
   concurrencyPolicy: Forbid
-  # Late is better than never, as after a night in which nothing ran.
+  # Still run a backup that missed its scheduled time.
   startingDeadlineSeconds: 36000
   successfulJobsHistoryLimit: 1
   failedJobsHistoryLimit: 3

@@ -6,8 +6,8 @@
 {{- $admin := last $place }}
 {{- $_ := set $contexts $context (dict "controllers" (list (first $place)) "root" (printf "%s/root.pem" $admin) "cert" (printf "%s/cert.pem" $admin) "key" (printf "%s/key.pem" $admin)) }}
 {{- end }}
-# What `ctl` knows in the pods of this release. `pod`: the controller beside it, and the administrator's certificate that it keeps
-# fresh. `release`: any controller, for the test.
+# The contexts of `ctl` in this release's pods. `pod`: the controller in the same pod, with the administrator's certificate that
+# it renews. `release`: any controller, for `helm test`.
 apiVersion: v1
 kind: ConfigMap
 metadata:

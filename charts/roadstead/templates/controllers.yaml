@@ -9,15 +9,15 @@ metadata:
 spec:
   replicas: {{ .Values.controllers.replicas }}
   serviceName: {{ $name }}-peers
-  # All at once: after an outage a majority has to be there before any of them is ready.
+  # Start all pods at once: after an outage, none is ready until there is a quorum.
   podManagementPolicy: Parallel
-  # An upgrade gives each the time to catch up before it takes the next one.
+  # During an upgrade, give each pod time to catch up before the next one restarts.
   minReadySeconds: 10
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
       partition: {{ .Values.controllers.updatePartition }}
-  # A controller's directory is its membership. It outlives the release.
+  # A controller's volume holds its cluster membership, so it survives `helm uninstall`.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -35,7 +35,7 @@ spec:
       {{- end }}
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It hands over leadership when it is told to end.
+      # Time to transfer leadership after SIGTERM.
       terminationGracePeriodSeconds: 60
       securityContext: {{- include "roadstead.podSecurity" . | nindent 8 }}
       {{- with .Values.controllers.priorityClassName }}
@@ -70,7 +70,7 @@ spec:
             matchLabels: {{- include "roadstead.selector" $part | nindent 14 }}
       {{- with .Values.backup.restore }}
       initContainers:
-        # Once its volume holds a cluster it changes nothing.
+        # Does nothing if the volume already holds a cluster.
         - name: restore
           image: {{ include "roadstead.image" $ }}
           imagePullPolicy: {{ $.Values.image.pullPolicy }}
@@ -91,7 +91,7 @@ spec:
         - name: controller
           image: {{ include "roadstead.image" . }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
-          # One command for every pod and every start: who has been a member goes on, the founder founds, others join.
+          # The same command for every pod: a member resumes, the first pod creates the cluster, and the others join.
           command: [/usr/bin/controller, join]
           args:
             - --data-dir=/var/lib/roadstead/controller
@@ -116,7 +116,7 @@ spec:
                   fieldPath: metadata.namespace
             - name: RUST_LOG
               value: {{ .Values.controllers.log | quote }}
-            # So that `kubectl exec POD -- ctl ...` works as it is.
+            # Makes `kubectl exec POD -- ctl ...` work without options.
             - name: ROADSTEAD_CONFIG
               value: /etc/roadstead/ctl/config.json
           ports:
@@ -124,7 +124,7 @@ spec:
               containerPort: 7443
             - name: health
               containerPort: 7480
-          # Reading a long log takes as long as it takes.
+          # Replaying a long Raft log can take minutes.
           startupProbe:
             httpGet:
               path: /startupz
@@ -137,7 +137,7 @@ spec:
               port: health
             periodSeconds: 3
             failureThreshold: 2
-          # Nothing about the other controllers: restarting all of them is no answer to a broken network.
+          # Independent of the other controllers: a network partition must not restart them all.
           livenessProbe:
             httpGet:
               path: /livez

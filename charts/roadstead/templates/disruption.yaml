@@ -1,6 +1,6 @@
 {{- define "roadstead.disruption" }}
 {{- $part := dict "root" . "part" "controller" }}
-# One at a time. A controller that is alone cannot be missed: drain its node when you have made room for that.
+# Evict one controller at a time. A single controller is never evicted: delete its pod yourself to drain its node.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

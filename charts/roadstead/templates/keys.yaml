@@ -5,8 +5,8 @@
 {{- $name := include "roadstead.name" . }}
 {{- $part := dict "root" . "part" "keys" }}
 {{- $secret := include "roadstead.controllersSecret" . }}
-# Makes the keys of the cluster before its first controller starts. If they are there it changes nothing, so it may run as often
-# as it likes. The Secrets are no part of the release: they stay when it goes, as the controllers' volumes do.
+# Creates the cluster's keys before the first controller starts. It is idempotent: existing keys are kept. The Secrets are not
+# part of the release, so they survive `helm uninstall`, like the controllers' volumes.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

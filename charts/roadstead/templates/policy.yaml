@@ -1,7 +1,7 @@
 {{- define "roadstead.policy" }}
 {{- $part := dict "root" . "part" "controller" }}
-# Controllers speak on one port, with each other as with everybody; certificates say who is who. The port for health is the
-# kubelet's alone, which no policy keeps out.
+# Controllers use one port for peers, agents and clients, who are identified by their certificates. The health port is only
+# for the kubelet, which network policies do not block.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -1,7 +1,7 @@
 {{- define "roadstead.services" }}
 {{- $name := include "roadstead.name" . }}
 {{- $part := dict "root" . "part" "controller" }}
-# For agents and people. Any controller that is ready answers any call.
+# For agents and clients. Any ready controller can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -17,10 +17,10 @@ spec:
     - name: grpc
       port: {{ .Values.service.port }}
       targetPort: grpc
-      # TLS from end to end; nobody in between may look into it.
+      # End-to-end mutual TLS: a proxy must not terminate it.
       appProtocol: tls
 ---
-# For the controllers among themselves, which have to find each other before any of them is ready.
+# Headless Service for the controllers, which must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:

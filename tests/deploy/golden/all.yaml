@@ -1,7 +1,7 @@
 ---
 # Source: roadstead/templates/policy.yaml
-# Controllers speak on one port, with each other as with everybody; certificates say who is who. The port for health is the
-# kubelet's alone, which no policy keeps out.
+# Controllers use one port for peers, agents and clients, who are identified by their certificates. The health port is only
+# for the kubelet, which network policies do not block.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -34,7 +34,7 @@ spec:
 
 ---
 # Source: roadstead/templates/disruption.yaml
-# One at a time. A controller that is alone cannot be missed: drain its node when you have made room for that.
+# Evict one controller at a time. A single controller is never evicted: delete its pod yourself to drain its node.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -57,8 +57,8 @@ spec:
 
 ---
 # Source: roadstead/templates/context.yaml
-# What `ctl` knows in the pods of this release. `pod`: the controller beside it, and the administrator's certificate that it keeps
-# fresh. `release`: any controller, for the test.
+# The contexts of `ctl` in this release's pods. `pod`: the controller in the same pod, with the administrator's certificate that
+# it renews. `release`: any controller, for `helm test`.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -97,7 +97,7 @@ data:
 
 ---
 # Source: roadstead/templates/services.yaml
-# For agents and people. Any controller that is ready answers any call.
+# For agents and clients. Any ready controller can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -122,12 +122,12 @@ spec:
     - name: grpc
       port: 443
       targetPort: grpc
-      # TLS from end to end; nobody in between may look into it.
+      # End-to-end mutual TLS: a proxy must not terminate it.
       appProtocol: tls
 
 ---
 # Source: roadstead/templates/services.yaml
-# For the controllers among themselves, which have to find each other before any of them is ready.
+# Headless Service for the controllers, which must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -168,7 +168,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     helm.sh/chart: roadstead-0.1.0
 spec:
-  # With an agent's pod its containers end, and the cluster starts them elsewhere: one node after the other.
+  # An agent's containers stop with its pod and are rescheduled, so update one node at a time.
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
@@ -190,7 +190,7 @@ spec:
         - name: registry
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It is a container engine: it works on the node's own network, processes and cgroups.
+      # A container engine needs the node's network, processes and cgroups.
       hostNetwork: true
       hostPID: true
       dnsPolicy: ClusterFirstWithHostNet
@@ -235,7 +235,7 @@ spec:
             - name: node
               containerPort: 7555
               hostPort: 7555
-          # Ready when containers can be started. There is no probe for liveness: a restart would end them.
+          # Ready when containers can be started. There is no liveness probe, because a restart would stop them.
           readinessProbe:
             exec:
               command: [/usr/bin/ctl, info]
@@ -292,15 +292,15 @@ metadata:
 spec:
   replicas: 5
   serviceName: fleet-peers
-  # All at once: after an outage a majority has to be there before any of them is ready.
+  # Start all pods at once: after an outage, none is ready until there is a quorum.
   podManagementPolicy: Parallel
-  # An upgrade gives each the time to catch up before it takes the next one.
+  # During an upgrade, give each pod time to catch up before the next one restarts.
   minReadySeconds: 10
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
       partition: 4
-  # A controller's directory is its membership. It outlives the release.
+  # A controller's volume holds its cluster membership, so it survives `helm uninstall`.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -323,7 +323,7 @@ spec:
         - name: registry
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It hands over leadership when it is told to end.
+      # Time to transfer leadership after SIGTERM.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -363,7 +363,7 @@ spec:
         - name: controller
           image: registry.example/roadstead@sha256:2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae
           imagePullPolicy: Always
-          # One command for every pod and every start: who has been a member goes on, the founder founds, others join.
+          # The same command for every pod: a member resumes, the first pod creates the cluster, and the others join.
           command: [/usr/bin/controller, join]
           args:
             - --data-dir=/var/lib/roadstead/controller
@@ -387,7 +387,7 @@ spec:
                   fieldPath: metadata.namespace
             - name: RUST_LOG
               value: "debug"
-            # So that `kubectl exec POD -- ctl ...` works as it is.
+            # Makes `kubectl exec POD -- ctl ...` work without options.
             - name: ROADSTEAD_CONFIG
               value: /etc/roadstead/ctl/config.json
           ports:
@@ -395,7 +395,7 @@ spec:
               containerPort: 7443
             - name: health
               containerPort: 7480
-          # Reading a long log takes as long as it takes.
+          # Replaying a long Raft log can take minutes.
           startupProbe:
             httpGet:
               path: /startupz
@@ -408,7 +408,7 @@ spec:
               port: health
             periodSeconds: 3
             failureThreshold: 2
-          # Nothing about the other controllers: restarting all of them is no answer to a broken network.
+          # Independent of the other controllers: a network partition must not restart them all.
           livenessProbe:
             httpGet:
               path: /livez
@@ -456,7 +456,7 @@ spec:
 
 ---
 # Source: roadstead/templates/backup.yaml
-# State and keys of the cluster, encrypted by a controller.
+# Backs up the cluster's state and keys, encrypted by a controller.
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -472,7 +472,7 @@ metadata:
 spec:
   schedule: "@hourly"
   concurrencyPolicy: Forbid
-  # Late is better than never, as after a night in which nothing ran.
+  # Still run a backup that missed its scheduled time.
   startingDeadlineSeconds: 36000
   successfulJobsHistoryLimit: 1
   failedJobsHistoryLimit: 3
@@ -598,7 +598,7 @@ spec:
                 defaultMode: 0440
 ---
 # Source: roadstead/templates/tests/service.yaml
-# `helm test`: an administrator asks the cluster, and with agents starts a service and removes it.
+# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,7 +1,7 @@
 ---
 # Source: roadstead/templates/policy.yaml
-# Controllers speak on one port, with each other as with everybody; certificates say who is who. The port for health is the
-# kubelet's alone, which no policy keeps out.
+# Controllers use one port for peers, agents and clients, who are identified by their certificates. The health port is only
+# for the kubelet, which network policies do not block.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -27,7 +27,7 @@ spec:
 
 ---
 # Source: roadstead/templates/disruption.yaml
-# One at a time. A controller that is alone cannot be missed: drain its node when you have made room for that.
+# Evict one controller at a time. A single controller is never evicted: delete its pod yourself to drain its node.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -50,8 +50,8 @@ spec:
 
 ---
 # Source: roadstead/templates/context.yaml
-# What `ctl` knows in the pods of this release. `pod`: the controller beside it, and the administrator's certificate that it keeps
-# fresh. `release`: any controller, for the test.
+# The contexts of `ctl` in this release's pods. `pod`: the controller in the same pod, with the administrator's certificate that
+# it renews. `release`: any controller, for `helm test`.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -99,7 +99,7 @@ metadata:
 
 ---
 # Source: roadstead/templates/backup.yaml
-# It stays when the release goes: that may be when it is needed.
+# Survives `helm uninstall`, which may be when the backups are needed.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -604,7 +604,7 @@ subjects:
 
 ---
 # Source: roadstead/templates/tests/service.yaml
-# `helm test`: an administrator asks the cluster, and with agents starts a service and removes it.
+# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:

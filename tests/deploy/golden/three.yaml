@@ -1,7 +1,7 @@
 ---
 # Source: roadstead/templates/policy.yaml
-# Controllers speak on one port, with each other as with everybody; certificates say who is who. The port for health is the
-# kubelet's alone, which no policy keeps out.
+# Controllers use one port for peers, agents and clients, who are identified by their certificates. The health port is only
+# for the kubelet, which network policies do not block.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -26,7 +26,7 @@ spec:
 
 ---
 # Source: roadstead/templates/disruption.yaml
-# One at a time. A controller that is alone cannot be missed: drain its node when you have made room for that.
+# Evict one controller at a time. A single controller is never evicted: delete its pod yourself to drain its node.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -48,8 +48,8 @@ spec:
 
 ---
 # Source: roadstead/templates/context.yaml
-# What `ctl` knows in the pods of this release. `pod`: the controller beside it, and the administrator's certificate that it keeps
-# fresh. `release`: any controller, for the test.
+# The contexts of `ctl` in this release's pods. `pod`: the controller in the same pod, with the administrator's certificate that
+# it renews. `release`: any controller, for `helm test`.
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -87,7 +87,7 @@ data:
 
 ---
 # Source: roadstead/templates/services.yaml
-# For agents and people. Any controller that is ready answers any call.
+# For agents and clients. Any ready controller can serve any request.
 apiVersion: v1
 kind: Service
 metadata:
@@ -109,12 +109,12 @@ spec:
     - name: grpc
       port: 7443
       targetPort: grpc
-      # TLS from end to end; nobody in between may look into it.
+      # End-to-end mutual TLS: a proxy must not terminate it.
       appProtocol: tls
 
 ---
 # Source: roadstead/templates/services.yaml
-# For the controllers among themselves, which have to find each other before any of them is ready.
+# Headless Service for the controllers, which must find each other before any of them is ready.
 apiVersion: v1
 kind: Service
 metadata:
@@ -155,15 +155,15 @@ metadata:
 spec:
   replicas: 3
   serviceName: fleet-roadstead-peers
-  # All at once: after an outage a majority has to be there before any of them is ready.
+  # Start all pods at once: after an outage, none is ready until there is a quorum.
   podManagementPolicy: Parallel
-  # An upgrade gives each the time to catch up before it takes the next one.
+  # During an upgrade, give each pod time to catch up before the next one restarts.
   minReadySeconds: 10
   updateStrategy:
     type: RollingUpdate
     rollingUpdate:
       partition: 0
-  # A controller's directory is its membership. It outlives the release.
+  # A controller's volume holds its cluster membership, so it survives `helm uninstall`.
   persistentVolumeClaimRetentionPolicy:
     whenDeleted: Retain
     whenScaled: Retain
@@ -181,7 +181,7 @@ spec:
     spec:
       automountServiceAccountToken: false
       enableServiceLinks: false
-      # It hands over leadership when it is told to end.
+      # Time to transfer leadership after SIGTERM.
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
@@ -213,7 +213,7 @@ spec:
         - name: controller
           image: roadstead:0.1.0
           imagePullPolicy: IfNotPresent
-          # One command for every pod and every start: who has been a member goes on, the founder founds, others join.
+          # The same command for every pod: a member resumes, the first pod creates the cluster, and the others join.
           command: [/usr/bin/controller, join]
           args:
             - --data-dir=/var/lib/roadstead/controller
@@ -235,7 +235,7 @@ spec:
                   fieldPath: metadata.namespace
             - name: RUST_LOG
               value: "info"
-            # So that `kubectl exec POD -- ctl ...` works as it is.
+            # Makes `kubectl exec POD -- ctl ...` work without options.
             - name: ROADSTEAD_CONFIG
               value: /etc/roadstead/ctl/config.json
           ports:
@@ -243,7 +243,7 @@ spec:
               containerPort: 7443
             - name: health
               containerPort: 7480
-          # Reading a long log takes as long as it takes.
+          # Replaying a long Raft log can take minutes.
           startupProbe:
             httpGet:
               path: /startupz
@@ -256,7 +256,7 @@ spec:
               port: health
             periodSeconds: 3
             failureThreshold: 2
-          # Nothing about the other controllers: restarting all of them is no answer to a broken network.
+          # Independent of the other controllers: a network partition must not restart them all.
           livenessProbe:
             httpGet:
               path: /livez
@@ -302,8 +302,8 @@ spec:
             storage: 8Gi
 ---
 # Source: roadstead/templates/keys.yaml
-# Makes the keys of the cluster before its first controller starts. If they are there it changes nothing, so it may run as often
-# as it likes. The Secrets are no part of the release: they stay when it goes, as the controllers' volumes do.
+# Creates the cluster's keys before the first controller starts. It is idempotent: existing keys are kept. The Secrets are not
+# part of the release, so they survive `helm uninstall`, like the controllers' volumes.
 apiVersion: v1
 kind: ServiceAccount
 metadata:
@@ -375,7 +375,7 @@ subjects:
 
 ---
 # Source: roadstead/templates/tests/service.yaml
-# `helm test`: an administrator asks the cluster, and with agents starts a service and removes it.
+# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:

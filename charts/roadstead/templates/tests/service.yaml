@@ -1,7 +1,7 @@
 {{- define "roadstead.test" }}
 {{- $name := include "roadstead.name" . }}
 {{- $part := dict "root" . "part" "test" }}
-# `helm test`: an administrator asks the cluster, and with agents starts a service and removes it.
+# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:
