@@ -10,6 +10,8 @@ use std::str::FromStr;
 
 use oci_spec::runtime::Capability;
 use rustix::thread::{CapabilitySet, CapabilitySets};
+
+use crate::plan::step::Capabilities;
 use serde::{Deserialize, Serialize};
 
 /// Names by number, as in `linux/capability.h`.
@@ -136,10 +138,7 @@ pub(crate) fn set(permitted: CapSet, effective: CapSet) -> io::Result<()> {
 
 /// Sets the calling thread's permitted, effective and inheritable sets, then the ambient one.
 pub(crate) fn set_all(
-    permitted: CapSet,
-    effective: CapSet,
-    inheritable: CapSet,
-    ambient: CapSet,
+    Capabilities { permitted, effective, inheritable, ambient, .. }: Capabilities,
 ) -> io::Result<()> {
     let bits = |set: CapSet| CapabilitySet::from_bits_retain(set.0);
     let sets = CapabilitySets {
@@ -148,7 +147,10 @@ pub(crate) fn set_all(
         inheritable: bits(inheritable),
     };
     rustix::thread::set_capabilities(None, sets)?;
-    rustix::thread::clear_ambient_capability_set()?;
+    // The ambient set is a part of the inheritable one.
+    if inheritable.0 != 0 {
+        rustix::thread::clear_ambient_capability_set()?;
+    }
     for number in (0..64).filter(|number| ambient.0 >> number & 1 == 1) {
         rustix::thread::configure_capability_in_ambient_set(bits(CapSet(1 << number)), true)?;
     }

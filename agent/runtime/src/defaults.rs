@@ -181,18 +181,27 @@ fn linux(ids: Option<IdRange>) -> Linux {
     linux
 }
 
+/// One rule of the device cgroup; a number that is `None` means every one.
+pub(crate) fn device_rule(
+    allow: bool,
+    kind: LinuxDeviceType,
+    major: Option<i64>,
+    minor: Option<i64>,
+    access: &str,
+) -> LinuxDeviceCgroup {
+    let mut rule = LinuxDeviceCgroup::default();
+    rule.set_allow(allow)
+        .set_typ(Some(kind))
+        .set_major(major)
+        .set_minor(minor)
+        .set_access(Some(access.to_owned()));
+    rule
+}
+
 /// Nothing but making nodes (which a user namespace forbids anyway), the harmless devices and terminals.
 fn device_rules() -> Vec<LinuxDeviceCgroup> {
     use LinuxDeviceType::{A, B, C};
-    let rule = |allow: bool, kind: LinuxDeviceType, major: Option<i64>, minor: Option<i64>, access: &str| {
-        let mut rule = LinuxDeviceCgroup::default();
-        rule.set_allow(allow)
-            .set_typ(Some(kind))
-            .set_major(major)
-            .set_minor(minor)
-            .set_access(Some(access.to_owned()));
-        rule
-    };
+    let rule = device_rule;
     let mut rules = vec![
         rule(false, A, None, None, "rwm"),
         rule(true, C, None, None, "m"),

@@ -1,22 +1,22 @@
 //! Carrying a plan out, on both sides of the clone.
 //!
-//! [`host`] runs in the keeper, [`init`] in the child. Neither decides anything: a step is done or it fails, and
+//! [`host`] runs in the parent, [`init`] in the child. Neither decides anything: a step is done or it fails, and
 //! what failed is named by the step's own words.
 
+mod copy_up;
 mod device;
 mod hook;
 pub(crate) mod host;
 pub(crate) mod init;
-mod oci;
+mod mounts;
 mod seal;
 mod share;
 mod stdio;
 mod sysctl;
+mod task;
 
 use std::io;
 use std::time::Instant;
-
-pub(crate) use oci::user_namespace;
 
 /// A step that failed.
 #[derive(Debug, thiserror::Error)]

@@ -5,21 +5,20 @@
 //! the gate. What later commands need to know is in a **record**, `<root>/<id>/state.json`; whether a container
 //! runs is never recorded but looked at.
 //!
-//! The caller is trusted, as with every OCI runtime: hooks are run, namespaces are joined by path. The steps and
-//! their order are planned by [`crate::plan::oci`].
+//! The caller is trusted, as with every OCI runtime: hooks are run, namespaces are joined by path. Planner, executor and
+//! child are those of the keeper's containers ([`crate::plan`], [`crate::process`]).
 //!
 //! Deliberately absent: output, logs, exit codes. They are the caller's, whose standard streams the container gets.
 
 mod bundle;
+mod complete;
 mod console;
 mod create;
 mod error;
 mod exec;
 mod features;
 pub(crate) mod hook;
-mod init;
 mod lifecycle;
-mod namespace;
 mod record;
 mod seal;
 mod update;

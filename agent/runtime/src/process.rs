@@ -1,22 +1,23 @@
-//! Making a container's first process, and letting it go.
+//! Making a container's processes, and letting them go. The keeper and `agent oci` both do it with this.
 //!
-//! [`create`] runs in the keeper, which has **one thread**: the child is a copy of it made by `clone3` and runs
-//! Rust until it executes the container's program. [`spawn`] is the keeper's side, [`init`] the child's, and
-//! [`channel`] is what they talk through, with the closed set of words in [`message`].
+//! The parent has **one thread**: the child is a copy of it made by `clone3` and runs Rust until it executes the
+//! container's program. [`spawn`] and [`join`] are the parent's side, [`init`] is the child's, and [`channel`] is what they talk
+//! through, with the closed set of words in [`message`].
 //!
 //! Deliberately absent: waiting for the process to end, its logs, its exit code. They are the keeper's.
 
 pub(crate) mod channel;
-mod clone;
-pub(crate) mod exec;
-pub(crate) mod fork;
+pub(crate) mod clone;
+mod exec;
 mod hooked;
 mod init;
 mod init_loop;
 pub(crate) mod join;
 pub(crate) mod message;
-mod spawn;
-mod users;
+pub(crate) mod report;
+pub(crate) mod spawn;
+pub(crate) mod users;
+pub(crate) mod visit;
 
 use std::io;
 use std::os::fd::{BorrowedFd, OwnedFd};
@@ -27,12 +28,12 @@ use rustix::fs::{CWD, Mode, OFlags};
 
 use crate::cgroup::{Cgroup, CgroupError, Layout};
 use crate::container::ContainerSpec;
-use crate::execute::StepError;
+use crate::execute::host::Host;
+use crate::execute::{StepError, Timings};
 use crate::plan::step::HostStep;
-use crate::plan::{Namespaces, PlanError};
+use crate::plan::{HostFacts, Namespaces, PlanError};
 use crate::seccomp::{FilterCache, ProfileError};
 use channel::KeeperEnd;
-use message::{FromInit, ToInit};
 pub use users::{UsersNetwork, network_of_users};
 
 /// What the keeper prepares once and uses for every container.
@@ -45,10 +46,6 @@ pub struct Staging {
     layers: PathBuf,
     layout: Arc<Layout>,
     filters: FilterCache,
-    /// This process's own network namespace.
-    home: OwnedFd,
-    /// This process's own process id namespace.
-    home_pids: OwnedFd,
     /// Signals this process was started with as ignored, which its containers must not inherit.
     ignored_signals: u64,
 }
@@ -77,13 +74,6 @@ impl Staging {
             })?;
         }
         let layout = Arc::new(Layout::detect()?);
-        let namespace = |step: &str, path: &str| {
-            let flags = OFlags::RDONLY | OFlags::CLOEXEC;
-            rustix::fs::openat(CWD, path, flags, Mode::empty())
-                .map_err(|error| failed(step, Path::new(path), error.into()))
-        };
-        let home = namespace("open-network", "/proc/self/ns/net")?;
-        let home_pids = namespace("open-process-ids", "/proc/self/ns/pid")?;
         let status = Path::new("/proc/self/status");
         let ignored_signals =
             rustix::fs::openat(CWD, status, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty())
@@ -91,7 +81,15 @@ impl Staging {
                 .and_then(|file| crate::cgroup::read_text(&file))
                 .map(|text| crate::sys::signal::ignored(&text))
                 .map_err(|error| failed("read-status", status, error))?;
-        Ok(Staging { layers, layout, filters: FilterCache::default(), home, home_pids, ignored_signals })
+        Ok(Staging { layers, layout, filters: FilterCache::default(), ignored_signals })
+    }
+
+    pub(crate) fn facts(&self, network_given: bool) -> HostFacts {
+        HostFacts { network_given, cgroup_v1: self.layout.is_v1() }
+    }
+
+    pub(crate) fn cgroup(&self, path: &str) -> Result<Cgroup, CgroupError> {
+        Cgroup::open_in(Arc::clone(&self.layout), path)
     }
 }
 
@@ -139,8 +137,8 @@ pub fn create(
     spawn::create(spec, netns, Vec::new(), staging)
 }
 
-pub use join::{JoinError, Joining, Progress, join};
-pub use spawn::Ends;
+pub use join::{Joining, Progress, join};
+pub use report::Ends;
 
 /// Holds the container's process back until it is opened. Dropped unopened, the process ends.
 #[derive(Debug)]
@@ -155,18 +153,40 @@ impl Gate {
     /// Lets the process execute its program; returns when it has, or with the reason why it could not (it has
     /// ended then and is to be reaped like any other).
     pub fn open(self) -> Result<(), StartError> {
-        let lost = |source| StartError::Lost { source };
-        self.channel.send(&ToInit::Go, &[]).map_err(lost)?;
-        match self.channel.receive().map_err(lost)? {
-            None => Ok(()),
-            Some((FromInit::NotExecuted { found: false, .. }, _)) => {
-                Err(StartError::NotFound { program: self.program })
-            }
-            Some((FromInit::NotExecuted { errno, .. }, _)) => Err(StartError::NotExecutable {
-                program: self.program,
-                source: io::Error::from_raw_os_error(errno),
-            }),
-            Some(_) => Err(lost(io::ErrorKind::InvalidData.into())),
+        report::open_gate(&self.channel, &self.program).map_err(|error| match error {
+            ProcessError::Start(error) => error,
+            ProcessError::Create(error) => StartError::Lost { source: io::Error::other(error) },
+        })
+    }
+}
+
+/// The parent's last steps for the process `pid`, which waits at its gate.
+fn run_at_gate(steps: &[HostStep], pid: i32, cgroup: &Cgroup) -> Result<(), CreateError> {
+    let mut host = Host::new(cgroup, Path::new(""), 0);
+    host.set_child(pid, false).map_err(|error| failed("find-child", format!("/proc/{pid}"), error))?;
+    Ok(host.run(steps, &mut Timings::default())?)
+}
+
+fn failed(step: &str, object: impl Into<String>, source: io::Error) -> CreateError {
+    CreateError::Step { step: step.to_owned(), object: object.into(), source }
+}
+
+/// Why a process did not come to run its program.
+#[derive(Debug, thiserror::Error)]
+pub enum ProcessError {
+    /// It could not be made as asked for.
+    #[error(transparent)]
+    Create(#[from] CreateError),
+    /// The program could not be executed.
+    #[error(transparent)]
+    Start(#[from] StartError),
+}
+
+impl From<ProcessError> for CreateError {
+    fn from(error: ProcessError) -> Self {
+        match error {
+            ProcessError::Create(error) => error,
+            ProcessError::Start(error) => failed("wait-for-child", "the container", io::Error::other(error)),
         }
     }
 }

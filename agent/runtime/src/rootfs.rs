@@ -77,6 +77,7 @@ impl RootFd {
     /// Forgets filesystems that a mount at `at` is about to hide.
     pub(crate) fn cover(&mut self, at: &Path) {
         self.kernel.retain(|(known, _)| !known.starts_with(at));
+        self.fresh.retain(|(known, _)| !known.starts_with(at));
     }
 
     /// The filesystem of the kernel's that `path` is directly in, and its name there: a name that no image and no
@@ -217,7 +218,7 @@ impl RootFd {
         at.pop().ok_or_else(|| Errno::NOENT.into())
     }
 
-    /// Makes the symbolic link `at`, in a directory that exists, saying `target`. One that says so is left.
+    /// Makes the symbolic link `at`, in a directory that exists, saying `target`. It replaces a file or link of that name.
     pub(crate) fn symlink(&self, at: &Path, target: &str) -> io::Result<()> {
         if let Some((parent, name)) = self.in_fresh(at) {
             return Ok(rustix::fs::symlinkat(target, parent, name)?);
@@ -226,13 +227,16 @@ impl RootFd {
             return Err(Errno::INVAL.into());
         };
         let parent = self.find(directory, Links::Refused)?;
-        match rustix::fs::symlinkat(target, &parent, name) {
-            Err(Errno::EXIST)
-                if rustix::fs::readlinkat(&parent, name, Vec::new())?.to_bytes() == target.as_bytes() =>
-            {
-                Ok(())
-            }
-            other => Ok(other?),
+        if rustix::fs::readlinkat(&parent, name, Vec::new())
+            .is_ok_and(|text| text.to_bytes() == target.as_bytes())
+        {
+            return Ok(());
+        }
+        match rustix::fs::unlinkat(&parent, name, rustix::fs::AtFlags::empty()) {
+            // A directory, or a mount that was asked for.
+            Err(Errno::ISDIR | Errno::BUSY) => Ok(()),
+            Ok(()) | Err(Errno::NOENT) => Ok(rustix::fs::symlinkat(target, &parent, name)?),
+            Err(error) => Err(error.into()),
         }
     }
 }

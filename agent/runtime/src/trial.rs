@@ -13,8 +13,8 @@ use rustix::fs::{CWD, FileType, Mode, OFlags, XattrFlags, mknodat, openat, setxa
 use serde::{Deserialize, Serialize};
 
 use crate::detached;
-use crate::execute::user_namespace;
 use crate::plan::step::{IdMap, IdMaps};
+use crate::process::users;
 use crate::rootfs::overlay::{self, Layers, Writable};
 
 /// An id of the host that no user has, for the trial of mapped ids.
@@ -102,7 +102,7 @@ impl Stack {
 
     fn works_mapped(&self) -> io::Result<()> {
         let ids = vec![IdMap { container: 0, host: FIRST_ID, size: 65_536 }];
-        let users = user_namespace(&IdMaps { uids: ids.clone(), gids: ids })
+        let users = users::with_maps(&IdMaps { uids: ids.clone(), gids: ids })
             .map_err(|error| cannot("make a user namespace", &error))?;
         let layers = Layers { lower: &self.lower, writable: None, userns: Some(users.as_fd()), options: &[] };
         overlay::open(&layers).map(drop).map_err(|error| cannot("stack layers with mapped ids", &error))

@@ -1,28 +1,28 @@
-//! Device nodes by number, without looking for them on the host: made in a filesystem of the keeper's own, which
+//! Device nodes by number, without looking for them on the host: made in a filesystem of the parent's own, which
 //! only lives on in the mounts of its nodes.
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 use std::path::Path;
 
-use rustix::fs::{CWD, FileType, Gid, Mode, Uid};
+use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, Uid};
 use rustix::io::Errno;
 use rustix::mount::{OpenTreeFlags, UnmountFlags, open_tree, unmount};
 
-use crate::plan::step::{Attributes, NewDevice, Node, Owner};
-use crate::rootfs::mount;
+use crate::plan::step::{Attributes, Filesystem, NewDevice, Node, Owner, Special};
+use crate::rootfs::{Links, RootFd, Target, mount};
 
 /// A filesystem for a container's `/dev`, with the nodes that every container has.
 pub(super) fn filesystem(
-    options: &[String],
+    tmpfs: &Filesystem,
     attributes: Attributes,
     owner: Owner,
     nodes: &[Node],
 ) -> io::Result<OwnedFd> {
     let ids = [format!("uid={}", owner.uid), format!("gid={}", owner.gid)];
-    let options: Vec<String> = options.iter().cloned().chain(ids).collect();
-    let dev = mount::new_filesystem("tmpfs", &options, attributes)?;
-    // For everybody, whatever the keeper's mask is.
+    let options = tmpfs.options.iter().cloned().chain(ids).collect();
+    let dev = super::mounts::make(&Filesystem { options, ..tmpfs.clone() }, attributes)?;
+    // For everybody, whatever the parent's mask is.
     let mask = rustix::process::umask(Mode::empty());
     let made = nodes.iter().try_for_each(|node| {
         let id = rustix::fs::makedev(node.major, node.minor);
@@ -48,13 +48,40 @@ pub(super) fn make(devices: &[NewDevice], staging: &Path) -> io::Result<Vec<Owne
         let mode = Mode::from_raw_mode(device.mode);
         let id = rustix::fs::makedev(device.number.major, device.number.minor);
         rustix::fs::mknodat(&tmpfs, name.as_str(), kind, mode, id)?;
-        // The keeper's umask must not decide.
-        rustix::fs::chmodat(&tmpfs, name.as_str(), mode, rustix::fs::AtFlags::empty())?;
+        // The parent's umask must not decide.
+        rustix::fs::chmodat(&tmpfs, name.as_str(), mode, AtFlags::empty())?;
         let (user, group) = (Uid::from_raw(device.owner.uid), Gid::from_raw(device.owner.gid));
-        rustix::fs::chownat(&tmpfs, name.as_str(), Some(user), Some(group), rustix::fs::AtFlags::empty())?;
+        rustix::fs::chownat(&tmpfs, name.as_str(), Some(user), Some(group), AtFlags::empty())?;
         made.push(open_tree(&tmpfs, name.as_str(), flags)?);
     }
     Ok(made)
+}
+
+/// Makes one node inside the root. One that is this very device already is fine.
+pub(super) fn make_in_place(root: &RootFd, at: &Path, node: &Special) -> io::Result<()> {
+    let (Some(parent), Some(name)) = (at.parent(), at.file_name()) else {
+        return Err(Errno::INVAL.into());
+    };
+    let parent = root.target(parent, Target::Directory, Links::InRoot)?;
+    let kind = match node.kind {
+        'b' => FileType::BlockDevice,
+        'p' => FileType::Fifo,
+        _ => FileType::CharacterDevice,
+    };
+    let number = if node.kind == 'p' { 0 } else { rustix::fs::makedev(node.major, node.minor) };
+    match rustix::fs::mknodat(&parent, name, kind, Mode::from_raw_mode(node.mode), number) {
+        Err(Errno::EXIST) => {
+            let there = rustix::fs::statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
+            if FileType::from_raw_mode(there.st_mode) != kind || there.st_rdev != number {
+                let text = "a file that is not this device is there already";
+                return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
+            }
+        }
+        other => other?,
+    }
+    rustix::fs::chmodat(&parent, name, Mode::from_raw_mode(node.mode), AtFlags::empty())?;
+    let (uid, gid) = (Uid::from_raw(node.owner.uid), Gid::from_raw(node.owner.gid));
+    Ok(rustix::fs::chownat(&parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 
 /// A directory in the staging directory, unmounted and removed in the end.

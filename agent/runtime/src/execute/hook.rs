@@ -1,6 +1,6 @@
-//! Hooks of a container of the engine: what they see, and running them. The keeper goes on meanwhile.
+//! Hooks that run in a container's namespaces: what they see, and running them.
 //!
-//! They run as the container's root, in its namespaces and its cgroup, and see the host's files, without write access,
+//! Those of the keeper's containers run while the keeper goes on. They run as the container's root, in its namespaces and its cgroup, and see the host's files, without write access,
 //! with the container's in a directory among them. Nothing of that may be left when the container's program runs, a
 //! process least of all: whoever can look into it sees the host.
 
@@ -17,7 +17,7 @@ use super::init::Init;
 use crate::oci::hook::{self, HookState};
 use crate::plan::hook::ROOT;
 use crate::plan::step::{Attributes, Slot};
-use crate::process::message::FromInit;
+use crate::process::message::{FromInit, ToInit};
 use crate::rootfs::mount;
 use crate::sys;
 
@@ -55,6 +55,27 @@ impl Init {
             annotations: std::collections::BTreeMap::new(),
         });
         Ok(())
+    }
+
+    /// Everything of the container is there but its root is not entered yet: what hooks outside of it are promised.
+    pub(super) fn await_hooks(&mut self) -> io::Result<()> {
+        self.channel.send(&FromInit::Mounted, &[])?;
+        self.root.forget_known();
+        match self.channel.receive()? {
+            Some((ToInit::Prepared, _)) => Ok(()),
+            _ => Err(io::ErrorKind::UnexpectedEof.into()),
+        }
+    }
+
+    /// Runs hooks among the files that this process sees.
+    pub(super) fn call_hooks(&mut self, status: &str, hooks: &[Hook]) -> io::Result<()> {
+        let state = self.oci_state.as_ref().ok_or(io::ErrorKind::NotFound)?.in_container(status);
+        let done = hook::run_all(hooks, &state).map_err(io::Error::other);
+        // After the gate the descriptors that the root knows of are closed already.
+        if status == "creating" {
+            self.root.forget_known();
+        }
+        done
     }
 
     /// Runs the hooks among the host's files.

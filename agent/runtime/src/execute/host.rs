@@ -1,4 +1,4 @@
-//! The keeper's side of a plan.
+//! The parent's side of a plan.
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
@@ -8,11 +8,11 @@ use std::time::Instant;
 use rustix::fs::{CWD, FileType, Mode, OFlags};
 use rustix::io::Errno;
 use rustix::process::{Pid, Resource as Limit, Rlimit};
-use rustix::thread::LinkNameSpaceType;
 
-use super::{StepError, Timings, device, sysctl};
+use super::{StepError, Timings, device, mounts, sysctl};
 use crate::cgroup::Cgroup;
-use crate::plan::step::{Attributes, DeviceNumber, HostStep, IdMap, IdMaps, Resource, Slot};
+use crate::plan::step::{Attributes, HostStep, IdMap, IdMaps, Resource, Slot};
+use crate::process::users;
 use crate::rootfs::mount;
 use crate::rootfs::overlay::{self, Layers, Writable};
 use crate::sys::mount::MountAttr;
@@ -20,7 +20,7 @@ use crate::sys::mount::MountAttr;
 /// What the host steps have opened so far.
 #[derive(Debug)]
 pub(crate) struct Host<'a> {
-    pub(super) cgroup: &'a Cgroup,
+    cgroup: &'a Cgroup,
     staging: &'a Path,
     /// Mounts handed over, until they are taken.
     pub given: Vec<Option<OwnedFd>>,
@@ -49,18 +49,9 @@ impl<'a> Host<'a> {
         Host { cgroup, staging, given: Vec::new(), slots, cgroup_trees: Vec::new(), root: None, child: None }
     }
 
-    /// What was opened for the child so far, for the child alone; the root, which comes later, is not part of it.
-    pub(crate) fn take(&mut self) -> Host<'a> {
-        let mut taken = Host::new(self.cgroup, self.staging, 0);
-        taken.cgroup_trees = std::mem::take(&mut self.cgroup_trees);
-        taken.slots = std::mem::take(&mut self.slots);
-        taken
-    }
-
     /// Tells which process later steps are about; it is this process's child and not reaped yet.
     pub(crate) fn set_child(&mut self, pid: i32, in_v2_cgroup: bool) -> io::Result<()> {
-        let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let proc = rustix::fs::openat(CWD, format!("/proc/{pid}"), flags, Mode::empty())?;
+        let proc = directory(Path::new(&format!("/proc/{pid}")))?;
         self.child = Some(Child { pid, proc, userns: None, in_v2_cgroup });
         Ok(())
     }
@@ -77,28 +68,25 @@ impl<'a> Host<'a> {
     fn step(&mut self, step: &HostStep) -> io::Result<()> {
         match step {
             HostStep::CreateCgroup => self.cgroup.create().map_err(io::Error::other),
+            HostStep::AdoptCgroup => self.cgroup.adopt().map(drop).map_err(io::Error::other),
             HostStep::SetLimit { controller, file, value, optional } => {
-                match self.cgroup.set(controller, file, value) {
-                    Err(error) if *optional && error.kind() == io::ErrorKind::NotFound => Ok(()),
-                    other => other,
-                }
+                self.set(controller, file, value, *optional)
             }
             HostStep::SetEither { controller, files } => self.set_either(controller, files),
             HostStep::LimitDevices(rules) => self.cgroup.limit_devices(rules),
-            HostStep::OpenFilesystem { slot, fstype, options, attributes } => {
-                let made = mount::new_filesystem(fstype, options, *attributes)?;
-                self.fill(*slot, made)
+            HostStep::OpenFilesystem { slot, filesystem, attributes } => {
+                self.fill(*slot, mounts::make(filesystem, *attributes)?)
             }
-            HostStep::MakeDev { slot, options, attributes, owner, nodes } => {
-                self.fill(*slot, device::filesystem(options, *attributes, *owner, nodes)?)
+            HostStep::MakeDev { slot, filesystem, attributes, owner, nodes } => {
+                self.fill(*slot, device::filesystem(filesystem, *attributes, *owner, nodes)?)
             }
             HostStep::MakeDevices(devices) => {
                 let made = device::make(devices, self.staging)?;
                 devices.iter().zip(made).try_for_each(|(device, mount)| self.fill(device.slot, mount))
             }
-            HostStep::OpenDevice { slot, path, number } => self.fill(*slot, open_device(path, *number)?),
-            HostStep::OpenBind { slot, source, recursive, attributes, slave } => {
-                let bind = open_bind(source, *recursive, *attributes, *slave)?;
+            HostStep::OpenBind { slot, source, recursive, follow, attributes, below, propagation } => {
+                let bind = shape(clone_host(source, *recursive, *follow)?, *below, *propagation)?;
+                mounts::set_flags(&bind, false, *attributes)?;
                 self.fill(*slot, bind)
             }
             HostStep::TakeMount { slot, index } => {
@@ -107,11 +95,9 @@ impl<'a> Host<'a> {
             }
             HostStep::MapTaken(slot) => self.map_taken(*slot),
             HostStep::OpenCgroupTrees { is_hosts } => self.open_cgroups(*is_hosts),
+            // Resolved afresh: this directory shows the network namespace of whoever looks it up.
             HostStep::SetNetworkSysctl { name, value } => {
-                let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
-                // Resolved afresh: this directory shows the network namespace of whoever looks it up.
-                let sys = rustix::fs::openat(CWD, "/proc/sys", flags, Mode::empty())?;
-                sysctl::write(&sys, name, value)
+                sysctl::write(directory(Path::new("/proc/sys"))?, name, value)
             }
             HostStep::OpenNamespace { slot, path } => self.open_namespace(*slot, path),
             HostStep::WriteIdMaps(maps) => self.write_id_maps(maps),
@@ -120,10 +106,9 @@ impl<'a> Host<'a> {
                 let child = self.child()?;
                 self.cgroup.enter(child.pid, child.in_v2_cgroup).map_err(io::Error::other)
             }
-            HostStep::MapBind(slot) => {
-                let attr = MountAttr::default().id_map(self.userns()?);
-                let bind = self.slots.get(slot.0).and_then(Option::as_ref).ok_or(Errno::BADF)?;
-                mount::change(bind.as_fd(), true, &attr)
+            HostStep::MapBind(slot) => self.map(*slot, true, self.userns()?),
+            HostStep::MapBindAs { slot, recursive, maps } => {
+                self.map(*slot, *recursive, users::with_maps(maps)?.as_fd())
             }
             HostStep::SetLimitOfProcess { resource, soft, hard } => self.set_limit(*resource, *soft, *hard),
             HostStep::SetOomScore(score) => self.write_proc("oom_score_adj", &score.to_string()),
@@ -138,10 +123,14 @@ impl<'a> Host<'a> {
             HostStep::OpenRootDirectory { path, read_only, nodev } => {
                 let bit = |wanted: bool, bit: u64| if wanted { bit } else { 0 };
                 let set = bit(*read_only, libc::MOUNT_ATTR_RDONLY) | bit(*nodev, libc::MOUNT_ATTR_NODEV);
-                self.root = Some(open_bind(path, true, Attributes { set, clear: 0 }, false)?);
+                self.root = Some(shape(
+                    clone_host(path, true, false)?,
+                    Attributes { set, clear: 0 },
+                    libc::MS_PRIVATE,
+                )?);
                 Ok(())
             }
-            HostStep::Oci(step) => self.oci_step(step),
+            HostStep::OpenPlainRoot(path) => directory(path).map(|root| self.root = Some(root)),
         }
     }
 
@@ -153,11 +142,21 @@ impl<'a> Host<'a> {
         Ok(())
     }
 
+    fn set(&self, controller: &str, file: &str, value: &str, optional: bool) -> io::Result<()> {
+        match self.cgroup.set(controller, file, value) {
+            Err(error) if optional && error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
+    }
+
+    fn map(&self, slot: Slot, recursive: bool, users: BorrowedFd<'_>) -> io::Result<()> {
+        let bind = self.slots.get(slot.0).and_then(Option::as_ref).ok_or(Errno::BADF)?;
+        mount::change(bind.as_fd(), recursive, &MountAttr::default().id_map(users))
+    }
+
     fn map_taken(&self, slot: Slot) -> io::Result<()> {
-        let attr = MountAttr::default().id_map(self.userns()?);
-        let taken = self.slots.get(slot.0).and_then(Option::as_ref).ok_or(Errno::BADF)?;
         for recursive in [true, false] {
-            match mount::change(taken.as_fd(), recursive, &attr) {
+            match self.map(slot, recursive, self.userns()?) {
                 // What the kernel says of filesystems that cannot map ids, and of mounts that map some already.
                 Err(error) if matches!(error.raw_os_error(), Some(libc::EINVAL | libc::EPERM)) => {}
                 done => return done,
@@ -176,7 +175,7 @@ impl<'a> Host<'a> {
         Err(io::Error::new(io::ErrorKind::Unsupported, "this kernel's disk scheduler has no weights"))
     }
 
-    pub(super) fn fill(&mut self, slot: Slot, descriptor: OwnedFd) -> io::Result<()> {
+    fn fill(&mut self, slot: Slot, descriptor: OwnedFd) -> io::Result<()> {
         *self.slots.get_mut(slot.0).ok_or(Errno::BADF)? = Some(descriptor);
         Ok(())
     }
@@ -242,30 +241,30 @@ impl<'a> Host<'a> {
     }
 }
 
+fn directory(path: &Path) -> io::Result<OwnedFd> {
+    Ok(rustix::fs::openat(CWD, path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty())?)
+}
+
 pub(crate) fn map_text(maps: &[IdMap]) -> String {
     maps.iter().map(|map| format!("{} {} {}\n", map.container, map.host, map.size)).collect()
 }
 
-fn open_device(path: &Path, number: DeviceNumber) -> io::Result<OwnedFd> {
-    let device = mount::clone_path(path, false)?;
-    let stat = rustix::fs::fstat(&device)?;
-    let kind = FileType::from_raw_mode(stat.st_mode);
-    let wanted = if number.character { FileType::CharacterDevice } else { FileType::BlockDevice };
-    if kind != wanted || stat.st_rdev != rustix::fs::makedev(number.major, number.minor) {
-        let text = format!("the host's {} is not device {}:{}", path.display(), number.major, number.minor);
-        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+/// A detached copy of a mount of the host. With `follow`, `source` itself may be a link.
+fn clone_host(source: &Path, recursive: bool, follow: bool) -> io::Result<OwnedFd> {
+    if follow {
+        let found = rustix::fs::openat(CWD, source, OFlags::PATH | OFlags::CLOEXEC, Mode::empty())?;
+        return mount::clone(found.as_fd(), recursive);
     }
-    Ok(device)
-}
-
-fn open_bind(source: &Path, recursive: bool, attributes: Attributes, slave: bool) -> io::Result<OwnedFd> {
     let bind = mount::clone_path(source, recursive)?;
     if FileType::from_raw_mode(rustix::fs::fstat(&bind)?.st_mode) == FileType::Symlink {
         return Err(Errno::LOOP.into());
     }
-    let propagation = if slave { libc::MS_SLAVE } else { libc::MS_PRIVATE };
-    let attr = MountAttr { set: attributes.set, clear: attributes.clear, propagation, userns: 0 };
-    mount::change(bind.as_fd(), recursive, &attr)?;
+    Ok(bind)
+}
+
+/// Gives a copy and all mounts below it their flags and their propagation.
+fn shape(bind: OwnedFd, Attributes { set, clear }: Attributes, propagation: u64) -> io::Result<OwnedFd> {
+    mount::change(bind.as_fd(), true, &MountAttr { set, clear, propagation, userns: 0 })?;
     Ok(bind)
 }
 
@@ -289,38 +288,4 @@ fn limit_kind(resource: Resource) -> io::Result<Limit> {
         15 => Limit::Rttime,
         _ => return Err(Errno::INVAL.into()),
     })
-}
-
-/// Stays in another network namespace until it is dropped, and then goes back.
-#[derive(Debug)]
-pub(crate) struct Visit<'a> {
-    home: Option<BorrowedFd<'a>>,
-}
-
-impl<'a> Visit<'a> {
-    /// Enters `netns`; `home` is the namespace to go back to.
-    pub(crate) fn enter(netns: BorrowedFd<'_>, home: BorrowedFd<'a>) -> io::Result<Visit<'a>> {
-        rustix::thread::move_into_link_name_space(netns, Some(LinkNameSpaceType::Network))?;
-        Ok(Visit { home: Some(home) })
-    }
-
-    /// Goes back, and says when that failed: the caller must not go on from where it is then.
-    pub(crate) fn leave(mut self) -> io::Result<()> {
-        match self.home.take() {
-            Some(home) => {
-                Ok(rustix::thread::move_into_link_name_space(home, Some(LinkNameSpaceType::Network))?)
-            }
-            None => Ok(()),
-        }
-    }
-}
-
-impl Drop for Visit<'_> {
-    fn drop(&mut self) {
-        if let Some(home) = self.home.take() {
-            // Only on the way out of another error, which is the one to report; the descriptor was opened by
-            // this process for this purpose, so the kernel has no reason to refuse it.
-            let _ = rustix::thread::move_into_link_name_space(home, Some(LinkNameSpaceType::Network));
-        }
-    }
 }

@@ -1,27 +1,25 @@
-//! Joining the namespaces of another container, from inside the child.
+//! Joining and making namespaces, from inside the child.
 
 use std::io;
 use std::os::fd::BorrowedFd;
 
 use crate::plan::step::Joins;
-use crate::sys::task::{set_namespace, unshare};
+use crate::sys::task::{flag, set_namespace, unshare};
 
 pub(super) fn join(namespace: BorrowedFd<'_>, kind: Joins) -> io::Result<()> {
-    let flag = match kind {
-        Joins::Ipc => libc::CLONE_NEWIPC,
+    let bit = match kind {
         Joins::User => libc::CLONE_NEWUSER,
+        Joins::Mount => libc::CLONE_NEWNS,
     };
-    set_namespace(namespace, u64::from(flag.unsigned_abs()))
+    set_namespace(namespace, flag(bit))
 }
 
-/// A mount namespace, and which others.
-pub(super) fn new_namespaces(ipc: bool, uts: bool, network: bool) -> io::Result<()> {
+pub(super) fn new_namespaces(mount: bool, ipc: bool, uts: bool, network: bool) -> io::Result<()> {
     let all = [
-        (true, libc::CLONE_NEWNS),
+        (mount, libc::CLONE_NEWNS),
         (ipc, libc::CLONE_NEWIPC),
         (uts, libc::CLONE_NEWUTS),
         (network, libc::CLONE_NEWNET),
     ];
-    let flags = all.iter().filter(|(new, _)| *new).map(|(_, flag)| u64::from(flag.unsigned_abs()));
-    unshare(flags.sum())
+    unshare(all.iter().filter(|(new, _)| *new).map(|(_, bit)| flag(*bit)).sum())
 }

@@ -57,6 +57,19 @@ fn pipe(owner: Owner, mode: Mode) -> io::Result<(OwnedFd, OwnedFd)> {
     Ok((read, write))
 }
 
+/// What of the standard streams is not everybody's already; those that cannot be given away are left.
+pub(super) fn own(uid: u32) -> io::Result<()> {
+    for stream in [rustix::stdio::stdin(), rustix::stdio::stdout(), rustix::stdio::stderr()] {
+        let Ok(stat) = rustix::fs::fstat(stream) else { continue };
+        let null = FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice
+            && stat.st_rdev == rustix::fs::makedev(1, 3);
+        if !null && stat.st_uid != uid {
+            let _ = rustix::fs::fchown(stream, Some(Uid::from_raw(uid)), None);
+        }
+    }
+    Ok(())
+}
+
 fn open_null(root: &RootFd) -> io::Result<OwnedFd> {
     let null = root.open(Path::new("/dev/null"), Links::Refused, OFlags::RDWR)?;
     check_null(&null)?;

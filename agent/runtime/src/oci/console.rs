@@ -36,11 +36,7 @@ pub(super) fn check(console: &Console<'_>, terminal: bool) -> Result<(), OciErro
 }
 
 /// Gives the master side to whom it is for; what is left is the caller's.
-pub(super) fn hand_over(
-    console: &Console<'_>,
-    descriptors: Vec<OwnedFd>,
-) -> Result<Option<OwnedFd>, OciError> {
-    let master = descriptors.into_iter().next();
+pub(super) fn hand_over(console: &Console<'_>, master: Option<OwnedFd>) -> Result<Option<OwnedFd>, OciError> {
     match (console, master) {
         (Console::Socket(path), Some(master)) => {
             send(path, master.as_fd()).map_err(cannot(format!("send the terminal to {}", path.display())))?;

@@ -8,6 +8,7 @@ use super::record::Status;
 use crate::cgroup::CgroupError;
 use crate::execute::StepError;
 use crate::plan::PlanError;
+use crate::process::{CreateError, ProcessError, StartError};
 
 /// Why a command failed.
 #[derive(Debug, thiserror::Error)]
@@ -49,15 +50,8 @@ pub enum OciError {
     #[error(transparent)]
     Cgroup(#[from] CgroupError),
     /// A step failed.
-    #[error("{step} failed for {object}: {source}")]
-    Step {
-        /// Which.
-        step: String,
-        /// On what.
-        object: String,
-        /// What the kernel said.
-        source: io::Error,
-    },
+    #[error(transparent)]
+    Create(#[from] CreateError),
     /// The program is not in the container.
     #[error("exec: {0:?}: executable file not found in $PATH: no such file or directory")]
     NotFound(String),
@@ -83,8 +77,24 @@ pub enum OciError {
 }
 
 impl From<StepError> for OciError {
-    fn from(StepError { step, object, source }: StepError) -> Self {
-        OciError::Step { step, object, source }
+    fn from(error: StepError) -> Self {
+        OciError::Create(error.into())
+    }
+}
+
+/// In the words that podman and containerd look for.
+impl From<ProcessError> for OciError {
+    fn from(error: ProcessError) -> Self {
+        match error {
+            ProcessError::Create(error) => OciError::Create(error),
+            ProcessError::Start(StartError::NotFound { program }) => OciError::NotFound(program),
+            ProcessError::Start(StartError::NotExecutable { program, source }) => {
+                OciError::NotExecutable { program, source }
+            }
+            ProcessError::Start(StartError::Lost { source }) => {
+                cannot("hear from the container's process")(source)
+            }
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::capabilities::CapSet;
-use crate::plan::oci::options;
+use crate::plan::mount::options;
 
 /// The structure, for callers that choose by it.
 pub fn features() -> Value {

@@ -8,13 +8,13 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{Mode, OFlags};
 use rustix::net::{AddressFamily, SocketFlags, SocketType};
 
-use super::create::{failed, gate_address};
+use super::create::gate_address;
 use super::error::cannot;
 use super::record::{GATE, Record, Status};
 use super::{OciError, Runtime, hook};
 use crate::cgroup::Cgroup;
 use crate::process::channel::KeeperEnd;
-use crate::process::message::{FromInit, ToInit};
+use crate::process::report;
 
 /// How long a killed container may take to be gone.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -54,22 +54,9 @@ impl Runtime {
             Ok(KeeperEnd::of(socket))
         };
         let gate = connect().map_err(cannot("open the container's gate"))?;
-        let lost = || cannot("hear from the container's process");
-        gate.send(&ToInit::Go, &[]).map_err(lost())?;
-        let program = || {
-            let args = record.spec.process().as_ref().and_then(|process| process.args().clone());
-            args.and_then(|args| args.into_iter().next()).unwrap_or_default()
-        };
-        match gate.receive().map_err(lost())? {
-            None => Ok(()),
-            Some((FromInit::Failed { step, object, errno }, _)) => Err(failed(step, object, errno)),
-            Some((FromInit::NotExecuted { found: false, .. }, _)) => Err(OciError::NotFound(program())),
-            Some((FromInit::NotExecuted { errno, .. }, _)) => Err(OciError::NotExecutable {
-                program: program(),
-                source: io::Error::from_raw_os_error(errno),
-            }),
-            Some(_) => Err(lost()(io::Error::from(io::ErrorKind::InvalidData))),
-        }
+        let process = record.spec.process().as_ref();
+        let program = process.and_then(|process| process.args().as_ref()?.first());
+        Ok(report::open_gate(&gate, program.map_or("", String::as_str))?)
     }
 
     /// Sends a signal to the container's process, or with `all` to every process in its cgroup.

@@ -41,7 +41,7 @@ fn throttle(device: &LinuxThrottleDevice, v1: bool, file: &'static str, key: &st
         true => ("blkio", file, format!("{major}:{minor} {rate}")),
         false => ("io", "io.max", format!("{major}:{minor} {key}={rate}")),
     };
-    HostStep::SetLimit { controller, file, value, optional: false }
+    super::resources::set(controller, file, value)
 }
 
 /// Which file there is depends on the scheduler that the kernel was built with.

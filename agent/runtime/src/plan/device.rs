@@ -1,61 +1,171 @@
-//! Device nodes that a container asks for. Pure.
+//! What a container finds in `/dev`: the nodes and links that every container has, and the nodes that it asks for. Pure.
+//!
+//! Users of a new namespace may not make device nodes. So the parent makes a `/dev` of the container's own with the usual
+//! nodes in it, and each further node is a mount. Without users or a `/dev` of its own, the child makes them in place.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use oci_spec::runtime::{LinuxDevice, LinuxDeviceType};
+use oci_spec::runtime::{Linux, LinuxDevice, LinuxDeviceType, Mount};
 
-use super::mount::destination;
-use super::step::{DeviceNumber, IdMap, NewDevice, Owner};
+use super::mount::{Mounts, destination};
+use super::step::{
+    Attributes, DeviceNumber, Filesystem, HostStep, IdMap, IdMaps, InitStep, NewDevice, Node, Owner, Source,
+    Special,
+};
 use super::{Namespaces, PlanError, Slots};
 
+/// Devices every container has in its `/dev`.
+const NODES: [Node; 6] = [
+    Node { name: "null", major: 1, minor: 3 },
+    Node { name: "zero", major: 1, minor: 5 },
+    Node { name: "full", major: 1, minor: 7 },
+    Node { name: "random", major: 1, minor: 8 },
+    Node { name: "urandom", major: 1, minor: 9 },
+    Node { name: "tty", major: 5, minor: 0 },
+];
+
+/// Links every container has in its `/dev`.
+const LINKS: [(&str, &str); 6] = [
+    ("/dev/fd", "/proc/self/fd"),
+    ("/dev/stdin", "/proc/self/fd/0"),
+    ("/dev/stdout", "/proc/self/fd/1"),
+    ("/dev/stderr", "/proc/self/fd/2"),
+    ("/dev/ptmx", "pts/ptmx"),
+    ("/dev/core", "/proc/kcore"),
+];
+
 /// Most nodes: a privileged container has all of the host's.
-const MOST: usize = 2048;
+const MOST: usize = 4096;
 
 /// Permissions where none are given, as in runc.
 const MODE: u32 = 0o666;
 
 const FIELD: &str = "linux.devices";
 
-/// The nodes with their paths in the container.
-pub(super) fn plan(
-    asked: &[LinuxDevice],
-    namespaces: &Namespaces,
-    slots: &mut Slots,
-) -> Result<Vec<(PathBuf, NewDevice)>, PlanError> {
-    if asked.len() > MOST {
-        return Err(PlanError::new(FIELD, format!("more than {MOST} entries")));
-    }
-    let mut devices: Vec<(PathBuf, NewDevice)> = Vec::with_capacity(asked.len());
-    for device in asked {
-        let path = destination(FIELD, device.path())?;
-        if !path.starts_with("/dev") {
-            return Err(PlanError::new(FIELD, format!("{} is not below /dev", path.display())));
+const ROOT: Owner = Owner { uid: 0, gid: 0 };
+
+/// What is still to be made.
+pub(super) struct Devices<'a> {
+    maps: Option<&'a IdMaps>,
+    usual: Vec<Node>,
+    asked: Vec<(PathBuf, Special)>,
+    links: Vec<InitStep>,
+}
+
+impl<'a> Devices<'a> {
+    pub(super) fn of(linux: &Linux, mounts: &[Mount], namespaces: &'a Namespaces) -> Result<Self, PlanError> {
+        let listed = linux.devices().as_deref().unwrap_or_default();
+        if listed.len() > MOST {
+            return Err(PlanError::new(FIELD, format!("more than {MOST} entries")));
         }
-        let character = match device.typ() {
-            LinuxDeviceType::C | LinuxDeviceType::U => true,
-            LinuxDeviceType::B => false,
-            _ => return Err(PlanError::new(FIELD, format!("{} is no device", path.display()))),
-        };
-        let number = |number: i64| {
-            u32::try_from(number).map_err(|_| PlanError::new(FIELD, format!("{number} is no device number")))
-        };
-        let number =
-            DeviceNumber { character, major: number(device.major())?, minor: number(device.minor())? };
-        let owner = Owner {
-            uid: outside(
-                device.uid().unwrap_or(0),
-                namespaces.user.as_ref().map(|maps| maps.uids.as_slice()),
-            )?,
-            gid: outside(
-                device.gid().unwrap_or(0),
-                namespaces.user.as_ref().map(|maps| maps.gids.as_slice()),
-            )?,
-        };
-        let mode = device.file_mode().unwrap_or(MODE) & 0o777;
-        devices.retain(|(known, _)| *known != path);
-        devices.push((path, NewDevice { slot: slots.next(), number, mode, owner }));
+        if !listed.is_empty() && !namespaces.mount {
+            return Err(PlanError::new(FIELD, "need a mount namespace"));
+        }
+        let is_mounted = |at: &str| mounts.iter().any(|mount| mount.destination() == Path::new(at));
+        let mut asked: Vec<(PathBuf, Special)> = Vec::with_capacity(listed.len());
+        for device in listed {
+            let path = destination(FIELD, device.path())?;
+            asked.retain(|(known, _)| *known != path);
+            // The host's multiplexer would hand out the host's terminals.
+            if path != Path::new("/dev/ptmx") || !is_mounted("/dev/pts") {
+                asked.push((path, special(device)?));
+            }
+        }
+        let is_asked = |path: &Path| asked.iter().any(|(known, _)| known == path);
+        let leads_somewhere =
+            |target: &str| is_mounted(if target.starts_with("/proc") { "/proc" } else { "/dev/pts" });
+        let links =
+            LINKS.into_iter().filter(|(at, target)| leads_somewhere(target) && !is_asked(Path::new(at)));
+        let links = links.map(|(at, target)| InitStep::Symlink { target, at }).collect();
+        let usual = NODES.into_iter().filter(|node| !is_asked(&Path::new("/dev").join(node.name))).collect();
+        Ok(Devices { maps: namespaces.user.as_ref(), usual, asked, links })
     }
-    Ok(devices)
+
+    /// A fresh `/dev` and what fills it.
+    pub(super) fn make_dev(
+        &mut self,
+        filesystem: Filesystem,
+        attributes: Attributes,
+        slots: &mut Slots,
+        steps: &mut Mounts,
+    ) -> Result<(), PlanError> {
+        let (slot, owner, nodes) = (slots.next(), self.on_host(ROOT)?, std::mem::take(&mut self.usual));
+        steps.before.push(HostStep::MakeDev { slot, filesystem, attributes, owner, nodes });
+        let source = Source::Fresh(slot);
+        steps.init.push(InitStep::Mount {
+            source,
+            at: "/dev".into(),
+            attributes: Attributes::default(),
+            strict: true,
+        });
+        let inside = self
+            .asked
+            .extract_if(.., |(path, special)| path.starts_with("/dev") && special.kind != 'p')
+            .collect();
+        self.bind(inside, slots, steps)?;
+        steps.init.append(&mut self.links);
+        Ok(())
+    }
+
+    /// Everything that [`Devices::make_dev`] has not made, once all is mounted.
+    pub(super) fn make_rest(mut self, slots: &mut Slots, steps: &mut Mounts) -> Result<(), PlanError> {
+        let usual = self.usual.iter().map(|node| {
+            let special =
+                Special { kind: 'c', major: node.major, minor: node.minor, mode: MODE, owner: ROOT };
+            (Path::new("/dev").join(node.name), special)
+        });
+        let is_bound = |(_, special): &(PathBuf, Special)| self.maps.is_some() && special.kind != 'p';
+        let (bound, made): (Vec<_>, Vec<_>) =
+            usual.chain(std::mem::take(&mut self.asked)).partition(is_bound);
+        self.bind(bound, slots, steps)?;
+        steps.init.extend(made.into_iter().map(|(at, special)| InitStep::MakeSpecial { at, special }));
+        steps.init.append(&mut self.links);
+        Ok(())
+    }
+
+    fn bind(
+        &self,
+        devices: Vec<(PathBuf, Special)>,
+        slots: &mut Slots,
+        steps: &mut Mounts,
+    ) -> Result<(), PlanError> {
+        let mut made = Vec::with_capacity(devices.len());
+        for (at, Special { kind, major, minor, mode, owner }) in devices {
+            let (slot, number) = (slots.next(), DeviceNumber { character: kind == 'c', major, minor });
+            made.push(NewDevice { slot, number, mode, owner: self.on_host(owner)? });
+            steps.init.push(InitStep::BindDevice { slot, at });
+        }
+        steps.before.extend((!made.is_empty()).then_some(HostStep::MakeDevices(made)));
+        Ok(())
+    }
+
+    fn on_host(&self, owner: Owner) -> Result<Owner, PlanError> {
+        Ok(Owner {
+            uid: outside(owner.uid, self.maps.map(|maps| maps.uids.as_slice()))?,
+            gid: outside(owner.gid, self.maps.map(|maps| maps.gids.as_slice()))?,
+        })
+    }
+}
+
+fn special(device: &LinuxDevice) -> Result<Special, PlanError> {
+    let kind = match device.typ() {
+        LinuxDeviceType::C | LinuxDeviceType::U => 'c',
+        LinuxDeviceType::B => 'b',
+        LinuxDeviceType::P => 'p',
+        LinuxDeviceType::A => {
+            return Err(PlanError::new(FIELD, format!("{} is no device", device.path().display())));
+        }
+    };
+    let number = |number: i64| {
+        u32::try_from(number).map_err(|_| PlanError::new(FIELD, format!("{number} is no device number")))
+    };
+    Ok(Special {
+        kind,
+        major: number(device.major())?,
+        minor: number(device.minor())?,
+        mode: device.file_mode().unwrap_or(MODE) & 0o7777,
+        owner: Owner { uid: device.uid().unwrap_or(0), gid: device.gid().unwrap_or(0) },
+    })
 }
 
 /// The host's id of a container's.

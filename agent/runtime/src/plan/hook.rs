@@ -1,14 +1,14 @@
-//! Hooks of a container of the engine: programs of the host that devices bring along. Pure.
+//! Where a container's process meets its hooks. Pure.
 //!
-//! Only those that run when everything of the container is mounted and its root not entered yet (`createContainer`),
-//! which is all that devices ask for. They see the host's files as they are now, in a tree that the agent hands over,
-//! since the keeper's own view of the host is pruned.
+//! The keeper's own view of the host is pruned, so hooks of its containers see the host's files in a tree that the agent
+//! hands over. Those of a bundle see what their caller sees.
 
-use oci_spec::runtime::{Hook, Hooks};
+use oci_spec::runtime::Hook;
 
+use super::request::{Launcher, Request};
 use super::step::{HostStep, InitStep};
 use super::{Joined, PlanError, Slots};
-use crate::container::ContainerSpec;
+use crate::container::Rootfs;
 
 /// Name of the root filesystem beside the specification that hooks find.
 pub(crate) const ROOT: &str = "rootfs";
@@ -16,30 +16,62 @@ pub(crate) const ROOT: &str = "rootfs";
 /// Steps in the places the order demands.
 #[derive(Debug)]
 pub(super) struct Hooked {
-    /// In the keeper, before the clone.
+    /// In the parent, before the clone.
     pub(super) before: Option<HostStep>,
     /// In the child, to have a root filesystem to mount in.
     pub(super) attach: InitStep,
     /// In the child, when everything is mounted.
-    pub(super) run: Option<InitStep>,
+    pub(super) run: Vec<InitStep>,
+    /// In the child, when its gate has been opened.
+    pub(super) start: Option<InitStep>,
 }
 
-pub(super) fn plan(spec: &ContainerSpec, joined: &Joined, slots: &mut Slots) -> Result<Hooked, PlanError> {
-    let hooks = match spec.oci.hooks() {
-        Some(hooks) => supported(hooks)?,
-        None => Vec::new(),
-    };
-    if hooks.is_empty() {
-        return Ok(Hooked { before: None, attach: InitStep::AttachRoot, run: None });
+pub(super) fn plan(request: &Request<'_>, joined: &Joined, slots: &mut Slots) -> Result<Hooked, PlanError> {
+    let all = request.oci.hooks().clone().unwrap_or_default();
+    let [outside, also_outside, inside, start, after, stop] = [
+        all.prestart(),
+        all.create_runtime(),
+        all.create_container(),
+        all.start_container(),
+        all.poststart(),
+        all.poststop(),
+    ]
+    .map(|hooks| hooks.as_deref().unwrap_or_default());
+    for hooks in [outside, also_outside, inside, start, after, stop] {
+        crate::oci::hook::check(hooks).map_err(|error| PlanError::new("hooks", error.to_string()))?;
     }
+    if request.process.launcher == Launcher::Keeper && !inside.is_empty() {
+        return among_host_files(request, inside, joined, slots);
+    }
+    let call = |status, hooks: &[Hook]| {
+        (!hooks.is_empty()).then(|| InitStep::CallHooks { status, hooks: hooks.to_vec() })
+    };
+    let awaited = (!outside.is_empty() || !also_outside.is_empty()).then_some(InitStep::AwaitHooks);
+    let run: Vec<InitStep> = awaited.into_iter().chain(call("creating", inside)).collect();
+    let attach = match request.rootfs {
+        // In a namespace that others use, a mount over the root would be theirs too.
+        Rootfs::Directory { path, .. } if !run.is_empty() || joined.mount.is_some() => {
+            InitStep::AttachRootAt(path.clone())
+        }
+        _ => InitStep::AttachRoot,
+    };
+    Ok(Hooked { before: None, attach, run, start: call("created", start) })
+}
+
+fn among_host_files(
+    request: &Request<'_>,
+    hooks: &[Hook],
+    joined: &Joined,
+    slots: &mut Slots,
+) -> Result<Hooked, PlanError> {
     if joined.pid.is_some() {
         // Those see them, and through them the host's files.
         return Err(PlanError::new("hooks", "do not run among the processes of another container"));
     }
-    let index = spec
+    let index = request
         .host_files
         .ok_or_else(|| PlanError::new("hooks", "the host's files for them were not handed over"))?;
-    let mut shown = spec.oci.clone();
+    let mut shown = request.oci.clone();
     if let Some(root) = shown.root_mut() {
         root.set_path(ROOT.into());
     }
@@ -47,23 +79,8 @@ pub(super) fn plan(spec: &ContainerSpec, joined: &Joined, slots: &mut Slots) -> 
     let host = slots.next();
     Ok(Hooked {
         before: Some(HostStep::TakeMount { slot: host, index }),
-        attach: InitStep::ShowRoot { host, id: spec.id.clone(), config },
-        run: Some(InitStep::RunHooks { host, hooks }),
+        attach: InitStep::ShowRoot { host, id: request.id.to_owned(), config },
+        run: vec![InitStep::RunHooks { host, hooks: hooks.to_vec() }],
+        start: None,
     })
-}
-
-fn supported(hooks: &Hooks) -> Result<Vec<Hook>, PlanError> {
-    let others = [
-        ("hooks.prestart", hooks.prestart()),
-        ("hooks.createRuntime", hooks.create_runtime()),
-        ("hooks.startContainer", hooks.start_container()),
-        ("hooks.poststart", hooks.poststart()),
-        ("hooks.poststop", hooks.poststop()),
-    ];
-    if let Some((field, _)) = others.iter().find(|(_, hooks)| hooks.iter().flatten().next().is_some()) {
-        return Err(PlanError::new(*field, "is not supported, only hooks.createContainer is"));
-    }
-    let hooks = hooks.create_container().clone().unwrap_or_default();
-    crate::oci::hook::check(&hooks).map_err(|error| PlanError::new("hooks", error.to_string()))?;
-    Ok(hooks)
 }

@@ -1,15 +1,17 @@
 //! Who the program is: user, groups, capabilities, limits of the process. Pure.
 
+use std::collections::HashSet;
 use std::path::Path;
 
 use oci_spec::runtime::{Capability, PosixRlimitType, Process};
 
-use super::step::{HostStep, IdMap, InitStep, Owner, Resource};
-use super::{Namespaces, PlanError};
+use super::request::{Launcher, ProcessRequest};
+use super::step::{Capabilities, HostStep, IdMap, IdMaps, InitStep, Owner, Resource};
+use super::{Namespaces, PlanError, scheduling};
 use crate::capabilities::CapSet;
 
 /// The steps that make the program who it is.
-pub(crate) struct Identity {
+pub(super) struct Identity {
     pub capabilities: CapSet,
     pub owner: Owner,
     pub host: Vec<HostStep>,
@@ -40,14 +42,13 @@ impl Identity {
 /// The file creation mask that [`InitStep::NewSession`] sets.
 const FIRST_UMASK: u32 = 0o022;
 
-/// Most supplementary groups; the kernel takes 65,536.
-const MOST_GROUPS: usize = 1024;
+/// Most supplementary groups, as in the kernel.
+const MOST_GROUPS: usize = 65_535;
 
-pub(crate) fn plan(process: &Process, namespaces: &Namespaces) -> Result<Identity, PlanError> {
+/// `maps` are those of the container's user namespace, if it has one.
+pub(super) fn plan(request: &ProcessRequest<'_>, maps: Option<&IdMaps>) -> Result<Identity, PlanError> {
+    let process = request.oci;
     let user = process.user();
-    if user.username().is_some() {
-        return Err(PlanError::new("process.user.username", "names must be resolved to ids beforehand"));
-    }
     let owner = Owner { uid: user.uid(), gid: user.gid() };
     let extra = user.additional_gids().clone().unwrap_or_default();
     if extra.len() > MOST_GROUPS {
@@ -56,56 +57,81 @@ pub(crate) fn plan(process: &Process, namespaces: &Namespaces) -> Result<Identit
     // The primary group is named explicitly: left out, dropping it later would regain what it was denied.
     let mut groups = vec![owner.gid];
     groups.extend(extra.into_iter().filter(|gid| *gid != owner.gid));
-    check_ids(owner, &groups, namespaces)?;
+    check_ids(owner, &groups, maps)?;
 
-    let (bounding, permitted, effective) = capabilities(process)?;
+    let sets = capabilities(request)?;
     let cwd = process.cwd();
     if !cwd.is_absolute() {
         return Err(PlanError::new("process.cwd", format!("{} is not an absolute path", cwd.display())));
     }
-    let mut init = vec![
-        InitStep::ChangeDirectory(cwd.clone()),
-        InitStep::LimitCapabilities(bounding),
-        InitStep::SetUser { owner, groups, umask: user.umask().unwrap_or(0o022) & 0o777 },
-        InitStep::SetCapabilities { permitted, effective },
-    ];
-    if owner.uid != 0 {
-        // Leaving user 0 empties both sets, and without inheritable and ambient sets execve would anyway.
-        init.pop();
-        init.push(InitStep::SetCapabilities { permitted: CapSet(0), effective: CapSet(0) });
+    let mut init = scheduling::plan(process)?;
+    init.push(InitStep::ChangeDirectory(cwd.clone()));
+    init.extend(labels(process));
+    init.push(InitStep::LimitCapabilities(sets.bounding));
+    // Leaving user 0 empties the permitted set, from which the others are taken.
+    if owner.uid != 0 && sets.permitted.0 | sets.inheritable.0 != 0 {
+        init.push(InitStep::KeepCapabilities);
     }
+    init.push(InitStep::SetUser { owner, groups, umask: user.umask().unwrap_or(FIRST_UMASK) & 0o777 });
+    init.push(InitStep::SetCapabilities(sets));
     if process.no_new_privileges().unwrap_or(false) {
         init.push(InitStep::NoNewPrivileges);
     }
     let (host, at_gate) = (oom_score(process)?, limits(process)?);
-    Ok(Identity { capabilities: bounding, owner, host, at_gate, init })
+    Ok(Identity { capabilities: sets.bounding, owner, host, at_gate, init })
 }
 
-/// Bounding, permitted and effective sets, each within the one before. What is not listed is not had.
-fn capabilities(process: &Process) -> Result<(CapSet, CapSet, CapSet), PlanError> {
-    let Some(given) = process.capabilities() else { return Ok((CapSet(0), CapSet(0), CapSet(0))) };
-    for (field, set) in [("inheritable", given.inheritable()), ("ambient", given.ambient())] {
-        if set.as_ref().is_some_and(|set| !set.is_empty()) {
+/// What is not listed is not had.
+fn capabilities(request: &ProcessRequest<'_>) -> Result<Capabilities, PlanError> {
+    let Some(given) = request.oci.capabilities() else { return Ok(Capabilities::default()) };
+    let set = |listed: &Option<HashSet<Capability>>| CapSet::from_oci(listed.iter().flatten());
+    let mut sets = Capabilities {
+        bounding: set(given.bounding()),
+        permitted: set(given.permitted()),
+        effective: set(given.effective()),
+        inheritable: set(given.inheritable()),
+        ambient: set(given.ambient()),
+    };
+    if request.launcher == Launcher::Keeper {
+        sets.permitted.0 &= if request.oci.user().uid() == 0 { sets.bounding.0 } else { 0 };
+        sets.effective.0 &= sets.permitted.0;
+    }
+    // The kernel's own conditions, said before anything has been made.
+    for (field, needs, within) in [
+        ("effective", sets.effective, sets.permitted),
+        ("ambient", sets.ambient, CapSet(sets.permitted.0 & sets.inheritable.0)),
+    ] {
+        if !within.contains(needs) {
+            let missing = CapSet(needs.0 & !within.0);
             return Err(PlanError::new(
                 format!("process.capabilities.{field}"),
-                "must be empty: it would let programs without privileges gain some",
+                format!("{missing} must also be among the permitted (ambient ones: and inheritable) ones"),
             ));
         }
     }
-    let set =
-        |listed: &Option<std::collections::HashSet<Capability>>| CapSet::from_oci(listed.iter().flatten());
-    let bounding = set(given.bounding());
-    let permitted = CapSet(set(given.permitted()).0 & bounding.0);
-    Ok((bounding, permitted, CapSet(set(given.effective()).0 & permitted.0)))
+    Ok(sets)
 }
 
-fn check_ids(owner: Owner, groups: &[u32], namespaces: &Namespaces) -> Result<(), PlanError> {
+fn labels(process: &Process) -> Vec<InitStep> {
+    let asked = |name: &Option<String>| name.clone().filter(|name| !name.is_empty());
+    let mut steps = Vec::new();
+    if let Some(profile) = asked(process.apparmor_profile()) {
+        let value = format!("exec {profile}");
+        steps.push(InitStep::Label { file: "apparmor/exec", value });
+    }
+    if let Some(value) = asked(process.selinux_label()) {
+        steps.push(InitStep::Label { file: "exec", value });
+    }
+    steps
+}
+
+fn check_ids(owner: Owner, groups: &[u32], maps: Option<&IdMaps>) -> Result<(), PlanError> {
     let mapped = |id: u32, runs: &[IdMap]| {
         runs.iter().any(|run| id.checked_sub(run.container).is_some_and(|offset| offset < run.size))
     };
     let most = u32::MAX - 1;
-    let user = |id: u32| namespaces.user.as_ref().map_or(id <= most, |maps| mapped(id, &maps.uids));
-    let group = |id: u32| namespaces.user.as_ref().map_or(id <= most, |maps| mapped(id, &maps.gids));
+    let user = |id: u32| maps.map_or(id <= most, |maps| mapped(id, &maps.uids));
+    let group = |id: u32| maps.map_or(id <= most, |maps| mapped(id, &maps.gids));
     if !user(owner.uid) {
         return Err(PlanError::new(
             "process.user.uid",
@@ -118,9 +144,13 @@ fn check_ids(owner: Owner, groups: &[u32], namespaces: &Namespaces) -> Result<()
     }
 }
 
-pub(super) fn limits(process: &Process) -> Result<Vec<HostStep>, PlanError> {
+fn limits(process: &Process) -> Result<Vec<HostStep>, PlanError> {
     let mut steps = Vec::new();
-    for limit in process.rlimits().as_deref().unwrap_or_default() {
+    let listed = process.rlimits().as_deref().unwrap_or_default();
+    for (index, limit) in listed.iter().enumerate() {
+        if listed[..index].iter().any(|earlier| earlier.typ() == limit.typ()) {
+            return Err(PlanError::new("process.rlimits", format!("{} is listed twice", limit.typ())));
+        }
         let (soft, hard) = (limit.soft(), limit.hard());
         let resource = resource(limit.typ());
         if soft > hard {
@@ -134,7 +164,7 @@ pub(super) fn limits(process: &Process) -> Result<Vec<HostStep>, PlanError> {
     Ok(steps)
 }
 
-pub(super) fn oom_score(process: &Process) -> Result<Vec<HostStep>, PlanError> {
+fn oom_score(process: &Process) -> Result<Vec<HostStep>, PlanError> {
     match process.oom_score_adj() {
         Some(score) if !(-1000..=1000).contains(&score) => {
             Err(PlanError::new("process.oomScoreAdj", format!("{score} is not between -1000 and 1000")))

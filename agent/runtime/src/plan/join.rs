@@ -1,69 +1,26 @@
 //! The plan of a further process in a running container: who it is and what its streams are. What it joins is
 //! given: the namespaces of the container's first process. Pure.
 
-use super::step::{HostStep, InitStep};
-use super::{
-    Filter, Namespaces, PlanError, Program, Reaper, check_id, filter, identity, program, with_seccomp,
-};
-use crate::capabilities::CapSet;
+use super::request::ProcessRequest;
+use super::step::{HostStep, IdMaps, InitStep};
+use super::{PlanError, ProcessPlan, identity, policy, process};
 use crate::container::ExecSpec;
 
-/// Everything that makes one further process.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct JoinPlan {
-    /// The bounding set: what the seccomp filter is made for.
-    pub capabilities: CapSet,
-    /// In the keeper, before the process joins anything.
-    pub host: Vec<HostStep>,
-    /// In the process, once it has joined.
-    pub init: Vec<InitStep>,
-    /// In the keeper, with the process at its gate.
-    pub at_gate: Vec<HostStep>,
-    /// It stays, reaps and forwards signals, and the program is its child.
-    pub reaper: Option<Reaper>,
-    /// Which system call filter it loads.
-    pub filter: Filter,
-    /// What is executed.
-    pub program: Program,
+/// Plans a process that the engine asks the keeper for.
+pub(crate) fn of_keeper(spec: &ExecSpec, maps: Option<&IdMaps>) -> Result<ProcessPlan, PlanError> {
+    policy::check_exec(spec)?;
+    plan(&ProcessRequest::of(spec), maps)
 }
 
-/// Plans the process `spec` of a container with these namespaces.
-pub(crate) fn plan(spec: &ExecSpec, namespaces: &Namespaces) -> Result<JoinPlan, PlanError> {
-    check_id(&spec.id)?;
-    let process = &spec.process;
-    for (field, asked) in [
-        ("process.apparmorProfile", process.apparmor_profile().is_some()),
-        ("process.selinuxLabel", process.selinux_label().is_some()),
-        ("process.scheduler", process.scheduler().is_some()),
-    ] {
-        if asked {
-            return Err(PlanError::new(field, "is not supported"));
-        }
-    }
-    let identity = identity::plan(process, namespaces)?;
+/// Plans any further process; `maps` are those of the container's user namespace, if it has one.
+pub(crate) fn plan(request: &ProcessRequest<'_>, maps: Option<&IdMaps>) -> Result<ProcessPlan, PlanError> {
+    let identity = identity::plan(request, maps)?;
     let mut host = vec![HostStep::EnterCgroup];
-    host.extend(identity.host);
+    host.extend(identity.host.clone());
     let mut init = vec![InitStep::NewSession];
-    if namespaces.user.is_some() {
-        init.push(InitStep::BecomeRoot(Vec::new()));
-    }
-    let owner = identity.owner;
-    init.push(match spec.terminal {
-        Some(size) => InitStep::OpenTerminal { size, owner, console: false },
-        None => InitStep::OpenPipes { stdin: spec.open_stdin, owner },
-    });
-    init.extend(identity.init);
-    init.push(InitStep::CloseDescriptors);
-    let filter = filter(&spec.profile, spec.seccomp)?;
-    Ok(JoinPlan {
-        capabilities: identity.capabilities,
-        host,
-        init: with_seccomp(init, &filter, process.no_new_privileges().unwrap_or(false)),
-        filter,
-        at_gate: identity.at_gate,
-        program: program(process)?,
-        reaper: spec.supervised.then_some(Reaper { terminal: spec.terminal.is_some() }),
-    })
+    init.extend(maps.map(|_| InitStep::BecomeRoot(Vec::new())));
+    init.extend(process::streams(request.streams, identity.owner, false));
+    process::finish(request, identity, host, init)
 }
 
 #[cfg(test)]
@@ -91,28 +48,22 @@ mod tests {
             profile: None,
             supervised: false,
         };
-        let plan = plan(&spec, &namespaces).expect("a plan");
-        let lines: Vec<String> = plan
-            .host
-            .iter()
-            .map(ToString::to_string)
-            .chain(plan.init.iter().map(ToString::to_string))
-            .chain(plan.at_gate.iter().map(ToString::to_string))
-            .collect();
+        let plan = of_keeper(&spec, namespaces.user.as_ref()).expect("a plan");
         expect_test::expect![[r#"
-            enter-cgroup
-            new-session
-            become-root
-            open-terminal 80x24 owner=0:0
-            change-directory /
-            limit-capabilities CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,SETGID,SETUID,SETPCAP,NET_BIND_SERVICE,NET_RAW,SYS_CHROOT,MKNOD,AUDIT_WRITE,SETFCAP
-            set-user 0:0 groups [0] umask 0022
-            set-capabilities CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,SETGID,SETUID,SETPCAP,NET_BIND_SERVICE,NET_RAW,SYS_CHROOT,MKNOD,AUDIT_WRITE,SETFCAP
-            no-new-privileges
-            close-descriptors
-            load-seccomp
-            set-rlimit nofile 65536:1048576
+            host: enter-cgroup
+            init: new-session
+            init: become-root
+            init: open-terminal 80x24 owner=0:0
+            init: change-directory /
+            init: limit-capabilities CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,SETGID,SETUID,SETPCAP,NET_BIND_SERVICE,NET_RAW,SYS_CHROOT,MKNOD,AUDIT_WRITE,SETFCAP
+            init: set-user 0:0 groups [0] umask 0022
+            init: set-capabilities CHOWN,DAC_OVERRIDE,FOWNER,FSETID,KILL,SETGID,SETUID,SETPCAP,NET_BIND_SERVICE,NET_RAW,SYS_CHROOT,MKNOD,AUDIT_WRITE,SETFCAP
+            init: no-new-privileges
+            init: close-descriptors
+            init: load-seccomp
+            host: set-rlimit nofile 65536:1048576
+            exec: ["sh"]
         "#]]
-        .assert_eq(&(lines.join("\n") + "\n"));
+        .assert_eq(&plan.to_string());
     }
 }

@@ -1,140 +1,167 @@
-//! Mounts, devices, links, masked and read-only paths. Pure.
+//! Mounts, masked and read-only paths, and the change of root. Pure.
+
+pub(crate) mod options;
 
 use std::path::{Component, Path, PathBuf};
 
-use oci_spec::runtime::{Linux, Mount, Spec};
+use oci_spec::runtime::{Linux, Mount};
 
-use super::step::{Attributes, HostStep, InitStep, Node, Owner, Source};
-use super::{Namespaces, Network, PlanError, Slots, device};
+use super::request::{Launcher, Request};
+use super::step::{Attributes, Filesystem, HostStep, InitStep, Source};
+use super::{Namespaces, Network, PlanError, Slots, device, namespace};
 use crate::container::DESCRIPTOR;
+use options::Options;
 
 /// Steps in the places the order demands.
 #[derive(Default)]
-pub(crate) struct Mounts {
+pub(super) struct Mounts {
     /// In the child, while it has the host's rights.
     pub early: Vec<InitStep>,
-    /// In the keeper, before the clone.
+    /// In the parent, before the clone.
     pub before: Vec<HostStep>,
-    /// In the keeper, once the user namespace has its maps.
+    /// In the parent, once the user namespace has its maps.
     pub after: Vec<HostStep>,
     /// In the child, with the root attached.
     pub init: Vec<InitStep>,
-    /// In the child, when nothing more is mounted or made.
+    /// In the child, when nothing more is mounted or made: up to being inside its root.
     pub seal: Vec<InitStep>,
 }
 
-/// Devices every container has in its `/dev`.
-const NODES: [Node; 6] = [
-    Node { name: "null", major: 1, minor: 3 },
-    Node { name: "zero", major: 1, minor: 5 },
-    Node { name: "full", major: 1, minor: 7 },
-    Node { name: "random", major: 1, minor: 8 },
-    Node { name: "urandom", major: 1, minor: 9 },
-    Node { name: "tty", major: 5, minor: 0 },
-];
+/// Most mounts and paths of each kind.
+const MOST: usize = 4096;
+/// Most mounts that are handed over as descriptors.
+const MOST_GIVEN: usize = 256;
 
-/// Links every container has in its `/dev`.
-const LINKS: [(&str, &str); 6] = [
-    ("/dev/fd", "/proc/self/fd"),
-    ("/dev/stdin", "/proc/self/fd/0"),
-    ("/dev/stdout", "/proc/self/fd/1"),
-    ("/dev/stderr", "/proc/self/fd/2"),
-    ("/dev/ptmx", "pts/ptmx"),
-    ("/dev/core", "/proc/kcore"),
-];
+/// The steps so far, and what decides the next ones.
+struct Planner<'a> {
+    request: &'a Request<'a>,
+    namespaces: &'a Namespaces,
+    slots: &'a mut Slots,
+    /// Of bind mounts that name none.
+    propagation: u64,
+    /// Whether `/dev` is a tmpfs of the container's own.
+    own_dev: bool,
+    steps: Mounts,
+}
 
-/// Most mounts, devices and paths of each kind.
-const MOST: usize = 256;
-
-pub(crate) fn plan(
-    oci: &Spec,
+pub(super) fn plan(
+    request: &Request<'_>,
     linux: &Linux,
     namespaces: &Namespaces,
     slots: &mut Slots,
 ) -> Result<Mounts, PlanError> {
-    let mut plan = Mounts::default();
-    let mounts = oci.mounts().as_deref().unwrap_or_default();
+    let mounts = request.oci.mounts().as_deref().unwrap_or_default();
     bounded("mounts", mounts.len())?;
-    let own_dev = mounts.iter().any(|m| m.destination() == Path::new("/dev") && kind(m) == "tmpfs");
+    let dev = mounts.iter().rfind(|mount| mount.destination() == Path::new("/dev"));
+    let hosts_dev = dev.is_some_and(|dev| kind(dev) == DESCRIPTOR || Options::is_bind(dev));
+    let own_dev = !hosts_dev && dev.is_some_and(|dev| kind(dev) == "tmpfs");
+    let propagation = root_propagation(linux)?;
+    let mut devices = device::Devices::of(linux, mounts, namespaces)?;
+    let mut planner = Planner { request, namespaces, slots, propagation, own_dev, steps: Mounts::default() };
     for mount in mounts {
-        match mount.destination() == Path::new("/dev") && own_dev && kind(mount) == "tmpfs" {
-            true => plan.add_dev(mount, linux, namespaces, slots)?,
-            false => plan.add(mount, namespaces, slots)?,
+        let at = destination("mounts.destination", &Path::new("/").join(mount.destination()))?;
+        let field = format!("mounts[{}]", at.display());
+        if !namespaces.mount {
+            return Err(PlanError::new(field, "needs a mount namespace"));
+        }
+        let options = Options::parse(&field, mount.options().as_deref().unwrap_or_default())?;
+        if own_dev && dev.is_some_and(|dev| std::ptr::eq(dev, mount)) {
+            let attributes = options.attributes;
+            devices.make_dev(filesystem(mount, options), attributes, planner.slots, &mut planner.steps)?;
+        } else {
+            planner.add(&field, mount, at, options)?;
         }
     }
-    if !own_dev && linux.devices().as_ref().is_some_and(|devices| !devices.is_empty()) {
-        return Err(PlanError::new("linux.devices", "need a tmpfs on /dev"));
+    let Planner { slots, mut steps, .. } = planner;
+    if namespaces.mount && !hosts_dev {
+        devices.make_rest(slots, &mut steps)?;
     }
-    if let Some(process) = oci.process()
-        && process.cwd() != Path::new("/")
-    {
-        let cwd = destination("process.cwd", process.cwd())?;
-        plan.init.push(InitStep::MakeDirectory(cwd));
+    let cwd = request.process.oci.cwd();
+    if namespaces.mount && cwd != Path::new("/") {
+        steps.init.push(InitStep::MakeDirectory(cwd.clone()));
     }
-    let masked = linux.masked_paths().as_deref().unwrap_or_default();
-    let read_only = linux.readonly_paths().as_deref().unwrap_or_default();
-    bounded("linux.maskedPaths", masked.len())?;
-    bounded("linux.readonlyPaths", read_only.len())?;
-    for path in masked {
-        plan.seal.push(InitStep::Mask(destination("linux.maskedPaths", Path::new(path))?));
+    steps.seal = seal(request, linux)?;
+    if !namespaces.mount && !steps.seal.is_empty() {
+        return Err(PlanError::new("linux.namespaces", "paths can only be hidden in a mount namespace"));
     }
-    for path in read_only {
-        plan.seal.push(InitStep::ReadOnly(destination("linux.readonlyPaths", Path::new(path))?));
+    let is_alone = namespaces.mount && namespaces.joined.mount.is_none();
+    steps.seal.push(if is_alone { InitStep::Pivot } else { InitStep::Chroot });
+    if namespaces.mount && propagation != libc::MS_PRIVATE {
+        steps.seal.push(InitStep::RootPropagation(propagation));
     }
-    if oci.root().as_ref().is_some_and(|root| root.readonly().unwrap_or(false)) {
-        plan.seal.push(InitStep::ReadOnlyRoot);
-    }
-    Ok(plan)
+    Ok(steps)
 }
 
-impl Mounts {
-    fn add(&mut self, mount: &Mount, namespaces: &Namespaces, slots: &mut Slots) -> Result<(), PlanError> {
-        let at = destination("mounts.destination", mount.destination())?;
-        let field = format!("mounts[{}]", at.display());
-        let options = Options::parse(&field, kind(mount), mount.options().as_deref().unwrap_or_default())?;
+/// What hides paths, and takes write access from others.
+fn seal(request: &Request<'_>, linux: &Linux) -> Result<Vec<InitStep>, PlanError> {
+    let paths = |field: &str, listed: &Option<Vec<String>>| -> Result<Vec<PathBuf>, PlanError> {
+        let listed = listed.as_deref().unwrap_or_default();
+        bounded(field, listed.len())?;
+        listed.iter().map(|path| destination(field, Path::new(path))).collect()
+    };
+    let masked = paths("linux.maskedPaths", linux.masked_paths())?.into_iter().map(InitStep::Mask);
+    let read_only = paths("linux.readonlyPaths", linux.readonly_paths())?.into_iter().map(InitStep::ReadOnly);
+    let root = request.oci.root().as_ref().is_some_and(|root| root.readonly().unwrap_or(false));
+    Ok(masked.chain(read_only).chain(root.then_some(InitStep::ReadOnlyRoot)).collect())
+}
+
+impl Planner<'_> {
+    fn add(&mut self, field: &str, mount: &Mount, at: PathBuf, options: Options) -> Result<(), PlanError> {
         let attributes = options.attributes;
-        let fstype = match kind(mount) {
-            "bind" => return self.add_bind(&field, mount, at, &options, namespaces, slots),
-            DESCRIPTOR => return self.add_taken(&field, mount, at, &options, namespaces, slots),
-            "none" if options.bind => return self.add_bind(&field, mount, at, &options, namespaces, slots),
-            "proc" => "proc",
-            "tmpfs" => "tmpfs",
-            "devpts" => "devpts",
-            "mqueue" => "mqueue",
-            "sysfs" => "sysfs",
-            "cgroup" | "cgroup2" => {
-                let is_hosts = namespaces.user.is_some() && !namespaces.cgroup;
-                self.before.push(HostStep::OpenCgroupTrees { is_hosts });
-                self.init.push(InitStep::MountCgroupTrees { at, attributes });
-                return Ok(());
+        match kind(mount) {
+            _ if options.remount => self.steps.init.push(InitStep::Remount { at, attributes }),
+            DESCRIPTOR => self.add_taken(field, mount, at, &options)?,
+            _ if Options::is_bind(mount) => self.add_bind(field, mount, at, &options)?,
+            _ if options.id_map.is_some()
+                || mount.uid_mappings().is_some()
+                || mount.gid_mappings().is_some() =>
+            {
+                return Err(PlanError::new(field, "only bind mounts can be shown through an id map"));
             }
-            other => return Err(PlanError::new(field, format!("the filesystem {other:?} is not supported"))),
-        };
+            "" | "none" => return Err(PlanError::new(field, "has neither a type nor the option bind")),
+            "cgroup" | "cgroup2" => {
+                let is_hosts = self.namespaces.user.is_some() && !self.namespaces.cgroup;
+                self.steps.before.push(HostStep::OpenCgroupTrees { is_hosts });
+                self.steps.init.push(InitStep::MountCgroupTrees { at, attributes });
+            }
+            "overlay" => self.steps.init.push(InitStep::Mount {
+                source: overlay(&options.data),
+                at,
+                attributes,
+                strict: false,
+            }),
+            _ => self.add_new(filesystem(mount, options), at, attributes),
+        }
+        Ok(())
+    }
+
+    fn add_new(&mut self, filesystem: Filesystem, at: PathBuf, attributes: Attributes) {
+        let namespaces = self.namespaces;
+        let fstype = filesystem.fstype.as_str();
         // Only a namespace's owner may show what is in it, and the child does not own these.
         let shows_others = match fstype {
             "sysfs" => namespaces.network != Network::New,
             "proc" => !namespaces.pid,
-            "mqueue" => !namespaces.ipc,
+            "mqueue" => !namespaces.ipc || namespaces.joined.ipc.is_some(),
             _ => false,
         };
-        // The process ids may belong to the host's users, whether they are its own (see `share`) or another container's.
-        let before_joining = fstype == "proc" && namespaces.joined.user.is_some();
-        let source = if before_joining && !shows_others {
-            let slot = slots.next();
-            self.early.push(InitStep::OpenProc { slot, attributes });
+        // Links on the way to a user's filesystem are followed inside the root, as Docker does; what the kernel shows must
+        // be where its name says.
+        let is_kernels = matches!(fstype, "proc" | "sysfs");
+        let strict = is_kernels || self.own_dev && at.starts_with("/dev");
+        let source = if shows_others {
+            let slot = self.slots.next();
+            self.steps.before.push(HostStep::OpenFilesystem { slot, filesystem, attributes });
+            if is_kernels { Source::Kernel(slot) } else { Source::Slot(slot) }
+        } else if fstype == "proc" && namespaces.joined.user.is_some() {
+            // The process ids may belong to the host's users, whether they are its own (see `share`) or another container's.
+            let slot = self.slots.next();
+            self.steps.early.push(InitStep::OpenProc { slot, filesystem, attributes });
             Source::Slot(slot)
-        } else if shows_others {
-            let slot = slots.next();
-            self.before.push(HostStep::OpenFilesystem { slot, fstype, options: options.data, attributes });
-            if fstype == "mqueue" { Source::Slot(slot) } else { Source::Kernel(slot) }
         } else {
-            Source::New { fstype, options: options.data }
+            Source::New(filesystem)
         };
-        // Links below a tmpfs asked for by a user are followed inside the root, as Docker does; what the kernel
-        // shows through these others must be where its name says.
-        let strict = fstype != "tmpfs" || at.starts_with("/dev");
-        self.init.push(InitStep::Mount { source, at, attributes, strict });
-        Ok(())
+        self.steps.init.push(InitStep::Mount { source, at, attributes, strict });
     }
 
     fn add_bind(
@@ -143,36 +170,48 @@ impl Mounts {
         mount: &Mount,
         at: PathBuf,
         options: &Options,
-        namespaces: &Namespaces,
-        slots: &mut Slots,
     ) -> Result<(), PlanError> {
-        let source = mount.source().as_deref().unwrap_or(Path::new(""));
-        if !source.is_absolute() {
-            return Err(PlanError::new(field, "a bind mount needs an absolute source"));
+        let source = mount.source().as_deref().filter(|source| !source.as_os_str().is_empty());
+        let source = source.ok_or_else(|| PlanError::new(field, "a bind mount needs a source"))?;
+        let is_hardened = self.request.process.launcher == Launcher::Keeper;
+        let (mut attributes, mut below) = (options.attributes, options.below);
+        if is_hardened {
+            let own = std::mem::take(&mut attributes);
+            below.set |= own.set | libc::MOUNT_ATTR_NODEV & !own.clear;
+            below.clear = own.clear & libc::MOUNT_ATTR__ATIME;
         }
-        if let Some(option) = options.data.first() {
-            return Err(PlanError::new(field, format!("{option:?} is not an option of a bind mount")));
-        }
-        if options.id_map && namespaces.user.is_none() {
-            return Err(PlanError::new(field, "idmap needs a user namespace"));
-        }
-        let slot = slots.next();
-        let mut attributes = options.attributes;
-        if !options.dev {
-            attributes.set |= libc::MOUNT_ATTR_NODEV;
-        }
-        self.before.push(HostStep::OpenBind {
+        let slot = self.slots.next();
+        self.steps.before.push(HostStep::OpenBind {
             slot,
-            source: source.to_owned(),
+            // Joined, an absolute source stays what it is.
+            source: self.request.bundle.join(source),
             recursive: options.recursive,
+            follow: !is_hardened,
             attributes,
-            slave: options.slave,
+            below,
+            propagation: options.propagation.unwrap_or(self.propagation),
         });
-        if options.id_map {
-            self.after.push(HostStep::MapBind(slot));
+        match (namespace::maps(field, mount.uid_mappings(), mount.gid_mappings())?, options.id_map) {
+            (Some(maps), recursive) => {
+                self.steps.before.push(HostStep::MapBindAs {
+                    slot,
+                    recursive: recursive.unwrap_or(false),
+                    maps,
+                });
+            }
+            (None, Some(_)) if self.namespaces.user.is_some() => {
+                self.steps.after.push(HostStep::MapBind(slot));
+            }
+            (None, Some(_)) => return Err(PlanError::new(field, "idmap needs mappings or a user namespace")),
+            (None, None) => {}
         }
         let source = Source::Slot(slot);
-        self.init.push(InitStep::Mount { source, at, attributes: Attributes::default(), strict: false });
+        self.steps.init.push(InitStep::Mount {
+            source,
+            at,
+            attributes: Attributes::default(),
+            strict: false,
+        });
         Ok(())
     }
 
@@ -183,137 +222,66 @@ impl Mounts {
         mount: &Mount,
         at: PathBuf,
         options: &Options,
-        namespaces: &Namespaces,
-        slots: &mut Slots,
     ) -> Result<(), PlanError> {
         let number = mount.source().as_deref().and_then(Path::to_str).and_then(|text| text.parse().ok());
-        let index = number.filter(|index| *index < MOST).ok_or_else(|| {
+        let index = number.filter(|index| *index < MOST_GIVEN).ok_or_else(|| {
             PlanError::new(field, "its source must be the number of a descriptor handed over")
         })?;
         // Flags are set already; the options repeat them for whoever compares.
         if let Some(option) = options.data.first() {
             return Err(PlanError::new(field, format!("{option:?} is not an option of what is handed over")));
         }
-        if options.shared && namespaces.user.is_some() {
+        if options.propagation == Some(libc::MS_SHARED) && self.namespaces.user.is_some() {
             return Err(PlanError::new(field, "shared propagation would reach out of the user namespace"));
         }
-        let slot = slots.next();
-        self.before.push(HostStep::TakeMount { slot, index });
-        if options.id_map && namespaces.user.is_some() {
-            self.after.push(HostStep::MapTaken(slot));
+        let slot = self.slots.next();
+        self.steps.before.push(HostStep::TakeMount { slot, index });
+        if options.id_map.is_some() && self.namespaces.user.is_some() {
+            self.steps.after.push(HostStep::MapTaken(slot));
         }
         // Links of the image on the way are followed inside the root, but not where the kernel's own views are.
         let strict = ["/dev", "/proc", "/sys"].iter().any(|kernel| at.starts_with(kernel));
         let source = Source::Slot(slot);
-        self.init.push(InitStep::Mount { source, at, attributes: Attributes::default(), strict });
-        Ok(())
-    }
-
-    /// A fresh `/dev` and what fills it.
-    fn add_dev(
-        &mut self,
-        mount: &Mount,
-        linux: &Linux,
-        namespaces: &Namespaces,
-        slots: &mut Slots,
-    ) -> Result<(), PlanError> {
-        let asked = linux.devices().as_deref().unwrap_or_default();
-        let made = device::plan(asked, namespaces, slots)?;
-        let at = destination("mounts.destination", mount.destination())?;
-        let options =
-            Options::parse("mounts[/dev]", kind(mount), mount.options().as_deref().unwrap_or_default())?;
-        let is_asked = |node: &Node| made.iter().any(|(known, _)| *known == at.join(node.name));
-        let nodes = NODES.into_iter().filter(|node| !is_asked(node)).collect();
-        let first =
-            |maps: &[super::step::IdMap]| maps.iter().find(|map| map.container == 0).map(|map| map.host);
-        let user = namespaces.user.as_ref();
-        let owner = Owner {
-            uid: user.and_then(|maps| first(&maps.uids)).unwrap_or(0),
-            gid: user.and_then(|maps| first(&maps.gids)).unwrap_or(0),
-        };
-        let (slot, attributes) = (slots.next(), options.attributes);
-        self.before.push(HostStep::MakeDev { slot, options: options.data, attributes, owner, nodes });
-        let source = Source::Fresh(slot);
-        self.init.push(InitStep::Mount { source, at, attributes: Attributes::default(), strict: true });
-        for (path, device) in &made {
-            self.init.push(InitStep::BindDevice { slot: device.slot, at: path.clone() });
-        }
-        if !made.is_empty() {
-            self.before.push(HostStep::MakeDevices(made.into_iter().map(|(_, device)| device).collect()));
-        }
-        self.init.extend(LINKS.map(|(at, target)| InitStep::Symlink { target, at }));
+        self.steps.init.push(InitStep::Mount { source, at, attributes: Attributes::default(), strict });
         Ok(())
     }
 }
 
-fn kind(mount: &Mount) -> &str {
-    match mount.typ().as_deref() {
-        Some(kind) => kind,
-        None => "none",
+pub(super) fn kind(mount: &Mount) -> &str {
+    mount.typ().as_deref().unwrap_or("none")
+}
+
+fn filesystem(mount: &Mount, options: Options) -> Filesystem {
+    let source = mount.source().as_ref().map(|source| source.display().to_string());
+    Filesystem {
+        fstype: kind(mount).to_owned(),
+        source: source.filter(|source| !source.is_empty()),
+        options: options.data,
+        propagation: options.propagation.filter(|flags| *flags != libc::MS_PRIVATE).unwrap_or(0),
+        copy_up: options.copy_up && kind(mount) == "tmpfs",
     }
 }
 
-/// Mount options, sorted into what they mean.
-#[derive(Default)]
-struct Options {
-    attributes: Attributes,
-    data: Vec<String>,
-    bind: bool,
-    recursive: bool,
-    slave: bool,
-    shared: bool,
-    id_map: bool,
-    dev: bool,
-}
-
-impl Options {
-    fn parse(field: &str, kind: &str, given: &[String]) -> Result<Options, PlanError> {
-        bounded(field, given.len())?;
-        let mut options = Options::default();
-        for option in given {
-            match option.as_str() {
-                "bind" => options.bind = true,
-                "rbind" => (options.bind, options.recursive) = (true, true),
-                "private" | "rprivate" => options.slave = false,
-                "slave" | "rslave" => options.slave = true,
-                "shared" | "rshared" if kind == DESCRIPTOR => options.shared = true,
-                "shared" | "rshared" | "unbindable" | "runbindable" => {
-                    return Err(PlanError::new(
-                        field,
-                        format!("the propagation {option:?} is not supported"),
-                    ));
-                }
-                "idmap" | "ridmap" => options.id_map = true,
-                "dev" => options.dev = true,
-                // Defaults, and what a new instance of devpts has been since Linux 4.7.
-                "rw" | "suid" | "exec" | "defaults" | "async" | "newinstance" | "nolazytime" | "" => {}
-                other => match attribute(other) {
-                    Some(bits) => options.attributes.set |= bits,
-                    None if other.contains('\0') || other.len() > 256 => {
-                        return Err(PlanError::new(field, "an option that is not text"));
-                    }
-                    None => options.data.push(other.to_owned()),
-                },
-            }
-        }
-        if options.attributes.set & libc::MOUNT_ATTR__ATIME != 0 || given.iter().any(|o| o == "relatime") {
-            options.attributes.clear |= libc::MOUNT_ATTR__ATIME;
-        }
-        Ok(options)
+fn overlay(options: &[String]) -> Source {
+    let named = |name: &str| options.iter().find_map(|option| option.strip_prefix(name)?.strip_prefix('='));
+    let is_layer =
+        |option: &&String| ["lowerdir=", "upperdir=", "workdir="].iter().any(|name| option.starts_with(name));
+    Source::Overlay {
+        lower: named("lowerdir").unwrap_or_default().split(':').map(PathBuf::from).collect(),
+        writable: named("upperdir").zip(named("workdir")).map(|(upper, work)| (upper.into(), work.into())),
+        options: options.iter().filter(|option| !is_layer(option)).cloned().collect(),
     }
 }
 
-fn attribute(option: &str) -> Option<u64> {
-    Some(match option {
-        "ro" => libc::MOUNT_ATTR_RDONLY,
-        "nosuid" => libc::MOUNT_ATTR_NOSUID,
-        "nodev" => libc::MOUNT_ATTR_NODEV,
-        "noexec" => libc::MOUNT_ATTR_NOEXEC,
-        "noatime" => libc::MOUNT_ATTR_NOATIME,
-        "strictatime" => libc::MOUNT_ATTR_STRICTATIME,
-        "nodiratime" => libc::MOUNT_ATTR_NODIRATIME,
-        "relatime" => 0,
-        _ => return None,
+fn root_propagation(linux: &Linux) -> Result<u64, PlanError> {
+    Ok(match linux.rootfs_propagation().as_deref() {
+        None | Some("" | "private" | "rprivate") => libc::MS_PRIVATE,
+        Some("slave" | "rslave") => libc::MS_SLAVE,
+        Some("shared" | "rshared") => libc::MS_SHARED,
+        Some("unbindable" | "runbindable") => libc::MS_UNBINDABLE,
+        Some(other) => {
+            return Err(PlanError::new("linux.rootfsPropagation", format!("{other:?} is not a propagation")));
+        }
     })
 }
 

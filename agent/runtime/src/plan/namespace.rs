@@ -1,12 +1,13 @@
-//! Which namespaces are new, id maps, names and sysctls. Pure.
+//! Which namespaces are new, which are joined and which are the host's; id maps. Pure.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use oci_spec::runtime::{Linux, LinuxIdMapping, LinuxNamespace, LinuxNamespaceType, Spec};
+use oci_spec::runtime::{Linux, LinuxIdMapping, LinuxNamespace, LinuxNamespaceType as Type};
 
-use super::step::{HostStep, IdMap, IdMaps, InitStep};
+use super::step::{IdMap, IdMaps};
 use super::{HostFacts, PlanError};
+use crate::sys::task::{self, flag};
 
 /// The namespaces of a container.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,6 +16,8 @@ pub struct Namespaces {
     pub user: Option<IdMaps>,
     /// Its network.
     pub network: Network,
+    /// Its own mounts.
+    pub mount: bool,
     /// Its own process ids.
     pub pid: bool,
     /// Its own System V objects and message queues.
@@ -23,19 +26,31 @@ pub struct Namespaces {
     pub uts: bool,
     /// Its own view of the cgroup hierarchy.
     pub cgroup: bool,
+    /// Lines for `timens_offsets` of a new time namespace.
+    pub time: Option<String>,
     /// Those of another container that it joins; the fields above say that they are not the host's.
     pub joined: Joined,
 }
 
-/// Where the namespaces of another container can be opened. One with users has the maps of [`Namespaces::user`] already.
+/// Where existing namespaces can be opened. One with users has the maps of [`Namespaces::user`] already.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Joined {
     /// Users and groups.
     pub user: Option<PathBuf>,
+    /// Mounts.
+    pub mount: Option<PathBuf>,
     /// Process ids.
     pub pid: Option<PathBuf>,
     /// System V objects and message queues.
     pub ipc: Option<PathBuf>,
+    /// Host name.
+    pub uts: Option<PathBuf>,
+    /// Network.
+    pub network: Option<PathBuf>,
+    /// View of the cgroup hierarchy.
+    pub cgroup: Option<PathBuf>,
+    /// Clocks.
+    pub time: Option<PathBuf>,
 }
 
 impl Joined {
@@ -44,19 +59,46 @@ impl Joined {
         *self != Joined::default()
     }
 
+    /// Those that the parent enters for the time of the clone, by their `CLONE_NEW*` bits. The child joins the others.
+    pub(crate) fn visited(&self) -> impl Iterator<Item = (u64, &Path)> {
+        let all = [
+            (flag(libc::CLONE_NEWIPC), &self.ipc),
+            (flag(libc::CLONE_NEWUTS), &self.uts),
+            (flag(libc::CLONE_NEWNET), &self.network),
+            (flag(libc::CLONE_NEWCGROUP), &self.cgroup),
+            (flag(libc::CLONE_NEWPID), &self.pid),
+            (task::NEW_TIME, &self.time),
+        ];
+        all.into_iter().filter_map(|(kind, path)| Some((kind, path.as_deref()?)))
+    }
+
     fn of(listed: &[LinuxNamespace]) -> Result<Joined, PlanError> {
-        let refuse = |reason: String| Err(PlanError::new("linux.namespaces", reason));
         let mut joined = Joined::default();
-        for namespace in listed {
-            let Some(path) = namespace.path() else { continue };
+        for (index, namespace) in listed.iter().enumerate() {
+            if listed[..index].iter().any(|earlier| earlier.typ() == namespace.typ()) {
+                return Err(PlanError::new(
+                    "linux.namespaces",
+                    format!("{} is listed twice", namespace.typ()),
+                ));
+            }
+            let Some(path) = namespace.path().as_ref().filter(|path| !path.as_os_str().is_empty()) else {
+                continue;
+            };
             if !path.is_absolute() {
-                return refuse(format!("{} is not an absolute path", path.display()));
+                return Err(PlanError::new(
+                    "linux.namespaces.path",
+                    format!("{} is not an absolute path", path.display()),
+                ));
             }
             let place = match namespace.typ() {
-                LinuxNamespaceType::User => &mut joined.user,
-                LinuxNamespaceType::Pid => &mut joined.pid,
-                LinuxNamespaceType::Ipc => &mut joined.ipc,
-                name => return refuse(format!("joining a {name} namespace by path is not supported")),
+                Type::User => &mut joined.user,
+                Type::Mount => &mut joined.mount,
+                Type::Pid => &mut joined.pid,
+                Type::Ipc => &mut joined.ipc,
+                Type::Uts => &mut joined.uts,
+                Type::Network => &mut joined.network,
+                Type::Cgroup => &mut joined.cgroup,
+                Type::Time => &mut joined.time,
             };
             *place = Some(path.clone());
         }
@@ -67,9 +109,9 @@ impl Joined {
 /// Where a container's network namespace comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Network {
-    /// Handed over by the caller.
+    /// Handed over by the caller, or joined by its path.
     Given,
-    /// Made for it, with nothing but a loopback interface that is down.
+    /// Made for it, with nothing but a loopback interface.
     New,
     /// Shared with the host.
     Host,
@@ -78,61 +120,76 @@ pub enum Network {
 /// Most runs of ids in a map; the kernel takes 340.
 const MOST_RUNS: usize = 32;
 
-pub(crate) fn plan(linux: &Linux, host: HostFacts) -> Result<Namespaces, PlanError> {
+impl Namespaces {
+    /// The `CLONE_NEW*` bits of the clone. Who joins users makes what belongs to them afterwards, and the view of cgroups is
+    /// made once the child is in its own.
+    pub(crate) fn clone_flags(&self) -> u64 {
+        let joined = &self.joined;
+        let at_once = joined.user.is_none();
+        let wanted = [
+            (at_once && self.mount && joined.mount.is_none(), libc::CLONE_NEWNS),
+            (at_once && self.user.is_some(), libc::CLONE_NEWUSER),
+            (self.pid && joined.pid.is_none(), libc::CLONE_NEWPID),
+            (at_once && self.ipc && joined.ipc.is_none(), libc::CLONE_NEWIPC),
+            (at_once && self.uts && joined.uts.is_none(), libc::CLONE_NEWUTS),
+            (at_once && self.network == Network::New, libc::CLONE_NEWNET),
+        ];
+        wanted.iter().filter(|(wanted, _)| *wanted).map(|(_, kind)| flag(*kind)).sum()
+    }
+}
+
+pub(super) fn plan(linux: &Linux, host: HostFacts) -> Result<Namespaces, PlanError> {
     let listed = linux.namespaces().as_deref().unwrap_or_default();
     let joined = Joined::of(listed)?;
     let has = |kind| listed.iter().any(|namespace| namespace.typ() == kind);
-    if !has(LinuxNamespaceType::Mount) {
-        return Err(PlanError::new("linux.namespaces", "a mount namespace is needed"));
-    }
-    if has(LinuxNamespaceType::Time) {
-        return Err(PlanError::new("linux.namespaces", "time namespaces are not supported"));
-    }
-    let uids = maps("linux.uidMappings", linux.uid_mappings().as_deref().unwrap_or_default())?;
-    let gids = maps("linux.gidMappings", linux.gid_mappings().as_deref().unwrap_or_default())?;
-    let user = match (uids.is_empty(), gids.is_empty()) {
-        (true, true) if has(LinuxNamespaceType::User) => {
-            return Err(PlanError::new("linux.uidMappings", "a user namespace needs id mappings"));
-        }
-        (true, true) => None,
-        (false, false) => Some(IdMaps { uids, gids }),
-        _ => {
-            return Err(PlanError::new(
-                "linux.uidMappings",
-                "users and groups must both be mapped, or neither",
-            ));
-        }
-    };
-    if joined.any() && user.is_some() != joined.user.is_some() {
-        let reason = "who joins another container's processes or objects has its users, or the host's";
-        return Err(PlanError::new("linux.namespaces", reason));
-    }
-    let network = match (host.network_given, has(LinuxNamespaceType::Network)) {
+    let network = match (host.network_given || joined.network.is_some(), has(Type::Network)) {
         (true, _) => Network::Given,
         (false, true) => Network::New,
         (false, false) => Network::Host,
     };
     Ok(Namespaces {
-        user,
+        user: user_maps(linux, has(Type::User))?,
         network,
-        pid: has(LinuxNamespaceType::Pid),
-        ipc: has(LinuxNamespaceType::Ipc),
-        uts: has(LinuxNamespaceType::Uts),
-        cgroup: has(LinuxNamespaceType::Cgroup),
+        mount: has(Type::Mount),
+        pid: has(Type::Pid),
+        ipc: has(Type::Ipc),
+        uts: has(Type::Uts),
+        cgroup: has(Type::Cgroup),
+        time: time_offsets(linux, has(Type::Time) && joined.time.is_none())?,
         joined,
     })
 }
 
-fn maps(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, PlanError> {
-    let maps = runs(field, given)?;
-    if !maps.is_empty() && !maps.iter().any(|run| run.container == 0) {
-        return Err(PlanError::new(field, "id 0 of the container must be mapped"));
+fn user_maps(linux: &Linux, listed: bool) -> Result<Option<IdMaps>, PlanError> {
+    let field = "linux.uidMappings";
+    let refuse = |reason: &str| Err(PlanError::new(field, reason));
+    let has_root = |runs: &[IdMap]| runs.iter().any(|run| run.container == 0);
+    match (maps(field, linux.uid_mappings(), linux.gid_mappings())?, listed) {
+        (None, false) => Ok(None),
+        (None, true) => refuse("a new user namespace needs maps of users and groups"),
+        (Some(_), false) => refuse("need a user namespace"),
+        (Some(maps), true) if has_root(&maps.uids) && has_root(&maps.gids) => Ok(Some(maps)),
+        (Some(_), true) => refuse("id 0 of the container must be mapped"),
     }
-    Ok(maps)
+}
+
+/// The maps of a user namespace or of a mount, if any are given.
+pub(super) fn maps(
+    field: &str,
+    uids: &Option<Vec<LinuxIdMapping>>,
+    gids: &Option<Vec<LinuxIdMapping>>,
+) -> Result<Option<IdMaps>, PlanError> {
+    let uids = runs(field, uids.as_deref().unwrap_or_default())?;
+    let gids = runs(field, gids.as_deref().unwrap_or_default())?;
+    match (uids.is_empty(), gids.is_empty()) {
+        (true, true) => Ok(None),
+        (false, false) => Ok(Some(IdMaps { uids, gids })),
+        _ => Err(PlanError::new(field, "needs both uidMappings and gidMappings, or neither")),
+    }
 }
 
 /// The runs of a map, each within what the kernel takes.
-pub(super) fn runs(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, PlanError> {
+fn runs(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, PlanError> {
     if given.len() > MOST_RUNS {
         return Err(PlanError::new(field, format!("more than {MOST_RUNS} runs")));
     }
@@ -149,115 +206,49 @@ pub(super) fn runs(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, 
     Ok(maps)
 }
 
-/// The `net.` sysctls, which belong to whoever made the network namespace: the keeper writes them when the
-/// namespace was given, the child when it is its own.
-pub(crate) fn network_sysctls(linux: &Linux, namespaces: &Namespaces) -> Result<Vec<HostStep>, PlanError> {
-    let mut steps = Vec::new();
-    for (name, value) in sorted_sysctls(linux)? {
-        if name.starts_with("net.") && namespaces.network == Network::Given {
-            steps.push(HostStep::SetNetworkSysctl { name, value });
-        }
-    }
-    Ok(steps)
-}
-
-/// Host name, domain name and the child's own sysctls.
-pub(crate) fn names_and_sysctls(
-    oci: &Spec,
-    linux: &Linux,
-    namespaces: &Namespaces,
-) -> Result<Vec<InitStep>, PlanError> {
-    let mut steps = Vec::new();
-    for (field, name) in [("hostname", oci.hostname()), ("domainname", oci.domainname())] {
-        let Some(name) = name.as_ref().filter(|name| !name.is_empty()) else { continue };
-        if !namespaces.uts {
-            return Err(PlanError::new(field, "needs a uts namespace"));
-        }
-        if name.len() > 64 || name.contains('\0') {
-            return Err(PlanError::new(field, format!("{name:?} is longer than 64 bytes or not text")));
-        }
-        steps.push(match field {
-            "hostname" => InitStep::SetHostname(name.clone()),
-            _ => InitStep::SetDomainname(name.clone()),
-        });
-    }
-    for (name, value) in sorted_sysctls(linux)? {
-        let own = match namespace_of(&name) {
-            Some("net") if namespaces.network == Network::Given => continue,
-            Some("net") => namespaces.network == Network::New,
-            Some("ipc") => namespaces.ipc && namespaces.joined.ipc.is_none(),
-            Some(_) => namespaces.uts,
-            None => false,
+fn time_offsets(linux: &Linux, new: bool) -> Result<Option<String>, PlanError> {
+    let given = linux.time_offsets().as_ref().filter(|offsets| !offsets.is_empty());
+    if !new {
+        return match given {
+            Some(_) => Err(PlanError::new("linux.timeOffsets", "need a new time namespace")),
+            None => Ok(None),
         };
-        if !own {
-            return Err(PlanError::new("linux.sysctl", format!("{name} would change the host")));
+    }
+    let mut lines: Vec<String> = Vec::new();
+    for (clock, offset) in given.into_iter().flatten() {
+        if !matches!(clock.as_str(), "monotonic" | "boottime") {
+            return Err(PlanError::new(
+                "linux.timeOffsets",
+                format!("{clock:?} is not monotonic or boottime"),
+            ));
         }
-        let value = match (&namespaces.user, name.as_str()) {
-            (Some(maps), "net.ipv4.ping_group_range") => within(&value, &maps.gids),
-            _ => value,
-        };
-        steps.push(InitStep::SetSysctl { name, value });
+        lines.push(format!("{clock} {} {}\n", offset.secs().unwrap_or(0), offset.nanosecs().unwrap_or(0)));
     }
-    Ok(steps)
-}
-
-/// A range of groups, "FIRST LAST", whose end is an id of the container: the kernel takes no other from a child
-/// with a user namespace, and "everybody" is what the largest number means.
-fn within(range: &str, maps: &[IdMap]) -> String {
-    let last = maps.iter().map(|map| map.container + (map.size - 1)).max().unwrap_or(0);
-    match range.split_once(char::is_whitespace) {
-        Some((first, end)) if end.trim().parse::<u32>().is_ok_and(|end| end > last) => {
-            format!("{first} {last}")
-        }
-        _ => range.to_owned(),
-    }
-}
-
-/// Sorted, because the specification keeps them in a hash map and plans must not differ from run to run.
-fn sorted_sysctls(linux: &Linux) -> Result<Vec<(String, String)>, PlanError> {
-    let mut sysctls: Vec<(String, String)> = linux.sysctl().clone().unwrap_or_default().into_iter().collect();
-    sysctls.sort();
-    for (name, value) in &sysctls {
-        let good = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
-        if !name.chars().all(good) || name.contains("..") || name.len() > 128 || value.len() > 4096 {
-            return Err(PlanError::new("linux.sysctl", format!("{name:?} is not a sysctl")));
-        }
-    }
-    Ok(sysctls)
-}
-
-/// The namespace a sysctl belongs to; `None` is the whole host.
-fn namespace_of(name: &str) -> Option<&'static str> {
-    const IPC: [&str; 8] =
-        ["msgmax", "msgmnb", "msgmni", "sem", "shmall", "shmmax", "shmmni", "shm_rmid_forced"];
-    match name.split_once('.')? {
-        ("net", _) => Some("net"),
-        ("kernel", "domainname") => Some("uts"),
-        ("kernel", key) if IPC.contains(&key) => Some("ipc"),
-        ("fs", key) if key.starts_with("mqueue.") => Some("ipc"),
-        _ => None,
-    }
+    lines.sort();
+    Ok(Some(lines.concat()))
 }
 
 impl fmt::Display for Namespaces {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("mount")?;
-        for (new, name, joined) in [
-            (self.user.is_some(), "user", self.joined.user.is_some()),
-            (self.pid, "pid", self.joined.pid.is_some()),
-            (self.ipc, "ipc", self.joined.ipc.is_some()),
-            (self.uts, "uts", false),
-            (self.cgroup, "cgroup", false),
+        let joined = &self.joined;
+        for (own, name, path) in [
+            (self.mount, "mount", &joined.mount),
+            (self.user.is_some(), "user", &joined.user),
+            (self.pid, "pid", &joined.pid),
+            (self.ipc, "ipc", &joined.ipc),
+            (self.uts, "uts", &joined.uts),
+            (self.cgroup, "cgroup", &joined.cgroup),
+            (self.time.is_some() || joined.time.is_some(), "time", &joined.time),
         ] {
-            if new {
-                write!(f, " {name}{}", if joined { "=joined" } else { "" })?;
+            if own {
+                write!(f, "{name}{} ", if path.is_some() { "=joined" } else { "" })?;
             }
         }
-        match self.network {
-            Network::Given => f.write_str(" network=given"),
-            Network::New => f.write_str(" network=new"),
-            Network::Host => f.write_str(" network=host"),
-        }
+        f.write_str(match self.network {
+            Network::Given => "network=given",
+            Network::New => "network=new",
+            Network::Host => "network=host",
+        })
     }
 }
 
@@ -266,19 +257,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_range_of_groups_ends_with_the_container() {
-        let maps = [IdMap { container: 0, host: 1_048_576, size: 65_536 }];
-        assert_eq!(within("0 2147483647", &maps), "0 65535");
-        assert_eq!(within("1 10", &maps), "1 10");
-    }
-
-    #[test]
-    fn only_namespaced_sysctls_have_a_namespace() {
-        assert_eq!(namespace_of("net.ipv4.ip_forward"), Some("net"));
-        assert_eq!(namespace_of("kernel.shmmax"), Some("ipc"));
-        assert_eq!(namespace_of("fs.mqueue.msg_max"), Some("ipc"));
-        for host in ["kernel.core_pattern", "vm.overcommit_memory", "fs.file-max", "kernel", ""] {
-            assert_eq!(namespace_of(host), None, "{host}");
-        }
+    fn only_namespaces_that_are_asked_for_and_not_joined_are_new() {
+        let mut linux = Linux::default();
+        let mut listed = vec![LinuxNamespace::default(); 3];
+        listed[0].set_typ(Type::Mount);
+        listed[1].set_typ(Type::Cgroup);
+        listed[2].set_typ(Type::Uts).set_path(Some("/of/names".into()));
+        linux.set_namespaces(Some(listed));
+        let planned = plan(&linux, HostFacts { network_given: false, cgroup_v1: false }).expect("a plan");
+        assert_eq!(planned.clone_flags(), flag(libc::CLONE_NEWNS));
+        assert_eq!(
+            planned.joined.visited().collect::<Vec<_>>(),
+            [(flag(libc::CLONE_NEWUTS), Path::new("/of/names"))]
+        );
     }
 }

@@ -1,5 +1,7 @@
 //! The cgroup's path, limits and device rules, as the files of the host's cgroup version. Pure.
 
+mod others;
+
 use std::path::Component;
 
 use oci_spec::runtime::{Linux, LinuxCpu, LinuxDeviceType, LinuxMemory, LinuxResources};
@@ -10,7 +12,7 @@ use super::{PlanError, block_io};
 /// A period of the cpu controller, in microseconds, where none is given.
 const PERIOD: u64 = 100_000;
 
-/// The cgroup path, checked: it becomes part of paths on the host.
+/// The cgroup path of a container of the keeper, checked: it becomes part of paths on the host.
 pub(crate) fn cgroup_path(linux: &Linux) -> Result<String, PlanError> {
     let field = "linux.cgroupsPath";
     let path = linux.cgroups_path().as_ref().ok_or_else(|| PlanError::new(field, "is missing"))?;
@@ -28,9 +30,7 @@ pub(crate) fn cgroup_path(linux: &Linux) -> Result<String, PlanError> {
 }
 
 /// The steps that limit the container, in an order the kernel accepts.
-pub(crate) fn plan(linux: &Linux, v1: bool) -> Result<Vec<HostStep>, PlanError> {
-    let Some(resources) = linux.resources() else { return Ok(Vec::new()) };
-    refuse_unsupported(resources)?;
+pub(crate) fn plan(resources: &LinuxResources, v1: bool) -> Result<Vec<HostStep>, PlanError> {
     let mut steps = Vec::new();
     if let Some(memory) = resources.memory() {
         memory_steps(memory, v1, &mut steps)?;
@@ -45,6 +45,7 @@ pub(crate) fn plan(linux: &Linux, v1: bool) -> Result<Vec<HostStep>, PlanError> 
     if let Some(block) = resources.block_io() {
         steps.extend(block_io::plan(block, v1)?);
     }
+    steps.extend(others::plan(resources, v1)?);
     if let Some(rules) = resources.devices() {
         let rules: Vec<DeviceRule> = rules.iter().map(rule).collect::<Result<_, _>>()?;
         if !rules.is_empty() {
@@ -52,20 +53,6 @@ pub(crate) fn plan(linux: &Linux, v1: bool) -> Result<Vec<HostStep>, PlanError> 
         }
     }
     Ok(steps)
-}
-
-fn refuse_unsupported(resources: &LinuxResources) -> Result<(), PlanError> {
-    for (field, asked) in [
-        ("hugepageLimits", resources.hugepage_limits().as_ref().is_some_and(|limits| !limits.is_empty())),
-        ("network", resources.network().is_some()),
-        ("rdma", resources.rdma().is_some()),
-        ("unified", resources.unified().is_some()),
-    ] {
-        if asked {
-            return Err(PlanError::new(format!("linux.resources.{field}"), "is not supported"));
-        }
-    }
-    Ok(())
 }
 
 fn memory_steps(memory: &LinuxMemory, v1: bool, steps: &mut Vec<HostStep>) -> Result<(), PlanError> {
@@ -193,8 +180,8 @@ fn positive(value: Option<i64>) -> Option<u64> {
     value.and_then(|value| u64::try_from(value).ok()).filter(|value| *value > 0)
 }
 
-fn set(controller: &'static str, file: &'static str, value: String) -> HostStep {
-    HostStep::SetLimit { controller, file, value, optional: false }
+pub(super) fn set(controller: &str, file: impl Into<String>, value: String) -> HostStep {
+    HostStep::SetLimit { controller: controller.to_owned(), file: file.into(), value, optional: false }
 }
 
 fn optional(step: HostStep) -> HostStep {
@@ -206,7 +193,7 @@ fn optional(step: HostStep) -> HostStep {
     }
 }
 
-pub(super) fn rule(given: &oci_spec::runtime::LinuxDeviceCgroup) -> Result<DeviceRule, PlanError> {
+fn rule(given: &oci_spec::runtime::LinuxDeviceCgroup) -> Result<DeviceRule, PlanError> {
     let field = "linux.resources.devices";
     let kind = match given.typ().unwrap_or(LinuxDeviceType::A) {
         LinuxDeviceType::A => 'a',
@@ -246,9 +233,7 @@ mod tests {
             .pids(LinuxPidsBuilder::default().limit(100).build().expect("pids"))
             .build()
             .expect("resources");
-        let mut linux = Linux::default();
-        linux.set_resources(Some(resources));
-        plan(&linux, v1).expect("a plan").iter().map(ToString::to_string).collect()
+        plan(&resources, v1).expect("a plan").iter().map(ToString::to_string).collect()
     }
 
     #[test]

@@ -1,23 +1,24 @@
-//! The steps by which a container joins namespaces of another one. Pure.
+//! The steps by which a container's process gets into the namespaces that its clone does not give it. Pure.
 //!
-//! Process ids are joined by the keeper before the clone. The rest the child joins itself: System V objects first, while
-//! it has the host's rights, then the users. A namespace belongs to the users who make it, so whoever joins users makes
-//! all of its others after that, but for process ids, which only a clone can make: those belong to the host, and
-//! the child opens `/proc` for them before it gives up the host's rights.
+//! The parent enters most joined namespaces for the time of the clone. Users and mounts the child joins itself. A namespace
+//! belongs to the users who make it, so whoever joins users makes all of its others after that, but for process ids, which
+//! only a clone can make: those belong to the host, and the child opens `/proc` for them before it gives up the host's rights.
 //!
 //! The other container's processes see the child from the moment of the clone. It hides before it joins anything: nobody
 //! there can trace it or look at what it has open.
 
-use super::step::{HostStep, InitStep, Joins, Slot};
+use std::path::PathBuf;
+
+use super::step::{HostStep, InitStep, Joins};
 use super::{Namespaces, Network, Slots};
 
 /// Steps in the places the order demands.
 #[derive(Debug, Default)]
 pub(super) struct Share {
-    /// In the keeper, before the clone.
+    /// In the parent, before the clone.
     pub(super) before: Vec<HostStep>,
-    /// Where the user namespace is, if one is joined.
-    pub(super) user: Option<Slot>,
+    /// In the parent, after it: gives the child its ids.
+    pub(super) map: Option<HostStep>,
     /// In the child, before it becomes root of its users.
     pub(super) join: Vec<InitStep>,
     /// In the child, after that.
@@ -26,28 +27,30 @@ pub(super) struct Share {
 
 /// `early` are the steps that need the host's rights.
 pub(super) fn plan(namespaces: &Namespaces, early: &[InitStep], slots: &mut Slots) -> Share {
-    let mut share = Share::default();
-    if !namespaces.joined.any() {
-        return share;
-    }
-    share.join.push(InitStep::Hide);
     let joined = &namespaces.joined;
-    for (path, kind) in [(&joined.ipc, Joins::Ipc), (&joined.user, Joins::User)] {
-        let Some(path) = path else { continue };
+    let mut share = Share { map: namespaces.user.clone().map(HostStep::WriteIdMaps), ..Share::default() };
+    let mut open = |path: &PathBuf| {
         let slot = slots.next();
         share.before.push(HostStep::OpenNamespace { slot, path: path.clone() });
-        if kind == Joins::User {
-            share.user = Some(slot);
-            share.join.extend(early.iter().cloned());
-        }
-        share.join.push(InitStep::Join { slot, kind });
-    }
-    if joined.user.is_some() {
+        slot
+    };
+    let (users, mounts) = (joined.user.as_ref().map(&mut open), joined.mount.as_ref().map(&mut open));
+    share.join.extend(joined.any().then_some(InitStep::Hide));
+    if let Some(slot) = users {
+        share.map = Some(HostStep::MapAs(slot));
+        share.join.extend(early.iter().cloned());
+        share.join.push(InitStep::Join { slot, kind: Joins::User });
         share.new.push(InitStep::NewNamespaces {
+            mount: namespaces.mount && mounts.is_none(),
             ipc: namespaces.ipc && joined.ipc.is_none(),
-            uts: namespaces.uts,
+            uts: namespaces.uts && joined.uts.is_none(),
             network: namespaces.network == Network::New,
         });
     }
+    share.new.extend((namespaces.cgroup && joined.cgroup.is_none()).then_some(InitStep::NewCgroupNamespace));
+    share.new.extend(match mounts {
+        Some(slot) => Some(InitStep::Join { slot, kind: Joins::Mount }),
+        None => namespaces.mount.then_some(InitStep::PrivateMounts),
+    });
     share
 }

@@ -2,7 +2,10 @@
 
 use std::fmt;
 
-use super::step::{Attributes, DeviceNumber, DeviceRule, HostStep, InitStep, Joins, NewDevice, Source};
+use super::step::{
+    Attributes, Capabilities, DeviceNumber, DeviceRule, Filesystem, HostStep, InitStep, Joins, NewDevice,
+    Owner, Source, Special,
+};
 
 impl HostStep {
     /// The step's name and what it is about, for errors.
@@ -23,6 +26,25 @@ fn split(line: &str) -> (String, String) {
     (name.to_owned(), object.to_owned())
 }
 
+fn word(wanted: bool, word: &str) -> &str {
+    if wanted { word } else { "" }
+}
+
+/// Private is what a mount is unless it says otherwise.
+fn propagation(flags: u64) -> &'static str {
+    match flags {
+        libc::MS_SHARED => " shared",
+        libc::MS_SLAVE => " slave",
+        libc::MS_UNBINDABLE => " unbindable",
+        _ => "",
+    }
+}
+
+fn show_hooks(f: &mut fmt::Formatter<'_>, hooks: &[oci_spec::runtime::Hook]) -> fmt::Result {
+    f.write_str("run-hooks")?;
+    hooks.iter().try_for_each(|hook| write!(f, " {}", hook.path().display()))
+}
+
 fn cgroup_trees(is_hosts: bool) -> &'static str {
     if is_hosts { "open-cgroup-trees of the host" } else { "open-cgroup-trees" }
 }
@@ -31,6 +53,7 @@ impl fmt::Display for HostStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             HostStep::CreateCgroup => f.write_str("create-cgroup"),
+            HostStep::AdoptCgroup => f.write_str("adopt-cgroup"),
             HostStep::SetLimit { controller, file, value, optional } => {
                 let note = if *optional { " (if there is one)" } else { "" };
                 write!(f, "set-limit {controller}/{file} {value}{note}")
@@ -42,12 +65,11 @@ impl fmt::Display for HostStep {
                 f.write_str("limit-devices")?;
                 rules.iter().try_for_each(|rule| write!(f, " {rule},"))
             }
-            HostStep::OpenFilesystem { slot, fstype, options, attributes } => {
-                let options =
-                    if options.is_empty() { String::new() } else { format!("({})", options.join(",")) };
-                write!(f, "open-{fstype}{options}{attributes} -> {}", slot.0)
+            HostStep::OpenFilesystem { slot, filesystem, attributes } => {
+                write!(f, "open-{filesystem}{attributes} -> {}", slot.0)
             }
-            HostStep::MakeDev { slot, options, attributes, owner, nodes } => {
+            HostStep::MakeDev { slot, filesystem, attributes, owner, nodes } => {
+                let options = &filesystem.options;
                 write!(f, "make-dev ({}){attributes} {}:{}", options.join(","), owner.uid, owner.gid)?;
                 nodes
                     .iter()
@@ -55,21 +77,16 @@ impl fmt::Display for HostStep {
                 write!(f, " -> {}", slot.0)
             }
             HostStep::MakeDevices(devices) => show_devices(f, devices),
-            HostStep::OpenDevice { slot, path, number } => {
-                let kind = if number.character { 'c' } else { 'b' };
+            HostStep::OpenBind { slot, source, recursive, attributes, below, propagation: flags, .. } => {
+                let (recursive, all) =
+                    (word(*recursive, " recursive"), word(*below != Attributes::default(), " all:"));
                 write!(
                     f,
-                    "open-device {} {kind} {}:{} -> {}",
-                    path.display(),
-                    number.major,
-                    number.minor,
+                    "open-bind {}{recursive}{}{attributes}{all}{below} -> {}",
+                    source.display(),
+                    propagation(*flags),
                     slot.0
                 )
-            }
-            HostStep::OpenBind { slot, source, recursive, attributes, slave } => {
-                let recursive = if *recursive { " recursive" } else { "" };
-                let slave = if *slave { " slave" } else { "" };
-                write!(f, "open-bind {}{recursive}{slave}{attributes} -> {}", source.display(), slot.0)
             }
             HostStep::TakeMount { slot, index } => write!(f, "take-mount {index} -> {}", slot.0),
             HostStep::MapTaken(slot) => write!(f, "map-taken {}", slot.0),
@@ -82,6 +99,7 @@ impl fmt::Display for HostStep {
             HostStep::WriteIdMaps(maps) => write!(f, "write-id-maps {maps}"),
             HostStep::EnterCgroup => f.write_str("enter-cgroup"),
             HostStep::MapBind(slot) => write!(f, "map-bind {}", slot.0),
+            HostStep::MapBindAs { slot, maps, .. } => write!(f, "map-bind {} {maps}", slot.0),
             HostStep::SetLimitOfProcess { resource, soft, hard } => {
                 write!(f, "set-rlimit {} {soft}:{hard}", resource.1)
             }
@@ -95,7 +113,7 @@ impl fmt::Display for HostStep {
                 let nodev = if *nodev { " nodev" } else { "" };
                 write!(f, "open-root {}{read_only}{nodev}", path.display())
             }
-            HostStep::Oci(step) => step.fmt(f),
+            HostStep::OpenPlainRoot(path) => write!(f, "open-plain-root {}", path.display()),
         }
     }
 }
@@ -114,12 +132,14 @@ impl fmt::Display for InitStep {
         match self {
             InitStep::NewSession => f.write_str("new-session"),
             InitStep::Hide => f.write_str("hide"),
-            InitStep::OpenProc { slot, attributes } => write!(f, "open-proc{attributes} -> {}", slot.0),
-            InitStep::Join { slot, kind: Joins::Ipc } => write!(f, "join-ipc <- {}", slot.0),
+            InitStep::OpenProc { slot, filesystem, attributes } => {
+                write!(f, "open-{filesystem}{attributes} -> {}", slot.0)
+            }
+            InitStep::Join { slot, kind: Joins::Mount } => write!(f, "join-mounts <- {}", slot.0),
             InitStep::Join { slot, kind: Joins::User } => write!(f, "join-users <- {}", slot.0),
-            InitStep::NewNamespaces { ipc, uts, network } => {
-                f.write_str("new-namespaces mount")?;
-                let all = [(*ipc, "ipc"), (*uts, "uts"), (*network, "network")];
+            InitStep::NewNamespaces { mount, ipc, uts, network } => {
+                f.write_str("new-namespaces")?;
+                let all = [(*mount, "mount"), (*ipc, "ipc"), (*uts, "uts"), (*network, "network")];
                 all.iter().filter(|(new, _)| *new).try_for_each(|(_, name)| write!(f, " {name}"))
             }
             InitStep::BecomeRoot(groups) if groups.is_empty() => f.write_str("become-root"),
@@ -127,38 +147,45 @@ impl fmt::Display for InitStep {
             InitStep::NewCgroupNamespace => f.write_str("new-cgroup-namespace"),
             InitStep::PrivateMounts => f.write_str("private-mounts"),
             InitStep::AttachRoot => f.write_str("attach-root"),
+            InitStep::AttachRootAt(path) => write!(f, "attach-root {}", path.display()),
+            InitStep::AwaitHooks => f.write_str("await-hooks"),
+            InitStep::CallHooks { hooks, .. } => show_hooks(f, hooks),
+            InitStep::Remount { at, attributes } => write!(f, "remount {}{attributes}", at.display()),
+            InitStep::MakeSpecial { at, special } => write!(f, "make-device {} {special}", at.display()),
+            InitStep::OwnStreams(owner) => write!(f, "own-streams {owner}"),
             InitStep::ShowRoot { host, .. } => write!(f, "show-root <- {}", host.0),
             InitStep::RunHooks { host, hooks } => {
-                write!(f, "run-hooks")?;
-                hooks.iter().try_for_each(|hook| write!(f, " {}", hook.path().display()))?;
-                write!(f, " <- {}", host.0)
+                show_hooks(f, hooks).and_then(|()| write!(f, " <- {}", host.0))
             }
             InitStep::Mount { source, at, attributes, strict } => {
-                let strict = if *strict { " strict" } else { "" };
-                write!(f, "mount {} {source}{attributes}{strict}", at.display())
+                write!(f, "mount {} {source}{attributes}{}", at.display(), word(*strict, " strict"))
             }
             InitStep::MountCgroupTrees { at, attributes } => {
                 write!(f, "mount-cgroup-trees {}{attributes}", at.display())
             }
             InitStep::BindDevice { slot, at } => write!(f, "bind-device {} <- {}", at.display(), slot.0),
             InitStep::Symlink { target, at } => write!(f, "symlink {at} -> {target}"),
-            InitStep::OpenPipes { stdin, owner } => {
-                let stdin = if *stdin { "pipe" } else { "null" };
-                write!(f, "open-pipes stdin={stdin} owner={}:{}", owner.uid, owner.gid)
-            }
-            InitStep::OpenTerminal { size, owner, console } => {
-                let console = if *console { " console" } else { "" };
-                write!(
-                    f,
-                    "open-terminal {}x{} owner={}:{}{console}",
-                    size.columns, size.rows, owner.uid, owner.gid
-                )
-            }
+            InitStep::OpenPipes { stdin: true, owner } => write!(f, "open-pipes stdin=pipe owner={owner}"),
+            InitStep::OpenPipes { stdin: false, owner } => write!(f, "open-pipes stdin=null owner={owner}"),
+            InitStep::OpenTerminal { size, owner, console } => write!(
+                f,
+                "open-terminal {}x{} owner={owner}{}",
+                size.columns,
+                size.rows,
+                word(*console, " console")
+            ),
             InitStep::Mask(path) => write!(f, "mask {}", path.display()),
             InitStep::ReadOnly(path) => write!(f, "read-only {}", path.display()),
             InitStep::MakeDirectory(path) => write!(f, "make-directory {}", path.display()),
             InitStep::ReadOnlyRoot => f.write_str("read-only-root"),
             InitStep::Pivot => f.write_str("pivot"),
+            InitStep::Chroot => f.write_str("chroot"),
+            InitStep::RootPropagation(flags) => write!(f, "root-propagation{}", propagation(*flags)),
+            InitStep::Personality(persona) => write!(f, "personality {persona:#x}"),
+            InitStep::Schedule(schedule) => write!(f, "schedule {}", schedule.policy),
+            InitStep::IoPriority(class, level) => write!(f, "io-priority {class}:{level}"),
+            InitStep::Label { file, value } => write!(f, "label {file} {value}"),
+            InitStep::KeepCapabilities => f.write_str("keep-capabilities"),
             InitStep::LoopbackUp => f.write_str("loopback-up"),
             InitStep::SetHostname(name) => write!(f, "set-hostname {name}"),
             InitStep::SetDomainname(name) => write!(f, "set-domainname {name}"),
@@ -166,18 +193,12 @@ impl fmt::Display for InitStep {
             InitStep::ChangeDirectory(path) => write!(f, "change-directory {}", path.display()),
             InitStep::LimitCapabilities(set) => write!(f, "limit-capabilities {set}"),
             InitStep::SetUser { owner, groups, umask } => {
-                write!(f, "set-user {}:{} groups {groups:?} umask {umask:04o}", owner.uid, owner.gid)
+                write!(f, "set-user {owner} groups {groups:?} umask {umask:04o}")
             }
-            InitStep::SetCapabilities { permitted, effective } if permitted == effective => {
-                write!(f, "set-capabilities {permitted}")
-            }
-            InitStep::SetCapabilities { permitted, effective } => {
-                write!(f, "set-capabilities {permitted} effective {effective}")
-            }
+            InitStep::SetCapabilities(sets) => write!(f, "set-capabilities {sets}"),
             InitStep::NoNewPrivileges => f.write_str("no-new-privileges"),
             InitStep::CloseDescriptors => f.write_str("close-descriptors"),
             InitStep::LoadSeccomp => f.write_str("load-seccomp"),
-            InitStep::Oci(step) => step.fmt(f),
         }
     }
 }
@@ -185,10 +206,45 @@ impl fmt::Display for InitStep {
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Source::New { fstype, options } if options.is_empty() => f.write_str(fstype),
-            Source::New { fstype, options } => write!(f, "{fstype}({})", options.join(",")),
+            Source::New(filesystem) => filesystem.fmt(f),
+            Source::Overlay { lower, .. } => write!(f, "overlay of {} layers", lower.len()),
             Source::Slot(slot) | Source::Kernel(slot) | Source::Fresh(slot) => write!(f, "<- {}", slot.0),
         }
+    }
+}
+
+impl fmt::Display for Filesystem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.fstype)?;
+        if !self.options.is_empty() {
+            write!(f, "({})", self.options.join(","))?;
+        }
+        write!(f, "{}{}", propagation(self.propagation), word(self.copy_up, " copy-up"))
+    }
+}
+
+impl fmt::Display for Capabilities {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.permitted)?;
+        if self.effective != self.permitted {
+            write!(f, " effective {}", self.effective)?;
+        }
+        if self.inheritable.0 != 0 {
+            write!(f, " inheritable {} ambient {}", self.inheritable, self.ambient)?;
+        }
+        Ok(())
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.uid, self.gid)
+    }
+}
+
+impl fmt::Display for Special {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}:{}", self.kind, self.major, self.minor)
     }
 }
 

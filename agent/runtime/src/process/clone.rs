@@ -1,7 +1,11 @@
 //! `clone3(2)`, as a fork into new namespaces.
 
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+
+use rustix::process::{Signal, WaitId, WaitIdOptions};
+
+use crate::cgroup::Cgroup;
 
 /// `struct clone_args`, up to and including `cgroup`.
 #[repr(C, align(8))]
@@ -48,12 +52,7 @@ pub(crate) unsafe fn clone3(namespaces: u64, cgroup: Option<BorrowedFd<'_>>) -> 
     let mut args = CloneArgs {
         flags: namespaces | u64::from(libc::CLONE_PIDFD.unsigned_abs()),
         pidfd: std::ptr::from_mut(&mut pidfd).expose_provenance() as u64,
-        // A sibling is reaped by the parent of both, whose signals the kernel does not let us choose.
-        exit_signal: if namespaces & u64::from(libc::CLONE_PARENT.unsigned_abs()) == 0 {
-            u64::from(libc::SIGCHLD.unsigned_abs())
-        } else {
-            0
-        },
+        exit_signal: u64::from(libc::SIGCHLD.unsigned_abs()),
         ..CloneArgs::default()
     };
     if let Some(cgroup) = cgroup {
@@ -74,5 +73,54 @@ pub(crate) unsafe fn clone3(namespaces: u64, cgroup: Option<BorrowedFd<'_>>) -> 
             Ok(Cloned::Parent { pid: i32::try_from(pid).unwrap_or(i32::MAX), pidfd })
         }
         _ => Err(io::Error::last_os_error()),
+    }
+}
+
+/// Clones into the cgroup where the kernel can (version 2 since Linux 5.7), else beside it; says which.
+pub(super) fn clone_into(flags: u64, cgroup: Option<&Cgroup>) -> io::Result<(Cloned, bool)> {
+    if let Some(cgroup) = cgroup.and_then(Cgroup::v2_directory).transpose()? {
+        // SAFETY: the keeper has one thread (see the crate's contract), the command line has asked `one_thread`, and the
+        // child only runs `init::run`, which never returns.
+        match unsafe { clone3(flags, Some(cgroup.as_fd())) } {
+            Err(error) if matches!(error.raw_os_error(), Some(libc::E2BIG | libc::EINVAL)) => {}
+            cloned => return Ok((cloned?, true)),
+        }
+    }
+    // SAFETY: as above.
+    Ok((unsafe { clone3(flags, None) }?, false))
+}
+
+/// Refuses a process with more than one thread: in a copy of it the others' locks would stay held for ever.
+pub(crate) fn one_thread() -> io::Result<()> {
+    let task = rustix::fs::stat("/proc/self/task")?;
+    // A directory of directories: itself, its parent's entry for it, and one for each thread.
+    if task.st_nlink == 3 {
+        return Ok(());
+    }
+    Err(io::Error::other("a process with several threads cannot make a container"))
+}
+
+/// A child that is killed and reaped unless its preparation is finished.
+#[derive(Debug)]
+pub(crate) struct Unfinished(Option<OwnedFd>);
+
+impl Unfinished {
+    pub(crate) fn new(pidfd: OwnedFd) -> Unfinished {
+        Unfinished(Some(pidfd))
+    }
+
+    /// It lives on; answers its descriptor.
+    pub(crate) fn finish(mut self) -> io::Result<OwnedFd> {
+        self.0.take().ok_or_else(|| io::ErrorKind::NotFound.into())
+    }
+}
+
+impl Drop for Unfinished {
+    fn drop(&mut self) {
+        if let Some(child) = self.0.take() {
+            // It may have ended by itself; then there is still its zombie to reap.
+            let _ = rustix::process::pidfd_send_signal(&child, Signal::KILL);
+            let _ = rustix::process::waitid(WaitId::PidFd(child.as_fd()), WaitIdOptions::EXITED);
+        }
     }
 }

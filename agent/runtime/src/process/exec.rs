@@ -41,6 +41,22 @@ impl Executable {
         })
     }
 
+    /// Whether the program is there to be executed, as far as can be told without doing it.
+    pub(crate) fn missing(&self) -> Option<NotExecuted> {
+        use rustix::fs::{Access, AtFlags, CWD, FileType, accessat, stat};
+        let mut result = NotExecuted { found: false, errno: libc::ENOENT };
+        for candidate in &self.candidates {
+            let is_file =
+                stat(candidate.as_c_str()).map(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
+            match (is_file, accessat(CWD, candidate.as_c_str(), Access::EXEC_OK, AtFlags::empty())) {
+                (Ok(true), Ok(())) => return None,
+                (Ok(_), _) => result = NotExecuted { found: true, errno: libc::EACCES },
+                (Err(_), _) => {}
+            }
+        }
+        Some(result)
+    }
+
     /// Returns only when nothing could be executed. As a shell does, what exists but may not be executed is
     /// passed over and remembered.
     pub(crate) fn run(&self) -> NotExecuted {
@@ -58,7 +74,7 @@ impl Executable {
 }
 
 /// Where a program of this name is looked for.
-pub(crate) fn candidates(name: &str, env: &[String]) -> Vec<Vec<u8>> {
+fn candidates(name: &str, env: &[String]) -> Vec<Vec<u8>> {
     if name.contains('/') {
         return vec![name.as_bytes().to_vec()];
     }
@@ -80,5 +96,16 @@ mod tests {
         let env = vec!["PATH=:.:bin:/usr/bin:/bin".to_owned()];
         assert_eq!(candidates("sh", &env), [b"/usr/bin/sh".to_vec(), b"/bin/sh".to_vec()]);
         assert_eq!(candidates("./sh", &env), [b"./sh".to_vec()]);
+    }
+
+    #[test]
+    fn a_missing_program_is_told_from_one_that_may_not_be_executed() {
+        let program = |name: &str| {
+            Executable::new(&Program { args: vec![name.to_owned()], env: vec!["PATH=/bin".to_owned()] })
+                .expect("no NUL")
+        };
+        assert_eq!(program("sh").missing(), None);
+        assert_eq!(program("no-such-program").missing().map(|result| result.found), Some(false));
+        assert_eq!(program("/etc/passwd").missing().map(|result| result.errno), Some(libc::EACCES));
     }
 }

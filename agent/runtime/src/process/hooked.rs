@@ -2,14 +2,10 @@
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
-use std::path::Path;
 
-use super::message::FromInit;
-use super::spawn::{failed, silent, step_failed};
-use super::{CreateError, Gate};
+use super::report::{Report, hear, silent};
+use super::{CreateError, Gate, failed, run_at_gate};
 use crate::cgroup::Cgroup;
-use crate::execute::Timings;
-use crate::execute::host::Host;
 
 impl AsFd for Gate {
     /// Readable when [`Gate::end_hooks`] has something to hear.
@@ -31,20 +27,13 @@ impl Gate {
     /// Which hook or later step failed; the process ends by itself then.
     pub fn end_hooks(&mut self, pid: i32, cgroup: &Cgroup) -> Result<(), CreateError> {
         let Some(steps) = self.after_hooks.take() else { return Ok(()) };
-        match self.channel.receive().map_err(|error| failed("run-hooks", "the container", error))? {
-            Some((FromInit::Ready { .. }, _)) => {
-                if !cgroup.kill_others(pid) {
-                    let source = io::Error::other("a process that a hook left running does not end");
-                    return Err(failed("run-hooks", "the container", source));
-                }
-                let mut host = Host::new(cgroup, Path::new(""), 0);
-                host.set_child(pid, false)
-                    .map_err(|error| failed("find-child", format!("/proc/{pid}"), error))?;
-                Ok(host.run(&steps, &mut Timings::default())?)
-            }
-            Some((FromInit::HookFailed(reason), _)) => Err(CreateError::Hook(reason)),
-            Some((FromInit::Failed { step, object, errno }, _)) => Err(step_failed(&step, object, errno)),
-            _ => Err(silent("the container")),
+        let Report::Ready(_) = hear(&self.channel, &self.program)? else {
+            return Err(silent("the container"));
+        };
+        if !cgroup.kill_others(pid) {
+            let source = io::Error::other("a process that a hook left running does not end");
+            return Err(failed("run-hooks", "the container", source));
         }
+        run_at_gate(&steps, pid, cgroup)
     }
 }

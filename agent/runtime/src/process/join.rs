@@ -1,38 +1,34 @@
-//! A further process in a running container: cloned by the keeper into the container's cgroup and process ids,
+//! A further process in a running container: cloned into the container's cgroup and process ids,
 //! it joins everything else by itself and waits at its gate like a first process.
 //!
 //! The keeper never waits for it. The container may be frozen, throttled or out of memory, and the process is in
 //! it from the start; so its words are read when they are there ([`Joining::advance`]), whenever that is.
 //!
 //! Hostile containers: until it executes its program the process can neither be traced nor looked into through
-//! `/proc` (not dumpable), and it lets go of every descriptor of the keeper's before it joins anything. The root
+//! `/proc` (not dumpable), and it lets go of every descriptor of its parent's before it joins anything. The root
 //! it gets is that of the mount namespace, whatever processes inside call their root.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
-use std::rc::Rc;
-use std::time::Instant;
 
 use rustix::fs::{CWD, Mode, OFlags};
-use rustix::process::{Signal, WaitId, WaitIdOptions};
-use rustix::thread::{LinkNameSpaceType, ThreadNameSpaceType};
 
 use super::channel::{self, InitEnd, KeeperEnd};
-use super::clone::Cloned;
-use super::exec::Executable;
-use super::init::{GIVEN_UP, failed as told, go};
-use super::message::{FromInit, ToInit};
-use super::spawn::{Ends, clone_into, failed, filter, silent, step_failed};
-use super::{CreateError, Staging, StartError};
+use super::clone::{Cloned, Unfinished, clone_into};
+use super::init::{self, Prepared};
+use super::message::ToInit;
+use super::report::{Ends, Report, hear, silent};
+use super::visit::Visit;
+use super::{CreateError, ProcessError, Staging, StartError, failed};
 use crate::cgroup::Cgroup;
 use crate::container::ExecSpec;
 use crate::execute::host::Host;
 use crate::execute::init::Init;
 use crate::execute::{StepError, Timings};
 use crate::plan::step::HostStep;
-use crate::plan::{Namespaces, join as plan};
-use crate::seccomp::Instruction;
-use crate::sys::descriptor::{close_all_but, exit};
+use crate::plan::{self, Namespaces, ProcessPlan};
+use crate::sys::descriptor::close_all_but;
+use crate::sys::task::{flag, set_namespace};
 
 /// A process on its way into a container. Dropped before its program runs, it ends.
 #[derive(Debug)]
@@ -49,8 +45,6 @@ pub struct Joining {
 /// How far it has come.
 #[derive(Debug)]
 pub enum Progress {
-    /// Nothing new.
-    Waiting,
     /// Its standard streams are made.
     Streams(Ends),
     /// It waits at its gate, all of it made: what it is can be read from outside, and [`Joining::go`] lets it on.
@@ -59,15 +53,15 @@ pub enum Progress {
     Runs,
 }
 
-/// Why it did not come to run its program.
-#[derive(Debug, thiserror::Error)]
-pub enum JoinError {
-    /// It could not be made as asked for.
-    #[error(transparent)]
-    Create(#[from] CreateError),
-    /// The program could not be executed.
-    #[error(transparent)]
-    Start(#[from] StartError),
+/// The container that a process is sent into.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Inside<'a> {
+    /// Its living first process.
+    pub process: BorrowedFd<'a>,
+    /// The `CLONE_NEW*` bits of the namespaces to join; process ids always are.
+    pub namespaces: u64,
+    /// Its root, where that is not the root of a mount namespace.
+    pub root: Option<BorrowedFd<'a>>,
 }
 
 /// Clones a process into the container of `init`, its living first process, and lets it join. On error nothing
@@ -79,41 +73,58 @@ pub fn join(
     cgroup: &Cgroup,
     staging: &Staging,
 ) -> Result<(Joining, OwnedFd), CreateError> {
-    let plan = plan::plan(spec, namespaces)?;
-    let executable = Executable::new(&plan.program)
-        .map_err(|_| CreateError::Invalid("process: a NUL byte in an argument or variable".to_owned()))?;
-    let filter = filter(&plan.filter, plan.capabilities, staging)?;
-    let (keeper_end, init_end) = channel::pair().map_err(|error| failed("open-channel", &spec.id, error))?;
-    let visit = Visit::enter(init, staging.home_pids.as_fd())
-        .map_err(|error| failed("enter-process-ids", "the container", error))?;
-    let cloned = clone_into(0, cgroup);
-    if matches!(cloned, Ok((Cloned::Child, _))) {
-        // Only the parent goes back; this process is where it belongs.
-        std::mem::forget(visit);
-        // With a copy of the keeper's end it would never learn that the keeper has died.
-        drop(keeper_end);
-        let child = Child { plan: &plan, init, with_user: namespaces.user.is_some(), filter, staging };
-        run(child, &executable, init_end, cgroup)
+    let mut kinds = libc::CLONE_NEWNS | libc::CLONE_NEWIPC | libc::CLONE_NEWUTS | libc::CLONE_NEWCGROUP;
+    kinds |= libc::CLONE_NEWNET;
+    if namespaces.user.is_some() {
+        kinds |= libc::CLONE_NEWUSER;
     }
-    visit.leave().map_err(|error| failed("leave-process-ids", "the container", error))?;
-    let (cloned, in_v2_cgroup) = cloned.map_err(|error| failed("clone", "the container", error))?;
-    let Cloned::Parent { pid, pidfd } = cloned else { exit(GIVEN_UP) };
-    drop(init_end);
-    let child = Unfinished(Some(pidfd));
+    let plan = plan::join::of_keeper(spec, namespaces.user.as_ref())?;
+    send_in(plan, Inside { process: init, namespaces: flag(kinds), root: None }, cgroup, staging)
+}
+
+/// As [`join`], for any plan.
+pub(crate) fn send_in(
+    plan: ProcessPlan,
+    inside: Inside<'_>,
+    cgroup: &Cgroup,
+    staging: &Staging,
+) -> Result<(Joining, OwnedFd), CreateError> {
+    let prepared = Prepared::new(&plan, staging)?;
+    let (channel, init_end) =
+        channel::pair().map_err(|error| failed("open-channel", "the process", error))?;
     let mut host = Host::new(cgroup, &staging.layers, 0);
-    host.set_child(pid, in_v2_cgroup).map_err(|error| failed("find-child", format!("/proc/{pid}"), error))?;
-    host.run(&plan.host, &mut Timings::default())?;
-    keeper_end.send(&ToInit::Prepared, &[]).map_err(|error| failed("hand-over", &spec.id, error))?;
-    let program = plan.program.args.into_iter().next().unwrap_or_default();
-    let joining = Joining {
-        pid,
-        channel: keeper_end,
-        cgroup: cgroup.clone(),
-        at_gate: plan.at_gate,
-        program,
-        went: false,
+    let mut visit = Visit::default();
+    visit
+        .enter(flag(libc::CLONE_NEWPID), inside.process)
+        .map_err(|error| failed("enter-process-ids", "the container", error))?;
+    let (cloned, in_v2_cgroup) =
+        clone_into(0, Some(cgroup)).map_err(|error| failed("clone", "the container", error))?;
+    let Cloned::Parent { pid, pidfd } = cloned else {
+        init::run(|| {
+            // With a copy of the parent's end it would never learn that the parent has died.
+            drop(channel);
+            visit.stay();
+            // In its cgroup before it joins anything: what it sees as its own is the container's.
+            let Ok(Some((ToInit::Prepared, _))) = init_end.receive() else { return };
+            match enter(&plan, inside, &init_end) {
+                Ok(root) => prepared.go(Init::new(host, root, init_end), Timings::default()),
+                Err(error) => {
+                    let words = ("join-namespaces".to_owned(), "the container".to_owned());
+                    init::give_up(&init_end, &init::failed(&StepError::new(words, error)))
+                }
+            }
+        })
     };
-    Ok((joining, child.finish()?))
+    let process = Unfinished::new(pidfd);
+    drop(init_end);
+    visit.leave().map_err(|error| failed("leave-process-ids", "the container", error))?;
+
+    host.set_child(pid, in_v2_cgroup).map_err(|error| failed("find-child", format!("/proc/{pid}"), error))?;
+    host.run(&plan.after, &mut Timings::default())?;
+    channel.send(&ToInit::Prepared, &[]).map_err(|error| failed("hand-over", "the process", error))?;
+    let pidfd = process.finish().map_err(|error| failed("clone", "the process", error))?;
+    let program = plan.program.name().to_owned();
+    Ok((Joining { pid, channel, cgroup: cgroup.clone(), at_gate: plan.at_gate, program, went: false }, pidfd))
 }
 
 impl AsFd for Joining {
@@ -129,33 +140,15 @@ impl Joining {
     ///
     /// # Errors
     /// Which step failed, or why the program could not be executed.
-    pub fn advance(&mut self) -> Result<Progress, JoinError> {
-        let lost = |source| StartError::Lost { source };
-        match self.channel.receive().map_err(lost)? {
-            Some((FromInit::Streams(streams), descriptors)) => {
-                Ok(Progress::Streams(Ends::of(streams, descriptors)))
-            }
-            Some((FromInit::Ready { .. }, _)) => {
-                let mut host = Host::new(&self.cgroup, std::path::Path::new(""), 0);
-                let at_gate = host
-                    .set_child(self.pid, false)
-                    .map_err(|error| failed("find-child", format!("/proc/{}", self.pid), error))
-                    .and_then(|()| Ok(host.run(&self.at_gate, &mut Timings::default())?));
-                at_gate?;
+    pub fn advance(&mut self) -> Result<Progress, ProcessError> {
+        match hear(&self.channel, &self.program)? {
+            Report::Streams(ends) => Ok(Progress::Streams(ends)),
+            Report::Ready(_) => {
+                super::run_at_gate(&self.at_gate, self.pid, &self.cgroup)?;
                 Ok(Progress::AtGate)
             }
-            Some((FromInit::Failed { step, object, errno }, _)) => {
-                Err(step_failed(&step, object, errno).into())
-            }
-            Some((FromInit::NotExecuted { found: false, .. }, _)) => {
-                Err(StartError::NotFound { program: self.program.clone() }.into())
-            }
-            Some((FromInit::NotExecuted { errno, .. }, _)) => {
-                let source = io::Error::from_raw_os_error(errno);
-                Err(StartError::NotExecutable { program: self.program.clone(), source }.into())
-            }
-            None if self.went => Ok(Progress::Runs),
-            Some((FromInit::Hooks | FromInit::HookFailed(_), _)) | None => Err(silent(&self.program).into()),
+            Report::Closed if self.went => Ok(Progress::Runs),
+            Report::Closed | Report::Mounted | Report::Hooks => Err(silent(&self.program).into()),
         }
     }
 
@@ -170,113 +163,20 @@ impl Joining {
     }
 }
 
-/// Process ids of children are those of another namespace until it is dropped.
-pub(super) struct Visit<'a> {
-    home: Option<BorrowedFd<'a>>,
-}
-
-impl<'a> Visit<'a> {
-    /// As [`Visit::enter`], into a namespace that is open itself.
-    pub(super) fn enter_namespace(namespace: BorrowedFd<'_>, home: BorrowedFd<'a>) -> io::Result<Visit<'a>> {
-        rustix::thread::move_into_link_name_space(namespace, Some(LinkNameSpaceType::ProcessID))?;
-        Ok(Visit { home: Some(home) })
-    }
-
-    fn enter(process: BorrowedFd<'_>, home: BorrowedFd<'a>) -> io::Result<Visit<'a>> {
-        rustix::thread::move_into_thread_name_spaces(process, ThreadNameSpaceType::PROCESS_ID)?;
-        Ok(Visit { home: Some(home) })
-    }
-
-    pub(super) fn leave(mut self) -> io::Result<()> {
-        self.home.take().map_or(Ok(()), go_home)
-    }
-}
-
-impl Drop for Visit<'_> {
-    fn drop(&mut self) {
-        if let Some(home) = self.home.take() {
-            // Only on the way out of another error, which is the one to report.
-            let _ = go_home(home);
-        }
-    }
-}
-
-fn go_home(home: BorrowedFd<'_>) -> io::Result<()> {
-    Ok(rustix::thread::move_into_link_name_space(home, Some(LinkNameSpaceType::ProcessID))?)
-}
-
-/// Ends and reaps the child when its preparation fails.
-struct Unfinished(Option<OwnedFd>);
-
-impl Unfinished {
-    fn finish(mut self) -> Result<OwnedFd, CreateError> {
-        self.0.take().ok_or_else(|| silent("the child"))
-    }
-}
-
-impl Drop for Unfinished {
-    fn drop(&mut self) {
-        if let Some(child) = self.0.take() {
-            // It may have ended by itself; then there is still its zombie to reap.
-            let _ = rustix::process::pidfd_send_signal(&child, Signal::KILL);
-            let _ = rustix::process::waitid(WaitId::PidFd(child.as_fd()), WaitIdOptions::EXITED);
-        }
-    }
-}
-
-/// What the child starts with.
-struct Child<'a> {
-    plan: &'a plan::JoinPlan,
-    init: BorrowedFd<'a>,
-    with_user: bool,
-    filter: Option<Rc<[Instruction]>>,
-    staging: &'a Staging,
-}
-
-fn run(child: Child<'_>, executable: &Executable, channel: InitEnd, cgroup: &Cgroup) -> ! {
-    // A panic must not unwind into the keeper's code, of which this is a copy.
-    let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-        live(child, executable, channel, cgroup);
-    }));
-    drop(ended);
-    exit(GIVEN_UP)
-}
-
-fn live(child: Child<'_>, executable: &Executable, channel: InitEnd, cgroup: &Cgroup) {
-    // In its cgroup before it joins anything: what it sees as its own is the container's.
-    let Ok(Some((ToInit::Prepared, _))) = channel.receive() else { exit(GIVEN_UP) };
-    let root = match enter(&child, &channel) {
-        Ok(root) => root,
-        Err(error) => {
-            let words = ("join-namespaces".to_owned(), "the container".to_owned());
-            let _ = channel.send(&told(&StepError::new(words, error)), &[]);
-            exit(GIVEN_UP)
-        }
-    };
-    let mut timings = Timings::default();
-    timings.add("join", Instant::now());
-    let mut init = Init::new(Host::new(cgroup, &child.staging.layers, 0), root, channel);
-    init.filter = child.filter;
-    init.reaper = child.plan.reaper;
-    init.ignored_signals = child.staging.ignored_signals;
-    go(init, &child.plan.init, timings, executable)
-}
-
-/// Lets go of the keeper's descriptors, hides, joins, and answers the container's root.
-fn enter(child: &Child<'_>, channel: &InitEnd) -> io::Result<OwnedFd> {
+/// Lets go of the parent's descriptors, hides, joins, and answers the container's root.
+fn enter(plan: &ProcessPlan, inside: Inside<'_>, channel: &InitEnd) -> io::Result<OwnedFd> {
     nix::sys::prctl::set_dumpable(false)?;
-    close_all_but([child.init.as_raw_fd().unsigned_abs(), channel.number().unsigned_abs()])?;
-    let mut kinds = ThreadNameSpaceType::MOUNT
-        | ThreadNameSpaceType::INTER_PROCESS_COMMUNICATION
-        | ThreadNameSpaceType::HOST_NAME_AND_NIS_DOMAIN_NAME
-        | ThreadNameSpaceType::NETWORK
-        | ThreadNameSpaceType::CONTROL_GROUP;
-    if child.with_user {
-        kinds |= ThreadNameSpaceType::USER;
-    }
+    let kept = inside.root.iter().chain([&inside.process]).map(AsRawFd::as_raw_fd).chain([channel.number()]);
+    close_all_but(plan.preserve.saturating_add(3), kept)?;
     // All at once, judged by the rights this process has now: the network may be the host's to give.
-    rustix::thread::move_into_thread_name_spaces(child.init, kinds)?;
-    if child.plan.reaper.is_some() {
+    if inside.namespaces != 0 {
+        set_namespace(inside.process, inside.namespaces)?;
+    }
+    if let Some(root) = inside.root {
+        rustix::process::fchdir(root)?;
+        rustix::process::chroot(".")?;
+    }
+    if plan.reaper.is_some() {
         nix::sys::prctl::set_child_subreaper(true)?;
     }
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;

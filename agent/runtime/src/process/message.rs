@@ -1,11 +1,11 @@
-//! What the keeper and a container's first process say to each other: a closed set.
+//! What the parent and a container's first process say to each other: a closed set.
 
 use serde::{Deserialize, Serialize};
 
 /// From the keeper to the child.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ToInit {
-    /// Ids are mapped, the cgroup is entered; with it comes the root filesystem.
+    /// Ids are mapped, the cgroup is entered; with it comes the root filesystem. Also: the hooks have run.
     Prepared,
     /// Execute the program.
     Go,
@@ -16,6 +16,8 @@ pub(crate) enum ToInit {
 pub(crate) enum FromInit {
     /// Its standard streams are made; with it come the keeper's ends.
     Streams(Streams),
+    /// Everything is mounted; it waits for the hooks that its parent runs.
+    Mounted,
     /// Everything is made but what comes after its hooks, which it now runs; how they went follows.
     Hooks,
     /// One of them failed; the child is gone.
@@ -31,8 +33,11 @@ pub(crate) enum FromInit {
         step: String,
         /// On what.
         object: String,
-        /// What the kernel said.
+        /// What the kernel said; zero when it was not the kernel.
         errno: i32,
+        /// Why, where there is no number for it.
+        #[serde(default)]
+        reason: String,
     },
     /// The program could not be executed; the child is gone.
     NotExecuted {

@@ -1,15 +1,16 @@
-//! A network that belongs to a container's users, before there is the container: the kernel gives rights over a network
-//! to the users among whom it was made. For the agent, which has many threads.
+//! User namespaces without a container in them, held open by a child that does nothing. Safe among many threads, as in the agent.
 
 use std::io;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::path::Path;
 
 use rustix::fs::{CWD, Mode, OFlags, openat};
-use rustix::process::{Signal, WaitId, WaitIdOptions, pidfd_send_signal, waitid};
+use rustix::pipe::{PipeFlags, pipe_with};
 
-use super::clone::{Cloned, clone3};
+use super::clone::{Cloned, Unfinished, clone3};
 use crate::execute::host::map_text;
-use crate::plan::step::IdMap;
+use crate::plan::step::{IdMap, IdMaps};
+use crate::sys::task::flag;
 
 /// Both namespaces; they last as long as somebody holds them.
 #[derive(Debug)]
@@ -20,40 +21,84 @@ pub struct UsersNetwork {
     pub network: OwnedFd,
 }
 
-/// Makes users and groups with these runs of ids (the first one inside, the host's for it, how many), and a network of theirs.
+/// Makes users and groups with these runs of ids (the first one inside, the host's for it, how many), and a network of theirs:
+/// the kernel gives rights over a network to the users among whom it was made.
 ///
 /// # Errors
 /// What the kernel refuses.
 pub fn network_of_users(runs: &[[u32; 3]]) -> io::Result<UsersNetwork> {
-    let kinds = (libc::CLONE_NEWUSER | libc::CLONE_NEWNET).unsigned_abs();
-    // SAFETY: other threads may hold any lock at this moment. The child takes none: it makes two system calls and never
-    // returns from `wait_to_be_killed`.
-    match unsafe { clone3(u64::from(kinds), None) }? {
-        Cloned::Child => wait_to_be_killed(),
-        Cloned::Parent { pid, pidfd } => {
-            let made = look(pid, runs);
-            pidfd_send_signal(&pidfd, Signal::KILL)?;
-            waitid(WaitId::PidFd(pidfd.as_fd()), WaitIdOptions::EXITED)?;
-            made
-        }
+    let runs: Vec<IdMap> =
+        runs.iter().map(|&[container, host, size]| IdMap { container, host, size }).collect();
+    let (pid, _child) = idle_child(flag(libc::CLONE_NEWUSER | libc::CLONE_NEWNET), || {})?;
+    write_maps(pid, &runs, &runs)?;
+    Ok(UsersNetwork {
+        users: open(pid, "ns/user", OFlags::RDONLY)?,
+        network: open(pid, "ns/net", OFlags::RDONLY)?,
+    })
+}
+
+/// A new user namespace with these maps.
+pub(crate) fn with_maps(maps: &IdMaps) -> io::Result<OwnedFd> {
+    let (pid, _child) = idle_child(flag(libc::CLONE_NEWUSER), || {})?;
+    write_maps(pid, &maps.uids, &maps.gids)?;
+    open(pid, "ns/user", OFlags::RDONLY)
+}
+
+/// The maps of the user namespace at `path`. The kernel only tells them of a process that is in it.
+pub(crate) fn maps_at(path: &Path) -> io::Result<IdMaps> {
+    let users = super::visit::open(path)?;
+    let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
+    let (pid, _child) = idle_child(0, || {
+        // SAFETY: a system call that is passed no memory.
+        let joined = unsafe { libc::setns(users.as_raw_fd(), libc::CLONE_NEWUSER) };
+        let errno =
+            if joined == 0 { 0 } else { io::Error::last_os_error().raw_os_error().unwrap_or(libc::EPERM) };
+        let _ = rustix::io::write(&writer, &errno.to_ne_bytes());
+    })?;
+    drop(writer);
+    let mut errno = libc::EPERM.to_ne_bytes();
+    rustix::io::read(&reader, &mut errno)?;
+    match i32::from_ne_bytes(errno) {
+        0 => maps_of(pid),
+        errno => Err(io::Error::from_raw_os_error(errno)),
     }
 }
 
-/// Maps the child's ids and opens its namespaces.
-fn look(pid: i32, runs: &[[u32; 3]]) -> io::Result<UsersNetwork> {
-    let open = |name: &str, flags: OFlags| {
-        openat(CWD, format!("/proc/{pid}/{name}"), flags | OFlags::CLOEXEC, Mode::empty())
+/// The maps of the user namespace that a process is in.
+pub(crate) fn maps_of(pid: i32) -> io::Result<IdMaps> {
+    let run = |line: &str| {
+        let mut numbers = line.split_ascii_whitespace().map(|number| number.parse().ok());
+        Some(IdMap { container: numbers.next()??, host: numbers.next()??, size: numbers.next()?? })
     };
-    let maps: Vec<IdMap> = runs
-        .iter()
-        .map(|[container, host, size]| IdMap { container: *container, host: *host, size: *size })
-        .collect();
-    for map in ["uid_map", "gid_map"] {
-        let file = open(map, OFlags::WRONLY)?;
-        // One write, or the kernel refuses the rest.
-        rustix::io::write(&file, map_text(&maps).as_bytes())?;
+    let runs = |file: &str| -> io::Result<Vec<IdMap>> {
+        Ok(crate::cgroup::read_text(&open(pid, file, OFlags::RDONLY)?)?.lines().filter_map(run).collect())
+    };
+    Ok(IdMaps { uids: runs("uid_map")?, gids: runs("gid_map")? })
+}
+
+/// A child in new namespaces that runs `first`, which may make system calls and nothing else, and then waits to be killed.
+fn idle_child(namespaces: u64, first: impl FnOnce()) -> io::Result<(i32, Unfinished)> {
+    // SAFETY: other threads may hold any lock at this moment. The child takes none: it makes system calls and never
+    // returns from `wait_to_be_killed`.
+    match unsafe { clone3(namespaces, None) }? {
+        Cloned::Child => {
+            first();
+            wait_to_be_killed()
+        }
+        Cloned::Parent { pid, pidfd } => Ok((pid, Unfinished::new(pidfd))),
     }
-    Ok(UsersNetwork { users: open("ns/user", OFlags::RDONLY)?, network: open("ns/net", OFlags::RDONLY)? })
+}
+
+fn open(pid: i32, name: &str, flags: OFlags) -> io::Result<OwnedFd> {
+    Ok(openat(CWD, format!("/proc/{pid}/{name}"), flags | OFlags::CLOEXEC, Mode::empty())?)
+}
+
+fn write_maps(pid: i32, uids: &[IdMap], gids: &[IdMap]) -> io::Result<()> {
+    for (file, runs) in [("uid_map", uids), ("gid_map", gids)] {
+        // One write, or the kernel refuses the rest.
+        rustix::io::write(&open(pid, file, OFlags::WRONLY)?, map_text(runs).as_bytes())?;
+    }
+    Ok(())
 }
 
 fn wait_to_be_killed() -> ! {

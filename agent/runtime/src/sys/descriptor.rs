@@ -1,7 +1,7 @@
 //! Closing descriptors in bulk and ending without clean-up.
 
 use std::io;
-use std::os::fd::{AsRawFd, BorrowedFd};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
 
 use super::checked;
 
@@ -19,12 +19,17 @@ pub(crate) fn close_range(first: u32, last: u32) -> io::Result<()> {
     checked(unsafe { libc::syscall(libc::SYS_close_range, first, last, 0) }).map(drop)
 }
 
-/// Closes every descriptor from 3 up but the two `kept`. The same is asked of the caller.
-pub(crate) fn close_all_but(kept: [u32; 2]) -> io::Result<()> {
-    let (low, high) = (kept[0].min(kept[1]), kept[0].max(kept[1]));
-    close_range(3, low.saturating_sub(1))?;
-    close_range(low.saturating_add(1).max(3), high.saturating_sub(1))?;
-    close_range(high.saturating_add(1).max(3), u32::MAX)
+/// Closes every descriptor from `first` up but those `kept`. The same is asked of the caller.
+pub(crate) fn close_all_but(first: u32, kept: impl IntoIterator<Item = RawFd>) -> io::Result<()> {
+    let mut kept: Vec<u32> =
+        kept.into_iter().map(RawFd::unsigned_abs).filter(|number| *number >= first).collect();
+    kept.sort_unstable();
+    let mut from = first;
+    for number in kept {
+        close_range(from, number.saturating_sub(1))?;
+        from = number.saturating_add(1);
+    }
+    close_range(from, u32::MAX)
 }
 
 /// `dup3(2)`: makes `old` a descriptor of what `new` is one of. Its owner goes on with it.

@@ -4,6 +4,14 @@ use std::io;
 
 use super::checked;
 
+/// `CLONE_NEWTIME`, which libc does not have.
+pub(crate) const NEW_TIME: u64 = 0x80;
+
+/// A `CLONE_*` bit as `clone3`, `unshare` and `setns` take it.
+pub(crate) const fn flag(bit: libc::c_int) -> u64 {
+    bit.unsigned_abs() as u64
+}
+
 /// `struct sched_attr`, version 0.
 #[repr(C)]
 #[derive(Debug, Default, Clone, Copy, PartialEq, Eq)]

@@ -33,7 +33,6 @@ impl Gated {
             match joining.advance().unwrap_or_else(|error| panic!("join: {error}")) {
                 Progress::AtGate => break,
                 Progress::Streams(ends) => kept.push(ends),
-                Progress::Waiting => {}
                 Progress::Runs => panic!("it ran without a word"),
             }
         }

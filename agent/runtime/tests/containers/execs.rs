@@ -7,7 +7,7 @@ use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::fs::symlink;
 
 use agent_runtime::container::{ExecSpec, WindowSize};
-use agent_runtime::process::{CreateError, Ends, JoinError, Progress, StartError, join};
+use agent_runtime::process::{CreateError, Ends, ProcessError, Progress, StartError, join};
 
 use crate::lab::{BASE, Lab, Running, names, reap};
 
@@ -32,13 +32,12 @@ fn spec(lab: &Lab, args: &[&str]) -> ExecSpec {
     }
 }
 
-fn send(lab: &Lab, container: &Running, spec: &ExecSpec) -> Result<Sent, JoinError> {
+fn send(lab: &Lab, container: &Running, spec: &ExecSpec) -> Result<Sent, ProcessError> {
     let rest = container.spawned.as_ref().expect("it runs");
     let (mut joining, pidfd) = join(spec, rest.pidfd.as_fd(), &rest.namespaces, &rest.cgroup, &lab.staging)?;
     let mut ends = Ends::default();
     let failed = loop {
         match joining.advance() {
-            Ok(Progress::Waiting) => {}
             Ok(Progress::Streams(made)) => ends = made,
             Ok(Progress::AtGate) => joining.go().expect("it waits"),
             Ok(Progress::Runs) => return Ok(Sent { pid: joining.pid, pidfd, ends }),
@@ -145,7 +144,7 @@ fn this_process_stays_where_it_was() {
     let container = lab.start(&lab.spec(&["sleep", "60"]));
     assert_eq!(sh(&lab, &container, "echo $$").0, 0);
     let missing = send(&lab, &container, &spec(&lab, &["no-such-program"])).map(drop);
-    assert!(matches!(missing, Err(JoinError::Start(StartError::NotFound { .. }))), "{missing:?}");
+    assert!(matches!(missing, Err(ProcessError::Start(StartError::NotFound { .. }))), "{missing:?}");
     assert_eq!(["pid", "pid_for_children", "net", "mnt", "user"].map(here).to_vec(), before);
 }
 
@@ -169,7 +168,7 @@ fn codes_and_reasons_are_those_of_a_shell() {
     assert_eq!(sh(&lab, &container, "exit 7").0, 7);
     for (program, code) in [("nothing-here", 127), ("/bin/plain", 126)] {
         match send(&lab, &container, &spec(&lab, &[program])).map(drop) {
-            Err(JoinError::Start(error)) => {
+            Err(ProcessError::Start(error)) => {
                 assert_eq!(error.exit_code(), code, "{error}");
                 assert!(error.to_string().contains(program), "{error}");
             }
@@ -217,7 +216,7 @@ fn a_planted_link_as_working_directory_leads_nowhere_else() {
             let mut spec = spec(&lab, &["sh", "-c", "echo x > left-behind; pwd"]);
             spec.process.set_cwd(cwd.into());
             let error = send(&lab, &container, &spec).map(drop).expect_err(cwd);
-            assert!(matches!(error, JoinError::Create(CreateError::Step { .. })), "{cwd}: {error}");
+            assert!(matches!(error, ProcessError::Create(CreateError::Step { .. })), "{cwd}: {error}");
         }
     }
     for number in (0..300).chain([511, 1023]) {
@@ -279,7 +278,7 @@ fn it_dies_with_the_container() {
     rustix::process::pidfd_send_signal(&rest.pidfd, rustix::process::Signal::KILL).expect("killed");
     assert_eq!(reap(&sent.pidfd), 137);
     let again = send(&lab, &container, &spec(&lab, &["ls"])).map(drop);
-    assert!(matches!(again, Err(JoinError::Create(_))), "{again:?}");
+    assert!(matches!(again, Err(ProcessError::Create(_))), "{again:?}");
 }
 
 #[test]

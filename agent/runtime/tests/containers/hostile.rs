@@ -151,11 +151,15 @@ fn a_device_node_in_the_image_does_not_open() {
 fn a_null_device_of_the_image_masks_nothing() {
     let lab = Lab::new();
     let mut spec = lab.spec(&["cat", "/proc/kcore"]);
-    // Without a fresh /dev the image's own would be used: a plain file called null.
+    // A /dev that is mounted from elsewhere is used as it is: here the image's, with a plain file called null.
     fs::create_dir(lab.lower().join("dev")).expect("a directory");
     fs::write(lab.lower().join("dev/null"), "a secret").expect("a file");
     if let Some(mounts) = spec.oci.mounts_mut() {
         mounts.retain(|mount| !mount.destination().starts_with("/dev"));
+        let mut dev = oci_spec::runtime::Mount::default();
+        dev.set_destination("/dev".into()).set_typ(Some("bind".to_owned()));
+        dev.set_source(Some(lab.lower().join("dev"))).set_options(None);
+        mounts.push(dev);
     }
     let error = lab.create(&spec).map(drop).expect_err("a null device that is none").to_string();
     assert!(error.contains("null"), "{error}");

@@ -16,7 +16,7 @@ use crate::keeper::execution::{Entering, Execution, Gate, Running, Stage};
 use crate::keeper::protocol::{ContainerState, ErrorKind, Reply};
 use crate::keeper::stream::Streams;
 use crate::keeper::{Exit, time};
-use crate::process::{JoinError, Progress, StartError, join};
+use crate::process::{ProcessError, Progress, StartError, join};
 
 /// So many further processes may live in one container.
 const MAX_LIVING: usize = 256;
@@ -99,7 +99,6 @@ impl Server {
             return;
         }
         match entering.joining.advance() {
-            Ok(Progress::Waiting) => {}
             Ok(Progress::AtGate) => self.at_gate(id),
             Ok(Progress::Runs) => self.runs(id),
             Ok(Progress::Streams(ends)) => {
@@ -179,7 +178,7 @@ impl Server {
     }
 
     /// Tells why; the process ends by itself, and its end is then no news.
-    fn join_failed(&mut self, id: &str, error: &JoinError) {
+    fn join_failed(&mut self, id: &str, error: &ProcessError) {
         self.journal.line(&format!("exec {id} failed: {error}"), None);
         let Some(Execution { stage: Stage::Joining(entering), .. }) = self.executions.get_mut(id) else {
             return;
@@ -292,10 +291,10 @@ impl Server {
     }
 }
 
-fn kind_of(error: &JoinError) -> ErrorKind {
+fn kind_of(error: &ProcessError) -> ErrorKind {
     match error {
-        JoinError::Start(StartError::NotFound { .. }) => ErrorKind::NoProgram,
-        JoinError::Start(StartError::NotExecutable { .. }) => ErrorKind::NotExecutable,
+        ProcessError::Start(StartError::NotFound { .. }) => ErrorKind::NoProgram,
+        ProcessError::Start(StartError::NotExecutable { .. }) => ErrorKind::NotExecutable,
         _ => ErrorKind::Failed,
     }
 }

@@ -2,12 +2,12 @@
 
 use oci_spec::runtime::Mount;
 
-use super::super::PlanError;
-use super::super::step::Attributes;
+use crate::plan::PlanError;
+use crate::plan::step::Attributes;
 
 /// What the options of one mount say.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Options {
+pub(in crate::plan) struct Options {
     /// Of the mount itself.
     pub attributes: Attributes,
     /// Of it and the mounts below it.
@@ -82,12 +82,12 @@ pub(crate) fn names() -> Vec<String> {
 
 impl Options {
     /// Whether a mount shows a part of the host.
-    pub(super) fn is_bind(mount: &Mount) -> bool {
+    pub(in crate::plan) fn is_bind(mount: &Mount) -> bool {
         let bind = |option: &String| option == "bind" || option == "rbind";
         mount.typ().as_deref() == Some("bind") || mount.options().iter().flatten().any(bind)
     }
 
-    pub(super) fn parse(field: &str, given: &[String]) -> Result<Options, PlanError> {
+    pub(in crate::plan) fn parse(field: &str, given: &[String]) -> Result<Options, PlanError> {
         let mut options = Options::default();
         for option in given {
             if let Some((bits, set)) = attribute(option) {
