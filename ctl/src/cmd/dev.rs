@@ -66,7 +66,8 @@ pub async fn run(args: Args) -> Result<ExitCode, CommandError> {
     layout.create()?;
     // From here on Ctrl-C must stop what was started, so it is listened to first.
     let mut stop = Stop::listen()?;
-    let mut controller = Program::spawn(&layout, "controller", controller_arguments(&args, &layout))?;
+    let mut controller =
+        Program::spawn(&layout, "controller", controller_arguments(&args, &layout), Vec::new())?;
     let outcome = tokio::select! {
         outcome = bring_up(&args, &layout, &mut controller) => outcome,
         () = stop.asked() => Err(CommandError::new(Kind::Environment, "stopped before the cluster was ready")),
@@ -156,7 +157,8 @@ async fn bring_up(
             Some(control.create_join_token(request).await?.into_inner().token)
         }
     };
-    let mut agent = Program::spawn(layout, "agent", agent_arguments(args, layout, token))?;
+    let variables = Vec::from_iter(token.map(|token| ("ROADSTEAD_JOIN_TOKEN", token)));
+    let mut agent = Program::spawn(layout, "agent", agent_arguments(args, layout), variables)?;
     if let Err(error) = wait_for_node(&context, &mut control, &mut agent, deadline).await {
         agent.stop().await;
         return Err(error);
@@ -182,7 +184,7 @@ fn controller_arguments(args: &Args, layout: &Layout) -> Vec<String> {
     ]
 }
 
-fn agent_arguments(args: &Args, layout: &Layout, token: Option<String>) -> Vec<String> {
+fn agent_arguments(args: &Args, layout: &Layout) -> Vec<String> {
     let mut line = vec![
         "--data-dir".into(),
         layout.agent().display().to_string(),
@@ -199,9 +201,6 @@ fn agent_arguments(args: &Args, layout: &Layout, token: Option<String>) -> Vec<S
         "--stop-containers-on-exit".into(),
         "--exit-with-stdin".into(),
     ];
-    if let Some(token) = token {
-        line.extend(["--token".into(), token]);
-    }
     for registry in &args.insecure_registry {
         line.extend(["--insecure-registry".into(), registry.clone()]);
     }

@@ -27,6 +27,8 @@ const HEALTHY: Duration = Duration::from_secs(5);
 pub(super) struct Program {
     name: &'static str,
     arguments: Vec<String>,
+    /// For secrets: every user of the host can read the arguments.
+    variables: Vec<(&'static str, String)>,
     log: PathBuf,
     log_start: u64,
     started: Instant,
@@ -43,11 +45,12 @@ impl Program {
         layout: &Layout,
         name: &'static str,
         arguments: Vec<String>,
+        variables: Vec<(&'static str, String)>,
     ) -> Result<Self, CommandError> {
         let log = layout.logs().join(format!("{name}.log"));
-        let (mut child, log_start) = start(name, &arguments, &log)?;
+        let (mut child, log_start) = start(name, &arguments, &variables, &log)?;
         let lifeline = child.stdin.take();
-        Ok(Self { name, arguments, log, log_start, started: Instant::now(), child, lifeline })
+        Ok(Self { name, arguments, variables, log, log_start, started: Instant::now(), child, lifeline })
     }
 
     /// Starts it again after it [`ended`](Self::ended); the containers of an agent run on meanwhile.
@@ -59,7 +62,7 @@ impl Program {
             return Err(ended);
         }
         crate::output::note(&format!("{ended}; starting it again"));
-        let (child, log_start) = start(self.name, &self.arguments, &self.log)?;
+        let (child, log_start) = start(self.name, &self.arguments, &self.variables, &self.log)?;
         (self.child, self.log_start, self.started) = (child, log_start, Instant::now());
         self.lifeline = self.child.stdin.take();
         Ok(())
@@ -127,7 +130,12 @@ async fn impatience() {
 }
 
 /// The program that lies beside this one or on the PATH, and where its part of the log begins.
-fn start(name: &str, arguments: &[String], log: &Path) -> Result<(Child, u64), CommandError> {
+fn start(
+    name: &str,
+    arguments: &[String],
+    variables: &[(&str, String)],
+    log: &Path,
+) -> Result<(Child, u64), CommandError> {
     let program = locate(name);
     let failed = |error: std::io::Error| {
         CommandError::new(Kind::Environment, format!("cannot start {}: {error}", program.display()))
@@ -137,6 +145,7 @@ fn start(name: &str, arguments: &[String], log: &Path) -> Result<(Child, u64), C
     let log_start = file.metadata().map_err(failed)?.len();
     let child = Command::new(&program)
         .args(arguments)
+        .envs(variables.iter().cloned())
         .stdin(Stdio::piped())
         .stdout(Stdio::from(file.try_clone().map_err(failed)?))
         .stderr(Stdio::from(file))
