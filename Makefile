@@ -99,14 +99,15 @@ sim-bugs: ## Inject known bugs and check that the simulator finds each
 	@tests/sim/bugs/run
 
 .PHONY: guest
-guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12 and 13 (KERNELS="6.1 6.12"); emulated, takes hours
+guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12 and 13 (KERNELS="6.1 6.12"), and a sample on 5.10; emulated, takes hours
 	@tests/install guest && tests/deploy/install deb && tests/host/make > /dev/null
 	@ls tests/zoo/images/*/uses.toml | cut -d / -f 4 | xargs tests/zoo/build > /dev/null
 	@$(CARGO) build --locked --workspace --bins && $(CARGO) test --locked --workspace --test host guide::
 	@printf '%s\n' $(or $(KERNELS),6.1 6.12) | xargs -P "$$(nproc)" -I KERNEL-SERIES env GUEST_KERNEL=KERNEL-SERIES sh -c \
 		'tests/guest/run && export GUEST_CPUS=1 ROADSTEAD_PACKAGES=$(CURDIR)/target/debug/packages-of-tests && tests/guest/run itest:host guide:: && \
-		tests/guest/run agent-engine:network keeps_its_port target_that_vanished && \
+		tests/guest/run agent-network:network keeps_its_port target_that_vanished && \
 		ROADSTEAD_ZOO=$(or $(ZOO),all) ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture'
+	@GUEST_KERNEL=5.10 GUEST_CPUS=1 ROADSTEAD_ZOO=scratch,redis,nginx,postgres ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture
 
 .PHONY: upgrade
 upgrade: ## Upgrade a working cluster from the programs of an earlier commit (FROM); needs root
@@ -117,7 +118,7 @@ upgrade: ## Upgrade a working cluster from the programs of an earlier commit (FR
 fuzz: ## Fuzz the tar reader against other tar programs, for ten minutes (FUZZ_SECONDS)
 	@tests/install fuzz
 	@mkdir -p target/fuzz/corpus
-	@cd agent/engine/fuzz && $(CARGO) run --release --locked -- -max_len=65536 -max_total_time=$${FUZZ_SECONDS:-600} ../../../target/fuzz/corpus
+	@cd agent/image/fuzz && $(CARGO) run --release --locked -- -max_len=65536 -max_total_time=$${FUZZ_SECONDS:-600} ../../../target/fuzz/corpus
 
 .PHONY: bench
 bench: build ## Benchmark against Docker and Swarm (PARTS="run memory" selects); needs root

@@ -29,7 +29,7 @@ pub fn container_config(
     ports: &[v1::PublishedPort],
 ) -> Result<ContainerConfig, Invalid> {
     if spec.image.is_empty() {
-        return invalid("spec.image", "say which image to run");
+        return invalid("spec.image", "no image given");
     }
     Ok(ContainerConfig {
         image: spec.image.clone(),

@@ -30,7 +30,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use crate::calendar;
-pub(crate) use crate::clock::clock;
+use crate::clock::clock;
 use crate::store::{ProposeError, Store};
 
 /// How often time passes for the core.

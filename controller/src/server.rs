@@ -37,7 +37,7 @@ use self::lead::LeadLayer;
 use crate::api::{ControlApi, ControllersApi, KeyLockApi, RootsApi, SecretsApi, SteerApi, UsersApi};
 use crate::ca::{Ca, CaError};
 use crate::context::Closing;
-pub(crate) use crate::context::Context;
+use crate::context::Context;
 use crate::dispatch::DispatchApi;
 use crate::group::{self, EntryApi, RaftApi};
 use crate::identity::IdentityApi;

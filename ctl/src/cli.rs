@@ -12,7 +12,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::{Arg, ArgAction, ArgMatches, CommandFactory, Parser, Subcommand};
 
 use crate::cmd;
-pub(crate) use crate::global::Global;
+use crate::global::Global;
 use crate::global::{OnHost, Short};
 
 /// Manage a Roadstead cluster, or the containers on a single host.

@@ -72,7 +72,7 @@ fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
     until_status(&solo, "unhealthy");
     let shown = solo.json(&["container", "inspect", "h"]);
     let last = &shown[0]["state"]["health_checks"]["log"][0];
-    assert!(last["exit_code"] == -1 && last["output"].to_string().contains("did not end"), "{shown}");
+    assert!(last["exit_code"] == -1 && last["output"].to_string().contains("timed out"), "{shown}");
     let count = || {
         solo.ctl(&[
             "container",
@@ -138,5 +138,5 @@ fn an_unhealthy_container_is_brought_back_by_its_policy() {
     });
     solo.ctl(&["container", "rm", "--force", "h"]);
     let (_, said) = solo.refused(&["container", "create", "--restart-unhealthy", &image]);
-    assert!(said.contains("without a check"), "{said}");
+    assert!(said.contains("needs a health check"), "{said}");
 }

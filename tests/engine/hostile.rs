@@ -2,7 +2,7 @@
 //! a name that says what it tries, and what must come of it. After each of them nothing has changed outside the store, a
 //! refused one has left nothing in it, and of one that was taken the layer holds exactly what is stated here.
 //!
-//! What registries do is in `agent/engine/src/image/tests/hostile`, what images do once they run in `attacks`.
+//! What registries do is in `agent/image/src/tests/hostile`, what images do once they run in `attacks`.
 
 mod bombs;
 mod documents;

@@ -171,7 +171,7 @@ fn what_is_not_kept_or_not_taken_is_said() {
         (&["--log-opt", "mode=fast"], "blocking and non-blocking"),
         (&["--log-opt", "max-buffer-size=4m"], "mode=non-blocking"),
         (&["--log-opt", "max-size=lots"], "10m"),
-        (&["--log-opt", "size=1m"], "there are max-size"),
+        (&["--log-opt", "size=1m"], "valid options are max-size"),
         (&["--log-opt", "tag={{.Nmae}}"], ".Name"),
     ] {
         let (code, said) = solo.refused(&[&["run"], options, &[&lab.image, "true"]].concat());

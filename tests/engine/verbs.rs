@@ -271,7 +271,7 @@ fn habits_from_docker_work() {
     for (line, reason) in [
         (&["run", "--network", "lan", image][..], "no network \"lan\""),
         (&["run", "--pid", "other", image], "pid: \"other\" is not one of private, host and container:NAME"),
-        (&["run", "--log-driver", "disk", image], "log driver: there is no \"disk\""),
+        (&["run", "--log-driver", "disk", image], "log driver: \"disk\" is unknown"),
         (&["container", "stop", "-t", "soon", "web"], "\"soon\" is not a number of seconds"),
         (&["ps", "-n", "few"], "\"few\" is not a number of containers"),
         (&["run", "--health-retries", "few", image], "expected a whole number"),

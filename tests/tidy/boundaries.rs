@@ -5,14 +5,20 @@ use crate::manifests;
 use crate::tree::{File, Violation};
 
 /// Our own crates.
-const OURS: [&str; 15] = [
+const OURS: [&str; 21] = [
     "agent",
+    "agent-base",
     "agent-build",
     "agent-docker",
     "agent-engine",
+    "agent-image",
+    "agent-network",
+    "agent-records",
     "agent-runtime",
+    "agent-task",
     "buildkit",
     "cloudlog",
+    "container-spec",
     "controller",
     "controller-core",
     "ctl",
@@ -37,16 +43,16 @@ enum Others {
     Never(&'static [&'static str]),
 }
 
-const BOUNDARIES: [Boundary; 16] = [
+const BOUNDARIES: [Boundary; 22] = [
     // The brain: no IO, no clock, no async, no wire format in its reach.
     Boundary {
         manifest: "controller/core",
-        ours: &[],
+        ours: &["container-spec"],
         others: Others::Only(&["serde", "thiserror", "rpds"]),
     },
     Boundary {
         manifest: "controller",
-        ours: &["controller-core", "disk", "proto", "template"],
+        ours: &["container-spec", "controller-core", "disk", "proto", "template"],
         others: Others::Never(&["sled", "nix"]),
     },
     Boundary {
@@ -64,14 +70,42 @@ const BOUNDARIES: [Boundary; 16] = [
             "thiserror",
         ]),
     },
+    Boundary { manifest: "agent/base", ours: &[], others: Others::Only(&["hex", "tokio"]) },
     Boundary {
-        manifest: "agent/engine",
-        ours: &["agent-runtime", "cloudlog", "disk"],
-        others: Others::Never(&["tonic", "prost", "tonic-prost", "raft"]),
+        manifest: "agent/records",
+        ours: &["disk"],
+        others: Others::Never(&["tonic", "prost", "raft", "reqwest"]),
     },
     Boundary {
+        manifest: "agent/image",
+        ours: &["agent-base", "agent-records", "agent-runtime", "container-spec"],
+        others: Others::Never(&["tonic", "prost", "raft", "sled", "rtnetlink"]),
+    },
+    Boundary {
+        manifest: "agent/network",
+        ours: &["agent-base", "agent-records", "agent-runtime", "container-spec"],
+        others: Others::Never(&["tonic", "prost", "raft", "sled", "reqwest"]),
+    },
+    Boundary {
+        manifest: "agent/engine",
+        ours: &[
+            "agent-base",
+            "agent-image",
+            "agent-network",
+            "agent-records",
+            "agent-runtime",
+            "cloudlog",
+            "container-spec",
+            "disk",
+        ],
+        others: Others::Never(&["tonic", "prost", "tonic-prost", "raft", "sled", "rtnetlink"]),
+    },
+    // Pure, like the core.
+    Boundary { manifest: "agent/spec", ours: &[], others: Others::Only(&["serde", "thiserror"]) },
+    Boundary { manifest: "agent/task", ours: &["proto"], others: Others::Only(&["thiserror"]) },
+    Boundary {
         manifest: "agent/docker",
-        ours: &["agent-build", "agent-engine", "buildkit"],
+        ours: &["agent-build", "agent-engine", "buildkit", "container-spec"],
         others: Others::Never(&["raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {
@@ -81,7 +115,16 @@ const BOUNDARIES: [Boundary; 16] = [
     },
     Boundary {
         manifest: "agent",
-        ours: &["agent-build", "agent-docker", "agent-engine", "disk", "proto", "template"],
+        ours: &[
+            "agent-build",
+            "agent-docker",
+            "agent-engine",
+            "agent-task",
+            "container-spec",
+            "disk",
+            "proto",
+            "template",
+        ],
         others: Others::Never(&["raft", "sled", "nix", "libc"]),
     },
     Boundary { manifest: "agent/buildkit", ours: &[], others: Others::Never(&["nix", "libc", "rustix"]) },
@@ -92,10 +135,14 @@ const BOUNDARIES: [Boundary; 16] = [
     Boundary { manifest: "agent/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
-        ours: &["buildkit", "dockerignore", "proto", "template"],
+        ours: &["buildkit", "container-spec", "dockerignore", "proto", "template"],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
     },
-    Boundary { manifest: "proto", ours: &[], others: Others::Only(&["prost", "tonic", "tonic-prost"]) },
+    Boundary {
+        manifest: "proto",
+        ours: &["container-spec"],
+        others: Others::Only(&["prost", "tonic", "tonic-prost"]),
+    },
     Boundary { manifest: "tests", ours: &OURS, others: Others::Never(&[]) },
 ];
 
@@ -139,6 +186,10 @@ fn imports_across_a_boundary_are_found() {
         ("controller", "agent-engine"),
         ("agent", "controller-core"),
         ("agent/engine", "tonic"),
+        ("agent/image", "agent-network"),
+        ("agent/network", "agent-image"),
+        ("agent/image", "agent-engine"),
+        ("agent/spec", "tokio"),
         ("agent/runtime", "agent-engine"),
         ("ctl", "agent"),
         ("elsewhere", "serde"),

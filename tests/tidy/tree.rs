@@ -124,7 +124,7 @@ pub(crate) fn sources() -> Vec<File> {
 
 /// All crate manifests, the workspace's own left out, and those that are workspaces by themselves.
 pub(crate) fn manifests() -> Vec<File> {
-    const APART: [&str; 2] = ["agent/engine/fuzz/Cargo.toml", "tests/clients/rust/Cargo.toml"];
+    const APART: [&str; 2] = ["agent/image/fuzz/Cargo.toml", "tests/clients/rust/Cargo.toml"];
     read(|path| path.ends_with("/Cargo.toml") && !APART.contains(&path))
 }
 

@@ -30,7 +30,9 @@ const PURE: &[&str] = &[
     "agent/runtime/src/attest/compare",
     "agent/runtime/src/attest/expected",
     "agent/runtime/src/attest/observed",
-    "agent/task/src/",
+    "agent/engine/src/container/life.rs",
+    "agent/spec/src",
+    "agent/task/src",
     "controller/src/consensus/driver.rs",
     "controller/src/consensus/step.rs",
     "controller/src/convert",
@@ -54,6 +56,11 @@ const fn by_descriptor(word: &'static str) -> Rule {
     let why = "a root file system is only ever handled as a descriptor";
     let except = &["agent/runtime/src/keeper/", "agent/runtime/src/oci/", "agent/runtime/src/trial.rs"];
     Rule { word, within: RUNTIME, except, in_tests: false, why }
+}
+
+const fn as_the_caller(word: &'static str) -> Rule {
+    let why = "a user's change is proposed with propose_as, so that it is authorised and audited";
+    Rule { word, within: &["controller/src/api"], except: &[], in_tests: false, why }
 }
 
 const fn one_thread(word: &'static str) -> Rule {
@@ -91,26 +98,16 @@ const RULES: &[Rule] = &[
         &["controller/src/consensus", "tests/tidy/"],
         "the log engine stays behind its trait",
     ),
-    only_in(
-        "sled::",
-        &["agent/engine/src/records", "tests/tidy/"],
-        "its flush is no fsync: one module knows",
-    ),
+    only_in("sled::", &["agent/records/", "tests/tidy/"], "its flush is no fsync: one module knows"),
     only_in("cgroups_rs::", &["agent/runtime/src/cgroup", "tests/tidy/"], "cgroups stay behind one trait"),
     only_in(
         "rtnetlink::",
-        &["agent/engine/src/network/", "agent/engine/tests/", "tests/tidy/"],
+        &["agent/network/", "agent/engine/tests/", "tests/tidy/"],
         "links stay in the network",
     ),
     only_in(
         "reqwest::",
-        &[
-            "agent/cloudlog/",
-            "agent/engine/src/image",
-            "agent/engine/src/web.rs",
-            "agent/engine/tests/",
-            "tests/tidy/",
-        ],
+        &["agent/cloudlog/", "agent/image/", "agent/engine/src/web.rs", "agent/engine/tests/", "tests/tidy/"],
         "HTTP is for registries, downloads and hosted log services",
     ),
     Rule {
@@ -140,6 +137,8 @@ const RULES: &[Rule] = &[
         in_tests: true,
         why: "no helper processes",
     },
+    as_the_caller(".propose("),
+    as_the_caller(".propose_checked("),
     by_descriptor("std::fs"),
     by_descriptor("File::open("),
     by_descriptor("File::create("),

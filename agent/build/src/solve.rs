@@ -232,7 +232,7 @@ impl Build {
         let written = self.staging().layer(move |sink| {
             let mut writer = LayerWriter::new(sink, None, rewrite, now);
             trees.iter().try_for_each(|(path, tree)| writer.copy(tree, b"", path.as_bytes(), &|_| true))?;
-            writer.finish()
+            Ok(writer.finish()?)
         });
         Ok(written.await?)
     }

@@ -39,7 +39,7 @@ const LONGEST: u64 = 4 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CdiError {
     /// A name that is none.
-    #[error("{0:?} is no CDI name; expected VENDOR/CLASS=DEVICE, for example nvidia.com/gpu=0")]
+    #[error("{0:?} is not a CDI device name; expected VENDOR/CLASS=DEVICE, for example nvidia.com/gpu=0")]
     Name(String),
     /// No specification has it.
     #[error("no device {name}: {known}{hint}")]
@@ -197,7 +197,7 @@ impl Registry {
             .collect();
         let known = match of_kind.is_empty() {
             true => {
-                format!("no CDI specification in {} is of the kind {}", directories.join(" or "), name.kind)
+                format!("no CDI specification in {} has the kind {}", directories.join(" or "), name.kind)
             }
             false => format!("{} has {}", name.kind, of_kind.join(", ")),
         };
@@ -219,10 +219,10 @@ fn text_of(file: &Path) -> Result<String, String> {
     let opened = fs::File::open(file).map_err(|error| error.to_string())?;
     let found = opened.metadata().map_err(|error| error.to_string())?;
     if !found.is_file() {
-        return Err("it is no file".to_owned());
+        return Err("not a regular file".to_owned());
     }
     if found.uid() != 0 || found.mode() & 0o022 != 0 {
-        return Err("others than root may write it; chown root and chmod go-w it".to_owned());
+        return Err("it is writable by users other than root; chown root and chmod go-w it".to_owned());
     }
     let mut text = String::new();
     let read = opened.take(LONGEST + 1).read_to_string(&mut text).map_err(|error| error.to_string())?;
@@ -325,7 +325,7 @@ mod tests {
             "{said}"
         );
         assert!(said.contains("bad.json"), "{said}");
-        assert!(env(&registry, &["/dev/null"]).unwrap_err().contains("no CDI name"));
+        assert!(env(&registry, &["/dev/null"]).unwrap_err().contains("not a CDI device name"));
     }
 
     #[test]
@@ -337,6 +337,6 @@ mod tests {
         let file = scratch.path().join("0/a.json");
         fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).expect("changed");
         let after = Registry::read(&[scratch.path().join("0")]);
-        assert!(env(&after, &["v.com/net=one"]).unwrap_err().contains("others than root"));
+        assert!(env(&after, &["v.com/net=one"]).unwrap_err().contains("other than root"));
     }
 }

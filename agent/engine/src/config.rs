@@ -92,7 +92,7 @@ impl EngineConfig {
                     .parse()
                     .map_err(|_| bad(text, "write it as address/bits, for example fd00:1::/64"))?;
                 let is_usable = net.trunc() == net && (8..=96).contains(&net.prefix_len());
-                let rule = "the prefix must have 8 to 96 bits, and none may be set right of it";
+                let rule = "the prefix must have 8 to 96 bits, and the host bits must be zero";
                 if is_usable { Ok(Some(net)) } else { Err(bad(text, rule)) }
             }
         }

@@ -9,9 +9,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 pub(crate) mod admit;
-pub(crate) mod again;
 pub mod attach;
 pub mod collector;
+pub(crate) mod collectors;
 pub(crate) mod commit;
 pub(crate) mod connect;
 pub(crate) mod create;
@@ -24,36 +24,38 @@ pub(crate) mod fleeting;
 pub mod health;
 pub(crate) mod identity;
 pub mod isolation;
+pub(crate) mod launch;
+pub(crate) mod life;
 pub(crate) mod lifecycle;
 mod lineage;
 mod link;
 pub mod logging;
 pub mod logs;
 mod memory_file;
-mod mounting;
-mod pause;
+pub(crate) mod mounting;
 pub(crate) mod plug;
 pub(crate) mod ports;
 pub(crate) mod probe;
 pub(crate) mod prune;
 pub(crate) mod record;
+pub(crate) mod registry;
 pub(crate) mod remove;
-mod rename;
+pub(crate) mod rename;
 pub mod restart;
 mod senders;
 pub(crate) mod sharing;
 mod source;
 pub(crate) mod spec;
 pub mod statistics;
+pub(crate) mod stop;
 pub mod top;
-mod update;
+pub(crate) mod update;
 pub mod usage;
 pub(crate) mod user;
 
-pub use self::again::StopOptions;
 pub use self::event::{ContainerEvent, ContainerEventKind};
-pub use self::memory_file::MemoryFile;
 pub use self::prune::{PruneFilter, Pruned};
+pub use self::stop::StopOptions;
 pub use self::top::Process;
 pub use self::update::Update;
 use crate::network::spec::{EndpointInfo, EndpointSpec};
@@ -139,6 +141,34 @@ pub struct ContainerConfig {
     pub networks: Vec<EndpointSpec>,
     /// How it is confined, and what it gets of the host.
     pub isolation: Box<isolation::Isolation>,
+}
+
+/// One file in memory.
+#[derive(Clone, PartialEq, Eq)]
+pub struct MemoryFile {
+    /// Where the container finds it; absolute.
+    pub path: String,
+    /// Who owns it, in the container.
+    pub uid: u32,
+    /// Its group, in the container.
+    pub gid: u32,
+    /// Permissions.
+    pub mode: u32,
+    /// What is in it.
+    pub content: Vec<u8>,
+}
+
+impl MemoryFile {
+    /// Such as an entrypoint script that comes as a config.
+    fn is_executable(&self) -> bool {
+        self.mode & 0o111 != 0
+    }
+}
+
+impl std::fmt::Debug for MemoryFile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "MemoryFile({}, {} bytes)", self.path, self.content.len())
+    }
 }
 
 /// Where a container is in its life.

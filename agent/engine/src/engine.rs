@@ -1,45 +1,39 @@
 //! The engine's public face: one handle, cheap to clone. Each verb is one
-//! method that resolves the container and calls the file of that verb; verbs
+//! method that resolves the container and calls the duty of that verb (`duties.rs`); verbs
 //! that change something go on to their end even when their caller goes away.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use agent_base::caller::Caller;
+use agent_base::opaque::Opaque;
 use futures::Stream;
 use futures::future::BoxFuture;
 use tokio::sync::broadcast;
 
-use self::boot::Boots;
-use crate::attestor::{Attestations, Attestor};
-use crate::caller::Caller;
-use crate::container::exec::Execs;
+use self::duties::Duties;
+use crate::attestor::Attestations;
+use crate::container::life::Event;
 use crate::container::record::Entry;
 use crate::container::{
-    Container, ContainerConfig, ContainerEvent, ContainerEventKind, MemoryFile, WindowSize, event, identity,
+    Container, ContainerConfig, ContainerEvent, MemoryFile, StopOptions, WindowSize, statistics, usage,
 };
-use crate::dns::{Directory, DnsServer};
-use crate::events::{Events, Subject};
+use crate::context::Context;
+use crate::dns::Directory;
 use crate::host::Host;
 use crate::image::Images;
-use crate::keeper::Keeper;
-use crate::network::networks::Networks;
 use crate::network::{Network, NetworkError, PublishedPort};
-use crate::opaque::Opaque;
-use crate::records::{Records, Table};
-use crate::snapshot::Snapshots;
-use crate::volume::Volumes;
 use crate::{Attachment, EngineConfig, EngineError, Exit, LogEntry, LogOptions, Statistics, Swept, Usage};
 
 mod advice;
 mod boot;
 mod building;
-mod collect;
 mod commit;
 mod compress;
 mod control;
 mod disk;
+mod duties;
 mod exec;
 mod files;
 mod housekeeping;
@@ -47,7 +41,6 @@ mod images;
 mod locks;
 mod networks;
 mod open;
-mod restart;
 mod volumes;
 
 pub use self::volumes::VolumeInUse;
@@ -58,85 +51,13 @@ pub use disk::DiskUsage;
 pub use files::CopySteps;
 pub use images::ImportOptions;
 
-/// Events a subscriber may be behind before it loses the oldest.
-const EVENTS: usize = 4096;
-
 /// One engine. Dropping the last handle leaves the containers and the keeper
 /// running; [`Engine::shutdown`] can end them.
 #[derive(Debug, Clone)]
 pub struct Engine {
-    inner: Arc<Inner>,
+    context: Arc<Opaque<Context>>,
+    duties: Arc<Opaque<Duties>>,
     swept: Arc<Swept>,
-}
-
-/// What the verbs share.
-pub(crate) type Inner = Opaque<Parts>;
-
-#[derive(Debug)]
-pub(crate) struct Parts {
-    pub(crate) config: EngineConfig,
-    records: Records,
-    boots: Boots,
-    pub(crate) table: Table,
-    pub(crate) images: Images,
-    pub(crate) snapshots: Snapshots,
-    pub(crate) volumes: Volumes,
-    pub(crate) network: Network,
-    pub(crate) networks: Networks,
-    _dns: DnsServer,
-    pub(crate) keeper: Keeper,
-    pub(crate) attestor: Arc<Attestor>,
-    pub(crate) host: Host,
-    entries: Mutex<BTreeMap<String, Arc<Entry>>>,
-    services: Mutex<Vec<PublishedPort>>,
-    /// Nobody has said yet which they are.
-    pub(crate) awaits_services: AtomicBool,
-    pub(crate) execs: Execs,
-    collecting: collect::Collecting,
-    /// Steps of builds that are running, and cache mounts that one of them has for itself.
-    build_locks: locks::Locks,
-    pub(crate) publishing: tokio::sync::Mutex<()>,
-    /// Held while free ports of the host are chosen for a container.
-    pub(crate) choosing_ports: tokio::sync::Mutex<()>,
-    events: broadcast::Sender<ContainerEvent>,
-    /// The same in words, with what happens to other objects.
-    pub(crate) told: Events,
-    closing: AtomicBool,
-}
-
-impl Inner {
-    pub(crate) fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Entry>>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn services(&self) -> MutexGuard<'_, Vec<PublishedPort>> {
-        self.services.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn tell(&self, entry: &Entry, kind: ContainerEventKind) {
-        let (task, mut attributes) = {
-            let live = entry.live();
-            (live.record.config.task.clone(), event::attributes(&live.record))
-        };
-        let (action, more) = kind.describe();
-        attributes.extend(more.into_iter().map(|(key, value)| (key.to_owned(), value)));
-        self.told.tell(Subject::Container, action, &entry.id, attributes);
-        // Nobody may be listening.
-        let _ = self.events.send(ContainerEvent { id: entry.id.clone(), task, kind });
-    }
-
-    fn container(&self, entry: &Entry) -> Container {
-        let container = entry.container();
-        Container { endpoints: self.endpoints(entry), ..container }
-    }
-
-    pub(crate) fn resolve(&self, container: &str) -> Result<Arc<Entry>, EngineError> {
-        identity::resolve(&self.entries(), container)
-    }
-
-    fn check_open(&self) -> Result<(), EngineError> {
-        if self.closing.load(Ordering::Relaxed) { Err(EngineError::Closed) } else { Ok(()) }
-    }
 }
 
 impl Engine {
@@ -147,38 +68,38 @@ impl Engine {
 
     /// The keeper's process.
     pub fn keeper_pid(&self) -> i32 {
-        self.inner.keeper.pid()
+        self.context.keeper.pid()
     }
 
     /// What this host's kernel has, as it was when the engine was opened.
     pub fn host(&self) -> &Host {
-        &self.inner.host
+        &self.context.host
     }
 
     /// What it was opened with, its directories absolute.
     pub fn config(&self) -> &EngineConfig {
-        &self.inner.config
+        &self.context.config
     }
 
     /// How many starts were compared with what the kernel says, and how many of them were stopped for it.
     pub fn attestations(&self) -> Attestations {
-        self.inner.attestor.counts()
+        self.context.attestor.counts()
     }
 
     /// The images on this host.
     pub fn images(&self) -> &Images {
-        &self.inner.images
+        &self.context.images
     }
 
     /// What all networks of this host are made with. Published ports are set by
     /// [`Engine::publish_service_ports`] only, which knows all of them.
     pub fn host_network(&self) -> &Network {
-        &self.inner.network
+        &self.context.network
     }
 
     /// The names that containers find each other by.
     pub fn names(&self) -> &Directory {
-        self.inner.networks.names()
+        self.context.networks.names()
     }
 
     /// Makes a container and answers with its id; nothing runs yet.
@@ -186,9 +107,9 @@ impl Engine {
     /// # Errors
     /// Anything wrong with the request, named by its field; then nothing was made.
     pub async fn create(&self, config: ContainerConfig) -> Result<String, EngineError> {
-        self.inner.check_open()?;
-        let inner = Arc::clone(&self.inner);
-        to_its_end(async move { inner.create(config).await }).await
+        self.context.registry.check_open()?;
+        let engine = self.clone();
+        to_its_end(async move { engine.duties.creator.create(config).await }).await
     }
 
     /// Starts a created or exited container; answers when its program runs.
@@ -224,11 +145,11 @@ impl Engine {
         files: Vec<MemoryFile>,
         traceparent: Option<String>,
     ) -> Result<Vec<(String, u64)>, EngineError> {
-        self.inner.check_open()?;
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
+        self.context.registry.check_open()?;
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
         to_its_end(async move {
             entry.live().files = files;
-            let started = inner.start(&entry, traceparent).await;
+            let started = engine.duties.lifecycle.start(&entry, traceparent).await;
             entry.live().files.clear();
             started
         })
@@ -241,8 +162,11 @@ impl Engine {
     /// # Errors
     /// When it was never started.
     pub async fn stop(&self, container: &str, grace: Option<Duration>) -> Result<Exit, EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.stop(&entry, grace).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(
+            async move { engine.duties.lifecycle.stop(&entry, StopOptions { grace, signal: None }).await },
+        )
+        .await
     }
 
     /// Ends a container that its health check finds unhealthy, as
@@ -251,8 +175,8 @@ impl Engine {
     /// # Errors
     /// When it does not run, or the keeper cannot be reached.
     pub async fn end_unhealthy(&self, container: &str) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.unhealthy(&entry).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.lifecycle.handle(&entry, Event::Unhealthy).await }).await
     }
 
     /// Sends a signal, by number, to the container's first process. SIGKILL is answered when the container has ended.
@@ -260,8 +184,8 @@ impl Engine {
     /// # Errors
     /// When it does not run, or there is no such signal.
     pub async fn kill(&self, container: &str, signal: i32) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.kill(&entry, signal).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.lifecycle.handle(&entry, Event::Kill(signal)).await }).await
     }
 
     /// Waits until it has exited; at once if it already has.
@@ -269,7 +193,7 @@ impl Engine {
     /// # Errors
     /// When there is no such container, or it is removed without having run.
     pub async fn wait(&self, container: &str) -> Result<Exit, EngineError> {
-        self.inner.wait(&self.inner.resolve(container)?).await
+        self.context.registry.resolve(container)?.wait().await
     }
 
     /// Removes a container; with `force` a running one too. When it answers,
@@ -278,8 +202,8 @@ impl Engine {
     /// # Errors
     /// When it runs and is not to be forced, or the host refuses; try again then.
     pub async fn remove(&self, container: &str, force: bool) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.remove(&entry, force).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.lifecycle.remove(&entry, force).await }).await
     }
 
     /// One container, by id, name, task or unique prefix of the id.
@@ -287,16 +211,16 @@ impl Engine {
     /// # Errors
     /// When none or several match.
     pub fn inspect(&self, container: &str) -> Result<Container, EngineError> {
-        let entry = self.inner.resolve(container)?;
-        Ok(self.inner.container(&entry))
+        let entry = self.context.registry.resolve(container)?;
+        Ok(self.duties.networking.describe(&entry))
     }
 
     /// All containers, oldest first; not those that have ended and are just being removed.
     pub fn list(&self) -> Vec<Arc<Container>> {
-        let entries: Vec<_> = self.inner.entries().values().cloned().collect();
+        let entries = self.context.registry.all();
         let stays = |entry: &&Arc<Entry>| !entry.live().is_leaving();
-        let networks = self.inner.networks.changes();
-        let shown = |entry: &Arc<Entry>| entry.shown(networks, || self.inner.container(entry));
+        let networks = self.context.networks.changes();
+        let shown = |entry: &Arc<Entry>| entry.shown(networks, || self.duties.networking.describe(entry));
         let mut all: Vec<_> = entries.iter().filter(stays).map(shown).collect();
         all.sort_by(|one, other| (one.created_at_ms, &one.id).cmp(&(other.created_at_ms, &other.id)));
         all
@@ -308,7 +232,7 @@ impl Engine {
     /// # Errors
     /// When it has exited.
     pub async fn attach(&self, container: &str) -> Result<Attachment, EngineError> {
-        self.inner.attach(&self.inner.resolve(container)?, false).await
+        self.duties.streams.attach(&self.context.registry.resolve(container)?, false).await
     }
 
     /// Sets the size of a container's terminal; before the start, its first size.
@@ -316,7 +240,7 @@ impl Engine {
     /// # Errors
     /// When it has none or has exited.
     pub async fn resize(&self, container: &str, size: WindowSize) -> Result<(), EngineError> {
-        self.inner.resize(&self.inner.resolve(container)?, size).await
+        self.duties.streams.resize(&self.context.registry.resolve(container)?, size).await
     }
 
     /// What a running container uses at this moment.
@@ -324,7 +248,7 @@ impl Engine {
     /// # Errors
     /// When it does not run, or the kernel does not say.
     pub async fn usage(&self, container: &str) -> Result<Usage, EngineError> {
-        self.inner.usage(&self.inner.resolve(container)?).await
+        usage::usage(&self.context.config, &self.context.registry.resolve(container)?).await
     }
 
     /// As [`Engine::usage`], without waiting for a container that is just ending.
@@ -332,7 +256,7 @@ impl Engine {
     /// # Errors
     /// As [`Engine::usage`].
     pub async fn usage_now(&self, container: &str) -> Result<Usage, EngineError> {
-        self.inner.usage_now(&self.inner.resolve(container)?).await
+        usage::usage_now(&self.context.config, &self.context.registry.resolve(container)?).await
     }
 
     /// All that is counted of a running container, by the kernel's own names.
@@ -340,7 +264,7 @@ impl Engine {
     /// # Errors
     /// As [`Engine::usage`].
     pub async fn statistics(&self, container: &str) -> Result<Statistics, EngineError> {
-        self.inner.statistics(&self.inner.resolve(container)?).await
+        statistics::statistics(&self.context.config, &self.context.registry.resolve(container)?).await
     }
 
     /// A container's log, across rotated files.
@@ -352,8 +276,8 @@ impl Engine {
         container: &str,
         options: LogOptions,
     ) -> Result<impl Stream<Item = LogEntry> + Send + 'static + use<>, EngineError> {
-        let entry = self.inner.resolve(container)?;
-        crate::container::logs::stream(self.inner.config.container_dir(&entry.id), entry, options)
+        let entry = self.context.registry.resolve(container)?;
+        crate::container::logs::stream(self.context.config.container_dir(&entry.id), entry, options)
     }
 
     /// What its log options say of a container: labels, variables and tag, by key.
@@ -361,7 +285,7 @@ impl Engine {
     /// # Errors
     /// When there is no such container.
     pub fn log_attributes(&self, container: &str) -> Result<BTreeMap<String, String>, EngineError> {
-        let entry = self.inner.resolve(container)?;
+        let entry = self.context.registry.resolve(container)?;
         let record = entry.live().record.clone();
         Ok(crate::container::logging::policy(&record)?.attributes)
     }
@@ -369,18 +293,18 @@ impl Engine {
     /// The file that holds the newest of a container's log; `None` when it keeps none.
     pub fn log_path(&self, container: &Container) -> Option<std::path::PathBuf> {
         let layout = crate::container::logging::layout(&container.config)?;
-        Some(self.inner.config.container_dir(&container.id).join(layout.file(&container.id, 0)))
+        Some(self.context.config.container_dir(&container.id).join(layout.file(&container.id, 0)))
     }
 
     /// The name of the container outside of services that runs and publishes
     /// this port of the host, if one does.
     pub fn port_holder(&self, port: &crate::PortMapping) -> Option<String> {
-        self.inner.plain_holder(port, None)
+        self.duties.ports.plain_holder(port, None)
     }
 
     /// What happens to containers from now on.
     pub fn events(&self) -> broadcast::Receiver<ContainerEvent> {
-        self.inner.events.subscribe()
+        self.duties.announcer.subscribe()
     }
 
     /// Says which ports of the host belong to services, all of them, replacing
@@ -394,9 +318,7 @@ impl Engine {
         &self,
         ports: Vec<PublishedPort>,
     ) -> Result<Vec<NetworkError>, EngineError> {
-        *self.inner.services() = ports;
-        self.inner.awaits_services.store(false, Ordering::Relaxed);
-        self.inner.publish().await
+        self.duties.ports.set_service_ports(ports).await
     }
 
     /// Leaves after a failure: ends the keeper if this engine started it and it
@@ -405,8 +327,8 @@ impl Engine {
     /// # Errors
     /// As [`Engine::shutdown`].
     pub async fn abandon(&self) -> Result<(), EngineError> {
-        self.inner.closing.store(true, Ordering::Relaxed);
-        self.inner.keeper.end_if_useless().await;
+        self.context.registry.close();
+        self.context.keeper.end_if_useless().await;
         self.shutdown(false).await
     }
 
@@ -416,14 +338,14 @@ impl Engine {
     /// # Errors
     /// What could not be ended.
     pub async fn shutdown(&self, stop_containers: bool) -> Result<(), EngineError> {
-        self.inner.closing.store(true, Ordering::Relaxed);
-        self.inner.network.close_pool().await;
-        let ended = if stop_containers { self.inner.end_everything().await } else { Ok(()) };
-        if let Err(error) = self.inner.network.settle().await {
-            tracing::warn!(%error, "networks of containers that ended stay; the next start sweeps them");
+        self.context.registry.close();
+        self.context.network.close_pool().await;
+        let ended = if stop_containers { self.end_everything().await } else { Ok(()) };
+        if let Err(error) = self.context.network.settle().await {
+            tracing::warn!(%error, "cannot delete the networks of exited containers; the agent retries when it restarts");
         }
-        self.inner.keeper.leave();
-        self.inner.records.close().await;
+        self.context.keeper.leave();
+        self.context.records.close().await;
         ended
     }
 }

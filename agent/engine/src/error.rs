@@ -19,7 +19,7 @@ pub enum EngineError {
     #[error("no container {0:?}; `ctl container ls --all` shows those on this host")]
     NoSuchContainer(String),
     /// A prefix that several ids share.
-    #[error("{0:?} is the beginning of {1} container ids; give more of it")]
+    #[error("{0:?} is a prefix of {1} container ids; use a longer one")]
     Ambiguous(String, usize),
     /// The name belongs to another container.
     #[error("the name {name:?} is taken by container {id}; remove that one or choose another name")]
@@ -52,8 +52,8 @@ pub enum EngineError {
     },
     /// It was made to keep none of its output.
     #[error(
-        "container {0} keeps no log: it was made with the log driver none. `ctl container attach` shows what it writes \
-         from now on; one made with --log-driver local or json-file keeps it"
+        "container {0} keeps no log: it was created with --log-driver none. `ctl container attach` shows what it writes \
+         from now on; one created with --log-driver local or json-file keeps it"
     )]
     NoLog(String),
     /// The container's program could not be run, or its confinement not made.
@@ -68,10 +68,10 @@ pub enum EngineError {
         exit_code: i32,
     },
     /// There is no such further process.
-    #[error("no process {0:?} was run in a container here, or its end is long forgotten")]
+    #[error("no exec {0:?} on this host (it may have expired)")]
     NoSuchExec(String),
     /// A program could not be run in a running container.
-    #[error("cannot run it in container {id}: {reason}")]
+    #[error("cannot exec in container {id}: {reason}")]
     Exec {
         /// First 12 digits of the container's id.
         id: String,
@@ -129,7 +129,7 @@ pub enum EngineError {
     },
     /// Layers cannot be stacked in the data directory.
     #[error(
-        "containers cannot be kept in {path} ({filesystem}): {reason}; give the agent a directory on ext4, xfs or btrfs \
+        "cannot store containers in {path} ({filesystem}): {reason}; give the agent a directory on ext4, xfs or btrfs \
          with --data-dir", path = path.display()
     )]
     DataDirectory {

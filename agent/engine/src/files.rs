@@ -38,7 +38,6 @@ pub use compose::{LayerWriter, PackFault, Wanted, archive, join};
 pub use copier::main as helper_main;
 pub use pack::Change as Rewrite;
 pub use session::CopyStep;
-pub(crate) use tree::chunks;
 pub use tree::{Found, Tree};
 
 /// What kind of thing a path leads to.
@@ -129,7 +128,7 @@ pub enum FilesError {
         done: Copied,
     },
     /// The process that copies failed.
-    #[error("the process that copies files of a container: {reason}")]
+    #[error("the copy helper failed: {reason}")]
     Helper {
         /// How.
         reason: String,

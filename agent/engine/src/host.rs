@@ -206,7 +206,7 @@ fn cgroups(facts: &Facts) -> Vec<Feature> {
         ),
         feature(CPU, has("cpu"), "", "--cpus, --cpu-shares, --cpu-quota and --cpu-period are refused"),
         feature(CPUSET, has("cpuset"), "", "--cpuset-cpus and --cpuset-mems are refused"),
-        feature(DISKS, disks, "", "--device-read-bps and its relatives are refused"),
+        feature(DISKS, disks, "", "--device-read-bps and the other disk rate limits are refused"),
         feature("cgroup controller memory", has("memory"), "", "the agent does not start"),
         feature("cgroup controller pids", has("pids"), "", "the agent does not start"),
         feature(
@@ -291,7 +291,7 @@ fn modules(facts: &Facts) -> Vec<Feature> {
             "Landlock",
             facts.landlock,
             "the process that unpacks layers can neither read nor run what it writes; containers are not given any",
-            "it needs Linux 5.19 and lsm=landlock; the process that unpacks layers has its other walls only",
+            "it needs Linux 5.19 and lsm=landlock; layers are unpacked without it, in the remaining sandbox",
         ),
         module("BPF security module", "bpf", "nothing is asked of it"),
     ]

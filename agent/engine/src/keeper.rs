@@ -84,7 +84,7 @@ impl Keeper {
                 self.spawn().await?;
                 self.connect().await?.ok_or_else(|| {
                     EngineError::Keeper(format!(
-                        "it was started, but nobody listens on {}",
+                        "it was started but is not listening on {}",
                         self.socket.display()
                     ))
                 })?
@@ -148,7 +148,7 @@ impl Keeper {
             let _ = std::fs::File::from(stderr).take(4096).read_to_string(&mut said);
         }
         let said = said.trim().trim_start_matches("keeper: ");
-        let said = if said.is_empty() { "it ended without a word" } else { said };
+        let said = if said.is_empty() { "it exited without reporting an error" } else { said };
         Err(EngineError::Keeper(format!("it did not start: {said}")))
     }
 
@@ -226,7 +226,7 @@ impl Keeper {
         match tokio::task::spawn_blocking(move || client.shutdown(false)).await {
             // It refuses when something lives in it.
             Ok(Ok(()) | Err(ClientError::Refused { .. })) => {}
-            failed => tracing::warn!(?failed, "a keeper that nobody needs goes on"),
+            failed => tracing::warn!(?failed, "cannot stop an idle keeper"),
         }
     }
 

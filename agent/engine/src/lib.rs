@@ -1,31 +1,22 @@
-//! The container engine of one host: content, images, snapshots, networks and
-//! containers, each layer using only those before it. It knows no cluster and
-//! no wire format; the agent and the Docker-compatible socket are its callers.
+//! The container engine of one host: containers and volumes, on top of the crates for images, networks and records. It knows
+//! no cluster and no wire format; the agent and the Docker-compatible socket are its callers, and reach those crates through it.
 //!
 //! The processes themselves belong to the keeper, a separate process that this
 //! crate starts or adopts; the engine may come and go without them noticing.
 #![forbid(unsafe_code)]
 
 mod attestor;
-mod caller;
+mod blocking;
 pub mod cdi;
 mod config;
 pub mod container;
-pub mod content;
-mod counted;
-pub mod dns;
+mod context;
 mod engine;
 mod error;
-mod events;
 pub mod files;
 pub mod host;
-pub mod image;
 mod keeper;
-pub mod network;
-mod opaque;
-pub mod records;
 mod recovery;
-pub mod snapshot;
 pub mod volume;
 pub mod web;
 
@@ -44,7 +35,6 @@ pub use container::{
 };
 pub use engine::{Building, CommitOptions, CopySteps, DiskUsage, Engine, ImportOptions, VolumeInUse};
 pub use error::EngineError;
-pub use events::{Event, Events, Listening, Subject};
 pub use files::helper_main;
 pub use host::trial::trial_main;
 pub use image::unpack_main;
@@ -52,6 +42,10 @@ pub use keeper::keeper_main;
 pub use network::PublishedPort;
 pub use recovery::Swept;
 
+pub use agent_base::events::{Event, Events, Listening, Subject};
+pub use agent_image::{self as image, content, snapshot};
+pub use agent_network::{self as network, dns};
+pub use agent_records as records;
 pub use agent_runtime::cgroup::{BlockIo, CgroupError, Layout as CgroupLayout};
 pub use agent_runtime::keeper::Exit;
 pub use agent_runtime::{oci, share_arenas};

@@ -3,6 +3,8 @@
 //! is on the host and in no record. The same is done when the keeper is lost
 //! while the engine runs.
 
+mod follow;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -12,14 +14,25 @@ use agent_runtime::cgroup::Cgroup;
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::{ContainerState as Held, ContainerStatus, Exit, LastRun};
 
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::container::create::{blocking, now_ms};
+use crate::blocking::blocking;
+use crate::container::exec::Execs;
 use crate::container::files;
 use crate::container::isolation::NetworkMode;
-use crate::container::record::{Entry, Phase};
+use crate::container::life::{Event, Phase};
+use crate::container::lifecycle::Lifecycle;
+use crate::container::mounting::Mounter;
+use crate::container::plug::Networking;
+use crate::container::record::Entry;
+use crate::container::registry::Registry;
+use crate::container::remove::Teardown;
 use crate::container::remove::end_cgroup;
-use crate::engine::Inner;
-use crate::records::Durability;
+use crate::context::Context;
+use crate::keeper::Keeper;
+use crate::network::networks::Networks;
+use crate::snapshot::Snapshots;
+use agent_base::now_ms;
 
 /// How often a container's recovery is tried: one that fails leaves its record and the host at odds.
 const TRIES: u32 = 3;
@@ -74,19 +87,51 @@ impl Lost {
     }
 }
 
-impl Inner {
+/// Keeps records, keeper and host in agreement.
+#[derive(Debug)]
+pub(crate) struct Recovery {
+    config: Arc<EngineConfig>,
+    keeper: Arc<Keeper>,
+    snapshots: Snapshots,
+    networks: Networks,
+    registry: Arc<Registry>,
+    networking: Arc<Networking>,
+    mounter: Arc<Mounter>,
+    execs: Arc<Execs>,
+    teardown: Arc<Teardown>,
+    lifecycle: Arc<Lifecycle>,
+}
+
+impl Recovery {
+    pub(crate) fn new(
+        context: &Context,
+        networking: &Arc<Networking>,
+        mounter: &Arc<Mounter>,
+        execs: &Arc<Execs>,
+        teardown: &Arc<Teardown>,
+        lifecycle: &Arc<Lifecycle>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            keeper: Arc::clone(&context.keeper),
+            snapshots: context.snapshots.clone(),
+            networks: context.networks.clone(),
+            registry: Arc::clone(&context.registry),
+            networking: Arc::clone(networking),
+            mounter: Arc::clone(mounter),
+            execs: Arc::clone(execs),
+            teardown: Arc::clone(teardown),
+            lifecycle: Arc::clone(lifecycle),
+        })
+    }
+
     /// Brings the records in step with what the keeper holds. While the engine runs (not `opening`), starts and
     /// removals go on beside this, so what the keeper said before they ended is asked again.
-    pub(crate) async fn reconcile(
-        self: &Arc<Self>,
-        held: Vec<ContainerStatus>,
-        lost: Lost,
-        opening: bool,
-    ) -> Swept {
+    async fn reconcile(&self, held: Vec<ContainerStatus>, lost: Lost, opening: bool) -> Swept {
         let mut held: BTreeMap<String, ContainerStatus> =
             held.into_iter().map(|status| (status.id.clone(), status)).collect();
         let mut swept = Swept::default();
-        let entries: Vec<Arc<Entry>> = self.entries().values().cloned().collect();
+        let entries = self.registry.all();
         for entry in entries {
             let status = held.remove(&entry.id);
             let mut status = opening.then_some(status);
@@ -94,17 +139,17 @@ impl Inner {
                 match self.recover(&entry, status.take(), lost).await {
                     Ok(()) => break,
                     Err(error) => {
-                        tracing::warn!(container = entry.id, %error, tries_left, "a container is not recovered");
+                        tracing::warn!(container = entry.id, %error, tries_left, "cannot recover a container");
                         tokio::time::sleep(BETWEEN_TRIES).await;
                     }
                 }
             }
         }
-        for id in held.into_keys().filter(|id| !self.entries().contains_key(id)) {
+        for id in held.into_keys().filter(|id| !self.registry.entries().contains_key(id)) {
             match self.end_stranger(id.clone()).await {
                 Ok(()) => swept.add("container", &id),
                 Err(error) => {
-                    tracing::warn!(container = id, %error, "an unknown container in the keeper stays");
+                    tracing::warn!(container = id, %error, "cannot remove an orphan container from the keeper");
                 }
             }
         }
@@ -112,30 +157,30 @@ impl Inner {
     }
 
     async fn recover(
-        self: &Arc<Self>,
+        &self,
         entry: &Arc<Entry>,
         status: Option<Option<ContainerStatus>>,
         lost: Lost,
     ) -> Result<(), EngineError> {
         let _work = entry.work.lock().await;
-        if entry.live().removed {
+        if entry.live().record.life.removed {
             return Ok(());
         }
         let status = match status {
             None => self.held(&entry.id).await?,
             Some(known) => known,
         };
-        let phase = entry.live().record.phase;
+        let phase = entry.live().record.life.phase;
         match (phase, status) {
             (Phase::Making | Phase::Removing, _) => {
                 self.end_stranger(entry.id.clone()).await?;
-                self.erase(entry).await
+                self.teardown.erase(entry, false).await
             }
             (_, Some(ContainerStatus { state: Held::Running, pid, .. })) => self.adopt(entry, pid).await,
             (_, Some(ContainerStatus { state: Held::Exited, exit: Some(exit), .. })) => {
-                self.ended_locked(entry, exit).await;
+                self.lifecycle.ended(entry, exit).await;
                 // Also when its end was known already.
-                self.tear_down(entry).await;
+                self.teardown.tear_down(entry, false).await;
                 Ok(())
             }
             (_, Some(_)) => {
@@ -154,30 +199,21 @@ impl Inner {
         Ok(all.into_iter().find(|status| status.id == id))
     }
 
-    async fn adopt(self: &Arc<Self>, entry: &Arc<Entry>, pid: i32) -> Result<(), EngineError> {
+    async fn adopt(&self, entry: &Arc<Entry>, pid: i32) -> Result<(), EngineError> {
         let own_network = entry.live().record.config.isolation.namespaces.network == NetworkMode::Bridge;
         if own_network {
             // Also finishes what an agent that died had begun to connect or disconnect.
-            self.plug(entry).await?;
+            self.networking.plug(entry).await?;
         }
         let cgroup = entry.live().record.cgroup(&self.config);
         let paused = blocking(move || Ok(Cgroup::open(&cgroup)?.is_frozen())).await?;
-        let record = entry.change(|live| {
-            live.record.phase = Phase::Started;
-            live.record.started_at_ms.get_or_insert_with(now_ms);
-            live.record.exit = None;
-            live.record.restarts.due_at_ms = None;
-            live.pid = Some(pid);
-            live.paused = paused;
-        });
-        self.watch_health(entry, true);
-        self.put(&record, Durability::Volatile).await
+        self.lifecycle.handle(entry, Event::Adopted { pid, paused }).await
     }
 
     /// The keeper does not know it: it has ended, or lost its keeper, or never
     /// ran. The keeper's files in its state directory say which, since records
     /// are written lazily.
-    async fn recover_unheld(self: &Arc<Self>, entry: &Arc<Entry>, lost: Lost) -> Result<(), EngineError> {
+    async fn recover_unheld(&self, entry: &Arc<Entry>, lost: Lost) -> Result<(), EngineError> {
         // Whatever lives in there has nobody who would log or reap it.
         let cgroup = entry.live().record.cgroup(&self.config);
         blocking(move || end_cgroup(&cgroup)).await?;
@@ -185,7 +221,7 @@ impl Inner {
         let last = blocking(move || Ok(LastRun::read(&dir))).await?;
         let (phase, known, auto_remove) = {
             let live = entry.live();
-            (live.record.phase, live.record.exit.clone(), live.record.config.auto_remove)
+            (live.record.life.phase, live.record.life.exit.clone(), live.record.config.auto_remove)
         };
         let exit = match last {
             LastRun::Ended(ref exit) if known.as_ref() == Some(exit) && phase == Phase::Exited => None,
@@ -195,24 +231,21 @@ impl Inner {
         };
         if auto_remove && (phase == Phase::Exited || !self.is_whole(entry).await?) {
             // It was removing itself.
-            return self.erase(entry).await;
+            return self.teardown.erase(entry, false).await;
         }
         let Some(exit) = exit else {
             if entry.live().addresses().next().is_some() || self.networks.is_joined(&entry.id) {
-                self.tear_down(entry).await;
+                self.teardown.tear_down(entry, false).await;
             }
             return Ok(());
         };
         if !matches!(last, LastRun::Ended(_)) {
-            entry.change(|live| {
-                live.record.error = Some(lost.reason().to_owned());
-                live.record.taken_down = lost == Lost::Host;
-            });
+            self.registry.note(entry, Event::Lost { reason: lost.reason(), with_host: lost == Lost::Host });
             let (dir, exit) = (self.config.container_dir(&entry.id), exit.clone());
             blocking(move || exit.settle(&dir).map_err(|error| EngineError::file("write", dir, error)))
                 .await?;
         }
-        self.ended_locked(entry, exit).await;
+        self.lifecycle.ended(entry, exit).await;
         Ok(())
     }
 
@@ -242,8 +275,8 @@ impl Inner {
     }
 
     /// Removes what is on the host under names of ours and in no record.
-    pub(crate) async fn sweep(&self, swept: &mut Swept) -> Result<(), EngineError> {
-        let known: BTreeSet<String> = self.entries().keys().cloned().collect();
+    async fn sweep(&self, swept: &mut Swept) -> Result<(), EngineError> {
+        let known: BTreeSet<String> = self.registry.entries().keys().cloned().collect();
         // An address: from before it runs until after. A process, or work that is under way: also without an address.
         let is_running = |entry: &&Arc<Entry>| {
             entry.live().addresses().next().is_some()
@@ -251,11 +284,11 @@ impl Inner {
                 || entry.work.try_lock().is_err()
         };
         let running: BTreeSet<String> =
-            self.entries().values().filter(is_running).map(|entry| entry.id.clone()).collect();
+            self.registry.entries().values().filter(is_running).map(|entry| entry.id.clone()).collect();
         // All lists before the first removal: one that cannot be read sweeps nothing.
         let (cgroups, snapshots) = (self.cgroups().await?, self.snapshots.list().await?);
         let states = names(&self.config.containers_dir())?;
-        self.unmount_volumes().await?;
+        self.mounter.unmount_volumes().await?;
         for name in cgroups {
             if !running.contains(&name) {
                 let path = self.config.cgroup(&name);

@@ -37,8 +37,8 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use crate::events::{Events, Subject};
 use crate::records::{Durability, Records, Table};
+use agent_base::events::{Events, Subject};
 
 mod copy;
 mod directory;
@@ -241,7 +241,7 @@ impl Volumes {
             if made.is_err()
                 && let Err(left) = self.erase(&config.name, &entry, Durability::Volatile).await
             {
-                tracing::warn!(volume = config.name, %left, "cannot undo a failed volume; the next start will");
+                tracing::warn!(volume = config.name, %left, "cannot clean up after a failed volume create; the agent retries when it restarts");
             }
             if made.is_ok() {
                 self.tell("create", &config.name);
@@ -262,7 +262,7 @@ impl Volumes {
             labels: config.labels.clone(),
             options: config.options.clone(),
             anonymous: config.anonymous,
-            created_at_ms: crate::container::create::now_ms(),
+            created_at_ms: agent_base::now_ms(),
             filled: false,
             project: size.map(|_| self.free_project()),
         };

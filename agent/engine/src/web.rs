@@ -36,14 +36,14 @@ pub async fn download(address: &str) -> Result<Download, EngineError> {
     let failed = |why: String| EngineError::invalid("address", format!("{address}: {why}"));
     let url = Url::parse(address).map_err(|fault| failed(fault.to_string()))?;
     if !matches!(url.scheme(), "http" | "https") {
-        return Err(failed("only http:// and https:// are taken".to_owned()));
+        return Err(failed("only http:// and https:// are supported".to_owned()));
     }
     let response =
         client(url.scheme() == "http").and_then(|client| client.get(url).build().map(|get| (client, get)));
     let (client, get) = response.map_err(|fault| failed(innermost(&fault)))?;
     let response = client.execute(get).await.map_err(|fault| failed(innermost(&fault)))?;
     if !response.status().is_success() {
-        return Err(failed(format!("the server says {}", response.status())));
+        return Err(failed(format!("the server answered {}", response.status())));
     }
     let header = |name: HeaderName| response.headers().get(name)?.to_str().ok().map(str::to_owned);
     let said = header(CONTENT_DISPOSITION).and_then(|value| named(&value));
@@ -80,7 +80,7 @@ async fn pass_on(mut response: Response, pieces: mpsc::Sender<Option<Bytes>>) {
             Ok(Some(piece)) => Some(piece),
             Ok(None) => return,
             Err(error) => {
-                tracing::warn!(%error, "a download broke off");
+                tracing::warn!(%error, "a download was interrupted");
                 None
             }
         };

@@ -22,7 +22,7 @@ pub fn spec(given: v1::NetworkSpec) -> Result<NetworkSpec, Invalid> {
             "macvlan" => Driver::Macvlan,
             "overlay" => Driver::Overlay,
             other => {
-                let rule = format!("there is no driver {other:?}; there are bridge, macvlan and overlay");
+                let rule = format!("unknown driver {other:?}; use bridge, macvlan or overlay");
                 return invalid("driver", rule);
             }
         },
@@ -72,7 +72,7 @@ fn optional<A: FromStr>(field: &'static str, text: &str) -> Result<Option<A>, In
 }
 
 fn address<A: FromStr>(field: &'static str, text: &str) -> Result<A, Invalid> {
-    text.parse().or_else(|_| invalid(field, format!("{text:?} is not what belongs there")))
+    text.parse().or_else(|_| invalid(field, format!("{text:?} is not valid")))
 }
 
 /// Six bytes in hexadecimal digits, with colons or hyphens between them.

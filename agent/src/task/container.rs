@@ -138,7 +138,7 @@ fn endpoints(addresses: &[NetworkAddress]) -> Vec<EndpointSpec> {
         match address.parse() {
             Ok(IpAddr::V4(address)) => endpoints[at].ipv4 = Some(address),
             Ok(IpAddr::V6(address)) => endpoints[at].ipv6 = Some(address),
-            Err(_) => warn!(address, "the controller gave a task what is no address"),
+            Err(_) => warn!(address, "the controller gave a task an invalid IP address"),
         }
     }
     endpoints

@@ -6,10 +6,10 @@ use proto::v1;
 use super::access;
 use super::image::{self, Lookup};
 use crate::caller::Caller;
+use crate::clock::clock;
+use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::leader::clock;
-use crate::server::Context;
 use crate::telemetry::current_traceparent;
 
 pub(super) async fn create(

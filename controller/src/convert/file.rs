@@ -13,7 +13,7 @@ pub(crate) fn file_kind(field: &str, kind: i32) -> Result<FileKind, SpecError> {
     match v1::FileKind::try_from(kind) {
         Ok(v1::FileKind::Secret) => Ok(FileKind::Secret),
         Ok(v1::FileKind::Config) => Ok(FileKind::Config),
-        Err(_) => Err(broken(field, format!("{kind} is no kind this version knows"))),
+        Err(_) => Err(broken(field, format!("{kind} is not a kind that this version supports"))),
     }
 }
 

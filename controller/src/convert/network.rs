@@ -37,7 +37,7 @@ pub(crate) fn network_spec(spec: v1::NetworkSpec) -> Result<NetworkSpec, SpecErr
 fn mtu(options: &BTreeMap<&String, &String>) -> Result<u32, SpecError> {
     let given = options.iter().find(|(name, _)| MTU.contains(&name.as_str()));
     given.map_or(Ok(0), |(name, value)| {
-        let wrong = |_| broken(format!("spec.options.{name}"), format!("{value:?} is no number of bytes"));
+        let wrong = |_| broken(format!("spec.options.{name}"), format!("{value:?} is not a number of bytes"));
         value.parse().map_err(wrong)
     })
 }
@@ -56,7 +56,7 @@ fn pool(index: usize, pool: v1::AddressPool) -> Result<AddressPool, SpecError> {
         parsed.range = Some(range("range", &pool.range)?);
     }
     for (name, address) in pool.reserved {
-        let wrong = |_| broken(field("reserved"), format!("{address:?} is no IP address"));
+        let wrong = |_| broken(field("reserved"), format!("{address:?} is not an IP address"));
         let address = address.parse().map_err(wrong)?;
         parsed.reserved.insert(name, address);
     }

@@ -42,7 +42,7 @@ pub(super) fn observed(field: &str, number: i32) -> Result<TaskState, SpecError>
             | v1::TaskState::Remove
             | v1::TaskState::Orphaned,
         )
-        | Err(_) => return Err(broken(field, format!("{number} is no state an agent may report"))),
+        | Err(_) => return Err(broken(field, format!("{number} is not a state that an agent may report"))),
     })
 }
 

@@ -12,7 +12,7 @@ const FIRST: &str = "correct-horse-battery-staple";
 const SECOND: &str = "tr0ub4dor-and-three";
 
 /// Says who may read its secret, how it begins, and whether it can be changed; never what it is.
-const TASK: &str = "ls -ln /run/secrets/key | cut -c1-10,11-40; cut -c1-4 /run/secrets/key; cat /etc/app.conf; \
+const TASK: &str = "ls -ln /run/secrets/key | cut -c1-10,11-40; cut -c1-4 /run/secrets/key; cat /etc/app.conf; /greet; \
      echo x 2>/dev/null >>/run/secrets/key && echo written || echo kept; exec sleep 1000";
 
 /// What the newest task of the service has said.
@@ -59,7 +59,11 @@ fn a_secret_is_in_the_memory_of_its_tasks_and_nowhere_else_and_a_new_version_rol
     let image = format!("{registry_address}/app:1");
     let secret = "source=key,uid=7,gid=8,mode=0440";
     let create = ["service", "create", "--name", "app", "--stop-grace-period", "1", "--secret", secret];
-    controller.ctl(&[&create[..], &["--config", "source=conf,target=/etc/app.conf", &image]].concat());
+    keep(&["config", "create", "greet", "-"], "#!/bin/sh\necho a config can be run\n");
+    let configs =
+        ["--config", "source=conf,target=/etc/app.conf", "--config", "source=greet,target=/greet,mode=0555"];
+    controller.ctl(&[&create[..], &configs, &[&image]].concat());
+    said(&controller, "a config can be run");
     said(&controller, "-r--r-----");
     said(&controller, "corr");
     said(&controller, "kept");

@@ -150,7 +150,7 @@ fn what_cannot_be_had_is_refused(bench: &Bench<'_>, root: &Path) {
     }
     assert!(bench.refused(&["--gpus", "none"]).contains("--gpus"));
     let volume = format!("{}:/usr/lib/vendor", root.join("vendor").display());
-    assert!(bench.refused(&["--device", "example.com/gpu=0", "-v", &volume]).contains("asked for too"));
+    assert!(bench.refused(&["--device", "example.com/gpu=0", "-v", &volume]).contains("and another mount"));
     assert_eq!(bench.solo.ctl(&["ps", "-aq", "--filter", "status=created"]), "", "nothing was made");
 }
 
@@ -174,7 +174,7 @@ fn a_specification_is_read_at_each_start(bench: &Bench<'_>, specifications: &Pat
     assert_eq!(bench.solo.ctl(&["container", "start", "-a", "later"]), "one\n");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).expect("changed");
     let (code, said) = bench.solo.refused(&["container", "start", "-a", "later"]);
-    assert!(code != 0 && said.contains("others than root"), "{said}");
+    assert!(code != 0 && said.contains("other than root"), "{said}");
     fs::set_permissions(&file, fs::Permissions::from_mode(0o644)).expect("changed");
     fs::write(&file, text).expect("a file");
 }

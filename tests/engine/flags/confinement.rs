@@ -69,7 +69,7 @@ fn system_calls(bench: &Bench<'_>) {
     let out = bench.sh(&["--security-opt", &option, "--cap-add", "SYS_ADMIN"], script);
     assert!(!out.contains("Linux\n"), "{out}");
     std::fs::write(&profile, "{").expect("a file");
-    assert!(bench.refused(&["--security-opt", &option]).contains("no JSON"));
+    assert!(bench.refused(&["--security-opt", &option]).contains("not valid JSON"));
 }
 
 fn privileged(bench: &Bench<'_>) {

@@ -98,7 +98,7 @@ fn what_may_not_be_joined(bench: &Bench<'_>) {
         (&["--pid", "container:nobody"], "nobody"),
         (&["--pid", "container:"], "container:"),
         (&["--uts", "container:web"], "cannot be joined"),
-        (&["--pid", "container:closed", "--ipc", "container:web"], "different users"),
+        (&["--pid", "container:closed", "--ipc", "container:web"], "different user namespaces"),
     ] {
         let said = bench.refused(options);
         assert!(said.contains(words), "{options:?}: {said}");

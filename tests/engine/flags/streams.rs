@@ -62,7 +62,7 @@ fn what_cannot_be_meant_is_refused(bench: &Bench<'_>) {
     assert!(bench.refused(&["--use-api-socket"]).contains("the whole host"));
     bench.start(&["--name", "weighed"]);
     let (_, said) = bench.solo.refused(&["container", "update", "--kernel-memory", "1g", "weighed"]);
-    assert!(said.contains("gave it up"), "{said}");
+    assert!(said.contains("deprecated"), "{said}");
 }
 
 fn exit_codes(bench: &Bench<'_>) {

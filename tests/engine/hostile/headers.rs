@@ -1,5 +1,5 @@
 //! What entries say of themselves: attributes, owners, devices, sizes, numbers, extensions. What two programs would read
-//! differently is refused; `agent/engine/src/image/unpack/differential.rs` finds such archives by comparing programs.
+//! differently is refused; `agent/image/src/unpack/differential.rs` finds such archives by comparing programs.
 
 use super::tar::{Entry, archive, file, folder, link, long, pax, records};
 use super::{Case, holds, refused};
@@ -226,7 +226,11 @@ fn extensions() -> Vec<Case> {
             &next(&[pax(&[("path", b"b"), ("path", b"c")])]),
             "stands twice",
         ),
-        refused("two PAX headers", &next(&[pax(&[("path", b"b")]), pax(&[("mtime", b"1")])]), "stands twice"),
+        refused(
+            "two PAX headers",
+            &next(&[pax(&[("path", b"b")]), pax(&[("mtime", b"1")])]),
+            "stands twice",
+        ),
         refused("two long names", &next(&[long(b'L', "b"), long(b'L', "c")]), "stands twice"),
         refused(
             "names of PAX and GNU that differ",

@@ -123,7 +123,11 @@ fn hard_links() -> Vec<Case> {
         refused("a hard link to the root", &to("./"), NO_FILE),
         refused("a hard link to itself", &to("./new"), "hard link to itself"),
         refused("a hard link without a target", &to(""), "link to nothing"),
-        refused("a symbolic link without a target", &archive(&[link(b'2', "a", "")]), "link to nothing"),
+        refused(
+            "a symbolic link without a target",
+            &archive(&[link(b'2', "a", "")]),
+            "link to nothing",
+        ),
         refused("a hard link to a whiteout", &archive(&[file(".wh.a", ""), link(b'1', "b", "a")]), NO_FILE),
         holds(
             "a hard link to a symbolic link",

@@ -27,7 +27,7 @@ pub(super) async fn between(build: &Build, lower: Vec<Layer>, mut upper: Vec<Lay
                 None => writer.whiteout(path)?,
             }
         }
-        writer.finish()
+        Ok(writer.finish()?)
     });
     Ok(vec![Layer::new(written.await?, now_ms())])
 }

@@ -52,7 +52,7 @@ pub(super) async fn apply(
             writer.rewrite(rewrite);
             item.write(&mut writer, &path, owner)?;
         }
-        writer.finish()
+        Ok(writer.finish()?)
     });
     Ok(written.await?)
 }

@@ -46,7 +46,7 @@ impl Asked {
             };
             if let Some(path) = paths.iter().find(|path| !is_usual(path)) {
                 return Err(ApiError::BadRequest(format!(
-                    "{name}: {path} cannot be added to what is hidden"
+                    "{name}: {path} cannot be added to the masked paths"
                 )));
             }
         }

@@ -100,9 +100,9 @@ pub(super) fn of(
     if let Some(shared) = shared {
         let others = config.endpoints_config.keys().find(|name| *name != mode);
         return match others {
-            Some(name) => {
-                Err(ApiError::BadRequest(format!("network mode {mode} goes with no network {name}")))
-            }
+            Some(name) => Err(ApiError::BadRequest(format!(
+                "network mode {mode} cannot be combined with network {name}"
+            ))),
             None => Ok((shared, Vec::new())),
         };
     }

@@ -33,9 +33,10 @@ pub(super) fn fill(
             let wrong = |what: &str| ApiError::BadRequest(format!("port {text}: {what} of the host"));
             let address = match host_ip.as_str() {
                 "" => None,
-                ip => Some(ip.parse().map_err(|_| wrong(&format!("{ip:?} is no address")))?),
+                ip => Some(ip.parse().map_err(|_| wrong(&format!("{ip:?} is not an IP address")))?),
             };
-            let number = |text: &str| text.parse().map_err(|_| wrong(&format!("{host_port:?} is no port")));
+            let number =
+                |text: &str| text.parse().map_err(|_| wrong(&format!("{host_port:?} is not a port")));
             let (published, among) = match host_port.split_once('-') {
                 None if host_port.is_empty() => (0, None),
                 None => (number(&host_port)?, None),

@@ -89,7 +89,8 @@ impl Request {
             "" | "nvidia" => "nvidia.com/gpu",
             "amd" => "amd.com/gpu",
             other => {
-                let text = format!("could not select device driver {other:?}; there are nvidia, amd and cdi");
+                let text =
+                    format!("could not select device driver {other:?}; supported are nvidia, amd and cdi");
                 return Err(ApiError::BadRequest(text));
             }
         };

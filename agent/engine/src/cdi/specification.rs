@@ -132,7 +132,7 @@ impl Specification {
     /// What is wrong with it.
     pub(super) fn parse(text: &str) -> Result<Specification, String> {
         let file = serde_json::from_str(text);
-        Self::checked(file.map_err(|error| format!("it is no CDI specification: {error}"))?)
+        Self::checked(file.map_err(|error| format!("not a valid CDI specification: {error}"))?)
     }
 
     /// Reads YAML.
@@ -141,27 +141,28 @@ impl Specification {
     /// What is wrong with it.
     pub(super) fn parse_yaml(text: &str) -> Result<Specification, String> {
         let file = serde_norway::from_str(text);
-        Self::checked(file.map_err(|error| format!("it is no CDI specification: {error}"))?)
+        Self::checked(file.map_err(|error| format!("not a valid CDI specification: {error}"))?)
     }
 
     fn checked(file: File) -> Result<Specification, String> {
         if !VERSIONS.contains(&file.cdi_version.as_str()) {
             return Err(format!(
-                "its version {:?} is not known; {} is",
+                "unsupported version {:?}; supported: {}",
                 file.cdi_version,
                 VERSIONS[VERSIONS.len() - 1]
             ));
         }
-        let kind = file.kind.parse().map_err(|_| format!("{:?} is no kind, VENDOR/CLASS", file.kind))?;
+        let kind =
+            file.kind.parse().map_err(|_| format!("{:?} is not a valid kind (VENDOR/CLASS)", file.kind))?;
         file.container_edits.check()?;
         let mut devices = BTreeMap::new();
         for device in file.devices {
             if !is_device(&device.name) {
-                return Err(format!("{:?} is no name of a device", device.name));
+                return Err(format!("{:?} is not a valid device name", device.name));
             }
             device.container_edits.check().map_err(|wrong| format!("device {}: {wrong}", device.name))?;
             if devices.insert(device.name.clone(), device.container_edits).is_some() {
-                return Err(format!("the device {} is in it twice", device.name));
+                return Err(format!("device {} is defined twice", device.name));
             }
         }
         Ok(Specification { kind, devices, common: file.container_edits })
@@ -183,10 +184,10 @@ impl Edits {
             return Err(format!("the hook {} at {}, and hooks only run at {HOOK}", hook.path, hook.name));
         }
         if more.intel_rdt.is_some() {
-            return Err("a share of the processor's cache (intelRdt), which is not given".to_owned());
+            return Err("a share of the processor's cache (intelRdt), which is not supported".to_owned());
         }
         if !more.net_devices.is_empty() {
-            return Err("network devices of the host (netDevices), which are not moved".to_owned());
+            return Err("network devices of the host (netDevices), which are not supported".to_owned());
         }
         self.env.extend(more.env.iter().cloned());
         self.device_nodes.extend(more.device_nodes.iter().cloned());
@@ -215,10 +216,7 @@ impl Edits {
         let is_path = |path: &str| path.starts_with('/') && !path.contains('\0');
         for hook in &self.hooks {
             if !is_path(&hook.path) || hook.args.iter().any(|word| word.contains('\0')) {
-                return Err(format!(
-                    "the hook {:?} has no absolute path, or an argument that is none",
-                    hook.path
-                ));
+                return Err(format!("the hook {:?} needs an absolute path and valid arguments", hook.path));
             }
             if hook.timeout.is_some_and(|seconds| seconds <= 0) {
                 return Err(format!("the hook {} has a timeout that is not above zero", hook.path));
@@ -227,10 +225,13 @@ impl Edits {
         for node in &self.device_nodes {
             let host_is_path = node.host_path.is_empty() || is_path(&node.host_path);
             if !is_path(&node.path) || !host_is_path {
-                return Err(format!("{:?} is no absolute path of a device", node.path));
+                return Err(format!("{:?} is not an absolute device path", node.path));
             }
             if !matches!(node.kind.as_str(), "" | "b" | "c" | "u") {
-                return Err(format!("{} is of the type {:?}, which is no device", node.path, node.kind));
+                return Err(format!(
+                    "{} is of the type {:?}, which is not a device type",
+                    node.path, node.kind
+                ));
             }
             if node.kind.is_empty() && (node.major.is_some() || node.minor.is_some()) {
                 return Err(format!("{} has a number and no type", node.path));
@@ -238,21 +239,18 @@ impl Edits {
             let letters = node.permissions.as_str();
             if letters.len() > 3 || !letters.chars().all(|letter| "rwm".contains(letter)) {
                 return Err(format!(
-                    "{} has the permissions {letters:?}, which are not of r, w and m",
+                    "{} has the permissions {letters:?}, but only r, w and m are allowed",
                     node.path
                 ));
             }
         }
         for mount in &self.mounts {
             if !is_path(&mount.host_path) || !is_path(&mount.container_path) {
-                return Err(format!(
-                    "{:?} is not mounted from and to an absolute path",
-                    mount.container_path
-                ));
+                return Err(format!("{:?} needs an absolute source and destination", mount.container_path));
             }
             if !matches!(mount.kind.as_str(), "" | "bind" | "none") {
                 return Err(format!(
-                    "{} is of the type {:?}, and only binds are known",
+                    "{} is of the type {:?}, but only bind mounts are supported",
                     mount.container_path, mount.kind
                 ));
             }

@@ -11,11 +11,11 @@ use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
 
 use super::ContainerEventKind;
-use super::lifecycle::SIGKILL;
+use super::exec::Execs;
+use super::life::SIGKILL;
 use super::record::{Entry, short};
 use crate::EngineError;
 use crate::attestor::Attestor;
-use crate::engine::Inner;
 
 /// A process that is to be sent into a container.
 pub(crate) struct Further {
@@ -38,7 +38,7 @@ impl From<ClientError> for Failed {
     }
 }
 
-impl Inner {
+impl Execs {
     /// Runs it; answers its process id.
     pub(crate) async fn admit(&self, entry: &Arc<Entry>, further: Further) -> Result<i32, EngineError> {
         let (attestor, of) = (Arc::clone(&self.attestor), Arc::clone(entry));
@@ -50,9 +50,9 @@ impl Inner {
             Err(Failed::Keeper(error)) => Err(exec_failed(entry, &error)),
             Err(Failed::Attestation(error)) if error.has_ended() => Err(not_running(entry)),
             Err(Failed::Attestation(error)) => {
-                tracing::error!(container = entry.id, exec, %error, "a process was stopped before its program ran");
+                tracing::error!(container = entry.id, exec, %error, "an exec failed the isolation check and was killed");
                 let kind = ContainerEventKind::AttestFailed { exec: Some(exec), reason: error.to_string() };
-                self.tell(entry, kind);
+                self.announcer.tell(entry, kind);
                 let reason = format!("{error}; its program was not run, please report this as a bug");
                 Err(EngineError::Exec { id: short(&entry.id), reason, exit_code: 125 })
             }
@@ -72,12 +72,12 @@ fn send_in(
         // It runs already, and may by now be what no specification said.
         tracing::warn!(
             keeper = client.pid(),
-            "this keeper is older than the agent and cannot hold a process: it was not compared"
+            "the keeper is older than the agent, so this exec's isolation was not verified"
         );
         return Ok(pid);
     }
     // Not before: the container may have been restarted since it was asked for.
-    let first = entry.live().pid.unwrap_or_default();
+    let first = entry.live().record.life.pid.unwrap_or_default();
     if let Err(error) = attestor.check_exec((container, spec), (pid, first), client.pid()) {
         // It would end with this connection as well.
         let _ = client.kill(&spec.id, SIGKILL);
@@ -88,7 +88,7 @@ fn send_in(
 }
 
 fn not_running(entry: &Entry) -> EngineError {
-    let needs = "a process can only be run in a running one";
+    let needs = "exec needs a running container";
     EngineError::State { id: short(&entry.id), state: entry.state(), needs }
 }
 

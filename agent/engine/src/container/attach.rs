@@ -5,16 +5,19 @@ use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{self, Poll};
 
 use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::record::{Entry, Phase};
+use super::event::Announcer;
+use super::life::Phase;
+use super::record::Entry;
 use super::{ContainerEventKind, ContainerState, WindowSize};
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::context::Context;
+use crate::keeper::Keeper;
 
 /// So many may wait for one container's start.
 const MAX_PENDING: usize = 16;
@@ -63,7 +66,18 @@ impl Drop for Attachment {
     }
 }
 
-impl Inner {
+/// Attaches callers to containers' input and output.
+#[derive(Debug)]
+pub(crate) struct Streams {
+    keeper: Arc<Keeper>,
+    announcer: Arc<Announcer>,
+}
+
+impl Streams {
+    pub(crate) fn new(context: &Context, announcer: &Arc<Announcer>) -> Arc<Self> {
+        Arc::new(Self { keeper: Arc::clone(&context.keeper), announcer: Arc::clone(announcer) })
+    }
+
     pub(crate) async fn attach(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
@@ -76,13 +90,14 @@ impl Inner {
         let attachment = Attachment::of(ours, entry.live().record.config.terminal)?;
         match entry.state() {
             ContainerState::Exited | ContainerState::Restarting if !next_start => {
-                return Err(self.wrong_state(entry, "there is nothing to attach to"));
+                return Err(entry.wrong_state("there is nothing to attach to"));
             }
             ContainerState::Created | ContainerState::Exited | ContainerState::Restarting => {
                 let mut live = entry.live();
                 if live.pending.len() >= MAX_PENDING {
                     drop(live);
-                    return Err(self.wrong_state(entry, "too many wait for its start already"));
+                    return Err(entry
+                        .wrong_state("too many clients are already attached and waiting for it to start"));
                 }
                 live.pending.push(theirs);
             }
@@ -92,11 +107,11 @@ impl Inner {
                 self.keeper.run(None, attach).await?.map_err(|error| self.refused(entry, error))?;
             }
         }
-        self.tell(entry, ContainerEventKind::Attached);
+        self.announcer.tell(entry, ContainerEventKind::Attached);
         let (this, left) = (Arc::downgrade(self), Arc::clone(entry));
         Ok(attachment.when_left(move || {
             if let Some(this) = this.upgrade().filter(|_| left.state().is_alive()) {
-                this.tell(&left, ContainerEventKind::Detached);
+                this.announcer.tell(&left, ContainerEventKind::Detached);
             }
         }))
     }
@@ -104,29 +119,29 @@ impl Inner {
     pub(crate) async fn resize(&self, entry: &Arc<Entry>, size: WindowSize) -> Result<(), EngineError> {
         let _work = entry.work.lock().await;
         if !entry.live().record.config.terminal {
-            return Err(self.wrong_state(entry, "it has no terminal"));
+            return Err(entry.wrong_state("it has no terminal"));
         }
-        let phase = entry.live().record.phase;
+        let phase = entry.live().record.life.phase;
         match phase {
             Phase::Started => {}
             Phase::Created => {
                 entry.live().record.config.window = Some(size);
                 return Ok(());
             }
-            _ => return Err(self.wrong_state(entry, "its terminal is gone")),
+            _ => return Err(entry.wrong_state("its terminal is gone")),
         }
         let id = entry.id.clone();
         let resize = move |client: &mut Client| client.resize(&id, size);
         self.keeper.run(None, resize).await?.map_err(|error| self.refused(entry, error))?;
         let WindowSize { rows, columns } = size;
-        self.tell(entry, ContainerEventKind::Resized { rows, columns });
+        self.announcer.tell(entry, ContainerEventKind::Resized { rows, columns });
         Ok(())
     }
 
     fn refused(&self, entry: &Entry, error: ClientError) -> EngineError {
         match error {
             ClientError::Refused { kind: ErrorKind::State | ErrorKind::NotFound, .. } => {
-                self.wrong_state(entry, "it has just exited")
+                entry.wrong_state("it has just exited")
             }
             error => EngineError::Keeper(error.to_string()),
         }
@@ -136,7 +151,7 @@ impl Inner {
 impl AsyncRead for Attachment {
     fn poll_read(
         mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
+        cx: &mut task::Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
         let (before, room) = (buf.filled().len(), buf.remaining());
@@ -158,17 +173,17 @@ impl AsyncRead for Attachment {
 impl AsyncWrite for Attachment {
     fn poll_write(
         mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
+        cx: &mut task::Context<'_>,
         buf: &[u8],
     ) -> Poll<std::io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(cx)
     }
 }

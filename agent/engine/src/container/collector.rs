@@ -133,7 +133,8 @@ impl Collector {
                 form: Form::Fluentd { precise: given("fluentd-sub-second-precision") == Some("true") },
             },
             Self::Gelf => {
-                let wanted = || ("gelf-address", "say where to, for example udp://logs:12201".to_owned());
+                let wanted =
+                    || ("gelf-address", "an address is required, for example udp://logs:12201".to_owned());
                 let address = address("gelf-address", 12201)?.ok_or_else(wanted)?;
                 let is_known = matches!(address, Address::Tcp(_) | Address::Udp(_));
                 if !is_known {
@@ -145,9 +146,8 @@ impl Collector {
                 let compression = match (&address, given("gelf-compression-type")) {
                     // The end of a message is a zero byte there, which a compressed one may have anywhere.
                     (Address::Tcp(_), _) => gelf::Compression::None,
-                    (_, kind) => gelf::Compression::named(kind.unwrap_or("gzip")).ok_or_else(|| {
-                        ("gelf-compression-type", "there are gzip, zlib and none".to_owned())
-                    })?,
+                    (_, kind) => gelf::Compression::named(kind.unwrap_or("gzip"))
+                        .ok_or_else(|| ("gelf-compression-type", "must be gzip, zlib or none".to_owned()))?,
                 };
                 Plan::Socket { address, form: Form::Gelf(compression) }
             }

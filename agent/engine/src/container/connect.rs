@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use super::files;
 use super::isolation::NetworkMode;
+use super::plug::Networking;
 use super::record::Entry;
 use crate::EngineError;
-use crate::engine::Inner;
 use crate::network::NetworkError;
 use crate::network::spec::EndpointSpec;
 use crate::records::Durability;
 
-impl Inner {
+impl Networking {
     pub(crate) async fn connect(
         &self,
         entry: &Arc<Entry>,
@@ -20,7 +20,7 @@ impl Inner {
     ) -> Result<(), EngineError> {
         let network = self.networks.find(&endpoint.network)?;
         if network.spec().pools.is_empty() {
-            let rule = format!("a container is on {} from its making or never", network.name());
+            let rule = format!("network {} can only be chosen when a container is created", network.name());
             return Err(EngineError::invalid("network", rule));
         }
         self.networks.check(&network, &endpoint)?;
@@ -65,14 +65,17 @@ impl Inner {
     /// The networks of a container by their ids, if they may change.
     fn changeable(&self, entry: &Entry) -> Result<Vec<EndpointSpec>, EngineError> {
         let record = entry.live().record.clone();
-        if entry.live().removed {
+        if entry.live().record.life.removed {
             return Err(EngineError::NoSuchContainer(entry.id.clone()));
         }
         if record.config.task.is_some() {
-            return Err(EngineError::invalid("network", "a task's networks are those of its service"));
+            return Err(EngineError::invalid(
+                "network",
+                "a task's networks are set by its service; use `ctl service update`",
+            ));
         }
         if record.config.isolation.namespaces.network != NetworkMode::Bridge {
-            let rule = "the container has the network of the host, of another container or none, and can be on no others";
+            let rule = "a container with --network host, none or container:NAME cannot be connected to other networks";
             return Err(EngineError::invalid("network", rule));
         }
         let mut networks = record.networks();
@@ -96,8 +99,8 @@ impl Inner {
         let has_ports = !entry.live().record.config.ports.is_empty();
         if has_ports && entry.state().is_alive() {
             // They lead to another address now.
-            for refused in self.publish().await? {
-                tracing::warn!(container = entry.id, error = %refused, "a port is not published any more");
+            for refused in self.ports.publish().await? {
+                tracing::warn!(container = entry.id, error = %refused, "cannot publish a port after a change of networks");
             }
         }
         result
@@ -105,7 +108,7 @@ impl Inner {
 
     async fn set_networks(&self, entry: &Entry, networks: Vec<EndpointSpec>) -> Result<(), EngineError> {
         let record = entry.change(|live| live.record.config.networks = networks);
-        self.put(&record, Durability::Synced).await?;
+        self.registry.put(&record, Durability::Synced).await?;
         match entry.state().is_alive() {
             true => {
                 let before = self.plug_of(entry)?;

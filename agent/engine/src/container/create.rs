@@ -2,19 +2,34 @@
 //! record is written before anything of it exists on the host.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use agent_base::now_ms;
+
+use super::event::Announcer;
 use super::health::Healthcheck;
 use super::isolation::{NetworkMode, OnHost};
-use super::record::{Entry, MountedImage, Phase, RANGES, Record, short};
+use super::life::{Event, Life};
+use super::mounting::Mounter;
+use super::plug::Networking;
+use super::ports::Ports;
+use super::record::{Entry, MountedImage, Record, short};
+use super::registry::Registry;
+use super::remove::Teardown;
 use super::{
     ContainerConfig, ContainerEventKind, MEMORY_MINIMUM, files, fleeting, identity, restart, sharing, signal,
     spec, user,
 };
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
+use crate::context::Context;
+use crate::host::Host;
+use crate::image::Images;
 use crate::image::{Hold, Image, Platform, Reference};
+use crate::keeper::Keeper;
+use crate::network::Network;
 use crate::records::{Durability, MAX_VALUE};
+use crate::snapshot::Snapshots;
 
 /// What a record may still grow by, in bytes: times, an exit, an error.
 const LATER: usize = 8 * 1024;
@@ -22,20 +37,55 @@ const LATER: usize = 8 * 1024;
 /// Bytes of an image's labels that are taken over, so that a record has room for what else it says.
 const IMAGE_LABELS: usize = 32 * 1024;
 
-/// Milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    let elapsed = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(elapsed.as_millis()).unwrap_or(u64::MAX)
+/// Makes containers.
+#[derive(Debug)]
+pub(crate) struct Creator {
+    config: Arc<EngineConfig>,
+    host: Arc<Host>,
+    keeper: Arc<Keeper>,
+    images: Images,
+    snapshots: Snapshots,
+    network: Network,
+    registry: Arc<Registry>,
+    announcer: Arc<Announcer>,
+    ports: Arc<Ports>,
+    networking: Arc<Networking>,
+    mounter: Arc<Mounter>,
+    teardown: Arc<Teardown>,
 }
 
-impl Inner {
-    pub(crate) async fn create(self: &Arc<Self>, config: ContainerConfig) -> Result<String, EngineError> {
+impl Creator {
+    pub(crate) fn new(
+        context: &Context,
+        announcer: &Arc<Announcer>,
+        ports: &Arc<Ports>,
+        networking: &Arc<Networking>,
+        mounter: &Arc<Mounter>,
+        teardown: &Arc<Teardown>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            host: Arc::clone(&context.host),
+            keeper: Arc::clone(&context.keeper),
+            images: context.images.clone(),
+            snapshots: context.snapshots.clone(),
+            network: context.network.clone(),
+            registry: Arc::clone(&context.registry),
+            announcer: Arc::clone(announcer),
+            ports: Arc::clone(ports),
+            networking: Arc::clone(networking),
+            mounter: Arc::clone(mounter),
+            teardown: Arc::clone(teardown),
+        })
+    }
+
+    pub(crate) async fn create(&self, config: ContainerConfig) -> Result<String, EngineError> {
         self.create_of(config, None).await
     }
 
-    /// As [`Inner::create`], of an image that no name leads to, and with others of that kind mounted.
+    /// As [`Creator::create`], of an image that no name leads to, and with others of that kind mounted.
     pub(crate) async fn create_of(
-        self: &Arc<Self>,
+        &self,
         mut config: ContainerConfig,
         given: Option<(Image, Vec<MountedImage>)>,
     ) -> Result<String, EngineError> {
@@ -68,29 +118,29 @@ impl Inner {
         // Free ports that are chosen for it are nobody else's choice before its record says so.
         let is_to_choose =
             config.isolation.publish_all || config.ports.iter().any(|port| port.published == 0);
-        let choice = if is_to_choose { Some(self.choosing_ports.lock().await) } else { None };
+        let choice = if is_to_choose { Some(self.ports.choosing.lock().await) } else { None };
         let record = self.prepare_record(config, image, known).await?;
         check_size(&record)?;
         super::logging::policy(&record)?;
-        let entry = self.reserve(record)?;
+        let entry = self.registry.reserve(record)?;
         drop(choice);
         self.images.touch(&image_digest);
         drop((staying, hold));
         let _work = entry.work.lock().await;
-        if entry.live().removed {
+        if entry.live().record.life.removed {
             // Recovery came first, and took it for one whose maker is gone.
             return Err(EngineError::Keeper(
-                "it was lost while the container was made; try again".to_owned(),
+                "it was lost while the container was being created; try again".to_owned(),
             ));
         }
         match self.make(&entry).await {
             Ok(()) => {
-                self.tell(&entry, ContainerEventKind::Created);
+                self.announcer.tell(&entry, ContainerEventKind::Created);
                 Ok(entry.id.clone())
             }
             Err(error) => {
-                if let Err(left) = self.erase(&entry).await {
-                    tracing::warn!(container = entry.id, %left, "cannot undo a failed create; the next start will");
+                if let Err(left) = self.teardown.erase(&entry, false).await {
+                    tracing::warn!(container = entry.id, %left, "cannot clean up after a failed create; the agent retries when it restarts");
                 }
                 Err(error)
             }
@@ -132,19 +182,19 @@ impl Inner {
         image: Image,
         known: Vec<MountedImage>,
     ) -> Result<Record, EngineError> {
-        self.resolve_networks(&mut config)?;
-        self.publish_exposed(&mut config, &image)?;
+        self.networking.resolve_networks(&mut config)?;
+        self.ports.publish_exposed(&mut config, &image)?;
         if let NetworkMode::Container(other) = &mut config.isolation.namespaces.network {
             // Its name may be another's by the time of a start.
-            let found = identity::resolve(&self.entries(), other)?.id.clone();
+            let found = self.registry.resolve(other)?.id.clone();
             *other = found;
         }
-        self.resolve_sharing(&mut config)?;
+        sharing::resolve_sharing(&self.registry, &mut config)?;
         take_from_image(&mut config, &image)?;
         config.log.get_or_insert_default();
-        self.resolve_mounts(&mut config, &image)?;
-        let mounted = self.mounted_images(&config, known).await?;
-        self.check_device_names(&config).await?;
+        self.mounter.resolve_mounts(&mut config, &image)?;
+        let mounted = self.mounter.mounted_images(&config, known).await?;
+        self.mounter.check_device_names(&config).await?;
         let command = command(&config, &image)?;
         let identity = self.identity(&config, &image).await?;
         let working_dir = working_dir(&config, &image)?;
@@ -157,7 +207,7 @@ impl Inner {
             && !config.isolation.owns_network();
         let id = match is_plain.then(|| self.network.lend()).flatten() {
             Some(id) => id,
-            None => identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?,
+            None => agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?,
         };
         let hostname = match (config.isolation.namespaces.uts_host, config.hostname.is_empty()) {
             (true, _) => rustix::system::uname().nodename().to_string_lossy().into_owned(),
@@ -167,7 +217,7 @@ impl Inner {
         Ok(Record {
             name: config.name.clone().unwrap_or_else(|| short(&id)),
             id,
-            phase: Phase::Making,
+            life: Life::default(),
             image_digest: image.manifest_digest.to_string(),
             layers: image.layers,
             mounted,
@@ -182,11 +232,6 @@ impl Inner {
             large_ids: self.keeper.takes_large_ids() && !config.isolation.namespaces.pid_host,
             project: None,
             created_at_ms: now_ms(),
-            started_at_ms: None,
-            exit: None,
-            error: None,
-            taken_down: false,
-            restarts: restart::Restarts::default(),
             health: None,
             noted: false,
             config,
@@ -207,58 +252,22 @@ impl Inner {
         .await
     }
 
-    /// Takes the name and a range of ids, in one step with becoming known.
-    fn reserve(&self, mut record: Record) -> Result<Arc<Entry>, EngineError> {
-        let mut entries = self.entries();
-        let mut taken = std::collections::BTreeSet::new();
-        let mut projects = std::collections::BTreeSet::new();
-        for entry in entries.values() {
-            let live = entry.live();
-            if live.record.name == record.name && !live.is_leaving() {
-                return Err(EngineError::NameTaken { name: record.name, id: live.record.short_id() });
-            }
-            if record.config.task.is_some() && live.record.config.task == record.config.task {
-                let name = record.config.task.unwrap_or_default();
-                return Err(EngineError::NameTaken { name, id: live.record.short_id() });
-            }
-            taken.insert(live.record.range);
-            projects.extend(live.record.project);
-        }
-        if record.config.isolation.resources.root_bytes.is_some() {
-            record.project = self.config.projects_of_containers().find(|project| !projects.contains(project));
-        }
-        if let Some(shared) = sharing::range(&entries, &record)? {
-            (record.range, record.large_ids) = shared;
-            record.check_ids(&record.identity)?;
-            let entry = Arc::new(Entry::new(record));
-            entries.insert(entry.id.clone(), Arc::clone(&entry));
-            return Ok(entry);
-        }
-        record.range = (0..RANGES).find(|range| !taken.contains(range)).ok_or_else(|| {
-            EngineError::invalid("container", format!("this host has {RANGES} containers, no more fit"))
-        })?;
-        record.check_ids(&record.identity)?;
-        let entry = Arc::new(Entry::new(record));
-        entries.insert(entry.id.clone(), Arc::clone(&entry));
-        Ok(entry)
-    }
-
     async fn make(&self, entry: &Entry) -> Result<(), EngineError> {
         let record = entry.live().record.clone();
         // Losing this one loses nothing: what it announces is then found to be an orphan. Volumes are not.
         let noted = record.is_fleeting() && record.config.mounts.is_empty();
         if !noted {
-            self.put(&record, Durability::Volatile).await?;
+            self.registry.put(&record, Durability::Volatile).await?;
         }
-        self.make_volumes(&record).await?;
+        self.mounter.make_volumes(&record).await?;
         let mounts = self.snapshots.prepare(&record.id, &record.layers, record.ids()).await?;
         if let (Some(project), Some(bytes)) = (record.project, record.config.isolation.resources.root_bytes) {
             self.snapshots.limit(&record.id, project, bytes).await?;
         }
         let dir = self.config.container_dir(&record.id);
         files::make_dir(&dir)?;
+        self.registry.note(entry, Event::Made);
         let record = entry.change(|live| {
-            live.record.phase = Phase::Created;
             live.record.noted = noted;
             live.mounts = Some(mounts);
         });
@@ -270,7 +279,7 @@ impl Inner {
         if record.is_fleeting() {
             fleeting::note(&dir, &record)?;
         }
-        self.put(&record, durability).await
+        self.registry.put(&record, durability).await
     }
 }
 
@@ -279,13 +288,6 @@ fn health(asked: Option<Healthcheck>, image: &Image) -> Result<Option<Healthchec
     let health = asked.unwrap_or_default().over(&image.config.healthcheck);
     health.validate()?;
     Ok(health.check().is_some().then_some(health))
-}
-
-/// Runs what blocks on a thread that may.
-pub(crate) async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
-) -> Result<T, EngineError> {
-    tokio::task::spawn_blocking(work).await.map_err(|_| EngineError::Closed)?
 }
 
 pub(super) fn check(config: &ContainerConfig) -> Result<(), EngineError> {

@@ -7,15 +7,15 @@ use std::path::{Path, PathBuf};
 use agent_runtime::container::ContainerSpec;
 use agent_runtime::{defaults, detached};
 
-use super::create::blocking;
 use super::isolation::cdi;
+use super::mounting::Mounter;
 use super::record::Record;
 use super::{ContainerConfig, source};
 use crate::EngineError;
+use crate::blocking::blocking;
 use crate::cdi::{Edits, Registry};
-use crate::engine::Inner;
 
-impl Inner {
+impl Mounter {
     /// What its devices change of a container.
     pub(crate) async fn device_edits(&self, config: &ContainerConfig) -> Result<Edits, EngineError> {
         let names = config.isolation.devices.names.clone();

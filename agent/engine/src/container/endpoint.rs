@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 
 use sha2::{Digest, Sha256};
 
-use super::ContainerConfig;
-use super::identity;
 use super::isolation::{NetworkMode, OnHost};
+use super::plug::Networking;
 use super::record::{Entry, Record};
+use super::{Container, ContainerConfig};
 use crate::EngineError;
 use crate::dns::Member;
-use crate::engine::Inner;
 use crate::network::interface::Interface;
 use crate::network::mac_text;
 use crate::network::spec::{Driver, EndpointInfo, EndpointSpec};
@@ -33,12 +32,18 @@ impl Record {
     }
 }
 
-impl Inner {
+impl Networking {
+    /// As callers see it.
+    pub(crate) fn describe(&self, entry: &Entry) -> Container {
+        let container = entry.container();
+        Container { endpoints: self.endpoints(entry), ..container }
+    }
+
     /// Finds the networks that a container asks for: its request names them by id afterwards, and is empty when it is
     /// on the default one as everybody is.
     pub(crate) fn resolve_networks(&self, config: &mut ContainerConfig) -> Result<(), EngineError> {
         for (container, _) in &mut config.isolation.names.links {
-            let found = identity::resolve(&self.entries(), container);
+            let found = self.registry.resolve(container);
             let found = found.map_err(|error| EngineError::invalid("link", error.to_string()))?;
             container.clone_from(&found.live().record.name);
         }
@@ -47,9 +52,7 @@ impl Inner {
             return Ok(());
         }
         if config.isolation.namespaces.network != NetworkMode::Bridge {
-            return refused(
-                "with the network of the host, of another container or none it can be on no others",
-            );
+            return refused("--network host, none or container:NAME cannot be combined with other networks");
         }
         let mut seen = BTreeSet::new();
         let mut mode = None;
@@ -68,7 +71,7 @@ impl Inner {
         }
         if let Some(mode) = mode {
             if config.networks.len() > 1 {
-                return refused("a container with the network host or none can be on no others");
+                return refused("the networks host and none cannot be combined with other networks");
             }
             config.isolation.namespaces.network = mode;
             config.networks.clear();
@@ -91,15 +94,11 @@ impl Inner {
 
     /// How a container is on its networks; without addresses while it does not run.
     pub(crate) fn endpoints(&self, entry: &Entry) -> Vec<EndpointInfo> {
-        let (record, address) = {
+        let (record, is_connected) = {
             let live = entry.live();
-            (live.record.clone(), live.address)
+            (live.record.clone(), live.addresses().next().is_some())
         };
-        let mut interfaces = self.networks.interfaces(&entry.id);
-        if interfaces.is_empty() {
-            interfaces
-                .extend(address.and_then(|address| self.networks.default_interface(&entry.id, address)));
-        }
+        let interfaces = if is_connected { self.networks.interfaces(&entry.id) } else { Vec::new() };
         self.show(&record, &interfaces)
     }
 
@@ -162,14 +161,5 @@ impl Inner {
                 self.networks.names().leave(&network.id, &entry.id);
             }
         }
-    }
-
-    /// Whether any container is to be on a network when it runs.
-    pub(crate) fn is_wanted(&self, network: &str) -> bool {
-        let entries = self.entries();
-        entries.values().any(|entry| {
-            let live = entry.live();
-            live.record.config.networks.iter().any(|endpoint| endpoint.network == network)
-        })
     }
 }

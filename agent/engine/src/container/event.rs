@@ -2,13 +2,20 @@
 //! actions, and attributes that say more.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use agent_runtime::keeper::Exit;
+use tokio::sync::broadcast;
 
 use super::mount::{Kind, Mount};
 use super::record::{Entry, Record};
-use crate::engine::Inner;
-use crate::events::Subject;
+use crate::context::Context;
+use crate::network::networks::Networks;
+use agent_base::events::Events;
+use agent_base::events::Subject;
+
+/// Events a subscriber may be behind before it loses the oldest.
+const EVENTS: usize = 4096;
 
 /// Something that happened to a container.
 #[derive(Debug, Clone)]
@@ -153,7 +160,40 @@ impl ContainerEventKind {
     }
 }
 
-impl Inner {
+/// Tells listeners what happens to containers.
+#[derive(Debug)]
+pub(crate) struct Announcer {
+    networks: Networks,
+    told: Events,
+    events: broadcast::Sender<ContainerEvent>,
+}
+
+impl Announcer {
+    pub(crate) fn new(context: &Context) -> Arc<Self> {
+        Arc::new(Self {
+            networks: context.networks.clone(),
+            told: context.told.clone(),
+            events: broadcast::Sender::new(EVENTS),
+        })
+    }
+
+    pub(crate) fn tell(&self, entry: &Entry, kind: ContainerEventKind) {
+        let (task, mut all) = {
+            let live = entry.live();
+            (live.record.config.task.clone(), attributes(&live.record))
+        };
+        let (action, more) = kind.describe();
+        all.extend(more.into_iter().map(|(key, value)| (key.to_owned(), value)));
+        self.told.tell(Subject::Container, action, &entry.id, all);
+        // Nobody may be listening.
+        let _ = self.events.send(ContainerEvent { id: entry.id.clone(), task, kind });
+    }
+
+    /// What happens to containers from now on.
+    pub(crate) fn subscribe(&self) -> broadcast::Receiver<ContainerEvent> {
+        self.events.subscribe()
+    }
+
     /// Tells of what a container about to run is connected to.
     pub(crate) fn tell_connected(&self, entry: &Entry) {
         let record = entry.live().record.clone();

@@ -20,12 +20,20 @@ use tokio::sync::watch;
 
 use super::admit::Further;
 use super::attach::Attachment;
-use super::create::{blocking, now_ms};
+use super::event::Announcer;
+use super::plug::Networking;
 use super::record::{Entry, Record, short};
+use super::registry::Registry;
 use super::spec::{self, Place};
-use super::{ContainerEventKind, ContainerState, WindowSize, identity, user};
+use super::{ContainerEventKind, ContainerState, WindowSize, user};
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::attestor::Attestor;
+use crate::blocking::blocking;
+use crate::context::Context;
+use crate::keeper::Keeper;
+use crate::snapshot::Snapshots;
+use agent_base::now_ms;
 
 /// So many ends are remembered.
 const MAX_ENDED: usize = 512;
@@ -74,10 +82,10 @@ pub struct ExecInfo {
 
 /// The further processes an engine knows.
 #[derive(Debug, Default)]
-pub(crate) struct Execs(Mutex<BTreeMap<String, Arc<Exec>>>);
+struct Known(Mutex<BTreeMap<String, Arc<Exec>>>);
 
 #[derive(Debug)]
-pub(crate) struct Exec {
+struct Exec {
     id: String,
     container: String,
     terminal: bool,
@@ -92,13 +100,13 @@ impl Exec {
     }
 }
 
-impl Execs {
+impl Known {
     /// Data behind this lock is valid between any two statements.
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Exec>>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn get(&self, id: &str) -> Result<Arc<Exec>, EngineError> {
+    fn get(&self, id: &str) -> Result<Arc<Exec>, EngineError> {
         self.all().get(id).cloned().ok_or_else(|| EngineError::NoSuchExec(short(id)))
     }
 
@@ -117,7 +125,7 @@ impl Execs {
 
     /// Takes over what the keeper says: what it does not know any more was lost with another keeper. Answers which processes an
     /// engine before this one waited for.
-    pub(crate) fn reconcile(&self, held: Vec<ExecStatus>) -> Vec<String> {
+    fn reconcile(&self, held: Vec<ExecStatus>) -> Vec<String> {
         let mut left = Vec::new();
         let lost: Vec<Arc<Exec>> = {
             let all = self.all();
@@ -150,14 +158,44 @@ impl Execs {
     }
 }
 
-impl Inner {
+/// Runs further processes in containers.
+#[derive(Debug)]
+pub(crate) struct Execs {
+    pub(super) config: Arc<EngineConfig>,
+    pub(super) keeper: Arc<Keeper>,
+    pub(super) attestor: Arc<Attestor>,
+    pub(super) snapshots: Snapshots,
+    pub(super) registry: Arc<Registry>,
+    pub(super) announcer: Arc<Announcer>,
+    pub(super) networking: Arc<Networking>,
+    known: Known,
+}
+
+impl Execs {
+    pub(crate) fn new(
+        context: &Context,
+        announcer: &Arc<Announcer>,
+        networking: &Arc<Networking>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            keeper: Arc::clone(&context.keeper),
+            attestor: Arc::clone(&context.attestor),
+            snapshots: context.snapshots.clone(),
+            registry: Arc::clone(&context.registry),
+            announcer: Arc::clone(announcer),
+            networking: Arc::clone(networking),
+            known: Known::default(),
+        })
+    }
+
     pub(crate) async fn exec(
         self: &Arc<Self>,
         entry: &Arc<Entry>,
         config: ExecConfig,
     ) -> Result<(ExecInfo, Option<Attachment>), EngineError> {
         check(&config)?;
-        let id = identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
+        let id = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let record = self.running_record(entry).await?;
         let (container, spec) = self.exec_spec(record, &id, &config).await?;
         let (ours, theirs) = match config.attach {
@@ -170,10 +208,10 @@ impl Inner {
         let command = config.command.join(" ");
         if !config.quiet {
             let (exec, command) = (id.clone(), command.clone());
-            self.tell(entry, ContainerEventKind::ExecCreated { exec, command });
+            self.announcer.tell(entry, ContainerEventKind::ExecCreated { exec, command });
         }
         // Known before it runs: its end may be told before the answer is here.
-        let exec = self.execs.add(Exec {
+        let exec = self.known.add(Exec {
             id: id.clone(),
             container: entry.id.clone(),
             terminal: config.terminal,
@@ -181,9 +219,9 @@ impl Inner {
             state: watch::Sender::new((0, None)),
         });
         let further = Further { spec, container, socket: theirs };
-        let pid = self.admit(entry, further).await.inspect_err(|_| self.execs.forget(&id))?;
+        let pid = self.admit(entry, further).await.inspect_err(|_| self.known.forget(&id))?;
         if !config.quiet {
-            self.tell(entry, ContainerEventKind::ExecStarted { exec: id.clone(), command });
+            self.announcer.tell(entry, ContainerEventKind::ExecStarted { exec: id.clone(), command });
         }
         let mut ended = None;
         exec.state.send_modify(|state| {
@@ -192,7 +230,7 @@ impl Inner {
         });
         // It had ended before its start was told.
         if let Some(code) = ended.filter(|_| !config.quiet) {
-            self.tell(entry, ContainerEventKind::ExecEnded { exec: id, code });
+            self.announcer.tell(entry, ContainerEventKind::ExecEnded { exec: id, code });
         }
         Ok((exec.info(), attachment.map(|attachment| self.noticing(attachment, &exec))))
     }
@@ -204,9 +242,9 @@ impl Inner {
             let Some(this) = this.upgrade().filter(|_| !exec.quiet && exec.state.borrow().1.is_none()) else {
                 return;
             };
-            let entry = this.entries().get(&exec.container).cloned();
+            let entry = this.registry.get(&exec.container);
             if let Some(entry) = entry {
-                this.tell(&entry, ContainerEventKind::ExecDetached { exec: exec.id.clone() });
+                this.announcer.tell(&entry, ContainerEventKind::ExecDetached { exec: exec.id.clone() });
             }
         })
     }
@@ -216,10 +254,8 @@ impl Inner {
         let _work = entry.work.lock().await;
         match entry.state() {
             ContainerState::Running => Ok(entry.live().record.clone()),
-            ContainerState::Paused => {
-                Err(self.wrong_state(entry, "nothing runs in it before `ctl container unpause`"))
-            }
-            _ => Err(self.wrong_state(entry, "a process can only be run in a running one")),
+            ContainerState::Paused => Err(entry.wrong_state("unpause it first with `ctl container unpause`")),
+            _ => Err(entry.wrong_state("exec needs a running container")),
         }
     }
 
@@ -229,7 +265,7 @@ impl Inner {
         id: &str,
         config: &ExecConfig,
     ) -> Result<(ContainerSpec, ExecSpec), EngineError> {
-        self.add_link_variables(&mut record).await?;
+        self.networking.add_link_variables(&mut record).await?;
         let mounts = self.snapshots.prepare(&record.id, &record.layers, record.ids()).await?;
         let identity = match config.user.is_empty() {
             true => record.identity.clone(),
@@ -269,7 +305,7 @@ impl Inner {
 
     /// The output of a further process from now on, and its input.
     pub(crate) async fn exec_attach(self: &Arc<Self>, id: &str) -> Result<Attachment, EngineError> {
-        let exec = self.execs.get(id)?;
+        let exec = self.known.get(id)?;
         let (ours, theirs) =
             UnixStream::pair().map_err(|error| EngineError::file("make", "a pair of sockets", error))?;
         let attachment = Attachment::of(ours, exec.terminal)?;
@@ -285,7 +321,7 @@ impl Inner {
     }
 
     pub(crate) async fn exec_wait(&self, id: &str) -> Result<Exit, EngineError> {
-        let exec = self.execs.get(id)?;
+        let exec = self.known.get(id)?;
         let mut state = exec.state.subscribe();
         // Only fails when it is gone, and we hold it.
         let ended = state.wait_for(|state| state.1.is_some()).await;
@@ -293,12 +329,12 @@ impl Inner {
     }
 
     pub(crate) async fn exec_resize(&self, id: &str, size: WindowSize) -> Result<(), EngineError> {
-        let id = self.execs.get(id)?.id.clone();
+        let id = self.known.get(id)?.id.clone();
         self.on_exec(move |client: &mut Client| client.resize(&id, size)).await
     }
 
     pub(crate) async fn exec_kill(&self, id: &str, signal: i32) -> Result<(), EngineError> {
-        let id = self.execs.get(id)?.id.clone();
+        let id = self.known.get(id)?.id.clone();
         self.on_exec(move |client: &mut Client| client.kill(&id, signal)).await
     }
 
@@ -317,37 +353,45 @@ impl Inner {
     }
 
     pub(crate) fn exec_info(&self, id: &str) -> Result<ExecInfo, EngineError> {
-        Ok(self.execs.get(id)?.info())
+        Ok(self.known.get(id)?.info())
     }
 
     /// Forgets an end that only the engine itself wanted to know.
     pub(crate) async fn exec_forget(&self, id: &str) {
-        self.execs.forget(id);
+        self.known.forget(id);
         let id = id.to_owned();
         // The keeper forgets by itself in time.
         let _ = self.keeper.run(None, move |client: &mut Client| client.forget_exec(&id)).await;
     }
 
+    /// Takes over what a keeper says, and ends the health checks that an earlier engine left behind.
+    pub(crate) fn adopt_execs(self: &Arc<Self>, held: Vec<ExecStatus>) {
+        for left in self.known.reconcile(held) {
+            let this = Arc::clone(self);
+            tokio::spawn(async move { this.exec_end(&left).await });
+        }
+    }
+
     /// The keeper reports an end.
     pub(crate) fn exec_ended(&self, id: &str, exit: Exit) {
-        let Ok(exec) = self.execs.get(id) else { return };
+        let Ok(exec) = self.known.get(id) else { return };
         let code = exit.code;
         let mut was_told = true;
         exec.state.send_modify(|state| {
             was_told = state.0 != 0;
             state.1 = Some(exit);
         });
-        let entry = self.entries().get(&exec.container).cloned();
+        let entry = self.registry.get(&exec.container);
         // Of one whose start was not told yet the end is told after that.
         if let Some(entry) = entry.filter(|_| was_told && !exec.quiet) {
-            self.tell(&entry, ContainerEventKind::ExecEnded { exec: id.to_owned(), code });
+            self.announcer.tell(&entry, ContainerEventKind::ExecEnded { exec: id.to_owned(), code });
         }
     }
 }
 
 fn check(config: &ExecConfig) -> Result<(), EngineError> {
     if config.command.first().is_none_or(String::is_empty) {
-        return Err(EngineError::invalid("command", "say which program to run in the container"));
+        return Err(EngineError::invalid("command", "no command given to run in the container"));
     }
     if let Some(bad) = config.env.iter().find(|entry| entry.is_empty() || entry.starts_with('=')) {
         return Err(EngineError::invalid("env", format!("{bad:?} is neither NAME=value nor a name")));

@@ -2,7 +2,6 @@
 //! person or a task calls it.
 
 use std::collections::BTreeMap;
-use std::io::Read;
 use std::sync::Arc;
 
 use super::record::Entry;
@@ -10,13 +9,6 @@ use crate::EngineError;
 
 /// The longest name.
 const MAX_NAME: usize = 200;
-
-/// 64 hexadecimal digits of the kernel's randomness.
-pub(crate) fn new_id() -> std::io::Result<String> {
-    let mut bytes = [0; 32];
-    std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(hex::encode(bytes))
-}
 
 /// Letters, digits, `_`, `.` and `-`, beginning with a letter or digit.
 pub(crate) fn check_name(name: &str) -> Result<(), EngineError> {
@@ -62,7 +54,7 @@ pub(crate) fn resolve(
 mod tests {
     use super::*;
     use crate::container::ContainerConfig;
-    use crate::container::record::{Phase, Record};
+    use crate::container::record::Record;
     use crate::container::user::Identity;
 
     fn entry(id: &str, name: &str, task: Option<&str>) -> (String, Arc<Entry>) {
@@ -70,7 +62,7 @@ mod tests {
             id: id.to_owned(),
             name: name.to_owned(),
             config: ContainerConfig { task: task.map(str::to_owned), ..ContainerConfig::default() },
-            phase: Phase::Created,
+            life: crate::container::life::Life::default(),
             image_digest: String::new(),
             layers: Vec::new(),
             mounted: Vec::new(),
@@ -84,11 +76,6 @@ mod tests {
             large_ids: true,
             project: None,
             created_at_ms: 0,
-            started_at_ms: None,
-            exit: None,
-            error: None,
-            taken_down: false,
-            restarts: crate::container::restart::Restarts::default(),
             health: None,
             noted: false,
         };
@@ -123,7 +110,7 @@ mod tests {
 
     #[test]
     fn ids_are_64_digits_and_differ() {
-        let (one, two) = (new_id().unwrap(), new_id().unwrap());
+        let (one, two) = (agent_base::new_id().unwrap(), agent_base::new_id().unwrap());
         assert_eq!(one.len(), 64);
         assert_ne!(one, two);
     }

@@ -11,9 +11,9 @@ use std::time::Duration;
 use agent_runtime::cgroup::Cgroup;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
-use super::create::blocking;
-use super::lifecycle::SIGKILL;
-use crate::engine::Inner;
+use super::exec::Execs;
+use super::life::SIGKILL;
+use crate::blocking::blocking;
 
 /// How often it is looked whether any are left: some may have been made while others were killed.
 const LOOKS: u32 = 200;
@@ -23,11 +23,11 @@ const PAUSE: Duration = Duration::from_millis(5);
 /// After its descendants it ends by itself, where it is supervised. A keeper that is older than the agent does not do that.
 const BY_ITSELF: Duration = Duration::from_secs(1);
 
-impl Inner {
+impl Execs {
     /// Ends a further process that nobody waits for any more, and forgets it.
     pub(crate) async fn exec_end(&self, id: &str) {
         let entry = self.exec_info(id).ok().and_then(|exec| {
-            let entry = self.entries().get(&exec.container).cloned();
+            let entry = self.registry.get(&exec.container);
             entry.filter(|_| exec.exit.is_none()).map(|entry| (entry, exec.pid))
         });
         if let Some((entry, pid)) = entry {
@@ -37,7 +37,7 @@ impl Inner {
                 Ok(())
             });
             if let Err(error) = killed.await {
-                tracing::warn!(container = entry.id, %error, "what a process started is not ended with it");
+                tracing::warn!(container = entry.id, %error, "cannot kill the children of an exec");
             }
         }
         if tokio::time::timeout(BY_ITSELF, self.exec_wait(id)).await.is_err() {

@@ -3,26 +3,26 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
+use super::plug::Networking;
 use super::record::{Entry, Record};
 use super::{Protocol, endpoint, ports};
 use crate::EngineError;
-use crate::engine::Inner;
 use crate::records::Durability;
 
 /// Ports of one container that get variables, the lowest first; an environment has no room for thousands.
 const MOST_PORTS: usize = 64;
 
-impl Inner {
+impl Networking {
     /// Adds the variables of all linked containers that run on the default network together with this one. Its own win.
     pub(crate) async fn add_link_variables(&self, own: &mut Record) -> Result<(), EngineError> {
         let links = &own.config.isolation.names.links;
-        if links.is_empty() || self.default_address(&*self.resolve(&own.id)?).is_none() {
+        if links.is_empty() || self.default_address(&*self.registry.resolve(&own.id)?).is_none() {
             return Ok(());
         }
         let images = self.images.list().await?;
         let mut all = Vec::new();
         for (name, alias) in links {
-            let Ok(other) = self.resolve(name) else { continue };
+            let Ok(other) = self.registry.resolve(name) else { continue };
             let Some(address) = self.default_address(&other) else { continue };
             let record = other.live().record.clone();
             let image = images.iter().find(|image| image.manifest_digest.to_string() == record.image_digest);
@@ -48,12 +48,12 @@ impl Inner {
         let _work = entry.work.lock().await;
         let mut record = entry.live().record.clone();
         let links = &mut record.config.isolation.names.links;
-        if entry.live().removed || !links.iter().any(|(_, known)| known == alias) {
+        if entry.live().record.life.removed || !links.iter().any(|(_, known)| known == alias) {
             return Err(EngineError::NoSuchContainer(format!("{}/{alias}", record.name)));
         }
         links.retain(|(_, known)| known != alias);
         let links = links.clone();
-        self.put(&record, Durability::Synced).await?;
+        self.registry.put(&record, Durability::Synced).await?;
         entry.change(|live| live.record.config.isolation.names.links = links);
         if entry.state().is_alive() {
             self.join_names(entry);

@@ -55,7 +55,8 @@ impl Logging {
             _ if collector.is_some() => LogDriver::Local,
             _ => {
                 let collectors = Collector::ALL.map(Collector::name).join(", ");
-                let rule = format!("there is no {driver:?}; there are local, json-file, none, {collectors}");
+                let rule =
+                    format!("{driver:?} is unknown; choose one of local, json-file, none, {collectors}");
                 return Err(EngineError::invalid("log driver", rule));
             }
         };
@@ -91,7 +92,7 @@ impl Logging {
                 "labels" | "labels-regex" | "env" | "env-regex" | "tag" => {}
                 _ => {
                     let all = [&[COMMON], further].concat().join(", ");
-                    return refuse(option, format!("there is no such option; there are {all}"));
+                    return refuse(option, format!("unknown option; valid options are {all}"));
                 }
             }
         }
@@ -107,7 +108,7 @@ impl Logging {
             ("blocking", _) => Ok(None),
             (NON_BLOCKING, None) => Ok(Some(BUFFER)),
             (NON_BLOCKING, Some(text)) => buffer_size(text).map(Some),
-            _ => refuse("mode", format!("{mode:?} is no mode; there are blocking and {NON_BLOCKING}")),
+            _ => refuse("mode", format!("{mode:?} is not a valid mode; use blocking or {NON_BLOCKING}")),
         }
     }
 }
@@ -168,7 +169,7 @@ pub(crate) fn policy(record: &Record) -> Result<LogPolicy, EngineError> {
     let size: usize = attributes.iter().map(|(key, value)| key.len() + value.len()).sum();
     if size > MOST_ATTRIBUTES {
         let rule = format!(
-            "the labels and variables that are to stand in each record have {size} bytes, at most {MOST_ATTRIBUTES} fit"
+            "the labels and variables to add to each log record have {size} bytes; the limit is {MOST_ATTRIBUTES}"
         );
         return Err(EngineError::invalid("log options", rule));
     }
@@ -231,19 +232,14 @@ fn size(text: &str) -> Result<u64, EngineError> {
         Some(bytes) => {
             refuse("max-size", format!("{bytes} bytes are too few, at least {LEAST_BYTES} are needed"))
         }
-        None => refuse(
-            "max-size",
-            format!("{text:?} is no size; write for example 10m, which are ten million bytes"),
-        ),
+        None => refuse("max-size", format!("{text:?} is not a size; for example, 10m is ten million bytes")),
     }
 }
 
 fn files(text: &str) -> Result<u32, EngineError> {
     match text.parse() {
         Ok(files) if (1..=MOST_FILES).contains(&files) => Ok(files),
-        _ => {
-            refuse("max-file", format!("{text:?} is no number of files; from 1 to {MOST_FILES} are possible"))
-        }
+        _ => refuse("max-file", format!("{text:?} is not a number of files from 1 to {MOST_FILES}")),
     }
 }
 
@@ -254,7 +250,7 @@ fn buffer_size(text: &str) -> Result<u64, EngineError> {
         Some(bytes) => Ok(bytes),
         None => refuse(
             "max-buffer-size",
-            format!("{text:?} is no size up to {} MiB; write for example 4m", MOST_BUFFER >> 20),
+            format!("{text:?} is not a size up to {} MiB; write for example 4m", MOST_BUFFER >> 20),
         ),
     }
 }
@@ -288,7 +284,7 @@ fn tag(template: &str, record: &Record) -> Result<String, EngineError> {
             ".DaemonName" => "roadstead".to_owned(),
             other => {
                 let why = format!(
-                    "{other:?} is not known; there are .ID, .FullID, .Name, .ImageID, .ImageFullID, .ImageName, .Command and .DaemonName"
+                    "{other:?} is not known; valid fields are .ID, .FullID, .Name, .ImageID, .ImageFullID, .ImageName, .Command and .DaemonName"
                 );
                 return refuse("tag", why);
             }
@@ -337,7 +333,7 @@ mod tests {
             ("local", ("compress", "maybe"), "neither true nor false"),
             ("local", ("mode", "fast"), "blocking and non-blocking"),
             ("json-file", ("max-buffer-size", "1m"), "mode=non-blocking"),
-            ("json-file", ("syslog-address", "x"), "no such option"),
+            ("json-file", ("syslog-address", "x"), "unknown option"),
         ] {
             let options = if option.0.is_empty() { Vec::new() } else { vec![option] };
             let refused = logging(driver, &options).unwrap_err();

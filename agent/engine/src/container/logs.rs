@@ -95,7 +95,8 @@ async fn next(mut following: Following) -> Option<(LogEntry, Following)> {
         });
         let (reader, batch) = read.await.ok()?;
         following.reader = reader;
-        following.ready = batch.inspect_err(|error| tracing::warn!(%error, "a log cannot be read")).ok()?;
+        following.ready =
+            batch.inspect_err(|error| tracing::warn!(%error, "cannot read a container's log")).ok()?;
         if following.ready.is_empty() {
             if !may_grow {
                 return None;
@@ -117,5 +118,5 @@ fn now_ns() -> u64 {
 
 /// A created container may be started while somebody follows.
 fn may_grow(entry: &Entry) -> bool {
-    !entry.live().removed && entry.state() != ContainerState::Exited
+    !entry.live().record.life.removed && entry.state() != ContainerState::Exited
 }

@@ -4,7 +4,6 @@
 //! One small filesystem holds all files of a container, and each is mounted by itself, without write access, where it is
 //! wanted.
 
-use std::fmt;
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
@@ -13,71 +12,51 @@ use agent_runtime::detached::{self, Propagation, ReadOnly};
 use oci_spec::runtime::MountBuilder;
 use rustix::fs::{Gid, Mode, OFlags, Uid, fchmod, fchown, openat};
 
-use super::create::blocking;
+use super::MemoryFile;
 use super::mounting::{bind_part, merge};
 use super::record::Record;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
 use crate::snapshot::{IdRange, view};
 
 /// Of a filesystem for nothing but these files: what it needs for itself.
 const SPARE: usize = 1 << 20;
 
-/// One file in memory.
-#[derive(Clone, PartialEq, Eq)]
-pub struct MemoryFile {
-    /// Where the container finds it; absolute.
-    pub path: String,
-    /// Who owns it, in the container.
-    pub uid: u32,
-    /// Its group, in the container.
-    pub gid: u32,
-    /// Permissions.
-    pub mode: u32,
-    /// What is in it.
-    pub content: Vec<u8>,
-}
-
-impl fmt::Debug for MemoryFile {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "MemoryFile({}, {} bytes)", self.path, self.content.len())
+/// Makes the files that a container is started with, and says in its specification where each goes.
+pub(crate) async fn open_memory_files(
+    record: &Record,
+    files: Vec<MemoryFile>,
+    spec: &mut ContainerSpec,
+    opened: &mut Vec<OwnedFd>,
+) -> Result<(), EngineError> {
+    if files.is_empty() {
+        return Ok(());
     }
-}
-
-impl Inner {
-    /// Makes the files that a container is started with, and says in its specification where each goes.
-    pub(crate) async fn open_memory_files(
-        &self,
-        record: &Record,
-        files: Vec<MemoryFile>,
-        spec: &mut ContainerSpec,
-        opened: &mut Vec<OwnedFd>,
-    ) -> Result<(), EngineError> {
-        if files.is_empty() {
-            return Ok(());
-        }
-        let paths: Vec<String> = files.iter().map(|file| file.path.clone()).collect();
-        let ids = record.ids();
-        let made = blocking(move || {
-            make(&files, ids).map_err(|error| EngineError::file("make secrets for", "a container", error))
-        });
-        let mut asked = Vec::new();
-        for (path, mount) in paths.iter().zip(made.await?) {
-            // Owned by the container's ids already: nothing is left to be mapped.
-            let options = ["rbind", "nodev", "nosuid", "noexec", "rprivate", "ro"].map(str::to_owned);
-            let mount_point = MountBuilder::default()
-                .destination(path)
-                .typ(DESCRIPTOR)
-                .source(opened.len().to_string())
-                .options(options)
-                .build();
-            asked.push(mount_point.map_err(|error| EngineError::invalid("mount", error.to_string()))?);
-            opened.push(mount);
-        }
-        let known = spec.oci.mounts_mut().take().unwrap_or_default();
-        spec.oci.set_mounts(Some(merge(known, &asked)));
-        Ok(())
+    let paths: Vec<(String, bool)> =
+        files.iter().map(|file| (file.path.clone(), file.is_executable())).collect();
+    let ids = record.ids();
+    let made = blocking(move || {
+        make(&files, ids).map_err(|error| EngineError::file("make secrets for", "a container", error))
+    });
+    let mut asked = Vec::new();
+    for ((path, is_executable), mount) in paths.iter().zip(made.await?) {
+        // Owned by the container's ids already: nothing is left to be mapped.
+        let options = ["rbind", "nodev", "nosuid", "rprivate", "ro"]
+            .into_iter()
+            .chain((!is_executable).then_some("noexec"));
+        let options: Vec<String> = options.map(str::to_owned).collect();
+        let mount_point = MountBuilder::default()
+            .destination(path)
+            .typ(DESCRIPTOR)
+            .source(opened.len().to_string())
+            .options(options)
+            .build();
+        asked.push(mount_point.map_err(|error| EngineError::invalid("mount", error.to_string()))?);
+        opened.push(mount);
     }
+    let known = spec.oci.mounts_mut().take().unwrap_or_default();
+    spec.oci.set_mounts(Some(merge(known, &asked)));
+    Ok(())
 }
 
 /// A mount for each file, in their order.
@@ -104,7 +83,7 @@ fn make_one(all: BorrowedFd<'_>, number: usize, file: &MemoryFile, ids: IdRange)
     let mount = bind_part(all, found.as_fd())?;
     view::shape(|| {
         detached::restrict(mount.as_fd(), ReadOnly::All, Propagation::Private, false)?;
-        detached::forbid(mount.as_fd(), true, true, false)
+        detached::forbid(mount.as_fd(), true, !file.is_executable(), false)
     })?;
     Ok(mount)
 }

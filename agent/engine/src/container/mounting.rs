@@ -8,24 +8,50 @@ use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use agent_runtime::container::{ContainerSpec, DESCRIPTOR};
 use agent_runtime::detached::{self, Propagation, ReadOnly};
 use oci_spec::runtime::{Mount as OciMount, MountBuilder};
 use rustix::fs::FileType;
 
-use super::create::blocking;
 use super::mount::{self, Kind, Mount, Spread};
 use super::record::{MountedImage, Record};
-use super::{ContainerConfig, identity, source};
+use super::registry::Registry;
+use super::{ContainerConfig, source};
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
+use crate::context::Context;
+use crate::image::Images;
 use crate::image::{Image, Reference};
 use crate::records::Durability;
+use crate::snapshot::Snapshots;
 use crate::snapshot::view;
+use crate::volume::Volumes;
 use crate::volume::{self, VolumeConfig};
 
-impl Inner {
+/// Finds, makes and opens what is mounted into containers.
+#[derive(Debug)]
+pub(crate) struct Mounter {
+    pub(super) config: Arc<EngineConfig>,
+    pub(super) images: Images,
+    pub(super) snapshots: Snapshots,
+    pub(super) volumes: Volumes,
+    pub(super) registry: Arc<Registry>,
+}
+
+impl Mounter {
+    pub(crate) fn new(context: &Context) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            images: context.images.clone(),
+            snapshots: context.snapshots.clone(),
+            volumes: context.volumes.clone(),
+            registry: Arc::clone(&context.registry),
+        })
+    }
+
     /// Completes the mounts of a container to be made: those of `volumes_from`, the image's volumes, names for
     /// anonymous ones; in the order in which they are mounted.
     pub(crate) fn resolve_mounts(
@@ -52,13 +78,13 @@ impl Inner {
         for mount in &mut mounts {
             if mount.kind == Kind::Volume && mount.source.is_empty() {
                 mount.source =
-                    identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
+                    agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
                 mount.anonymous = true;
             }
         }
         mounts.sort_by_key(Mount::depth);
         if mounts.len() > mount::MOST {
-            let rule = format!("there are {}, at most {} fit", mounts.len(), mount::MOST);
+            let rule = format!("{} mounts are too many; the limit is {}", mounts.len(), mount::MOST);
             return Err(EngineError::invalid("mounts", rule));
         }
         config.mounts = mounts;
@@ -69,12 +95,9 @@ impl Inner {
     fn mounts_of(&self, from: &str) -> Result<Vec<Mount>, EngineError> {
         let (container, mode) = from.split_once(':').unwrap_or((from, ""));
         if !matches!(mode, "" | "ro" | "rw" | "z" | "Z") {
-            return Err(EngineError::invalid(
-                "volumes-from",
-                format!("invalid mode {mode:?}, it is ro or rw"),
-            ));
+            return Err(EngineError::invalid("volumes-from", format!("invalid mode {mode:?}; use ro or rw")));
         }
-        let entry = identity::resolve(&self.entries(), container)?;
+        let entry = self.registry.resolve(container)?;
         let mounts = entry.live().record.config.mounts.clone();
         let shared = mounts.into_iter().filter(|mount| matches!(mount.kind, Kind::Volume | Kind::Bind));
         let adapt = |mount: Mount| Mount {
@@ -196,22 +219,13 @@ impl Inner {
         Ok(mounted)
     }
 
-    /// The names of the containers that have a volume, but for `except`.
-    pub(crate) fn users_of(&self, volume: &str, except: Option<&str>) -> Vec<String> {
-        let entries = self.entries();
-        let uses = |entry: &&std::sync::Arc<super::record::Entry>| {
-            let live = entry.live();
-            Some(entry.id.as_str()) != except
-                && !live.removed
-                && live.record.config.mounts.iter().any(|mount| mount.is_of_volume(volume))
-        };
-        entries.values().filter(uses).map(|entry| entry.live().record.name.clone()).collect()
-    }
-
     /// Removes the anonymous volumes of a container that goes, but for those that another one has too.
     pub(crate) async fn remove_anonymous(&self, record: &Record) -> Result<(), EngineError> {
         for mount in record.config.mounts.iter().filter(|mount| mount.anonymous) {
-            match self.volumes.remove(&mount.source, || self.users_of(&mount.source, Some(&record.id))).await
+            match self
+                .volumes
+                .remove(&mount.source, || self.registry.volume_users(&mount.source, Some(&record.id)))
+                .await
             {
                 Ok(()) | Err(volume::VolumeError::NotFound(_) | volume::VolumeError::InUse { .. }) => {}
                 Err(error) => return Err(error.into()),
@@ -223,11 +237,11 @@ impl Inner {
     /// Unmounts the file systems of volumes that no running container has.
     pub(crate) async fn unmount_volumes(&self) -> Result<(), EngineError> {
         let used: BTreeSet<String> = {
-            let entries = self.entries();
+            let entries = self.registry.entries();
             // One that is being started has an address already, if it gets any.
             let is_running = |entry: &&std::sync::Arc<super::record::Entry>| {
                 let live = entry.live();
-                live.address.is_some() || live.pid.is_some()
+                live.address.is_some() || live.record.life.pid.is_some()
             };
             let running = entries.values().filter(is_running);
             let sources = |entry: &std::sync::Arc<super::record::Entry>| {

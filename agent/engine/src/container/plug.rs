@@ -1,18 +1,24 @@
 //! Whose network a container gets at a start: its own, none, the host's, or that of another container, which must run.
 
-use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 
+use agent_runtime::process;
+
 use super::files::Named;
-use super::identity;
 use super::isolation::NetworkMode;
+use super::ports::Ports;
 use super::record::{Entry, Record};
+use super::registry::Registry;
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
-use crate::network::Endpoint;
+use crate::blocking::blocking;
+use crate::context::Context;
+use crate::image::Images;
+use crate::network::Network;
 use crate::network::interface::{Interface, way_out};
+use crate::network::networks::Networks;
 
 /// Containers that use the network of one that uses the network of one ...
 const CHAIN: usize = 8;
@@ -50,43 +56,51 @@ impl Plug {
             names: &record.config.isolation.names,
         }
     }
+}
 
-    fn on_default(endpoint: &Endpoint) -> Result<Self, EngineError> {
-        Ok(Plug {
-            netns: Some(open(&endpoint.netns)?),
-            addresses: endpoint.addresses(),
-            gateway: Some(endpoint.gateway.into()),
-            resolver: Some(endpoint.gateway.into()),
-            shares_host: false,
+/// Puts containers on networks, and gives them their names there.
+#[derive(Debug)]
+pub(crate) struct Networking {
+    pub(super) config: Arc<EngineConfig>,
+    pub(super) images: Images,
+    pub(super) network: Network,
+    pub(super) networks: Networks,
+    pub(super) registry: Arc<Registry>,
+    pub(super) ports: Arc<Ports>,
+}
+
+impl Networking {
+    pub(crate) fn new(context: &Context, ports: &Arc<Ports>) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            images: context.images.clone(),
+            network: context.network.clone(),
+            networks: context.networks.clone(),
+            registry: Arc::clone(&context.registry),
+            ports: Arc::clone(ports),
         })
     }
-}
 
-impl Record {
-    /// Whether it is on the default network only and asks for nothing there: the way that is quick.
-    pub(crate) fn is_plain(&self) -> bool {
-        self.config.isolation.namespaces.network == NetworkMode::Bridge && self.config.networks.is_empty()
+    /// Makes the users of a container that is to have rights over its network, and that network: it belongs to whoever
+    /// makes it. The container joins both.
+    pub(crate) async fn make_owned_network(&self, entry: &Entry) -> Result<Option<File>, EngineError> {
+        let record = entry.live().record.clone();
+        if !record.config.isolation.owns_network() {
+            return Ok(None);
+        }
+        let ids = record.ids();
+        let failed = |error| EngineError::file("make", "a network for the container's own users", error);
+        let made = blocking(move || process::network_of_users(&ids.runs()).map_err(failed)).await?;
+        // What an end that failed half-way has left.
+        self.networks.unplug(&record.id).await?;
+        self.network.keep_namespace(&record.id, made.network).await?;
+        Ok(Some(made.users.into()))
     }
-}
 
-impl Inner {
     /// Connects a container that is about to start, or that a new agent finds running.
     pub(crate) async fn plug(&self, entry: &Entry) -> Result<Plug, EngineError> {
-        let (mode, is_plain) = {
-            let live = entry.live();
-            (live.record.config.isolation.namespaces.network.clone(), live.record.is_plain())
-        };
+        let mode = entry.live().record.config.isolation.namespaces.network.clone();
         match mode {
-            NetworkMode::Bridge if is_plain && !self.networks.is_joined(&entry.id) => {
-                let endpoint = self.network.attach(&entry.id).await?;
-                {
-                    let mut live = entry.live();
-                    live.address = Some(endpoint.address);
-                    live.address_ipv6 = endpoint.ipv6.map(|net| net.addr());
-                }
-                self.join_names(entry);
-                Plug::on_default(&endpoint)
-            }
             NetworkMode::Bridge => self.plug_in(entry).await,
             NetworkMode::None => Ok(Plug::default()),
             NetworkMode::Host => Ok(Plug::of_host()),
@@ -97,8 +111,7 @@ impl Inner {
     /// Brings the interfaces of a container in line with the networks in its record.
     pub(crate) async fn plug_in(&self, entry: &Entry) -> Result<Plug, EngineError> {
         let wanted = entry.live().record.networks();
-        let spared = self.fixed_addresses();
-        let interfaces = self.networks.plug(&entry.id, &wanted, &spared).await?;
+        let interfaces = self.networks.plug(&entry.id, &wanted, || self.registry.fixed_addresses()).await?;
         {
             let mut live = entry.live();
             live.address = main_address(&interfaces);
@@ -110,11 +123,7 @@ impl Inner {
 
     /// What a running container has of the network.
     pub(crate) fn plug_of(&self, entry: &Entry) -> Result<Plug, EngineError> {
-        let address = entry.live().address;
-        match address.filter(|_| !self.networks.is_joined(&entry.id)) {
-            Some(address) => Plug::on_default(&self.network.endpoint(&entry.id, address)),
-            None => self.plugged(&entry.id, &self.networks.interfaces(&entry.id)),
-        }
+        self.plugged(&entry.id, &self.networks.interfaces(&entry.id))
     }
 
     fn plugged(&self, id: &str, interfaces: &[Interface]) -> Result<Plug, EngineError> {
@@ -129,26 +138,12 @@ impl Inner {
         Ok(Plug { netns, addresses, gateway, resolver, shares_host: false })
     }
 
-    /// Addresses that containers ask for, running or not.
-    fn fixed_addresses(&self) -> BTreeSet<IpAddr> {
-        let entries = self.entries();
-        let mut fixed = BTreeSet::new();
-        for entry in entries.values() {
-            for endpoint in &entry.live().record.config.networks {
-                fixed.extend(
-                    endpoint.ipv4.map(IpAddr::from).into_iter().chain(endpoint.ipv6.map(IpAddr::from)),
-                );
-            }
-        }
-        fixed
-    }
-
     fn plug_into(&self, mut wanted: String) -> Result<Plug, EngineError> {
         for _ in 0..CHAIN {
             let other = self.running(&wanted)?;
             let (mode, pid) = {
                 let live = other.live();
-                (live.record.config.isolation.namespaces.network.clone(), live.pid)
+                (live.record.config.isolation.namespaces.network.clone(), live.record.life.pid)
             };
             match (mode, pid) {
                 (NetworkMode::Host, ..) => return Ok(Plug::of_host()),
@@ -159,21 +154,21 @@ impl Inner {
                     // Read after the namespace was opened: a number that is another process's by now is not taken.
                     let cgroup = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
                     if !cgroup.contains(&other.id) {
-                        return Err(self.wrong_state(&other, "it has ended just now; start it first"));
+                        return Err(other.wrong_state("it has just exited; start it first"));
                     }
                     return Ok(Plug { netns: Some(netns), ..Plug::default() });
                 }
-                _ => return Err(self.wrong_state(&other, "it has no network at the moment; start it first")),
+                _ => return Err(other.wrong_state("it has no network at the moment; start it first")),
             }
         }
-        Err(EngineError::invalid("network", "these containers use each other's network in a circle"))
+        Err(EngineError::invalid("network", "the containers' --network container:NAME options form a cycle"))
     }
 
     fn running(&self, wanted: &str) -> Result<Arc<Entry>, EngineError> {
-        let other = identity::resolve(&self.entries(), wanted)?;
+        let other = self.registry.resolve(wanted)?;
         match other.state().is_alive() {
             true => Ok(other),
-            false => Err(self.wrong_state(&other, "another container is to use its network: start it first")),
+            false => Err(other.wrong_state("another container shares its network; start it first")),
         }
     }
 }

@@ -2,14 +2,18 @@
 //! and those of plain containers that run. The network always gets the whole set.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::record::Entry;
+use super::registry::Registry;
 use super::{ContainerConfig, PortMapping, Protocol};
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::context::Context;
 use crate::image::Image;
+use crate::network::Network;
+use crate::network::networks::Networks;
 use crate::network::{NetworkError, PublishedPort};
 
 /// Reads `80`, `80/tcp` or `53/udp`; what an image says otherwise exposes nothing.
@@ -24,7 +28,49 @@ pub(super) fn exposed(text: &str) -> Option<(u16, Protocol)> {
     number.parse().ok().filter(|port| plain && *port > 0).map(|port| (port, protocol))
 }
 
-impl Inner {
+/// Keeps the host's published ports and anti-spoofing rules in step with the containers that run.
+#[derive(Debug)]
+pub(crate) struct Ports {
+    pub(super) config: Arc<EngineConfig>,
+    pub(super) network: Network,
+    pub(super) networks: Networks,
+    pub(super) registry: Arc<Registry>,
+    services: Mutex<Vec<PublishedPort>>,
+    /// Nobody has said yet which they are.
+    awaits_services: AtomicBool,
+    publishing: tokio::sync::Mutex<()>,
+    /// Held while free ports of the host are chosen for a container.
+    pub(super) choosing: tokio::sync::Mutex<()>,
+}
+
+impl Ports {
+    pub(crate) fn new(context: &Context) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            network: context.network.clone(),
+            networks: context.networks.clone(),
+            registry: Arc::clone(&context.registry),
+            services: Mutex::default(),
+            awaits_services: AtomicBool::new(context.config.services_follow),
+            publishing: tokio::sync::Mutex::default(),
+            choosing: tokio::sync::Mutex::default(),
+        })
+    }
+
+    fn services(&self) -> MutexGuard<'_, Vec<PublishedPort>> {
+        self.services.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Replaces the ports of services; answers those that cannot be published.
+    pub(crate) async fn set_service_ports(
+        &self,
+        ports: Vec<PublishedPort>,
+    ) -> Result<Vec<NetworkError>, EngineError> {
+        *self.services() = ports;
+        self.awaits_services.store(false, Ordering::Relaxed);
+        self.publish().await
+    }
+
     /// Publishes what services and running plain containers want now. Answers
     /// the ports that another process has.
     pub(crate) async fn publish(&self) -> Result<Vec<NetworkError>, EngineError> {
@@ -48,7 +94,7 @@ impl Inner {
 
     fn plain_ports(&self) -> Vec<PublishedPort> {
         let mut ports = Vec::new();
-        for entry in self.entries().values() {
+        for entry in self.registry.entries().values() {
             let live = entry.live();
             // An address means attached to the network: from just before it runs until just after.
             if live.record.config.task.is_some() || live.addresses().next().is_none() {
@@ -81,7 +127,7 @@ impl Inner {
     /// The name of the plain container that runs and publishes this port.
     pub(crate) fn plain_holder(&self, port: &PortMapping, but: Option<&Entry>) -> Option<String> {
         let conflicts = |other: &PortMapping| other.host_ports().conflicts(&port.host_ports());
-        let entries = self.entries();
+        let entries = self.registry.entries();
         let others = entries.values().filter(|entry| but.is_none_or(|but| but.id != entry.id));
         let mut running = others.filter(|entry| entry.state().is_alive());
         running.find_map(|entry| {
@@ -126,17 +172,18 @@ impl Inner {
             let ports = PortMapping { published: *first, ..wanted }.host_ports();
             let held = |other: &PortMapping| other.published != 0 && other.host_ports().conflicts(&ports);
             !own.iter().any(held)
-                && !self.entries().values().any(|entry| entry.live().record.config.ports.iter().any(held))
+                && !self
+                    .registry
+                    .entries()
+                    .values()
+                    .any(|entry| entry.live().record.config.ports.iter().any(held))
                 && !self.services().iter().any(|service| service.host_ports().conflicts(&ports))
                 && self.network.check_port(ports).is_ok()
         };
         let (first, end) = wanted.among.unwrap_or(PortMapping::ANY);
         let last = end.saturating_sub(wanted.count - 1);
         (first..=last).find(is_free).ok_or_else(|| {
-            let rule = format!(
-                "{} free ports in a row are wanted, and this host has none from {first} to {end}",
-                wanted.count
-            );
+            let rule = format!("this host has no range of {} free ports from {first} to {end}", wanted.count);
             EngineError::invalid("publish", rule)
         })
     }
@@ -174,14 +221,14 @@ impl Inner {
     pub(crate) async fn release_ports(&self, entry: &Entry) {
         let is_watched = entry.live().record.has_rights_over_network();
         if is_watched && let Err(error) = self.watch_senders().await {
-            tracing::warn!(container = entry.id, %error, "the packet filter still knows it");
+            tracing::warn!(container = entry.id, %error, "cannot remove a container's anti-spoofing rules");
         }
         let has_ports = {
             let live = entry.live();
             !live.record.config.ports.is_empty() && live.record.config.task.is_none()
         };
         if has_ports && let Err(error) = self.publish().await {
-            tracing::warn!(container = entry.id, %error, "published ports are not up to date");
+            tracing::warn!(container = entry.id, %error, "cannot update the published ports");
         }
     }
 }

@@ -6,40 +6,52 @@ use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
 
-use super::create::now_ms;
-use super::exec::ExecConfig;
-use super::health::{Check, Health, HealthResult, HealthStatus, MAX_OUTPUT};
+use super::event::Announcer;
+use super::exec::{ExecConfig, Execs};
+use super::health::{Check, HealthResult, HealthStatus, MAX_OUTPUT};
 use super::record::Entry;
+use super::registry::Registry;
 use super::{ContainerEventKind, ContainerState};
-use crate::engine::Inner;
+use crate::context::Context;
 use crate::records::Durability;
 use crate::{Attachment, EngineError};
+use agent_base::now_ms;
 
 /// Bytes in front of each piece of output.
 const FRAME_HEAD: usize = 8;
 
-impl Inner {
-    /// Begins to check the container's health, if that was asked for. `again` goes on with what was known.
-    pub(crate) fn watch_health(self: &Arc<Self>, entry: &Arc<Entry>, again: bool) {
-        let mut live = entry.live();
-        let Some(check) = live.record.config.health.as_ref().and_then(super::health::Healthcheck::check)
-        else {
-            live.record.health = None;
-            return;
-        };
-        if !again || live.record.health.is_none() {
-            live.record.health = Some(Health::default());
-        }
-        let run = live.record.started_at_ms;
-        drop(live);
-        tokio::spawn(watch(Arc::downgrade(self), Arc::clone(entry), check, run));
+/// Runs health checks.
+#[derive(Debug)]
+pub(crate) struct Probes {
+    registry: Arc<Registry>,
+    announcer: Arc<Announcer>,
+    execs: Arc<Execs>,
+}
+
+impl Probes {
+    pub(crate) fn new(context: &Context, announcer: &Arc<Announcer>, execs: &Arc<Execs>) -> Arc<Self> {
+        Arc::new(Self {
+            registry: Arc::clone(&context.registry),
+            announcer: Arc::clone(announcer),
+            execs: Arc::clone(execs),
+        })
     }
 
-    async fn check_health(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check, age: Duration) {
+    /// Checks a container until this run of it is over; `None` if it has no health check. The future answers whether the
+    /// container is to be stopped as unhealthy.
+    pub(super) fn watch(self: &Arc<Self>, entry: &Arc<Entry>) -> Option<impl Future<Output = bool> + use<>> {
+        let mut live = entry.live();
+        let check = live.record.config.health.as_ref().and_then(super::health::Healthcheck::check);
+        live.record.health = check.as_ref().map(|_| live.record.health.take().unwrap_or_default());
+        Some(watch(Arc::downgrade(self), Arc::clone(entry), check?, live.record.life.started_at_ms))
+    }
+
+    /// Answers whether the container is to be stopped.
+    async fn check_health(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check, age: Duration) -> bool {
         let result = self.probe(entry, check).await;
         if !matches!(entry.state(), ContainerState::Running) {
             // Its end is no failure of the check.
-            return;
+            return false;
         }
         let mut changed = None;
         let record = entry.change(|live| {
@@ -48,18 +60,13 @@ impl Inner {
                 changed = Some(health.status);
             }
         });
-        let Some(status) = changed else { return };
-        self.tell(entry, ContainerEventKind::Health(status.to_string()));
-        if let Err(error) = self.put(&record, Durability::Synced).await {
-            tracing::warn!(container = entry.id, %error, "the health of a container is not recorded");
+        let Some(status) = changed else { return false };
+        self.announcer.tell(entry, ContainerEventKind::Health(status.to_string()));
+        if let Err(error) = self.registry.put(&record, Durability::Synced).await {
+            tracing::warn!(container = entry.id, %error, "cannot save a container's health status");
         }
         let restart = record.config.health.as_ref().is_some_and(|health| health.restart_unhealthy);
-        if status == HealthStatus::Unhealthy
-            && restart
-            && let Err(error) = self.unhealthy(entry).await
-        {
-            tracing::warn!(container = entry.id, %error, "an unhealthy container is not ended");
-        }
+        status == HealthStatus::Unhealthy && restart
     }
 
     async fn probe(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check) -> HealthResult {
@@ -68,7 +75,7 @@ impl Inner {
             Ok(Ok(answer)) => answer,
             Ok(Err(error)) => (-1, error.to_string()),
             Err(_) => {
-                let text = format!("the check did not end within {} ms", check.timeout.as_millis());
+                let text = format!("health check timed out after {} ms", check.timeout.as_millis());
                 (-1, text)
             }
         };
@@ -78,18 +85,18 @@ impl Inner {
     async fn ask(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check) -> Result<(i32, String), EngineError> {
         let config =
             ExecConfig { command: check.command.clone(), attach: true, quiet: true, ..ExecConfig::default() };
-        let (inner, entry) = (Arc::clone(self), Arc::clone(entry));
+        let (execs, entry) = (Arc::clone(&self.execs), Arc::clone(entry));
         // A task of its own: should this be given up before the check runs, it is ended when it does.
         let begun = tokio::spawn(async move {
-            let (exec, attachment) = inner.exec(&entry, config).await?;
-            Ok::<_, EngineError>((Running { inner: Some(inner), id: exec.id }, attachment))
+            let (exec, attachment) = execs.exec(&entry, config).await?;
+            Ok::<_, EngineError>((Running { execs: Some(execs), id: exec.id }, attachment))
         });
         let (running, attachment) = begun.await.map_err(|_| EngineError::Closed)??;
         let output = match attachment {
             Some(attachment) => read_output(attachment).await,
             None => String::new(),
         };
-        let exit = self.exec_wait(&running.id).await?;
+        let exit = self.execs.exec_wait(&running.id).await?;
         running.finish().await;
         Ok((exit.code, output))
     }
@@ -97,22 +104,22 @@ impl Inner {
 
 /// A check that runs. Dropped before its end, it is ended with all that it started.
 struct Running {
-    inner: Option<Arc<Inner>>,
+    execs: Option<Arc<Execs>>,
     id: String,
 }
 
 impl Running {
     async fn finish(mut self) {
-        if let Some(inner) = self.inner.take() {
-            inner.exec_forget(&self.id).await;
+        if let Some(execs) = self.execs.take() {
+            execs.exec_forget(&self.id).await;
         }
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        let (Some(inner), id) = (self.inner.take(), std::mem::take(&mut self.id)) else { return };
-        tokio::spawn(async move { inner.exec_end(&id).await });
+        let (Some(execs), id) = (self.execs.take(), std::mem::take(&mut self.id)) else { return };
+        tokio::spawn(async move { execs.exec_end(&id).await });
     }
 }
 
@@ -139,11 +146,11 @@ async fn read_output(mut from: Attachment) -> String {
 }
 
 /// Checks until this run of the container is over.
-async fn watch(engine: Weak<Inner>, entry: Arc<Entry>, check: Check, run: Option<u64>) {
+async fn watch(probes: Weak<Probes>, entry: Arc<Entry>, check: Check, run: Option<u64>) -> bool {
     let mut state = entry.watch();
     let is_over = |entry: &Entry| {
         let live = entry.live();
-        live.removed || live.record.started_at_ms != run
+        live.record.life.removed || live.record.life.started_at_ms != run
     };
     loop {
         let age = Duration::from_millis(now_ms().saturating_sub(run.unwrap_or_default()));
@@ -152,17 +159,19 @@ async fn watch(engine: Weak<Inner>, entry: Arc<Entry>, check: Check, run: Option
             () = tokio::time::sleep(pause) => {}
             ended = state.wait_for(|state| !state.is_alive()) => {
                 drop(ended);
-                return;
+                return false;
             }
         }
         if is_over(&entry) {
-            return;
+            return false;
         }
         if entry.state() == ContainerState::Paused {
             continue;
         }
-        let Some(inner) = engine.upgrade() else { return };
+        let Some(probes) = probes.upgrade() else { return false };
         let age = Duration::from_millis(now_ms().saturating_sub(run.unwrap_or_default()));
-        inner.check_health(&entry, &check, age).await;
+        if probes.check_health(&entry, &check, age).await {
+            return true;
+        }
     }
 }

@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::ContainerState;
+use super::lifecycle::Lifecycle;
 use super::record::Entry;
-use crate::engine::Inner;
+use super::registry::Registry;
+use crate::snapshot::Snapshots;
 
 /// Which of those that do not run are removed; all of it must hold.
 #[derive(Debug, Clone, Default)]
@@ -47,38 +49,41 @@ fn has_label(labels: &BTreeMap<String, String>, label: &str) -> bool {
     }
 }
 
-impl Inner {
-    pub(crate) async fn prune(self: &Arc<Self>, filter: &PruneFilter) -> Pruned {
-        let entries: Vec<Arc<Entry>> = self.entries().values().cloned().collect();
-        let mut pruned = Pruned::default();
-        for entry in entries {
-            let container = entry.container();
-            let is_over = matches!(container.state, ContainerState::Created | ContainerState::Exited);
-            let is_leaving = entry.live().is_leaving();
-            if !is_over
-                || is_leaving
-                || container.config.task.is_some()
-                || !filter.admits(&container.config.labels, container.created_at_ms)
-            {
-                continue;
-            }
-            let bytes = self.size(&entry).await.unwrap_or_default();
-            // Without force: one that was started meanwhile stays.
-            match self.remove(&entry, false).await {
-                Ok(()) => {
-                    pruned.containers.push(container.id);
-                    pruned.bytes += bytes;
-                }
-                Err(error) => pruned.failures.push(format!("{}: {error}", container.name)),
-            }
+pub(crate) async fn prune(
+    snapshots: &Snapshots,
+    registry: &Registry,
+    lifecycle: &Arc<Lifecycle>,
+    filter: &PruneFilter,
+) -> Pruned {
+    let entries = registry.all();
+    let mut pruned = Pruned::default();
+    for entry in entries {
+        let container = entry.container();
+        let is_over = matches!(container.state, ContainerState::Created | ContainerState::Exited);
+        let is_leaving = entry.live().is_leaving();
+        if !is_over
+            || is_leaving
+            || container.config.task.is_some()
+            || !filter.admits(&container.config.labels, container.created_at_ms)
+        {
+            continue;
         }
-        pruned
+        let bytes = size(snapshots, &entry).await.unwrap_or_default();
+        // Without force: one that was started meanwhile stays.
+        match lifecycle.remove(&entry, false).await {
+            Ok(()) => {
+                pruned.containers.push(container.id);
+                pruned.bytes += bytes;
+            }
+            Err(error) => pruned.failures.push(format!("{}: {error}", container.name)),
+        }
     }
+    pruned
+}
 
-    /// Bytes that a container has written into its own layer.
-    pub(crate) async fn size(&self, entry: &Arc<Entry>) -> Result<u64, crate::EngineError> {
-        Ok(self.snapshots.size(&entry.id).await?)
-    }
+/// Bytes that a container has written into its own layer.
+pub(crate) async fn size(snapshots: &Snapshots, entry: &Arc<Entry>) -> Result<u64, crate::EngineError> {
+    Ok(snapshots.size(&entry.id).await?)
 }
 
 #[cfg(test)]

@@ -6,18 +6,16 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::net::UnixStream;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use agent_runtime::keeper::Exit;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::health::Health;
-use super::memory_file::MemoryFile;
-use super::restart::Restarts;
+use super::life::{Life, Phase};
 use super::user::Identity;
-use super::{Container, ContainerConfig, ContainerState};
-use crate::counted::{Counted, Guard};
+use super::{Container, ContainerConfig, ContainerState, MemoryFile};
 use crate::snapshot::{DiffId, IdRange, Mounts};
 use crate::{EngineConfig, EngineError};
+use agent_base::counted::{Counted, Guard};
 
 /// First host id of the first container.
 const FIRST_ID: u32 = 1 << 20;
@@ -25,22 +23,6 @@ const FIRST_ID: u32 = 1 << 20;
 const IDS: u32 = 1 << 16;
 /// So many ranges fit below the ids that containers share.
 pub(crate) const RANGES: u32 = (IdRange::LARGE_ON_HOST - FIRST_ID) / IDS;
-
-/// How far a container has come.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Phase {
-    /// Being made: rolled back when found at start.
-    Making,
-    /// Made.
-    Created,
-    /// Was started; whether it still runs, the keeper knows.
-    Started,
-    /// Has exited.
-    Exited,
-    /// Being removed: finished when found at start.
-    Removing,
-}
 
 /// An image that is mounted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +40,8 @@ pub(crate) struct Record {
     pub(crate) id: String,
     pub(crate) name: String,
     pub(crate) config: ContainerConfig,
-    pub(crate) phase: Phase,
+    #[serde(flatten)]
+    pub(crate) life: Life,
     pub(crate) image_digest: String,
     /// Base first.
     pub(crate) layers: Vec<DiffId>,
@@ -82,14 +65,6 @@ pub(crate) struct Record {
     #[serde(default)]
     pub(crate) project: Option<u32>,
     pub(crate) created_at_ms: u64,
-    pub(crate) started_at_ms: Option<u64>,
-    pub(crate) exit: Option<Exit>,
-    pub(crate) error: Option<String>,
-    /// Its last end was that of its engine or of the host.
-    #[serde(default)]
-    pub(crate) taken_down: bool,
-    #[serde(default)]
-    pub(crate) restarts: Restarts,
     #[serde(default)]
     pub(crate) health: Option<Health>,
     /// It is kept in a file of the container's state directory, not in the database.
@@ -114,7 +89,7 @@ impl Record {
         let way = match self.config.isolation.namespaces.pid_host {
             true => "with --pid host, larger ones need --userns host",
             false => {
-                "it was made before an upgrade, or by a keeper from before it; for larger ones make it anew, if need be after a restart of the host"
+                "it was created before an upgrade, or by an older keeper; for larger ids recreate it, if necessary after a reboot"
             }
         };
         Err(EngineError::invalid(
@@ -171,9 +146,6 @@ pub(crate) struct Live {
     pub(crate) record: Record,
     /// Its directories, as they were made for its first start.
     pub(crate) mounts: Option<Mounts>,
-    pub(crate) pid: Option<i32>,
-    /// Its processes stand still. Not in the record: the kernel knows.
-    pub(crate) paused: bool,
     /// Where published ports lead to: from just before it runs until just after.
     pub(crate) address: Option<Ipv4Addr>,
     /// The same in IPv6, where its network has that.
@@ -182,12 +154,6 @@ pub(crate) struct Live {
     pub(crate) pending: Vec<UnixStream>,
     /// Files in memory for the next start.
     pub(crate) files: Vec<MemoryFile>,
-    /// It is being ended because it does not work: that is a failure, whatever its exit code.
-    pub(crate) failing: bool,
-    /// It is stopped in order to be started.
-    pub(crate) restarting: bool,
-    /// Nothing of it is left.
-    pub(crate) removed: bool,
 }
 
 impl Live {
@@ -204,33 +170,28 @@ impl Live {
     /// Whether it has ended and removes itself: its name is free again and lists do not show it, while
     /// whoever waits for it still finds it by its id.
     pub(crate) fn is_leaving(&self) -> bool {
-        let is_over = matches!(self.record.phase, Phase::Exited | Phase::Removing);
-        self.record.config.auto_remove && is_over && !self.restarting
+        let is_over = matches!(self.record.life.phase, Phase::Exited | Phase::Removing);
+        is_over && self.record.life.leaves(self.record.config.auto_remove)
     }
 
     fn state(&self) -> ContainerState {
-        state_of(&self.record, self.paused)
+        self.record.life.state()
     }
 }
 
 impl Entry {
     pub(crate) fn new(record: Record) -> Entry {
-        let state = state_of(&record, false);
+        let state = record.life.state();
         Entry {
             id: record.id.clone(),
             work: tokio::sync::Mutex::default(),
             live: Counted::new(Live {
                 record,
                 mounts: None,
-                pid: None,
-                paused: false,
                 address: None,
                 address_ipv6: None,
                 pending: Vec::new(),
                 files: Vec::new(),
-                failing: false,
-                restarting: false,
-                removed: false,
             }),
             state: watch::Sender::new(state),
             shown: Mutex::default(),
@@ -247,13 +208,23 @@ impl Entry {
 
     /// Changes it, tells those who wait, and answers the record to be written.
     pub(crate) fn change(&self, change: impl FnOnce(&mut Live)) -> Record {
-        let (record, state) = {
-            let mut live = self.live();
-            change(&mut live);
-            (live.record.clone(), live.state())
-        };
-        self.state.send_replace(state);
-        record
+        self.update(|live| {
+            change(live);
+            live.record.clone()
+        })
+    }
+
+    /// Changes it and tells those who wait, who hear of the changes in their order.
+    pub(super) fn update<T>(&self, change: impl FnOnce(&mut Live) -> T) -> T {
+        let mut live = self.live();
+        let answer = change(&mut live);
+        self.state.send_replace(live.state());
+        answer
+    }
+
+    /// The error for a request that does not fit its state.
+    pub(crate) fn wrong_state(&self, needs: &'static str) -> EngineError {
+        EngineError::State { id: short(&self.id), state: self.state(), needs }
     }
 
     pub(crate) fn watch(&self) -> watch::Receiver<ContainerState> {
@@ -287,28 +258,18 @@ impl Entry {
             working_dir: record.working_dir.clone(),
             hostname: record.hostname.clone(),
             state,
-            pid: live.pid.filter(|_| state.is_alive()),
+            pid: live.record.life.pid.filter(|_| state.is_alive()),
             health: record.health.clone().filter(|_| state.is_alive()),
-            exit: record.exit.clone().filter(|_| state.has_ended()),
-            restart_count: record.restarts.count,
-            restart_at_ms: record.restarts.due_at_ms,
-            error: record.error.clone(),
-            taken_down: record.taken_down && state.has_ended(),
+            exit: record.life.exit.clone().filter(|_| state.has_ended()),
+            restart_count: record.life.restarts.count,
+            restart_at_ms: record.life.restarts.due_at_ms,
+            error: record.life.error.clone(),
+            taken_down: record.life.taken_down && state.has_ended(),
             address: live.address.filter(|_| state.is_alive()),
             endpoints: Vec::new(),
             created_at_ms: record.created_at_ms,
-            started_at_ms: record.started_at_ms,
+            started_at_ms: record.life.started_at_ms,
         }
-    }
-}
-
-fn state_of(record: &Record, paused: bool) -> ContainerState {
-    match record.phase {
-        Phase::Making | Phase::Created => ContainerState::Created,
-        Phase::Started if paused => ContainerState::Paused,
-        Phase::Started => ContainerState::Running,
-        Phase::Exited if record.restarts.due_at_ms.is_some() => ContainerState::Restarting,
-        Phase::Exited | Phase::Removing => ContainerState::Exited,
     }
 }
 

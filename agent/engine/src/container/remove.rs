@@ -1,72 +1,128 @@
-//! Removing a container: when it answers, nothing of it is left on the host.
+//! Taking a container apart: what only a running one needs, and then all the rest.
 
 use std::sync::Arc;
 
 use agent_runtime::cgroup::Cgroup;
+use agent_runtime::keeper::client::{Client, ClientError};
+use agent_runtime::keeper::protocol::ErrorKind;
 
-use super::create::blocking;
-use super::record::{Entry, Phase};
+use super::collectors::Collectors;
+use super::event::Announcer;
+use super::life::{Event, Phase};
+use super::mounting::Mounter;
+use super::plug::Networking;
+use super::ports::Ports;
+use super::record::Entry;
+use super::registry::Registry;
 use super::{ContainerEventKind, files};
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
+use crate::context::Context;
+use crate::image::Images;
+use crate::keeper::Keeper;
+use crate::network::networks::Networks;
 use crate::records::Durability;
+use crate::snapshot::Snapshots;
 
-impl Inner {
-    pub(crate) async fn remove(self: &Arc<Self>, entry: &Arc<Entry>, force: bool) -> Result<(), EngineError> {
-        loop {
-            if entry.state().is_alive() {
-                if !force {
-                    return Err(self.wrong_state(entry, "stop it first, or remove it with force"));
-                }
-                entry.live().record.restarts.stopped = true;
-                self.end_now(entry).await?;
+/// Takes containers apart.
+#[derive(Debug)]
+pub(crate) struct Teardown {
+    config: Arc<EngineConfig>,
+    keeper: Arc<Keeper>,
+    images: Images,
+    snapshots: Snapshots,
+    networks: Networks,
+    registry: Arc<Registry>,
+    announcer: Arc<Announcer>,
+    ports: Arc<Ports>,
+    networking: Arc<Networking>,
+    mounter: Arc<Mounter>,
+    collectors: Arc<Collectors>,
+}
+
+impl Teardown {
+    pub(crate) fn new(
+        context: &Context,
+        announcer: &Arc<Announcer>,
+        ports: &Arc<Ports>,
+        networking: &Arc<Networking>,
+        mounter: &Arc<Mounter>,
+        collectors: &Arc<Collectors>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            keeper: Arc::clone(&context.keeper),
+            images: context.images.clone(),
+            snapshots: context.snapshots.clone(),
+            networks: context.networks.clone(),
+            registry: Arc::clone(&context.registry),
+            announcer: Arc::clone(announcer),
+            ports: Arc::clone(ports),
+            networking: Arc::clone(networking),
+            mounter: Arc::clone(mounter),
+            collectors: Arc::clone(collectors),
+        })
+    }
+
+    /// Nothing leads to it any more: no name, no address, no published port.
+    pub(super) async fn disconnect_all(&self, entry: &Entry) {
+        self.networking.leave_names(entry);
+        entry.live().forget_addresses();
+        self.ports.release_ports(entry).await;
+    }
+
+    /// Takes away what only a running container needs. What fails is left to the next removal or start of the engine. With
+    /// `lazily` its network goes a moment later, together with others'.
+    ///
+    /// Answers whether neither cgroup nor network of it is left.
+    pub(crate) async fn tear_down(&self, entry: &Entry, lazily: bool) -> bool {
+        self.disconnect_all(entry).await;
+        let id = entry.id.clone();
+        let mut freed = match self.keeper.run(None, move |client: &mut Client| forget(client, &id)).await {
+            Ok(Ok(known)) => known,
+            Ok(Err(error)) => {
+                tracing::warn!(container = entry.id, %error, "the keeper cannot delete a container");
+                false
             }
-            // Also waits for what is done after its end.
-            let _work = entry.work.lock().await;
-            if entry.live().removed {
-                return Ok(());
+            Err(error) => {
+                tracing::warn!(container = entry.id, %error, "the keeper cannot delete a container");
+                false
             }
-            if entry.state().is_alive() {
-                continue;
-            }
-            let freed = self.tear_down(entry).await;
-            return self.erase_rest(entry, freed).await;
+        };
+        let detached = match lazily {
+            true => self.networks.retire(&entry.id).await,
+            false => self.networks.unplug(&entry.id).await,
+        };
+        if let Err(error) = detached {
+            freed = false;
+            tracing::warn!(container = entry.id, %error, "cannot detach a container from its networks");
         }
-    }
-
-    /// Waits for those that have ended and remove themselves. Whoever saw them end may at once take away what they had.
-    pub(crate) async fn see_off(self: &Arc<Self>) {
-        let all: Vec<_> = self.entries().values().cloned().collect();
-        for entry in all.iter().filter(|entry| entry.live().is_leaving()) {
-            if let Err(error) = self.remove(entry, false).await {
-                tracing::warn!(container = entry.id, %error, "a container that removes itself is still there");
-            }
+        let has_mounts = !entry.live().record.config.mounts.is_empty();
+        if has_mounts && let Err(error) = self.mounter.unmount_volumes().await {
+            tracing::warn!(container = entry.id, %error, "cannot unmount a volume");
         }
+        freed
     }
 
-    /// Takes away all that is left of a container that does not run. The
-    /// caller holds its `work` lock.
-    pub(crate) async fn erase(&self, entry: &Entry) -> Result<(), EngineError> {
-        self.erase_rest(entry, false).await
-    }
-
-    /// As [`Inner::erase`]; `freed` says that neither cgroup nor network is left.
-    pub(crate) async fn erase_rest(&self, entry: &Entry, freed: bool) -> Result<(), EngineError> {
-        if entry.live().removed {
+    /// Takes away all that is left of a container that does not run. The caller holds its `work` lock.
+    /// `freed` says that neither cgroup nor network is left.
+    pub(crate) async fn erase(&self, entry: &Entry, freed: bool) -> Result<(), EngineError> {
+        if entry.live().record.life.removed {
             return Ok(());
         }
-        self.collected(&entry.id).await;
-        let record = entry.change(|live| {
+        self.collectors.collected(&entry.id).await;
+        entry.change(|live| {
             // What was only begun for it goes too.
-            live.record.config.remove_volumes |= live.record.phase == Phase::Making;
-            live.record.phase = Phase::Removing;
-            live.record.restarts.due_at_ms = None;
+            live.record.config.remove_volumes |= live.record.life.phase == Phase::Making;
             live.pending.clear();
         });
+        self.registry.note(entry, Event::Erasing);
+        let record = entry.live().record.clone();
         // From here on less and less of it is left, so whoever comes after a crash must finish. What removes itself
         // is known by that.
         let durability = if record.config.auto_remove { Durability::Volatile } else { Durability::Synced };
-        self.put(&record, durability).await?;
+        self.registry.put(&record, durability).await?;
         if let Some(project) = record.project {
             self.snapshots.unlimit(&record.id, project).await;
         }
@@ -78,22 +134,27 @@ impl Inner {
         self.snapshots.remove(&record.id).await?;
         let config = &record.config;
         if config.remove_volumes || config.auto_remove || config.task.is_some() {
-            self.remove_anonymous(&record).await?;
+            self.mounter.remove_anonymous(&record).await?;
         }
         let state_dir = self.config.container_dir(&record.id);
         blocking(move || files::remove_dir(&state_dir)).await?;
-        if !record.noted {
-            // Should this be lost, it is removed again.
-            self.table.delete(&record.id, Durability::Volatile).await?;
-        }
-        self.entries().remove(&record.id);
-        entry.change(|live| live.removed = true);
+        self.registry.forget(&record).await?;
+        self.registry.note(entry, Event::Erased);
         if let Ok(manifest) = record.image_digest.parse() {
             self.images.touch(&manifest);
         }
         self.images.container_gone();
-        self.tell(entry, ContainerEventKind::Removed);
+        self.announcer.tell(entry, ContainerEventKind::Removed);
         Ok(())
+    }
+}
+
+/// Makes the keeper forget a container; one it does not know is fine. Answers whether it has freed its cgroup: of one
+/// it does not know, another keeper may have left some.
+fn forget(client: &mut Client, id: &str) -> Result<bool, ClientError> {
+    match client.delete(id) {
+        Err(ClientError::Refused { kind: ErrorKind::NotFound, .. }) => Ok(false),
+        other => other.map(|()| true),
     }
 }
 

@@ -1,7 +1,7 @@
 //! When a container that has ended runs again: a pure function of its policy,
 //! what became of it before, how it ended and the time. The meanings are
 //! Docker's; the answer is kept in the record, so it holds for whichever agent
-//! comes next. Acting on it is `engine/restart.rs`. Containers of tasks have no
+//! comes next. Acting on it is `life.rs`. Containers of tasks have no
 //! policy: the controller replaces those.
 
 pub use container_spec::restart::{NoPolicy, RestartPolicy};

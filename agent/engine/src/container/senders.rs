@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use super::ports::Ports;
 use super::record::{Entry, Record};
 use crate::EngineError;
-use crate::engine::Inner;
 use crate::network::Sender;
 
 impl Record {
@@ -18,10 +18,10 @@ impl Record {
     }
 }
 
-impl Inner {
+impl Ports {
     /// Brings what is watched in line with the containers that are connected.
     pub(crate) async fn watch_senders(&self) -> Result<(), EngineError> {
-        let entries: Vec<_> = self.entries().values().cloned().collect();
+        let entries = self.registry.all();
         let senders: BTreeMap<String, Sender> =
             entries.iter().flat_map(|entry| self.senders(entry)).collect();
         Ok(self.network.filter(move |filter| filter.set_senders(&senders)).await?)
@@ -29,21 +29,17 @@ impl Inner {
 
     /// Who a container is on each of its interfaces, by their host ends; nobody when it needs no watching.
     fn senders(&self, entry: &Entry) -> Vec<(String, Sender)> {
-        let address = {
+        let is_watched = {
             let live = entry.live();
-            let is_connected = live.addresses().next().is_some();
-            if !is_connected || !live.record.has_rights_over_network() {
-                return Vec::new();
-            }
-            live.address
+            live.addresses().next().is_some() && live.record.has_rights_over_network()
         };
+        if !is_watched {
+            return Vec::new();
+        }
         let sender = |one: crate::network::interface::Interface| {
             let addresses = one.all_addresses().map(|(address, _)| address).collect();
             Some((one.host_end?, Sender { mac: one.mac, addresses }))
         };
-        match address.filter(|_| !self.networks.is_joined(&entry.id)) {
-            Some(address) => vec![self.network.sender(&entry.id, address)],
-            None => self.networks.interfaces(&entry.id).into_iter().filter_map(sender).collect(),
-        }
+        self.networks.interfaces(&entry.id).into_iter().filter_map(sender).collect()
     }
 }

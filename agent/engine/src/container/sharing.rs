@@ -4,22 +4,20 @@
 //! Rights over processes and objects are rights of users, so whoever joins them has the other's users and ids too, or, as
 //! was asked for, the host's. The other one must run. When it ends, the kernel ends whoever is among its processes.
 
-use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_runtime::container::{ContainerSpec, DESCRIPTOR};
-use agent_runtime::{detached, process};
+use agent_runtime::detached;
 use oci_spec::runtime::{LinuxNamespace, LinuxNamespaceType as Type};
 
-use super::create::blocking;
+use super::ContainerConfig;
 use super::isolation::IpcMode;
 use super::record::{Entry, Record};
-use super::{ContainerConfig, identity};
+use super::registry::Registry;
 use crate::EngineError;
-use crate::engine::Inner;
 
 /// Where processes share memory by name.
 const SHM: &str = "/dev/shm";
@@ -30,152 +28,117 @@ pub(crate) struct Shared {
     namespaces: Vec<File>,
 }
 
-/// The ids of the containers that `record` joins, or whose users it has: the range, and whether there are large ones.
-/// `None` when it has one of its own or the host's.
-pub(crate) fn range(
-    entries: &BTreeMap<String, Arc<Entry>>,
-    record: &Record,
-) -> Result<Option<(u32, bool)>, EngineError> {
-    let isolation = &record.config.isolation;
-    if !isolation.own_users() {
-        return Ok(None);
+/// Replaces names by ids, and refuses what may not be joined.
+pub(crate) fn resolve_sharing(registry: &Registry, config: &mut ContainerConfig) -> Result<(), EngineError> {
+    let own_users = config.isolation.own_users();
+    let modes = &mut config.isolation.namespaces;
+    if let Some(other) = &mut modes.users_of {
+        *other = joinable(registry, "userns", other, own_users)?.id.clone();
     }
-    let mut shared = None;
-    for other in isolation.namespaces.shares_with().chain(&isolation.namespaces.users_of) {
-        let found = identity::resolve(entries, other)?;
-        let range = {
+    if let Some(other) = &mut modes.pid_of {
+        *other = joinable(registry, "pid", other, own_users)?.id.clone();
+    }
+    if let IpcMode::Container(other) = &mut modes.ipc {
+        let found = joinable(registry, "ipc", other, own_users)?;
+        let (ipc, name) = {
             let live = found.live();
-            (live.record.range, live.record.large_ids)
+            (live.record.config.isolation.namespaces.ipc.clone(), live.record.name.clone())
         };
-        if shared.is_some_and(|known| known != range) {
-            let rule = "processes and objects are of containers with different users; join those of one";
-            return Err(EngineError::invalid("ipc", rule));
+        let rule = match ipc {
+            IpcMode::Shareable => {
+                other.clone_from(&found.id);
+                return Ok(());
+            }
+            IpcMode::Host => format!("{name} uses the host's IPC namespace; use --ipc host"),
+            IpcMode::Container(_) => {
+                format!("{name} uses the IPC namespace of another container; name that one")
+            }
+            IpcMode::Private | IpcMode::None => {
+                format!("the IPC namespace of {name} is private; create it with --ipc shareable")
+            }
+        };
+        return Err(EngineError::invalid("ipc", rule));
+    }
+    Ok(())
+}
+
+fn joinable(
+    registry: &Registry,
+    field: &'static str,
+    other: &str,
+    own_users: bool,
+) -> Result<Arc<Entry>, EngineError> {
+    let found = registry.resolve(other)?;
+    let (name, its_own) = {
+        let live = found.live();
+        (live.record.name.clone(), live.record.config.isolation.own_users())
+    };
+    if own_users && !its_own {
+        let rule = match field {
+            "userns" => format!("{name} uses the host's user namespace; use --userns host"),
+            _ => format!(
+                "{name} uses the host's user namespace, so containers that join it must too; add --userns host"
+            ),
+        };
+        return Err(EngineError::invalid(field, rule));
+    }
+    Ok(found)
+}
+
+/// Says in the specification of a container about to start what it joins, its own `users` among it if they are there
+/// already, and adds the mount of a shared `/dev/shm` to those that are `opened`.
+pub(crate) async fn open_shared(
+    registry: &Registry,
+    record: &Record,
+    users: Option<File>,
+    spec: &mut ContainerSpec,
+    opened: &mut Vec<OwnedFd>,
+) -> Result<Shared, EngineError> {
+    let isolation = &record.config.isolation;
+    let mut shared = Shared::default();
+    if let Some(users) = users {
+        set_path(spec, Type::User, &users);
+        shared.namespaces.push(users);
+    }
+    let of_users: &[(Type, &str)] = if isolation.own_users() { &[(Type::User, "user")] } else { &[] };
+    if let Some(other) = &isolation.namespaces.pid_of {
+        join(registry, other, &[&[(Type::Pid, "pid")][..], of_users].concat(), spec, &mut shared)?;
+    }
+    if let IpcMode::Container(other) = &isolation.namespaces.ipc {
+        let process =
+            join(registry, other, &[&[(Type::Ipc, "ipc")][..], of_users].concat(), spec, &mut shared)?;
+        if !record.config.mounts.iter().any(|mount| mount.target == SHM) {
+            opened.push(process.shared_memory().await?);
+            process.check()?;
+            set_shared_memory(spec, opened.len() - 1);
         }
-        shared = Some(range);
     }
     Ok(shared)
 }
 
-impl Inner {
-    /// Replaces names by ids, and refuses what may not be joined.
-    pub(crate) fn resolve_sharing(&self, config: &mut ContainerConfig) -> Result<(), EngineError> {
-        let own_users = config.isolation.own_users();
-        let modes = &mut config.isolation.namespaces;
-        if let Some(other) = &mut modes.users_of {
-            *other = self.joinable("userns", other, own_users)?.id.clone();
-        }
-        if let Some(other) = &mut modes.pid_of {
-            *other = self.joinable("pid", other, own_users)?.id.clone();
-        }
-        if let IpcMode::Container(other) = &mut modes.ipc {
-            let found = self.joinable("ipc", other, own_users)?;
-            let (ipc, name) = {
-                let live = found.live();
-                (live.record.config.isolation.namespaces.ipc.clone(), live.record.name.clone())
-            };
-            let rule = match ipc {
-                IpcMode::Shareable => {
-                    other.clone_from(&found.id);
-                    return Ok(());
-                }
-                IpcMode::Host => format!("{name} has the host's objects; take --ipc host"),
-                IpcMode::Container(_) => format!("{name} has those of another container; join that one"),
-                IpcMode::Private | IpcMode::None => {
-                    format!("those of {name} are its own; make it with --ipc shareable")
-                }
-            };
-            return Err(EngineError::invalid("ipc", rule));
-        }
-        Ok(())
+fn join(
+    registry: &Registry,
+    other: &str,
+    kinds: &[(Type, &str)],
+    spec: &mut ContainerSpec,
+    shared: &mut Shared,
+) -> Result<Process, EngineError> {
+    let process = process_of(registry, other)?;
+    for (kind, name) in kinds {
+        let namespace = process.open(name)?;
+        set_path(spec, *kind, &namespace);
+        shared.namespaces.push(namespace);
     }
+    process.check()?;
+    Ok(process)
+}
 
-    fn joinable(&self, field: &'static str, other: &str, own_users: bool) -> Result<Arc<Entry>, EngineError> {
-        let found = identity::resolve(&self.entries(), other)?;
-        let (name, its_own) = {
-            let live = found.live();
-            (live.record.name.clone(), live.record.config.isolation.own_users())
-        };
-        if own_users && !its_own {
-            let rule = match field {
-                "userns" => format!("{name} has the host's users; take --userns host"),
-                _ => format!("{name} has the host's users, and who joins it has them too; add --userns host"),
-            };
-            return Err(EngineError::invalid(field, rule));
-        }
-        Ok(found)
-    }
-
-    /// Makes the users of a container that is to have rights over its network, and that network: it belongs to whoever
-    /// makes it. The container joins both.
-    pub(crate) async fn make_owned_network(&self, entry: &Entry) -> Result<Option<File>, EngineError> {
-        let record = entry.live().record.clone();
-        if !record.config.isolation.owns_network() {
-            return Ok(None);
-        }
-        let ids = record.ids();
-        let failed = |error| EngineError::file("make", "a network for the container's own users", error);
-        let made = blocking(move || process::network_of_users(&ids.runs()).map_err(failed)).await?;
-        // What an end that failed half-way has left.
-        self.networks.unplug(&record.id).await?;
-        self.network.keep_namespace(&record.id, made.network).await?;
-        Ok(Some(made.users.into()))
-    }
-
-    /// Says in the specification of a container about to start what it joins, its own `users` among it if they are there
-    /// already, and adds the mount of a shared `/dev/shm` to those that are `opened`.
-    pub(crate) async fn open_shared(
-        &self,
-        record: &Record,
-        users: Option<File>,
-        spec: &mut ContainerSpec,
-        opened: &mut Vec<OwnedFd>,
-    ) -> Result<Shared, EngineError> {
-        let isolation = &record.config.isolation;
-        let mut shared = Shared::default();
-        if let Some(users) = users {
-            set_path(spec, Type::User, &users);
-            shared.namespaces.push(users);
-        }
-        let of_users: &[(Type, &str)] = if isolation.own_users() { &[(Type::User, "user")] } else { &[] };
-        if let Some(other) = &isolation.namespaces.pid_of {
-            self.join(other, &[&[(Type::Pid, "pid")][..], of_users].concat(), spec, &mut shared)?;
-        }
-        if let IpcMode::Container(other) = &isolation.namespaces.ipc {
-            let process =
-                self.join(other, &[&[(Type::Ipc, "ipc")][..], of_users].concat(), spec, &mut shared)?;
-            if !record.config.mounts.iter().any(|mount| mount.target == SHM) {
-                opened.push(process.shared_memory().await?);
-                process.check(self)?;
-                set_shared_memory(spec, opened.len() - 1);
-            }
-        }
-        Ok(shared)
-    }
-
-    fn join(
-        &self,
-        other: &str,
-        kinds: &[(Type, &str)],
-        spec: &mut ContainerSpec,
-        shared: &mut Shared,
-    ) -> Result<Process, EngineError> {
-        let process = self.process_of(other)?;
-        for (kind, name) in kinds {
-            let namespace = process.open(name)?;
-            set_path(spec, *kind, &namespace);
-            shared.namespaces.push(namespace);
-        }
-        process.check(self)?;
-        Ok(process)
-    }
-
-    fn process_of(&self, other: &str) -> Result<Process, EngineError> {
-        let entry = identity::resolve(&self.entries(), other)?;
-        let (is_alive, pid) = (entry.state().is_alive(), entry.live().pid);
-        match pid {
-            Some(pid) if is_alive => Ok(Process { entry, pid }),
-            _ => Err(self.wrong_state(&entry, "another container is to join it: start it first")),
-        }
+fn process_of(registry: &Registry, other: &str) -> Result<Process, EngineError> {
+    let entry = registry.resolve(other)?;
+    let (is_alive, pid) = (entry.state().is_alive(), entry.live().record.life.pid);
+    match pid {
+        Some(pid) if is_alive => Ok(Process { entry, pid }),
+        _ => Err(entry.wrong_state("another container shares its namespaces; start it first")),
     }
 }
 
@@ -192,11 +155,11 @@ impl Process {
     }
 
     /// Refuses what was opened if the process has ended meanwhile: its number may be another's.
-    fn check(&self, inner: &Inner) -> Result<(), EngineError> {
+    fn check(&self) -> Result<(), EngineError> {
         let cgroup = std::fs::read_to_string(format!("/proc/{}/cgroup", self.pid)).unwrap_or_default();
         match cgroup.contains(&self.entry.id) {
             true => Ok(()),
-            false => Err(inner.wrong_state(&self.entry, "it has ended just now; start it first")),
+            false => Err(self.entry.wrong_state("it has just exited; start it first")),
         }
     }
 

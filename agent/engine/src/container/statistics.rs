@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use agent_runtime::cgroup::{Cgroup, Detail};
 
-use super::create::blocking;
 use super::record::Entry;
+use super::usage;
 use super::usage::{Usage, devices_of};
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
 
 /// What a container uses, and how that came together.
 #[derive(Debug, Clone)]
@@ -44,21 +45,19 @@ pub struct Counts {
     pub dropped: u64,
 }
 
-impl Inner {
-    pub(crate) async fn statistics(&self, entry: &Arc<Entry>) -> Result<Statistics, EngineError> {
-        let usage = self.usage(entry).await?;
-        let (path, pid) = {
-            let live = entry.live();
-            (live.record.cgroup(&self.config), live.pid.filter(|_| usage.traffic.is_some()))
-        };
-        let id = entry.id.clone();
-        let read = blocking(move || {
-            let detail = Cgroup::open(&path)?.detail()?;
-            let devices = pid.and_then(|pid| devices_of(pid, &id)).unwrap_or_default();
-            Ok(Statistics { usage, detail, interfaces: interfaces(&devices) })
-        });
-        read.await
-    }
+pub(crate) async fn statistics(config: &EngineConfig, entry: &Arc<Entry>) -> Result<Statistics, EngineError> {
+    let usage = usage::usage(config, entry).await?;
+    let (path, pid) = {
+        let live = entry.live();
+        (live.record.cgroup(config), live.record.life.pid.filter(|_| usage.traffic.is_some()))
+    };
+    let id = entry.id.clone();
+    let read = blocking(move || {
+        let detail = Cgroup::open(&path)?.detail()?;
+        let devices = pid.and_then(|pid| devices_of(pid, &id)).unwrap_or_default();
+        Ok(Statistics { usage, detail, interfaces: interfaces(&devices) })
+    });
+    read.await
 }
 
 /// `/proc/PID/net/dev`: a line for each interface with eight numbers of what was received and eight of what was sent.

@@ -10,10 +10,11 @@ use std::sync::Arc;
 use agent_runtime::cgroup::Cgroup;
 
 use super::ContainerEventKind;
-use super::create::blocking;
+use super::event::Announcer;
 use super::record::Entry;
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
 
 /// Most bytes of a process's arguments that are shown.
 const COMMAND: u64 = 4096;
@@ -48,18 +49,20 @@ pub struct Process {
     pub command: String,
 }
 
-impl Inner {
-    pub(crate) async fn top(&self, entry: &Arc<Entry>) -> Result<Vec<Process>, EngineError> {
-        // Whoever holds this keeps the cgroup from being removed.
-        let _work = entry.work.lock().await;
-        if !entry.state().is_alive() {
-            return Err(self.wrong_state(entry, "only a running one has processes"));
-        }
-        let path = entry.live().record.cgroup(&self.config);
-        let processes = blocking(move || Ok(processes(&Cgroup::open(&path)?))).await?;
-        self.tell(entry, ContainerEventKind::Used { action: "top", attributes: Vec::new() });
-        Ok(processes)
+pub(crate) async fn top(
+    config: &EngineConfig,
+    announcer: &Announcer,
+    entry: &Arc<Entry>,
+) -> Result<Vec<Process>, EngineError> {
+    // Whoever holds this keeps the cgroup from being removed.
+    let _work = entry.work.lock().await;
+    if !entry.state().is_alive() {
+        return Err(entry.wrong_state("only a running container has processes"));
     }
+    let path = entry.live().record.cgroup(config);
+    let processes = blocking(move || Ok(processes(&Cgroup::open(&path)?))).await?;
+    announcer.tell(entry, ContainerEventKind::Used { action: "top", attributes: Vec::new() });
+    Ok(processes)
 }
 
 fn processes(cgroup: &Cgroup) -> Vec<Process> {

@@ -5,13 +5,17 @@ use std::sync::Arc;
 
 use agent_runtime::cgroup::{Cgroup, Change};
 
-use super::create::{self, blocking};
+use super::create;
+use super::event::Announcer;
 use super::isolation::{OnHost, real_time};
 use super::record::Entry;
+use super::registry::Registry;
 use super::restart::RestartPolicy;
 use super::{ContainerConfig, ContainerEventKind};
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
+use crate::host::Host;
 use crate::records::Durability;
 
 /// One period of the processor's time, in microseconds.
@@ -100,7 +104,7 @@ impl Update {
         ] {
             match given {
                 Some(list) if list.is_empty() => {
-                    return Err(EngineError::invalid(field, "an empty list leaves nothing to run with"));
+                    return Err(EngineError::invalid(field, "the list must not be empty"));
                 }
                 Some(list) => own.clone_from(list),
                 None => {}
@@ -184,44 +188,46 @@ fn change(from: &ContainerConfig, to: &ContainerConfig) -> Change {
     }
 }
 
-impl Inner {
-    pub(crate) async fn update(&self, entry: &Arc<Entry>, update: &Update) -> Result<(), EngineError> {
-        let _work = entry.work.lock().await;
-        if entry.live().removed {
-            return Err(EngineError::NoSuchContainer(entry.id.clone()));
-        }
-        let (before, path) = {
-            let live = entry.live();
-            (live.record.config.clone(), live.record.cgroup(&self.config))
-        };
-        let after = update.apply(&before)?;
-        create::check(&after)?;
-        after.isolation.check(&after)?;
-        self.host.check(&after)?;
-        let is_alive = entry.state().is_alive();
-        let (forth, back) = (change(&before, &after), change(&after, &before));
-        if is_alive {
-            let room = real_time::make_room(&after.isolation.resources, &path).await?;
-            let path = path.clone();
-            blocking(move || Ok(Cgroup::open(&path)?.change(&forth)?)).await?;
-            drop(room);
-        }
-        let record = entry.change(|live| {
-            if after.restart == RestartPolicy::No {
-                live.record.restarts.due_at_ms = None;
-            }
-            live.record.config = after;
-        });
-        if let Err(error) = self.put(&record, Durability::Synced).await {
-            entry.change(|live| live.record.config = before);
-            if is_alive {
-                blocking(move || Ok(Cgroup::open(&path)?.change(&back)?)).await?;
-            }
-            return Err(error);
-        }
-        self.tell(entry, ContainerEventKind::Updated);
-        Ok(())
+pub(crate) async fn update(
+    config: &EngineConfig,
+    host: &Host,
+    registry: &Registry,
+    announcer: &Announcer,
+    entry: &Arc<Entry>,
+    update: &Update,
+) -> Result<(), EngineError> {
+    let _work = entry.work.lock().await;
+    if entry.live().record.life.removed {
+        return Err(EngineError::NoSuchContainer(entry.id.clone()));
     }
+    let (before, path) = {
+        let live = entry.live();
+        (live.record.config.clone(), live.record.cgroup(config))
+    };
+    let after = update.apply(&before)?;
+    create::check(&after)?;
+    after.isolation.check(&after)?;
+    host.check(&after)?;
+    let is_alive = entry.state().is_alive();
+    let (forth, back) = (change(&before, &after), change(&after, &before));
+    if is_alive {
+        let room = real_time::make_room(&after.isolation.resources, &path).await?;
+        let path = path.clone();
+        blocking(move || Ok(Cgroup::open(&path)?.change(&forth)?)).await?;
+        drop(room);
+    }
+    entry.live().record.config = after;
+    registry.note(entry, super::life::Event::PolicyChanged);
+    let record = entry.live().record.clone();
+    if let Err(error) = registry.put(&record, Durability::Synced).await {
+        entry.change(|live| live.record.config = before);
+        if is_alive {
+            blocking(move || Ok(Cgroup::open(&path)?.change(&back)?)).await?;
+        }
+        return Err(error);
+    }
+    announcer.tell(entry, ContainerEventKind::Updated);
+    Ok(())
 }
 
 #[cfg(test)]

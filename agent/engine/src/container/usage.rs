@@ -6,11 +6,11 @@ use std::sync::Arc;
 use agent_runtime::cgroup::{self, Cgroup};
 use rustix::time::{ClockId, clock_gettime};
 
-use super::create::blocking;
 use super::isolation::NetworkMode;
 use super::record::Entry;
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::engine::Inner;
+use crate::blocking::blocking;
 
 /// What a container uses at a moment.
 #[derive(Debug, Clone, Copy)]
@@ -34,43 +34,41 @@ pub struct Traffic {
     pub sent: u64,
 }
 
-impl Inner {
-    pub(crate) async fn usage(&self, entry: &Arc<Entry>) -> Result<Usage, EngineError> {
-        if let Ok(usage) = self.usage_now(entry).await {
-            return Ok(usage);
-        }
-        // Whoever holds this keeps the cgroup from being removed.
-        let _work = entry.work.lock().await;
-        self.usage_now(entry).await
+pub(crate) async fn usage(config: &EngineConfig, entry: &Arc<Entry>) -> Result<Usage, EngineError> {
+    if let Ok(usage) = usage_now(config, entry).await {
+        return Ok(usage);
     }
+    // Whoever holds this keeps the cgroup from being removed.
+    let _work = entry.work.lock().await;
+    usage_now(config, entry).await
+}
 
-    /// As it is now, without waiting for anybody: one that is just ending is an error.
-    pub(crate) async fn usage_now(&self, entry: &Arc<Entry>) -> Result<Usage, EngineError> {
-        let (path, pid, has_own_network) = {
-            let live = entry.live();
-            let network = &live.record.config.isolation.namespaces.network;
-            (live.record.cgroup(&self.config), live.pid, *network != NetworkMode::Host)
-        };
-        let pid = pid.filter(|_| entry.state().is_alive() && has_own_network);
-        let refused = || self.wrong_state(entry, "only a running one uses anything");
-        if !entry.state().is_alive() {
-            return Err(refused());
-        }
-        let id = entry.id.clone();
-        let read = blocking(move || {
-            let now = clock_gettime(ClockId::Monotonic);
-            let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
-            let at_ns = seconds * 1_000_000_000 + u64::try_from(now.tv_nsec).unwrap_or(0);
-            let counted = Cgroup::open(&path)?.usage()?;
-            let devices = pid.and_then(|pid| devices_of(pid, &id));
-            let host = rustix::system::sysinfo();
-            let host_memory_bytes = host.totalram.saturating_mul(host.mem_unit.into());
-            Ok(Usage { at_ns, counted, host_memory_bytes, traffic: devices.as_deref().map(traffic) })
-        });
-        let usage = read.await?;
-        // What is read of a cgroup that goes away are zeros.
-        if entry.state().is_alive() { Ok(usage) } else { Err(refused()) }
+/// As it is now, without waiting for anybody: one that is just ending is an error.
+pub(crate) async fn usage_now(config: &EngineConfig, entry: &Arc<Entry>) -> Result<Usage, EngineError> {
+    let (path, pid, has_own_network) = {
+        let live = entry.live();
+        let network = &live.record.config.isolation.namespaces.network;
+        (live.record.cgroup(config), live.record.life.pid, *network != NetworkMode::Host)
+    };
+    let pid = pid.filter(|_| entry.state().is_alive() && has_own_network);
+    let refused = || entry.wrong_state("only a running container has resource statistics");
+    if !entry.state().is_alive() {
+        return Err(refused());
     }
+    let id = entry.id.clone();
+    let read = blocking(move || {
+        let now = clock_gettime(ClockId::Monotonic);
+        let seconds = u64::try_from(now.tv_sec).unwrap_or(0);
+        let at_ns = seconds * 1_000_000_000 + u64::try_from(now.tv_nsec).unwrap_or(0);
+        let counted = Cgroup::open(&path)?.usage()?;
+        let devices = pid.and_then(|pid| devices_of(pid, &id));
+        let host = rustix::system::sysinfo();
+        let host_memory_bytes = host.totalram.saturating_mul(host.mem_unit.into());
+        Ok(Usage { at_ns, counted, host_memory_bytes, traffic: devices.as_deref().map(traffic) })
+    });
+    let usage = read.await?;
+    // What is read of a cgroup that goes away are zeros.
+    if entry.state().is_alive() { Ok(usage) } else { Err(refused()) }
 }
 
 /// What `/proc/PID/net/dev` says of the container `id`'s first process.

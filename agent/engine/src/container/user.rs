@@ -144,7 +144,7 @@ fn find_group(wanted: &str, group: &str) -> Result<u32, EngineError> {
 }
 
 fn out_of_range(id: &str) -> EngineError {
-    EngineError::invalid("user", format!("{id} is beyond {MAX_ID}, the largest id there is"))
+    EngineError::invalid("user", format!("{id} is beyond {MAX_ID}, the largest possible id"))
 }
 
 /// The text of `/etc/<name>` as a container of these layers would see it; empty when it has none.

@@ -1,14 +1,14 @@
 //! What a person should know about a container that was just made, and only its image or its host tells.
 
 use super::Engine;
-use crate::container::create::blocking;
+use crate::blocking::blocking;
 use crate::container::user;
 
 impl Engine {
     /// Sentences for whoever made the container; none for most.
     pub async fn advice(&self, container: &str) -> Vec<String> {
-        let Ok(entry) = self.inner.resolve(container) else { return Vec::new() };
-        let mut advice = Vec::from_iter(self.inner.host.warning(&entry.live().record.config));
+        let Ok(entry) = self.context.registry.resolve(container) else { return Vec::new() };
+        let mut advice = Vec::from_iter(self.context.host.warning(&entry.live().record.config));
         let (is_plain_user, layers) = {
             let live = entry.live();
             let record = &live.record;
@@ -19,10 +19,10 @@ impl Engine {
             return advice;
         }
         let layers =
-            layers.iter().rev().map(|layer| self.inner.snapshots.layer_path(layer)).collect::<Vec<_>>();
+            layers.iter().rev().map(|layer| self.context.snapshots.layer_path(layer)).collect::<Vec<_>>();
         if let Ok(true) = blocking(move || Ok(user::has_sudo(&layers))).await {
             advice.push(
-                "its user cannot become root by the image's sudo; add --security-opt no-new-privileges=false if that is needed"
+                "sudo will not work for this container's user; add --security-opt no-new-privileges=false if that is needed"
                     .to_owned(),
             );
         }

@@ -3,19 +3,18 @@
 
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use disk::Room;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
-use super::{Engine, Inner, VolumeInUse};
+use super::{Engine, VolumeInUse};
 use crate::EngineError;
-use crate::caller::{Caller, Waiting};
-use crate::container::create::blocking;
+use crate::blocking::blocking;
 use crate::container::mount::{Mount, VolumeOptions};
 use crate::container::record::MountedImage;
-use crate::container::{ContainerConfig, identity, user};
+use crate::container::{ContainerConfig, user};
 use crate::content::Digest;
 use crate::files::changes::Layers;
 use crate::files::{FileKind, Rewrite, Tree, archive, layer};
@@ -25,6 +24,7 @@ use crate::image::{
 };
 use crate::snapshot::{DiffId, view};
 use crate::volume::{VolumeConfig, VolumeError};
+use agent_base::caller::{Caller, Waiting};
 
 /// What is kept for builds may take this part of the disk, and in any case so many bytes.
 const PART: u64 = 10;
@@ -53,7 +53,8 @@ impl Engine {
     #[must_use]
     pub fn building(&self) -> Building {
         let (caller, waiting) = Caller::new();
-        let staging = Staging { images: self.inner.images.clone(), hold: self.inner.images.hold(), caller };
+        let staging =
+            Staging { images: self.context.images.clone(), hold: self.context.images.hold(), caller };
         Building {
             engine: self.clone(),
             staging,
@@ -66,12 +67,12 @@ impl Engine {
     /// Keeps the build cache within its part of the disk, the least recently used going first, and removes what builds wrote
     /// but neither an image nor the cache has.
     pub async fn trim_builds(&self) {
-        let (images, room) = (&self.inner.images, Room::on(&self.inner.config.data_dir));
+        let (images, room) = (&self.context.images, Room::on(&self.context.config.data_dir));
         let keep_bytes = room.map_or(u64::MAX, |room| room.total / PART).max(LEAST);
         if let Err(error) = images.forget_steps(CacheFilter { unused_since_ms: None, keep_bytes }).await {
             tracing::warn!(%error, "cannot trim the build cache");
         }
-        self.inner.collect_quietly().await;
+        self.context.collect_quietly().await;
     }
 
     /// Forgets steps of builds and takes away what only they kept; answers which they were. Without any filter caches that steps
@@ -80,8 +81,8 @@ impl Engine {
     /// # Errors
     /// When the records cannot be written.
     pub async fn prune_builds(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, EngineError> {
-        let mut gone = self.inner.images.forget_steps(filter).await?;
-        self.inner.collect_quietly().await;
+        let mut gone = self.context.images.forget_steps(filter).await?;
+        self.context.collect_quietly().await;
         if filter != CacheFilter::default() {
             return Ok(gone);
         }
@@ -97,22 +98,22 @@ impl Engine {
     }
 }
 
-impl Inner {
+impl Engine {
     /// Removes containers of steps that an earlier agent did not see end, and what their builds had beside: nobody waits for them.
-    pub(super) fn drop_steps(self: &Arc<Self>) {
-        match std::fs::remove_dir_all(self.config.builds_dir()) {
+    pub(super) fn drop_steps(&self) {
+        match std::fs::remove_dir_all(self.context.config.builds_dir()) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                tracing::warn!(%error, "directories of lost builds stay");
+                tracing::warn!(%error, "cannot remove the directories of interrupted builds");
             }
             _ => {}
         }
-        let entries: Vec<_> = self.entries().values().cloned().collect();
+        let entries = self.context.registry.all();
         for entry in entries {
             if entry.live().record.config.labels.contains_key(STEP) {
-                let this = Arc::clone(self);
+                let this = self.clone();
                 tokio::spawn(async move {
-                    if let Err(error) = this.remove(&entry, true).await {
-                        tracing::warn!(container = entry.id, %error, "a step of a lost build stays");
+                    if let Err(error) = this.duties.lifecycle.remove(&entry, true).await {
+                        tracing::warn!(container = entry.id, %error, "cannot remove the container of an interrupted build");
                     }
                 });
             }
@@ -126,7 +127,7 @@ impl Building {
     /// # Errors
     /// When it is not whole here.
     pub async fn base(&self, image: &Image) -> Result<Draft, EngineError> {
-        Ok(self.engine.inner.images.draft_of(image, &self.staging.hold).await?)
+        Ok(self.engine.context.images.draft_of(image, &self.staging.hold).await?)
     }
 
     /// The variant of an image for a platform; `None` when it has not been pulled.
@@ -137,7 +138,7 @@ impl Building {
         if image.unpacked && *platform == Platform::host() {
             return Ok(Some(image));
         }
-        Ok(self.engine.inner.images.variant_for(image, platform, &self.staging.hold).await?)
+        Ok(self.engine.context.images.variant_for(image, platform, &self.staging.hold).await?)
     }
 
     /// Layers as they look together; `None` when there are none.
@@ -159,7 +160,7 @@ impl Building {
 
     /// Topmost first.
     fn paths(&self, layers: &[DiffId]) -> Vec<PathBuf> {
-        layers.iter().rev().map(|layer| self.engine.inner.snapshots.layer_path(layer)).collect()
+        layers.iter().rev().map(|layer| self.engine.context.snapshots.layer_path(layer)).collect()
     }
 
     /// Takes in a tree that is part of no image, as an archive, compressed or not: the context of a build, or an archive that is
@@ -168,10 +169,10 @@ impl Building {
     /// # Errors
     /// When it is no archive, or breaks off.
     pub async fn take_in(&self, archive: mpsc::Receiver<Option<Bytes>>) -> Result<DiffId, EngineError> {
-        let name = identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
+        let name = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let name = Digest::of(name.as_bytes());
         self.staging.hold.digest(&name);
-        let (snapshots, tree) = (self.engine.inner.snapshots.clone(), name.clone());
+        let (snapshots, tree) = (self.engine.context.snapshots.clone(), name.clone());
         blocking(move || {
             let refuse = |reason: String| PullError::Archive { reason };
             let incoming = snapshots.begin_layer()?;
@@ -196,7 +197,7 @@ impl Building {
         mut gone: Vec<Vec<u8>>,
         archive: Option<mpsc::Receiver<Option<Bytes>>>,
     ) -> Result<(), EngineError> {
-        let path = self.engine.inner.snapshots.layer_path(tree);
+        let path = self.engine.context.snapshots.layer_path(tree);
         blocking(move || {
             let refuse = |reason: String| PullError::Archive { reason };
             let root = std::fs::File::open(&path).map_err(|error| EngineError::file("open", &path, error))?;
@@ -230,7 +231,7 @@ impl Building {
         mut config: ContainerConfig,
         trees: &[(String, Vec<DiffId>)],
     ) -> Result<String, EngineError> {
-        self.engine.inner.check_open()?;
+        self.engine.context.registry.check_open()?;
         let name: Reference =
             config.image.parse().map_err(|error| EngineError::invalid("image", format!("{error}")))?;
         let image = draft.image(name)?;
@@ -243,8 +244,9 @@ impl Building {
             manifest: Digest::of(source.as_bytes()),
             layers: layers.clone(),
         });
-        let (inner, known) = (Arc::clone(&self.engine.inner), known.collect());
-        super::to_its_end(async move { inner.create_of(config, Some((image, known))).await }).await
+        let (engine, known) = (self.engine.clone(), known.collect());
+        super::to_its_end(async move { engine.duties.creator.create_of(config, Some((image, known))).await })
+            .await
     }
 
     /// The volume of a cache mount, which outlives builds. An empty one becomes a copy of `seed`, a directory of a tree.
@@ -256,7 +258,7 @@ impl Building {
         let labels = [(CACHE.to_owned(), name.to_owned())].into();
         let config = VolumeConfig { name: volume.clone(), labels, ..VolumeConfig::default() };
         let _seeding = self.lock(&format!("seed {volume}")).await;
-        let path = self.engine.inner.volumes.create(config).await?.mountpoint;
+        let path = self.engine.context.volumes.create(config).await?.mountpoint;
         let is_empty = std::fs::read_dir(&path).is_ok_and(|mut entries| entries.next().is_none());
         if let Some((tree, source)) = seed.filter(|_| is_empty) {
             blocking(move || copy_into(&path, "", tree, source)).await?;
@@ -269,11 +271,11 @@ impl Building {
     /// # Errors
     /// When it cannot be copied.
     pub async fn writable(&self, tree: Tree, path: Vec<u8>) -> Result<(Mount, PathBuf), EngineError> {
-        let name = identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
+        let name = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let labels = [(STEP.to_owned(), String::new())].into();
         let config = VolumeConfig { name: name.clone(), labels, anonymous: true, ..VolumeConfig::default() };
         self.volumes.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
-        let volume = self.engine.inner.volumes.create(config).await?.mountpoint;
+        let volume = self.engine.context.volumes.create(config).await?.mountpoint;
         let copy = volume.join(COPY);
         blocking(move || copy_into(&volume, COPY, tree, path)).await?;
         let volume = VolumeOptions { no_copy: true, ..VolumeOptions::default() };
@@ -292,8 +294,8 @@ impl Building {
         stubs: &[String],
         latest: Option<i64>,
     ) -> Result<DraftLayer, EngineError> {
-        let entry = self.engine.inner.resolve(container)?;
-        let (mounts, ids) = self.engine.inner.layers_of(&entry).await?;
+        let entry = self.engine.context.registry.resolve(container)?;
+        let (mounts, ids) = self.engine.layers_of(&entry).await?;
         let layers = entry.live().record.layers.clone();
         let tree = if stubs.is_empty() { None } else { self.tree(&layers).await? };
         let resolve = |path: &String| tree.as_ref()?.resolve(path.as_bytes()).ok();
@@ -326,7 +328,7 @@ impl Building {
 
     /// Waits until no step of any build holds this name, and holds it until the guard is dropped.
     pub async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
-        self.engine.inner.build_locks.lock(name).await
+        self.engine.duties.build_locks.lock(name).await
     }
 }
 
@@ -347,7 +349,7 @@ fn copy_into(volume: &Path, name: &str, tree: Tree, source: Vec<u8>) -> Result<(
 impl Drop for Building {
     fn drop(&mut self) {
         let own = std::mem::take(self.own.get_mut().unwrap_or_else(PoisonError::into_inner));
-        let snapshots = self.engine.inner.snapshots.clone();
+        let snapshots = self.engine.context.snapshots.clone();
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         for name in self.volumes.get_mut().unwrap_or_else(PoisonError::into_inner).drain(..) {
             let engine = self.engine.clone();
@@ -358,7 +360,7 @@ impl Drop for Building {
             runtime.spawn_blocking(move || {
                 for tree in own {
                     if let Err(error) = snapshots.delete_layer(&tree) {
-                        tracing::warn!(%error, "the context of a build stays until the next collection");
+                        tracing::warn!(%error, "cannot remove a build context; the next garbage collection will");
                     }
                 }
             });

@@ -3,17 +3,18 @@
 use std::io::Write;
 use std::sync::Arc;
 
-use super::{Engine, Inner};
+use super::Engine;
 use crate::EngineError;
-use crate::caller::Caller;
+use crate::blocking::blocking;
 use crate::container::ContainerState;
 use crate::container::commit::{Instruction, configure};
-use crate::container::create::blocking;
+use crate::container::life::Event;
 use crate::container::record::Entry;
 use crate::content::Digest;
 use crate::files::changes::{self, Layers};
 use crate::files::{Change, FilesError, Rewrite, layer};
 use crate::image::{NewImage, Platform, PullError, Reference};
+use agent_base::caller::Caller;
 
 /// How an image is made of a container.
 #[derive(Debug, Clone)]
@@ -42,8 +43,8 @@ impl Engine {
     /// # Errors
     /// When there is no such container, or its files cannot be read.
     pub async fn changes(&self, container: &str) -> Result<Vec<Change>, EngineError> {
-        let entry = self.inner.resolve(container)?;
-        let (mounts, _) = self.inner.layers_of(&entry).await?;
+        let entry = self.context.registry.resolve(container)?;
+        let (mounts, _) = self.layers_of(&entry).await?;
         blocking(move || Ok(changes::list(&mounts.upper, &Layers::open(&mounts.lower)?)?)).await
     }
 
@@ -52,14 +53,14 @@ impl Engine {
     /// # Errors
     /// When an instruction makes no sense, or the changes cannot be read or kept; then no image is made.
     pub async fn commit(&self, container: &str, options: CommitOptions) -> Result<Digest, EngineError> {
-        self.inner.check_open()?;
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
+        self.context.registry.check_open()?;
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
         let (id, comment, name) =
             (entry.id.clone(), options.comment.clone(), name_of(options.image.as_ref()));
         let work = |caller| async move {
-            let made = inner.commit(&entry, options, caller).await;
+            let made = engine.commit_entry(&entry, options, caller).await;
             if made.is_err() {
-                inner.collect_quietly().await;
+                engine.context.collect_quietly().await;
             }
             made
         };
@@ -71,21 +72,21 @@ impl Engine {
     }
 }
 
-impl Inner {
+impl Engine {
     /// Where a container's layers are, and which ids are its own.
     pub(super) async fn layers_of(
         &self,
         entry: &Entry,
     ) -> Result<(crate::snapshot::Mounts, crate::snapshot::IdRange), EngineError> {
         let record = entry.live().record.clone();
-        if entry.live().removed {
+        if entry.live().record.life.removed {
             return Err(EngineError::NoSuchContainer(record.short_id()));
         }
         let ids = record.ids();
-        Ok((self.snapshots.prepare(&record.id, &record.layers, ids).await?, ids))
+        Ok((self.context.snapshots.prepare(&record.id, &record.layers, ids).await?, ids))
     }
 
-    async fn commit(
+    async fn commit_entry(
         &self,
         entry: &Arc<Entry>,
         options: CommitOptions,
@@ -124,12 +125,12 @@ impl Inner {
         };
         let paused = options.pause && entry.state() == ContainerState::Running;
         if paused {
-            self.pause(entry).await?;
+            self.duties.lifecycle.handle_locked(entry, Event::Pause).await?;
         }
-        let made = self.images.commit(new, edit, write, caller).await;
-        if paused && let Err(error) = self.unpause(entry).await {
+        let made = self.context.images.commit(new, edit, write, caller).await;
+        if paused && let Err(error) = self.duties.lifecycle.handle_locked(entry, Event::Unpause).await {
             // It was unpaused or ended by somebody else meanwhile.
-            tracing::debug!(container = entry.id, %error, "a container that was paused for a commit is not any more");
+            tracing::debug!(container = entry.id, %error, "cannot unpause a container after a commit");
         }
         Ok(made?)
     }

@@ -1,11 +1,10 @@
 //! The verbs that steer a container which is there: pause, rename and the like.
 
-use std::sync::Arc;
-
 use super::{Engine, to_its_end};
-use crate::container::{Process, PruneFilter, Pruned, StopOptions, Update};
-use crate::events::{Events, Listening, Subject};
+use crate::container::life::Event;
+use crate::container::{Process, PruneFilter, Pruned, StopOptions, Update, prune, rename, top, update};
 use crate::{Attachment, EngineError, Exit};
+use agent_base::events::{Events, Listening, Subject};
 
 impl Engine {
     /// Makes a running container's processes stand still until [`Engine::unpause`].
@@ -13,8 +12,8 @@ impl Engine {
     /// # Errors
     /// When it does not run, or a process of it does not stop; then all go on.
     pub async fn pause(&self, container: &str) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.pause(&entry).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.lifecycle.handle_locked(&entry, Event::Pause).await }).await
     }
 
     /// Lets a paused container go on.
@@ -22,8 +21,8 @@ impl Engine {
     /// # Errors
     /// When it is not paused.
     pub async fn unpause(&self, container: &str) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.unpause(&entry).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.lifecycle.handle_locked(&entry, Event::Unpause).await }).await
     }
 
     /// Removes the link by which a container calls another one `alias`.
@@ -31,9 +30,9 @@ impl Engine {
     /// # Errors
     /// When it has no such link.
     pub async fn unlink(&self, container: &str, alias: &str) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
         let alias = alias.to_owned();
-        to_its_end(async move { inner.unlink(&entry, &alias).await }).await
+        to_its_end(async move { engine.duties.networking.unlink(&entry, &alias).await }).await
     }
 
     /// Gives a container another name.
@@ -41,9 +40,19 @@ impl Engine {
     /// # Errors
     /// When the name is no name or taken; nothing has changed then.
     pub async fn rename(&self, container: &str, name: &str) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
         let name = name.to_owned();
-        to_its_end(async move { inner.rename(&entry, &name).await }).await
+        to_its_end(async move {
+            rename::rename(
+                &engine.context.registry,
+                &engine.duties.announcer,
+                &engine.duties.networking,
+                &entry,
+                &name,
+            )
+            .await
+        })
+        .await
     }
 
     /// Ends a running container as asked; of one that has exited, answers how.
@@ -51,8 +60,8 @@ impl Engine {
     /// # Errors
     /// When it was never started.
     pub async fn stop_as(&self, container: &str, options: StopOptions) -> Result<Exit, EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.stop_as(&entry, options).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.lifecycle.stop(&entry, options).await }).await
     }
 
     /// Stops it if it runs, then starts it. One that removes itself at its end stays.
@@ -65,9 +74,9 @@ impl Engine {
         options: StopOptions,
         traceparent: Option<String>,
     ) -> Result<(), EngineError> {
-        self.inner.check_open()?;
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.restart(&entry, options, traceparent).await }).await
+        self.context.registry.check_open()?;
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.lifecycle.restart(&entry, options, traceparent).await }).await
     }
 
     /// Waits for the end of a container's present or next run.
@@ -75,7 +84,7 @@ impl Engine {
     /// # Errors
     /// When there is no such container, or it is removed without having run again.
     pub async fn wait_for_next(&self, container: &str) -> Result<Exit, EngineError> {
-        self.inner.wait_for_next(&self.inner.resolve(container)?).await
+        self.context.registry.resolve(container)?.wait_for_next().await
     }
 
     /// As [`Engine::attach`]; of one that has exited, from its next start on.
@@ -83,7 +92,7 @@ impl Engine {
     /// # Errors
     /// When too many wait for its start already.
     pub async fn attach_next(&self, container: &str) -> Result<Attachment, EngineError> {
-        self.inner.attach(&self.inner.resolve(container)?, true).await
+        self.duties.streams.attach(&self.context.registry.resolve(container)?, true).await
     }
 
     /// Changes what a container may use, of a running one at once.
@@ -91,8 +100,19 @@ impl Engine {
     /// # Errors
     /// When a value breaks a rule or the kernel refuses it; nothing has changed then.
     pub async fn update(&self, container: &str, update: Update) -> Result<(), EngineError> {
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.update(&entry, &update).await }).await
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move {
+            update::update(
+                &engine.context.config,
+                &engine.context.host,
+                &engine.context.registry,
+                &engine.duties.announcer,
+                &entry,
+                &update,
+            )
+            .await
+        })
+        .await
     }
 
     /// Removes all containers that do not run and belong to no task, if the filter admits them.
@@ -100,10 +120,19 @@ impl Engine {
     /// # Errors
     /// When the engine is shutting down.
     pub async fn prune(&self, filter: PruneFilter) -> Result<Pruned, EngineError> {
-        self.inner.check_open()?;
-        let inner = Arc::clone(&self.inner);
-        let pruned = to_its_end(async move { Ok(inner.prune(&filter).await) }).await?;
-        self.inner.told.tell_pruned(Subject::Container, pruned.bytes);
+        self.context.registry.check_open()?;
+        let engine = self.clone();
+        let pruned = to_its_end(async move {
+            Ok(prune::prune(
+                &engine.context.snapshots,
+                &engine.context.registry,
+                &engine.duties.lifecycle,
+                &filter,
+            )
+            .await)
+        })
+        .await?;
+        self.context.told.tell_pruned(Subject::Container, pruned.bytes);
         Ok(pruned)
     }
 
@@ -112,7 +141,8 @@ impl Engine {
     /// # Errors
     /// When it does not run.
     pub async fn top(&self, container: &str) -> Result<Vec<Process>, EngineError> {
-        self.inner.top(&self.inner.resolve(container)?).await
+        top::top(&self.context.config, &self.duties.announcer, &self.context.registry.resolve(container)?)
+            .await
     }
 
     /// Bytes that a container has written into its own layer. Looks at every file of it.
@@ -120,7 +150,7 @@ impl Engine {
     /// # Errors
     /// When there is no such container or its layer cannot be read.
     pub async fn size(&self, container: &str) -> Result<u64, EngineError> {
-        self.inner.size(&self.inner.resolve(container)?).await
+        prune::size(&self.context.snapshots, &self.context.registry.resolve(container)?).await
     }
 
     /// The path of a container's cgroup, below the root of each hierarchy.
@@ -128,16 +158,16 @@ impl Engine {
     /// # Errors
     /// When there is no such container.
     pub fn cgroup(&self, container: &str) -> Result<String, EngineError> {
-        Ok(self.inner.resolve(container)?.live().record.cgroup(&self.inner.config))
+        Ok(self.context.registry.resolve(container)?.live().record.cgroup(&self.context.config))
     }
 
     /// What has happened lately on this engine, and what happens from now on.
     pub fn listen(&self) -> Listening {
-        self.inner.told.listen()
+        self.context.told.listen()
     }
 
     /// Where those tell of events who make other things than containers.
     pub fn told(&self) -> &Events {
-        &self.inner.told
+        &self.context.told
     }
 }

@@ -25,9 +25,11 @@ impl Engine {
     /// # Errors
     /// When the images cannot be read.
     pub async fn disk_usage(&self) -> Result<DiskUsage, EngineError> {
-        let inner = Arc::clone(&self.inner);
-        let users = move |all: &BTreeSet<Digest>, names: &[Reference]| inner.image_users(all, names);
-        let images = self.inner.images.space(users, self.inner.images_in_use()).await?;
+        let engine = self.clone();
+        let users = move |all: &BTreeSet<Digest>, names: &[Reference]| {
+            engine.context.registry.image_users(all, names)
+        };
+        let images = self.context.images.space(users, self.context.registry.images_in_use()).await?;
         let mut containers = Vec::new();
         for container in self.list() {
             // It may be removed at this moment.

@@ -1,7 +1,5 @@
 //! The verbs of further processes in running containers.
 
-use std::sync::Arc;
-
 use agent_runtime::keeper::Exit;
 
 use super::{Engine, to_its_end};
@@ -20,9 +18,9 @@ impl Engine {
         container: &str,
         config: ExecConfig,
     ) -> Result<(ExecInfo, Option<Attachment>), EngineError> {
-        self.inner.check_open()?;
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
-        to_its_end(async move { inner.exec(&entry, config).await }).await
+        self.context.registry.check_open()?;
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        to_its_end(async move { engine.duties.execs.exec(&entry, config).await }).await
     }
 
     /// A further process, by the id that [`Engine::exec`] gave.
@@ -30,7 +28,7 @@ impl Engine {
     /// # Errors
     /// When there is none, or its end is long forgotten.
     pub fn exec_info(&self, exec: &str) -> Result<ExecInfo, EngineError> {
-        self.inner.exec_info(exec)
+        self.duties.execs.exec_info(exec)
     }
 
     /// Its output from now on, and its input; at its end when it has ended.
@@ -38,7 +36,7 @@ impl Engine {
     /// # Errors
     /// When there is none.
     pub async fn exec_attach(&self, exec: &str) -> Result<Attachment, EngineError> {
-        self.inner.exec_attach(exec).await
+        self.duties.execs.exec_attach(exec).await
     }
 
     /// Waits until it has ended; at once if it already has.
@@ -46,7 +44,7 @@ impl Engine {
     /// # Errors
     /// When there is none.
     pub async fn exec_wait(&self, exec: &str) -> Result<Exit, EngineError> {
-        self.inner.exec_wait(exec).await
+        self.duties.execs.exec_wait(exec).await
     }
 
     /// Sets the size of its terminal.
@@ -54,7 +52,7 @@ impl Engine {
     /// # Errors
     /// When there is none, or it has no terminal.
     pub async fn exec_resize(&self, exec: &str, size: WindowSize) -> Result<(), EngineError> {
-        self.inner.exec_resize(exec, size).await
+        self.duties.execs.exec_resize(exec, size).await
     }
 
     /// Sends it a signal, by number.
@@ -62,6 +60,6 @@ impl Engine {
     /// # Errors
     /// When there is none, or no such signal.
     pub async fn exec_kill(&self, exec: &str, signal: i32) -> Result<(), EngineError> {
-        self.inner.exec_kill(exec, signal).await
+        self.duties.execs.exec_kill(exec, signal).await
     }
 }

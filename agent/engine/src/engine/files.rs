@@ -1,17 +1,13 @@
 //! Files of containers, for the engine's callers: looking, copying out, copying in, and the whole tree.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use super::{Engine, Inner};
+use super::Engine;
 use crate::EngineError;
 use crate::container::ContainerEventKind;
-use crate::container::record::Entry;
 use crate::files::job::Work;
-use crate::files::session::Session;
-use crate::files::{Copied, CopyStep, FileInfo, FilesError};
+use crate::files::{Copied, CopyStep, FileInfo};
 
 /// Pieces of an archive that wait for a slow reader or writer, of at most 256 KiB each.
 const PIECES: usize = 4;
@@ -100,8 +96,8 @@ impl Engine {
         action: &'static str,
         attributes: Vec<(&'static str, String)>,
     ) -> Result<(), EngineError> {
-        let entry = self.inner.resolve(container)?;
-        self.inner.tell(&entry, ContainerEventKind::Used { action, attributes });
+        let entry = self.context.registry.resolve(container)?;
+        self.duties.announcer.tell(&entry, ContainerEventKind::Used { action, attributes });
         Ok(())
     }
 
@@ -111,53 +107,15 @@ impl Engine {
         work: Work,
         input: Option<mpsc::Receiver<Option<Bytes>>>,
     ) -> Result<CopySteps, EngineError> {
-        self.inner.check_open()?;
-        let (inner, entry) = (Arc::clone(&self.inner), self.inner.resolve(container)?);
+        self.context.registry.check_open()?;
+        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
         let (answers, steps) = mpsc::channel(PIECES);
         tokio::spawn(async move {
-            if let Err(error) = inner.run_copy(&entry, work, input, &answers).await {
+            if let Err(error) = engine.duties.copier.run_copy(&entry, work, input, &answers).await {
                 // Nobody may be waiting any more.
                 let _ = answers.send(Err(error)).await;
             }
         });
         Ok(steps)
-    }
-}
-
-impl Inner {
-    async fn run_copy(
-        &self,
-        entry: &Arc<Entry>,
-        work: Work,
-        input: Option<mpsc::Receiver<Option<Bytes>>>,
-        answers: &mpsc::Sender<Result<CopyStep, EngineError>>,
-    ) -> Result<(), EngineError> {
-        // One that does not run must not start while its layers are in use here.
-        let held = if entry.state().is_alive() { None } else { Some(entry.work.lock().await) };
-        let (target, view) = self.open_view(entry).await?;
-        let outcome = async {
-            let mut session = Session::start(&self.config.keeper_program, target, work).await?;
-            session.feed(input);
-            loop {
-                let step = tokio::select! {
-                    step = session.next() => step?,
-                    () = answers.closed() => return Ok::<_, FilesError>(()),
-                };
-                let is_last = matches!(step, CopyStep::Done(_));
-                if answers.send(Ok(step)).await.is_err() || is_last {
-                    return Ok(());
-                }
-            }
-        };
-        let outcome = outcome.await;
-        if view.is_some() {
-            self.close_view(view).await;
-            // Volumes with a file system of their own were mounted for this.
-            if let Err(error) = self.unmount_volumes().await {
-                tracing::warn!(container = entry.id, %error, "the file system of a volume stays mounted");
-            }
-        }
-        drop(held);
-        Ok(outcome?)
     }
 }

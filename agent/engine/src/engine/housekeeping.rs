@@ -10,65 +10,69 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use agent_base::opaque::Opaque;
 use tokio::sync::Notify;
 
-use super::Inner;
 use crate::EngineError;
 use crate::config::ImageGc;
-use crate::container::create::now_ms;
 use crate::content::Digest;
+use crate::context::Context;
 use crate::image::Reference;
+use agent_base::now_ms;
 
 /// Between two collections, however little happens.
 const AT_LEAST_EVERY: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// Goes on for as long as the engine exists, which it does not keep.
-pub(super) async fn keep(engine: Weak<Inner>, garbage: Arc<Notify>, gc: Option<ImageGc>) {
+pub(super) async fn keep(engine: Weak<Opaque<Context>>, garbage: Arc<Notify>, gc: Option<ImageGc>) {
     loop {
-        let Some(inner) = engine.upgrade() else { return };
-        inner.collect_quietly().await;
-        drop(inner);
+        let Some(context) = engine.upgrade() else { return };
+        context.collect_quietly().await;
+        drop(context);
         let (collected, every) = (Instant::now(), gc.map_or(AT_LEAST_EVERY, |gc| gc.every));
         // Until a container is gone for which something was kept, or what was kept for a time may go.
         while tokio::time::timeout(every, garbage.notified()).await.is_err()
             && collected.elapsed() < AT_LEAST_EVERY
         {
             let Some(gc) = gc else { break };
-            let Some(inner) = engine.upgrade() else { return };
-            if let Err(error) = make_room(&inner, gc).await {
-                tracing::warn!(%error, "unused images cannot be removed to make room");
+            let Some(context) = engine.upgrade() else { return };
+            if let Err(error) = make_room(&context, gc).await {
+                tracing::warn!(%error, "cannot remove unused images to free disk space");
             }
         }
     }
 }
 
 /// Removes unused images if the file system is too full, until it is not.
-async fn make_room(inner: &Arc<Inner>, gc: ImageGc) -> Result<(), EngineError> {
-    let full = |mark: u8| fullness(&inner.config.data_dir).is_some_and(|percent| percent >= u64::from(mark));
+async fn make_room(context: &Context, gc: ImageGc) -> Result<(), EngineError> {
+    let full =
+        |mark: u8| fullness(&context.config.data_dir).is_some_and(|percent| percent >= u64::from(mark));
     if !full(gc.high) {
         return Ok(());
     }
-    inner.images.give_up_unfinished().await?;
-    inner.images.collect(|| inner.images_in_use()).await?;
+    context.images.give_up_unfinished().await?;
+    context.images.collect(|| context.registry.images_in_use()).await?;
     let spare = u64::try_from(gc.spare.as_millis()).unwrap_or(u64::MAX);
     let (mut count, mut bytes) = (0, 0);
-    for id in inner.images.expendable(now_ms().saturating_sub(spare)).await? {
+    for id in context.images.expendable(now_ms().saturating_sub(spare)).await? {
         if !full(gc.low) {
             break;
         }
-        let users = |all: &BTreeSet<Digest>, names: &[Reference]| inner.image_users(all, names);
-        if let Some(freed) = inner.images.make_room(&id, &users, &|| inner.images_in_use()).await? {
-            tracing::info!(image = %id, bytes = freed.bytes(), "removed an unused image to make room");
+        let users = |all: &BTreeSet<Digest>, names: &[Reference]| context.registry.image_users(all, names);
+        if let Some(freed) =
+            context.images.make_room(&id, &users, &|| context.registry.images_in_use()).await?
+        {
+            tracing::info!(image = %id, bytes = freed.bytes(), "removed an unused image to free disk space");
             (count, bytes) = (count + 1, bytes + freed.bytes());
         }
     }
-    let percent = fullness(&inner.config.data_dir).unwrap_or_default();
+    let percent = fullness(&context.config.data_dir).unwrap_or_default();
     if full(gc.low) {
         tracing::warn!(
             percent,
             removed = count,
             bytes,
-            "the file system stays fuller than it should be: no further image may be removed"
+            "disk usage is still above the target, and no more images can be removed"
         );
     }
     Ok(())

@@ -1,13 +1,10 @@
 //! Volumes by the engine's handle: the verbs people have, and which containers use what.
 
-use std::sync::Arc;
-
 use super::{Engine, to_its_end};
 use crate::EngineError;
-use crate::container::identity;
-use crate::events::Subject;
 use crate::snapshot::size;
 use crate::volume::{Volume, VolumeConfig, VolumeError};
+use agent_base::events::Subject;
 
 /// A volume and who has it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -25,19 +22,19 @@ impl Engine {
     /// When the name or an option breaks a rule, the name is taken by a volume with other options, or the host
     /// refuses; then nothing was made.
     pub async fn create_volume(&self, mut config: VolumeConfig) -> Result<VolumeInUse, EngineError> {
-        self.inner.check_open()?;
+        self.context.registry.check_open()?;
         if config.name.is_empty() {
             config.name =
-                identity::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
+                agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         }
-        let inner = Arc::clone(&self.inner);
-        let volume = to_its_end(async move { Ok(inner.volumes.create(config).await?) }).await?;
+        let engine = self.clone();
+        let volume = to_its_end(async move { Ok(engine.context.volumes.create(config).await?) }).await?;
         Ok(self.with_users(volume))
     }
 
     /// All volumes, by name.
     pub fn volumes(&self) -> Vec<VolumeInUse> {
-        self.inner.volumes.list().into_iter().map(|volume| self.with_users(volume)).collect()
+        self.context.volumes.list().into_iter().map(|volume| self.with_users(volume)).collect()
     }
 
     /// One volume.
@@ -45,7 +42,7 @@ impl Engine {
     /// # Errors
     /// When there is none of that name.
     pub fn volume(&self, name: &str) -> Result<VolumeInUse, EngineError> {
-        Ok(self.with_users(self.inner.volumes.get(name)?))
+        Ok(self.with_users(self.context.volumes.get(name)?))
     }
 
     /// Removes a volume and what is in it.
@@ -53,11 +50,15 @@ impl Engine {
     /// # Errors
     /// When there is none of that name, or containers have it.
     pub async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
-        self.inner.check_open()?;
-        let (inner, name) = (Arc::clone(&self.inner), name.to_owned());
+        self.context.registry.check_open()?;
+        let (engine, name) = (self.clone(), name.to_owned());
         to_its_end(async move {
-            inner.see_off().await;
-            Ok(inner.volumes.remove(&name, || inner.users_of(&name, None)).await?)
+            engine.duties.lifecycle.see_off().await;
+            Ok(engine
+                .context
+                .volumes
+                .remove(&name, || engine.context.registry.volume_users(&name, None))
+                .await?)
         })
         .await
     }
@@ -68,7 +69,7 @@ impl Engine {
     /// When the host refuses; those before are gone.
     pub async fn prune_volumes(&self, all: bool) -> Result<Vec<String>, EngineError> {
         let (mut removed, mut bytes, mut refused) = (Vec::new(), 0_u64, None);
-        self.inner.see_off().await;
+        self.duties.lifecycle.see_off().await;
         for found in self.volumes() {
             let VolumeInUse { volume, containers } = found;
             if !(all || volume.anonymous) || !containers.is_empty() {
@@ -89,7 +90,7 @@ impl Engine {
                 }
             }
         }
-        self.inner.told.tell_pruned(Subject::Volume, bytes);
+        self.context.told.tell_pruned(Subject::Volume, bytes);
         refused.map_or(Ok(removed), Err)
     }
 
@@ -98,7 +99,7 @@ impl Engine {
     /// # Errors
     /// As [`Engine::remove`].
     pub async fn remove_with_volumes(&self, container: &str, force: bool) -> Result<(), EngineError> {
-        let entry = self.inner.resolve(container)?;
+        let entry = self.context.registry.resolve(container)?;
         let before = std::mem::replace(&mut entry.live().record.config.remove_volumes, true);
         let removed = self.remove(&entry.id, force).await;
         if removed.is_err() {
@@ -108,7 +109,7 @@ impl Engine {
     }
 
     fn with_users(&self, volume: Volume) -> VolumeInUse {
-        let containers = self.inner.users_of(&volume.name, None);
+        let containers = self.context.registry.volume_users(&volume.name, None);
         VolumeInUse { volume, containers }
     }
 }

@@ -91,7 +91,7 @@ pub(super) fn walk(
                 check_whole(marked.as_fd(), &path, REDIRECT)?;
                 visit(&path, Seen::Here { marked: &marked, stat, opaque })?;
                 if levels.len() >= DEPTH {
-                    let reason = format!("more than {DEPTH} directories inside each other are not read");
+                    let reason = format!("directories are nested more than {DEPTH} deep");
                     return Err(FilesError::refused(&path, reason).into());
                 }
                 let entries = Dir::read_from(&inside).map_err(|fault| failed(&path, fault))?;

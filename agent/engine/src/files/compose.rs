@@ -70,7 +70,7 @@ impl<'s> LayerWriter<'s> {
                     self.packer.directory(part, mode, owner, found.info.mtime)?;
                 }
                 Some(_) => {
-                    return Err(FilesError::refused(part, "it is there already and no directory").into());
+                    return Err(FilesError::refused(part, "it exists and is not a directory").into());
                 }
                 None => self.packer.directory(part, mode, owner, self.now)?,
             }
@@ -149,7 +149,7 @@ impl<'s> LayerWriter<'s> {
                 continue;
             }
             if depth >= DEPTH {
-                let reason = format!("more than {DEPTH} directories inside each other are not copied");
+                let reason = format!("directories are nested more than {DEPTH} deep");
                 return Err(FilesError::refused(&path, reason).into());
             }
             // The last one is taken first.
@@ -223,7 +223,7 @@ pub fn archive(
             .map_err(|fault| fault.to_string())
             .and_then(|_| sink.flush().map_err(|fault| fault.to_string()));
         if let Err(reason) = written {
-            tracing::warn!(reason, "an archive of a tree broke off");
+            tracing::warn!(reason, "an archive was cut short");
             // Nobody may be reading any more.
             let _ = sender.blocking_send(None);
         }

@@ -173,7 +173,7 @@ impl<W: Write> Packer<W> {
                 && self.is_wanted(fd.as_fd(), &stat, device, &path)
             {
                 if levels.len() >= DEPTH {
-                    let reason = format!("more than {DEPTH} directories inside each other are not copied");
+                    let reason = format!("directories are nested more than {DEPTH} deep");
                     return Err(FilesError::refused(&path, reason).into());
                 }
                 let prefix = [&path[..], b"/"].concat();
@@ -191,7 +191,7 @@ impl<W: Write> Packer<W> {
         }
         match is_unreal(fd) {
             Ok(Some(kind)) => {
-                self.copied.note(format!("what {} shows is {kind}, no files: left out", printable(path)));
+                self.copied.note(format!("skipped {}: it is {kind}, a virtual filesystem", printable(path)));
                 false
             }
             _ => true,

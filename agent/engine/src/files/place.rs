@@ -183,7 +183,7 @@ impl<'r> Placer<'r> {
                     Ok(true) => Ok(()),
                     Ok(false) => Err(FilesError::refused(
                         &entry.path,
-                        "what is there is no directory, and a directory does not take its place",
+                        "cannot overwrite a non-directory with a directory",
                     )),
                     Err(fault) => Err(system("look at", entry, fault)),
                 };
@@ -227,7 +227,10 @@ impl<'r> Placer<'r> {
         let target =
             ArchiveName::parse(&entry.link, &self.limits).map_err(|fault| from(&entry.link, &fault))?;
         if target.is_root() || target == *name {
-            return Err(FilesError::refused(&entry.path, "its hard link leads to no file of the archive"));
+            return Err(FilesError::refused(
+                &entry.path,
+                "the target of its hard link is not in the archive",
+            ));
         }
         let above = [&self.base[..], target.parent()].concat();
         let above = self.root.directory(&above).map_err(|fault| FilesError::system("open", &above, fault))?;
@@ -249,7 +252,7 @@ impl<'r> Placer<'r> {
             // What the container's root may not make, a copy does not make for it.
             Err(Errno::PERM) if kind != FileType::Fifo => {
                 let path = printable(&entry.path);
-                self.copied.note(format!("{path} is a device, which this container may not have: left out"));
+                self.copied.note(format!("{path} was skipped: this container may not create devices"));
                 Ok(())
             }
             Err(fault) => Err(system("create", entry, fault)),
@@ -308,7 +311,7 @@ impl<'r> Placer<'r> {
     fn owner_refused(&self, entry: &ArchiveEntry, fault: Errno) -> FilesError {
         if fault == Errno::INVAL && self.keep_owners {
             let reason = format!(
-                "its owner {}:{} is none of the container's ids; copy without --archive",
+                "its owner {}:{} is outside the container's id range; copy without --archive",
                 entry.uid, entry.gid
             );
             return FilesError::refused(&entry.path, reason);
@@ -321,10 +324,9 @@ impl<'r> Placer<'r> {
 pub(super) fn check_real(marked: BorrowedFd<'_>, path: &[u8]) -> Result<(), FilesError> {
     match is_unreal(marked) {
         Ok(None) => Ok(()),
-        Ok(Some(kind)) => Err(FilesError::refused(
-            path,
-            format!("it lies in {kind}, which shows the kernel's state, no files"),
-        )),
+        Ok(Some(kind)) => {
+            Err(FilesError::refused(path, format!("it is in {kind}, a virtual filesystem of the kernel")))
+        }
         Err(fault) => Err(FilesError::system("look at", path, fault)),
     }
 }
@@ -370,7 +372,7 @@ impl From<Stopped> for FilesError {
 
 fn system(action: &str, entry: &ArchiveEntry, fault: Errno) -> FilesError {
     if fault == Errno::ISDIR {
-        let reason = "a directory is there, and something that is none does not take its place";
+        let reason = "cannot overwrite a directory with a non-directory";
         return FilesError::refused(&entry.path, reason);
     }
     FilesError::system(action, &entry.path, fault)

@@ -81,12 +81,12 @@ impl Session {
 
     /// The next thing it says.
     pub(crate) async fn next(&mut self) -> Result<CopyStep, FilesError> {
-        let lost = |_| FilesError::helper("it ended without a word");
+        let lost = |_| FilesError::helper("it exited without reporting an error");
         let tag = self.answers.read_u8().await.map_err(lost)?;
         let length = self.answers.read_u32_le().await.map_err(lost)?;
         let length = usize::try_from(length).unwrap_or(usize::MAX);
         let tag = Tag::of(tag).filter(|_| length <= MAX_FRAME);
-        let tag = tag.ok_or_else(|| FilesError::helper("it said something unintelligible"))?;
+        let tag = tag.ok_or_else(|| FilesError::helper("it sent an invalid message"))?;
         let mut payload = vec![0; length];
         self.answers.read_exact(&mut payload).await.map_err(lost)?;
         let unclear = |fault: serde_json::Error| FilesError::helper(fault);

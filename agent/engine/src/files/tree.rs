@@ -13,10 +13,8 @@ use tokio::sync::mpsc;
 
 use super::root::{Root, info, link_text, reopen};
 use super::{FileInfo, FileKind, FilesError};
+use agent_image::chunks;
 
-/// Bytes that are handed on at once, and how many of these wait.
-const PIECE: usize = 256 << 10;
-const PIECES: usize = 4;
 /// Links on the way to one path.
 const MOST_LINKS: usize = 40;
 
@@ -92,7 +90,7 @@ impl Tree {
         match self.look(path, true)? {
             None => return Ok(None),
             Some(found) if found.info.kind != FileKind::File => {
-                return Err(FilesError::refused(path, "it is no regular file"));
+                return Err(FilesError::refused(path, "not a regular file"));
             }
             Some(found) if found.info.size > limit => {
                 return Err(FilesError::refused(path, format!("it is longer than {limit} bytes")));
@@ -133,7 +131,7 @@ impl Tree {
     pub fn file(&self, path: &[u8]) -> Result<std::fs::File, FilesError> {
         let marked = self.mark(path, true)?;
         if !fstat(&marked).is_ok_and(|stat| rustix::fs::FileType::from_raw_mode(stat.st_mode).is_file()) {
-            return Err(FilesError::refused(path, "it is no regular file"));
+            return Err(FilesError::refused(path, "not a regular file"));
         }
         reopen(marked.as_fd()).map(Into::into).map_err(|fault| FilesError::system("open", path, fault))
     }
@@ -175,7 +173,7 @@ impl Tree {
             }
             links += 1;
             if links > MOST_LINKS {
-                return Err(FilesError::refused(path, "its links lead in a circle"));
+                return Err(FilesError::refused(path, "too many levels of symbolic links"));
             }
             let text = link_text(marked.as_fd()).map_err(|fault| FilesError::system("read", path, fault))?;
             done.pop();
@@ -186,29 +184,6 @@ impl Tree {
         }
         Ok(done.join(&b'/'))
     }
-}
-
-/// Reads on a blocking thread; `None` in the stream is a read error.
-pub(crate) fn chunks(mut file: impl io::Read + Send + 'static) -> mpsc::Receiver<Option<Bytes>> {
-    let (sender, pieces) = mpsc::channel(PIECES);
-    tokio::task::spawn_blocking(move || {
-        loop {
-            let mut piece = vec![0; PIECE];
-            let piece = match file.read(&mut piece) {
-                Ok(0) => return,
-                Ok(length) => {
-                    piece.truncate(length);
-                    Some(Bytes::from(piece))
-                }
-                Err(_) => None,
-            };
-            let is_last = piece.is_none();
-            if sender.blocking_send(piece).is_err() || is_last {
-                return;
-            }
-        }
-    });
-    pieces
 }
 
 fn relative(path: &[u8]) -> &[u8] {

@@ -6,22 +6,31 @@
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use agent_runtime::keeper::client::Client;
+use bytes::Bytes;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use tokio::sync::mpsc;
 
-use super::FilesError;
+use super::job::Work;
+use super::session::Session;
+use super::{CopyStep, FilesError};
+use crate::EngineConfig;
 use crate::EngineError;
-use crate::container::create::blocking;
+use crate::blocking::blocking;
 use crate::container::files;
 use crate::container::isolation::Resources;
 use crate::container::mount::{Kind, Mount};
+use crate::container::mounting::Mounter;
 use crate::container::record::{Entry, Record, short};
 use crate::container::remove::end_cgroup;
 use crate::container::spec::{self, Place};
-use crate::engine::Inner;
+use crate::context::Context;
+use crate::keeper::Keeper;
+use crate::snapshot::Snapshots;
 
 /// What a helper starts with.
 #[derive(Debug)]
@@ -39,7 +48,7 @@ pub(crate) struct Target {
 impl Target {
     /// Takes it from the process `pid`, which must belong to the container `id`.
     fn of(pid: i32, id: &str) -> Result<Target, FilesError> {
-        let gone = || FilesError::helper("the container has ended");
+        let gone = || FilesError::helper("the container has exited");
         let failed = |what: &'static str| move |fault| FilesError::helper(format!("{what}: {fault}"));
         let number = Pid::from_raw(pid).ok_or_else(gone)?;
         let process = pidfd_open(number, PidfdFlags::empty()).map_err(|_| gone())?;
@@ -61,16 +70,71 @@ impl Target {
 
 /// What was made for a container that does not run.
 #[derive(Debug)]
-pub(crate) struct View {
+struct View {
     id: String,
 }
 
-impl Inner {
+/// Copies files into and out of containers.
+#[derive(Debug)]
+pub(crate) struct Copier {
+    config: Arc<EngineConfig>,
+    keeper: Arc<Keeper>,
+    snapshots: Snapshots,
+    mounter: Arc<Mounter>,
+}
+
+impl Copier {
+    pub(crate) fn new(context: &Context, mounter: &Arc<Mounter>) -> Arc<Self> {
+        Arc::new(Self {
+            config: Arc::clone(&context.config),
+            keeper: Arc::clone(&context.keeper),
+            snapshots: context.snapshots.clone(),
+            mounter: Arc::clone(mounter),
+        })
+    }
+
+    /// Copies, with the answers going to `answers`.
+    pub(crate) async fn run_copy(
+        &self,
+        entry: &Entry,
+        work: Work,
+        input: Option<mpsc::Receiver<Option<Bytes>>>,
+        answers: &mpsc::Sender<Result<CopyStep, EngineError>>,
+    ) -> Result<(), EngineError> {
+        // One that does not run must not start while its layers are in use here.
+        let held = if entry.state().is_alive() { None } else { Some(entry.work.lock().await) };
+        let (target, view) = self.open_view(entry).await?;
+        let outcome = async {
+            let mut session = Session::start(&self.config.keeper_program, target, work).await?;
+            session.feed(input);
+            loop {
+                let step = tokio::select! {
+                    step = session.next() => step?,
+                    () = answers.closed() => return Ok::<_, FilesError>(()),
+                };
+                let is_last = matches!(step, CopyStep::Done(_));
+                if answers.send(Ok(step)).await.is_err() || is_last {
+                    return Ok(());
+                }
+            }
+        };
+        let outcome = outcome.await;
+        if view.is_some() {
+            self.close_view(view).await;
+            // Volumes with a file system of their own were mounted for this.
+            if let Err(error) = self.mounter.unmount_volumes().await {
+                tracing::warn!(container = entry.id, %error, "cannot unmount a volume");
+            }
+        }
+        drop(held);
+        Ok(outcome?)
+    }
+
     /// The files of a container. The caller holds its `work` lock unless it runs, and closes the view in the end.
-    pub(crate) async fn open_view(&self, entry: &Entry) -> Result<(Target, Option<View>), EngineError> {
+    async fn open_view(&self, entry: &Entry) -> Result<(Target, Option<View>), EngineError> {
         let (removed, pid) = {
             let live = entry.live();
-            (live.removed, live.pid)
+            (live.record.life.removed, live.record.life.pid)
         };
         if removed {
             return Err(EngineError::NoSuchContainer(short(&entry.id)));
@@ -119,7 +183,7 @@ impl Inner {
         }
         let place = Place { mounts, state_dir, cgroup: self.config.cgroup(&view.id) };
         let mut spec = spec::build(&record, place, None)?;
-        let opened = self.open_mounts(&record, Vec::new(), &mut spec).await?;
+        let opened = self.mounter.open_mounts(&record, Vec::new(), &mut spec).await?;
         let mounts = spec.oci.mounts().iter().flatten();
         let in_memory = mounts.filter(|mount| mount.typ().as_deref() == Some("tmpfs"));
         let fleeting = in_memory.map(|mount| mount.destination().clone()).collect();
@@ -133,8 +197,8 @@ impl Inner {
         })
     }
 
-    /// Takes away what [`Inner::open_view`] made.
-    pub(crate) async fn close_view(&self, view: Option<View>) {
+    /// Takes away what [`Copier::open_view`] made.
+    async fn close_view(&self, view: Option<View>) {
         let Some(View { id }) = view else { return };
         let name = id.clone();
         let deleted = self.keeper.run(None, move |client: &mut Client| client.delete(&name)).await;
@@ -147,7 +211,7 @@ impl Inner {
             files::remove_dir(&dir)
         });
         if let Err(error) = cleaned.await {
-            tracing::warn!(view = id, %error, "what a copy needed stays until the next start");
+            tracing::warn!(view = id, %error, "cannot clean up after a copy; the agent retries when it restarts");
         }
     }
 }

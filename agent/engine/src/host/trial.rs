@@ -27,7 +27,7 @@ pub(crate) fn ask(program: &Path, directory: &Path) -> io::Result<Trial> {
         .stderr(Stdio::inherit())
         .output()?;
     if !output.status.success() {
-        return Err(io::Error::other(format!("the process that tries it ended with {}", output.status)));
+        return Err(io::Error::other(format!("the mount test exited with {}", output.status)));
     }
     Ok(serde_json::from_slice(&output.stdout)?)
 }

@@ -35,7 +35,7 @@ pub(super) fn open(volumes: &Volumes) -> Result<(), VolumeError> {
 pub(super) fn sweep(volumes: &Volumes, known: &BTreeSet<String>) -> Result<(), VolumeError> {
     for name in names(&volumes.inner.root.join("all"))? {
         if !known.contains(&name) {
-            tracing::info!(volume = name, "swept a directory that belongs to no volume");
+            tracing::info!(volume = name, "removed an orphan volume directory");
             if let Some(trash) = discard(volumes, &name, None)? {
                 delete(&trash)?;
             }

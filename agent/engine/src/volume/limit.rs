@@ -21,10 +21,10 @@ pub(super) fn set(
 fn reason(error: &std::io::Error) -> String {
     let missing = match error.raw_os_error().map(Errno::from_raw_os_error) {
         Some(Errno::SRCH | Errno::OPNOTSUPP | Errno::NOTTY | Errno::INVAL | Errno::NODEV) => {
-            "project quotas are not on where the data directory lies: it takes ext4 made with \
+            "project quotas are off on the data directory's filesystem: it needs ext4 made with \
              `mkfs.ext4 -O quota,project` (or changed by tune2fs while unmounted) or xfs, mounted with `-o prjquota`"
         }
-        Some(Errno::NOSYS) => "it takes Linux 5.14",
+        Some(Errno::NOSYS) => "it needs Linux 5.14",
         _ => return error.to_string(),
     };
     format!("{missing} ({error})")

@@ -101,7 +101,7 @@ pub(crate) fn subpath(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, Volum
     rustix::fs::openat2(root, path, flags, Mode::empty(), resolve).map_err(|error| VolumeError::Subpath {
         path: path.to_owned(),
         reason: match error {
-            Errno::LOOP => "there is a symbolic link on the way, which is not followed".to_owned(),
+            Errno::LOOP => "the path contains a symbolic link, which is not followed".to_owned(),
             Errno::XDEV => "it leads out of the volume".to_owned(),
             Errno::NOENT => "there is no such file or directory".to_owned(),
             error => error.to_string(),

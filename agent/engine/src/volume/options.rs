@@ -48,10 +48,10 @@ impl Options {
 pub(crate) fn parse(name: &str, given: &BTreeMap<String, String>) -> Result<Options, VolumeError> {
     let of = |rule: String| VolumeError::Option { name: name.to_owned(), rule };
     if let Some(unknown) = given.keys().find(|key| !["type", "device", "o", "size"].contains(&key.as_str())) {
-        return Err(of(format!("invalid option: {unknown:?}; there are type, device, o and size")));
+        return Err(of(format!("invalid option: {unknown:?}; valid options are type, device, o and size")));
     }
     if given.values().any(|value| value.contains('\0') || value.len() > 4000) {
-        return Err(of("an option's value is no text of at most 4000 bytes".to_owned()));
+        return Err(of("an option's value must be text of at most 4000 bytes".to_owned()));
     }
     let get = |key: &str| given.get(key).map(String::as_str).filter(|value| !value.is_empty());
     let (fstype, device, flags) = (get("type"), get("device"), get("o"));
@@ -81,9 +81,9 @@ pub(crate) fn parse(name: &str, given: &BTreeMap<String, String>) -> Result<Opti
     };
     match (&elsewhere, size) {
         (Some(_), Some(_)) => {
-            Err(of("size limits a directory of the engine; with type and device, say size in o".to_owned()))
+            Err(of("size cannot be combined with type and device; use o=size=... instead".to_owned()))
         }
-        (_, Some(0)) => Err(of("a size of 0 holds nothing".to_owned())),
+        (_, Some(0)) => Err(of("size must be greater than 0".to_owned())),
         _ => Ok(Options { elsewhere, size }),
     }
 }
@@ -117,7 +117,7 @@ impl System {
             let found = (server, 0).to_socket_addrs().ok().and_then(|mut all| all.next());
             let found = found.ok_or_else(|| VolumeError::Option {
                 name: name.to_owned(),
-                rule: format!("the server {server:?} in addr= has no address"),
+                rule: format!("cannot resolve the server {server:?} in addr="),
             })?;
             Ok(format!("addr={}", found.ip()))
         };

@@ -6,6 +6,7 @@ use super::step::{
     Attributes, Capabilities, DeviceNumber, DeviceRule, Filesystem, HostStep, InitStep, Joins, NewDevice,
     Owner, Source, Special,
 };
+use crate::container::WindowSize;
 
 impl HostStep {
     /// The step's name and what it is about, for errors.
@@ -167,13 +168,10 @@ impl fmt::Display for InitStep {
             InitStep::Symlink { target, at } => write!(f, "symlink {at} -> {target}"),
             InitStep::OpenPipes { stdin: true, owner } => write!(f, "open-pipes stdin=pipe owner={owner}"),
             InitStep::OpenPipes { stdin: false, owner } => write!(f, "open-pipes stdin=null owner={owner}"),
-            InitStep::OpenTerminal { size, owner, console } => write!(
-                f,
-                "open-terminal {}x{} owner={owner}{}",
-                size.columns,
-                size.rows,
-                word(*console, " console")
-            ),
+            InitStep::OpenTerminal { size, owner, console: true } => {
+                write!(f, "open-terminal {size} owner={owner} console")
+            }
+            InitStep::OpenTerminal { size, owner, .. } => write!(f, "open-terminal {size} owner={owner}"),
             InitStep::Mask(path) => write!(f, "mask {}", path.display()),
             InitStep::ReadOnly(path) => write!(f, "read-only {}", path.display()),
             InitStep::MakeDirectory(path) => write!(f, "make-directory {}", path.display()),
@@ -233,6 +231,12 @@ impl fmt::Display for Capabilities {
             write!(f, " inheritable {} ambient {}", self.inheritable, self.ambient)?;
         }
         Ok(())
+    }
+}
+
+impl fmt::Display for WindowSize {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}x{}", self.columns, self.rows)
     }
 }
 

@@ -46,8 +46,8 @@ impl Executable {
         use rustix::fs::{Access, AtFlags, CWD, FileType, accessat, stat};
         let mut result = NotExecuted { found: false, errno: libc::ENOENT };
         for candidate in &self.candidates {
-            let is_file =
-                stat(candidate.as_c_str()).map(|stat| FileType::from_raw_mode(stat.st_mode).is_file());
+            let is_file = stat(candidate.as_c_str())
+                .map(|stat| FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile);
             match (is_file, accessat(CWD, candidate.as_c_str(), Access::EXEC_OK, AtFlags::empty())) {
                 (Ok(true), Ok(())) => return None,
                 (Ok(_), _) => result = NotExecuted { found: true, errno: libc::EACCES },

@@ -70,13 +70,13 @@ impl ServiceFile {
         let path = self.path();
         let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
         if path.len() > 4000 || !path[1..].split('/').all(is_plain) {
-            return Err(format!("{path:?} is no path of a file: it has an empty part, \".\" or \"..\""));
+            return Err(format!("{path:?} is not a valid file path: it has an empty part, \".\" or \"..\""));
         }
         if self.uid > HIGHEST_ID || self.gid > HIGHEST_ID {
             return Err(format!("{path}: users and groups of a container go up to {HIGHEST_ID}"));
         }
         match self.mode {
-            Some(mode) if mode > 0o777 => Err(format!("{path}: mode {mode:o} is none: it is 0 to 777")),
+            Some(mode) if mode > 0o777 => Err(format!("{path}: mode {mode:o} must be from 0 to 777")),
             _ => Ok(()),
         }
     }
@@ -85,7 +85,7 @@ impl ServiceFile {
 /// Checks the files of one container.
 pub(super) fn check(files: &[ServiceFile]) -> Result<(), SpecError> {
     if files.len() > MOST_FILES {
-        let rule = format!("at most {MOST_FILES} are possible, not {}", files.len());
+        let rule = format!("at most {MOST_FILES} are allowed, not {}", files.len());
         return Err(broken("container.files", rule));
     }
     for (index, file) in files.iter().enumerate() {

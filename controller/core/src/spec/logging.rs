@@ -39,14 +39,18 @@ impl Logging {
     /// The first rule that is broken.
     pub(super) fn check(&self) -> Result<(), String> {
         if !self.driver.is_empty() && !DRIVERS.contains(&self.driver.as_str()) {
-            return Err(format!("there is no driver {:?}; there are {}", self.driver, DRIVERS.join(", ")));
+            return Err(format!(
+                "unknown log driver {:?}; choose one of {}",
+                self.driver,
+                DRIVERS.join(", ")
+            ));
         }
         for (option, value) in &self.options {
             if self.driver == "none" {
                 return Err(format!("the driver none keeps nothing, so it has no option {option:?}"));
             }
             if !OPTIONS.contains(&option.as_str()) {
-                return Err(format!("there is no option {option:?}; there are {}", OPTIONS.join(", ")));
+                return Err(format!("unknown option {option:?}; valid options are {}", OPTIONS.join(", ")));
             }
             if value.len() > MOST_VALUE || value.contains('\0') {
                 return Err(format!("{option} must be at most {MOST_VALUE} bytes without a zero byte"));

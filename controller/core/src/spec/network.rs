@@ -73,7 +73,7 @@ fn name(name: &str) -> Result<(), SpecError> {
         return Err(broken("name", rule));
     }
     if RESERVED_NAMES.contains(&name) {
-        return Err(broken("name", format!("{name} means a network of each host: choose another")));
+        return Err(broken("name", format!("{name} is the name of a predefined network; choose another")));
     }
     Ok(())
 }

@@ -14,7 +14,7 @@ pub struct Subnet {
 
 /// A text that is not a range of addresses.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is no range of addresses: it must be like 10.5.0.0/16 or fd00:5::/64{hint}")]
+#[error("{text:?} is not a subnet like 10.5.0.0/16 or fd00:5::/64{hint}")]
 pub struct SubnetError {
     text: String,
     hint: String,

@@ -83,7 +83,7 @@ fn slots(spec: &ServiceSpec) -> Result<(), SpecError> {
 
 fn placement(placement: &Placement) -> Result<(), SpecError> {
     if placement.preferences.len() > MOST_PREFERENCES {
-        let rule = format!("at most {MOST_PREFERENCES} are possible, not {}", placement.preferences.len());
+        let rule = format!("at most {MOST_PREFERENCES} are allowed, not {}", placement.preferences.len());
         return Err(broken("placement.preferences", rule));
     }
     let mut read = placement.preferences.iter().map(|text| preference(text));
@@ -153,7 +153,7 @@ fn ports(spec: &ServiceSpec) -> Result<(), SpecError> {
 
 fn networks(spec: &ServiceSpec) -> Result<(), SpecError> {
     if spec.networks.len() > MOST_NETWORKS {
-        let rule = format!("at most {MOST_NETWORKS} are possible, not {}", spec.networks.len());
+        let rule = format!("at most {MOST_NETWORKS} are allowed, not {}", spec.networks.len());
         return Err(broken("networks", rule));
     }
     for (index, network) in spec.networks.iter().enumerate() {
@@ -166,7 +166,7 @@ fn networks(spec: &ServiceSpec) -> Result<(), SpecError> {
             return Err(broken(format!("networks[{index}].aliases"), rule));
         }
         if network.aliases.len() > MOST_ALIASES {
-            let rule = format!("at most {MOST_ALIASES} are possible, not {}", network.aliases.len());
+            let rule = format!("at most {MOST_ALIASES} are allowed, not {}", network.aliases.len());
             return Err(broken(format!("networks[{index}].aliases"), rule));
         }
     }
@@ -238,7 +238,7 @@ pub fn is_kind(kind: &str) -> bool {
 
 fn generic(wanted: &BTreeMap<String, u32>) -> Result<(), SpecError> {
     if wanted.len() > MOST_KINDS {
-        let rule = format!("at most {MOST_KINDS} kinds are possible, not {}", wanted.len());
+        let rule = format!("at most {MOST_KINDS} kinds are allowed, not {}", wanted.len());
         return Err(broken("container.generic_resources", rule));
     }
     if let Some(kind) = wanted.keys().find(|kind| !is_kind(kind)) {

@@ -34,7 +34,7 @@ impl From<GetRootResponse> for RootRow {
 
 impl Row for RootRow {
     fn headings() -> Vec<&'static str> {
-        vec!["SHA256", "STATUS", "WAITS FOR", "OFFLINE NODES"]
+        vec!["SHA256", "STATUS", "WAITS FOR", "AWAY WITHOUT IT"]
     }
     fn cells(&self) -> Vec<String> {
         let status = if self.replacing { "replacing the old one" } else { "in use" };

@@ -148,7 +148,7 @@ impl Options {
         if let Some(path) = cidfile {
             write_id(&path, &made.id).map_err(|error| {
                 let text = format!(
-                    "container {} is made, but {} cannot be written: {error}",
+                    "container {} was created, but {} cannot be written: {error}",
                     made.id,
                     path.display()
                 );

@@ -49,7 +49,7 @@ pub fn words(text: &str) -> Result<Words, String> {
         }
     }
     words.extend(word);
-    quote.map_or(Ok(Words(words)), |quote| Err(format!("a {quote} without its end in {text:?}")))
+    quote.map_or(Ok(Words(words)), |quote| Err(format!("unterminated {quote} in {text:?}")))
 }
 
 /// Reads `KEY=VALUE`, or `KEY` alone, which takes its value from here.
@@ -132,7 +132,7 @@ mod tests {
             Ok(r#"sh|-c|sleep "5"; date|a"b|c d|"#.into())
         );
         assert_eq!(split(""), Ok(String::new()));
-        assert!(split("it's").unwrap_err().contains("without its end"));
+        assert!(split("it's").unwrap_err().contains("unterminated"));
     }
 
     #[test]

@@ -29,7 +29,7 @@ impl Address {
         let end = |rest: &str| match rest.rsplit_once(':') {
             Some((host, digits)) if !host.is_empty() && digits.parse::<u16>().is_ok() => Ok(rest.to_owned()),
             None if !rest.is_empty() => Ok(format!("{rest}:{port}")),
-            _ => Err(format!("{text:?} is no address; write for example {scheme}://logs:{port}")),
+            _ => Err(format!("{text:?} is not a valid address; use for example {scheme}://logs:{port}")),
         };
         match scheme {
             "tcp" => end(rest).map(Self::Tcp),
@@ -37,9 +37,10 @@ impl Address {
             "unix" if rest.starts_with('/') => Ok(Self::Stream(rest.into())),
             "unixgram" if rest.starts_with('/') => Ok(Self::Datagrams(rest.into())),
             "tcp+tls" => {
-                Err("lines are not encrypted here; send them to a relay on this host, for example unix:///dev/log".to_owned())
+                Err("TLS is not supported; send logs to a relay on this host, for example unix:///dev/log"
+                    .to_owned())
             }
-            _ => Err(format!("{text:?} begins with none of tcp://, udp://, unix:/// and unixgram:///")),
+            _ => Err(format!("{text:?} must start with tcp://, udp://, unix:/// or unixgram:///")),
         }
     }
 
@@ -65,7 +66,7 @@ impl Line {
                 Address::Tcp(place) => TcpStream::connect(place).await.map(Self::Tcp),
                 Address::Udp(place) => {
                     let found = tokio::net::lookup_host(place).await?.next();
-                    let found = found.ok_or_else(|| io::Error::other(format!("{place} has no address")))?;
+                    let found = found.ok_or_else(|| io::Error::other(format!("cannot resolve {place}")))?;
                     let any = if found.is_ipv6() { "[::]:0" } else { "0.0.0.0:0" };
                     let socket = UdpSocket::bind(any).await?;
                     socket.connect(found).await?;

@@ -43,7 +43,10 @@ impl Style {
                 .position(|known| *known == name)
                 .or_else(|| name.parse().ok().filter(|number| *number < FACILITIES.len()))
                 .ok_or_else(|| {
-                    ("syslog-facility", format!("{name:?} is none; there are {}", FACILITIES.join(", ")))
+                    (
+                        "syslog-facility",
+                        format!("{name:?} is unknown; choose one of {}", FACILITIES.join(", ")),
+                    )
                 })?,
         };
         let format = match format {
@@ -52,10 +55,7 @@ impl Style {
             Some("rfc5424") => Format::Rfc5424 { micro: false },
             Some("rfc5424micro") => Format::Rfc5424 { micro: true },
             Some(other) => {
-                return Err((
-                    "syslog-format",
-                    format!("{other:?} is none of rfc3164, rfc5424 and rfc5424micro"),
-                ));
+                return Err(("syslog-format", format!("{other:?} must be rfc3164, rfc5424 or rfc5424micro")));
             }
         };
         Ok(Self { facility, format })

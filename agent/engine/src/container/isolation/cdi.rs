@@ -122,7 +122,7 @@ fn node(asked: &DeviceNode, own_users: bool, user: u32) -> Result<LinuxDevice, E
 fn number_of(host: &str, found: &Metadata) -> Result<(LinuxDeviceType, u32, u32), EngineError> {
     use std::os::unix::fs::FileTypeExt;
     if !is_device(found) {
-        return Err(refuse(format!("the CDI device node {host} is no device")));
+        return Err(refuse(format!("the CDI device node {host} is not a device")));
     }
     let kind = if found.file_type().is_block_device() { LinuxDeviceType::B } else { LinuxDeviceType::C };
     let number = found.rdev();
@@ -137,7 +137,7 @@ pub(crate) fn mounts(edits: &Edits, asked: &[Mount]) -> Result<Vec<Mount>, Engin
         mount.check()?;
         if asked.iter().any(|other| other.target == mount.target) {
             return Err(refuse(format!(
-                "{} is mounted by a CDI device, and was asked for too",
+                "{} is the target of both a CDI device's mount and another mount",
                 mount.target
             )));
         }
@@ -153,7 +153,7 @@ pub(crate) fn mounts(edits: &Edits, asked: &[Mount]) -> Result<Vec<Mount>, Engin
     let (count, most) = (mounts.len() + asked.len(), super::super::mount::MOST);
     if count > most {
         return Err(refuse(format!(
-            "there are {count} mounts with those of CDI devices, at most {most} fit"
+            "{count} mounts, counting those of CDI devices, are too many; the limit is {most}"
         )));
     }
     mounts.sort_by_key(Mount::depth);

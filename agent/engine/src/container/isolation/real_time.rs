@@ -7,9 +7,7 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use super::Resources;
 use crate::EngineError;
-use crate::container::create::blocking;
-use crate::container::record::Record;
-use crate::engine::Inner;
+use crate::blocking::blocking;
 
 /// Room is made by one at a time, who holds it until the container has taken it.
 static ROOM: Mutex<()> = Mutex::const_new(());
@@ -33,16 +31,6 @@ pub(crate) async fn make_room(
     let path = path.to_owned();
     blocking(move || Ok(Cgroup::open(&path)?.make_room_for_real_time(runtime, period)?)).await?;
     Ok(Some(held))
-}
-
-impl Inner {
-    /// As [`make_room`], for a container about to start.
-    pub(crate) async fn real_time_room(
-        &self,
-        record: &Record,
-    ) -> Result<Option<MutexGuard<'static, ()>>, EngineError> {
-        make_room(&record.config.isolation.resources, &record.cgroup(&self.config)).await
-    }
 }
 
 /// What leads from one to the other.

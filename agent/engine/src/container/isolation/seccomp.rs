@@ -80,7 +80,7 @@ fn resolve_for(
     here: (u32, u32),
 ) -> Result<LinuxSeccomp, String> {
     if text.len() > MOST {
-        return Err(format!("the profile has {} bytes, at most {MOST} are taken", text.len()));
+        return Err(format!("the profile has {} bytes, the limit is {MOST}", text.len()));
     }
     let profile: Profile =
         serde_json::from_str(text).map_err(|error| format!("the profile does not parse: {error}"))?;
@@ -154,7 +154,7 @@ impl Condition {
 
     fn new_enough(&self, here: (u32, u32)) -> Result<Option<bool>, String> {
         let Some(text) = self.min_kernel.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
-        let least = kernel(text).ok_or_else(|| format!("{text:?} is no version of a kernel"))?;
+        let least = kernel(text).ok_or_else(|| format!("{text:?} is not a kernel version"))?;
         Ok(Some(here >= least))
     }
 }

@@ -1,4 +1,4 @@
-//! Changing mounts before Linux 5.12, which has no `mount::change(2)`: a mount is changed where it is attached, by a name.
+//! Changing mounts before Linux 5.12, which has no `mount_setattr(2)`: a mount is changed where it is attached, by a name.
 //! One that is attached nowhere is for a moment, so this is for threads that have mounts of their own ([`alone`]).
 //!
 //! Mounts below the one that is changed keep their flags there, and no mount maps ids.

@@ -53,7 +53,7 @@ fn network(text: &str) -> Result<EndpointSpec, String> {
             "gw-priority" => {
                 let number = value.parse();
                 endpoint.gateway_priority =
-                    number.map_err(|_| format!("{key}: {value:?} is no whole number"))?;
+                    number.map_err(|_| format!("{key}: {value:?} is not an integer"))?;
             }
             "driver-opt" => {
                 let pair =
@@ -71,7 +71,7 @@ fn network(text: &str) -> Result<EndpointSpec, String> {
 }
 
 fn address<A: std::str::FromStr + ToString>(key: &str, text: &str) -> Result<String, String> {
-    let address = text.parse::<A>().map_err(|_| format!("{key}: {text:?} is no such address"))?;
+    let address = text.parse::<A>().map_err(|_| format!("{key}: {text:?} is not a valid address"))?;
     Ok(address.to_string())
 }
 
@@ -92,7 +92,10 @@ impl Endpoints {
         self.add_to_first().map_err(wrong)?;
         if let Some(mode) = self.network.iter().find(|one| is_mode(&one.network)) {
             if self.network.len() > 1 {
-                return Err(wrong(format!("--network {} goes with no other network", mode.network)));
+                return Err(wrong(format!(
+                    "--network {} cannot be combined with other networks",
+                    mode.network
+                )));
             }
             if *mode != (EndpointSpec { network: mode.network.clone(), ..EndpointSpec::default() }) {
                 let text = format!(

@@ -8,8 +8,9 @@ const MOST: u32 = 64;
 
 /// Reads `all`, a number, or a list such as `device=0,driver=nvidia,capabilities=gpu`; answers CDI names.
 pub(super) fn names(text: &str) -> Result<Vec<String>, String> {
-    let wrong =
-        || format!("{text:?} is none; expected all, a number, or device=ID, for example --gpus device=0");
+    let wrong = || {
+        format!("{text:?} is not valid; expected all, a number, or device=ID, for example --gpus device=0")
+    };
     let (mut devices, mut class, mut count) = (Vec::new(), NVIDIA.to_owned(), None);
     let mut is_list = false;
     for field in fields(text) {
@@ -57,9 +58,9 @@ fn class_of(driver: &str) -> Result<String, String> {
         "nvidia" => Ok(NVIDIA.to_owned()),
         "amd" => Ok("amd.com/gpu".to_owned()),
         "cdi" => Ok(String::new()),
-        other => Err(format!(
-            "no driver {other:?} is known: take nvidia, amd or cdi, or --device VENDOR/CLASS=NAME"
-        )),
+        other => {
+            Err(format!("unknown driver {other:?}: use nvidia, amd or cdi, or --device VENDOR/CLASS=NAME"))
+        }
     }
 }
 

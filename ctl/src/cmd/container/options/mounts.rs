@@ -74,5 +74,5 @@ pub(in crate::cmd) fn mount(text: &str) -> Result<Mount, String> {
 }
 
 fn usage(message: String) -> CommandError {
-    CommandError::new(Kind::Usage, message).hint("how things are mounted:  ctl container run --help")
+    CommandError::new(Kind::Usage, message).hint("mount syntax:  ctl container run --help")
 }

@@ -21,7 +21,7 @@ pub(super) fn device_rate(text: &str) -> Result<DeviceValue, String> {
 pub(super) fn grace(text: &str) -> Result<u32, String> {
     match text {
         "-1" => Ok(u32::MAX),
-        _ => text.parse().map_err(|_| format!("{text:?} is no number of seconds; -1 never kills")),
+        _ => text.parse().map_err(|_| format!("{text:?} is not a number of seconds; -1 never kills")),
     }
 }
 
@@ -58,7 +58,7 @@ pub(super) fn lines_of(path: &std::path::Path) -> Result<Vec<String>, String> {
     let text = String::from_utf8(bytes).map_err(|error| {
         let (whole, _) = error.as_bytes().split_at(error.utf8_error().valid_up_to());
         let line = whole.iter().filter(|byte| **byte == b'\n').count() + 1;
-        format!("{shown} is no text in UTF-8: see line {line}")
+        format!("{shown} is not valid UTF-8: see line {line}")
     })?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
     // Some programs end lines with carriage returns alone; Windows' last one may be cut in half.

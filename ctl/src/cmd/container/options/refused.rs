@@ -25,13 +25,12 @@ pub(in crate::cmd) const fn switch(name: &'static str, reason: &'static str) -> 
     Refusal { name, short: None, is_switch: true, reason }
 }
 
-const CHECKPOINT: &str =
-    "processes are not written to files, so none come back from them; use pause, or start it anew";
+const CHECKPOINT: &str = "checkpoints are not supported; use pause, or restart the container";
 /// Of addresses that only hold on one link.
 pub(in crate::cmd) const LINK_LOCAL: &str =
     "nothing routes to such addresses; --ip and --ip6 give fixed ones";
 const WINDOWS: &str = "it is an option for Windows containers";
-const KERNEL_MEMORY: &str = "Linux 5.4 gave it up; --memory counts the kernel's memory too";
+const KERNEL_MEMORY: &str = "it was deprecated in Linux 5.4; --memory counts the kernel's memory too";
 
 /// The options of one verb that are not taken.
 pub(in crate::cmd) trait List {
@@ -135,7 +134,7 @@ pub(in crate::cmd) struct OfNode;
 impl List for OfNode {
     const ALL: &'static [Refusal] = &[valued(
         "role",
-        "controllers are no nodes: `controller join` adds one, and `ctl controller promote` lets it vote",
+        "controllers are not nodes: `controller join` adds one, and `ctl controller promote` lets it vote",
     )];
 }
 

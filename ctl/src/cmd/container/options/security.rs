@@ -69,7 +69,7 @@ fn profile(file: &str) -> Result<String, String> {
     }
     let text = std::fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let value: serde_json::Value =
-        serde_json::from_slice(&text).map_err(|error| format!("{file} is no JSON: {error}"))?;
+        serde_json::from_slice(&text).map_err(|error| format!("{file} is not valid JSON: {error}"))?;
     Ok(value.to_string())
 }
 

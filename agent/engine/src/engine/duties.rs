@@ -1,0 +1,72 @@
+//! The engine's duties, and who uses whom. Each is made from those before it, so there is no circle.
+
+use std::sync::Arc;
+
+use super::locks::Locks;
+use crate::container::attach::Streams;
+use crate::container::collectors::Collectors;
+use crate::container::create::Creator;
+use crate::container::event::Announcer;
+use crate::container::exec::Execs;
+use crate::container::launch::Launcher;
+use crate::container::lifecycle::Lifecycle;
+use crate::container::mounting::Mounter;
+use crate::container::plug::Networking;
+use crate::container::ports::Ports;
+use crate::container::probe::Probes;
+use crate::container::remove::Teardown;
+use crate::container::stop::Signals;
+use crate::context::Context;
+use crate::files::view::Copier;
+use crate::recovery::Recovery;
+
+/// Those that the engine's verbs call.
+#[derive(Debug)]
+pub(super) struct Duties {
+    pub(super) announcer: Arc<Announcer>,
+    pub(super) ports: Arc<Ports>,
+    pub(super) networking: Arc<Networking>,
+    pub(super) execs: Arc<Execs>,
+    pub(super) streams: Arc<Streams>,
+    pub(super) collectors: Arc<Collectors>,
+    pub(super) lifecycle: Arc<Lifecycle>,
+    pub(super) creator: Arc<Creator>,
+    pub(super) copier: Arc<Copier>,
+    pub(super) recovery: Arc<Recovery>,
+    /// Steps of builds that are running, and cache mounts that one of them has for itself.
+    pub(super) build_locks: Locks,
+}
+
+impl Duties {
+    pub(super) fn new(context: &Context) -> Duties {
+        let announcer = Announcer::new(context);
+        let ports = Ports::new(context);
+        let networking = Networking::new(context, &ports);
+        let mounter = Mounter::new(context);
+        let execs = Execs::new(context, &announcer, &networking);
+        let probes = Probes::new(context, &announcer, &execs);
+        let streams = Streams::new(context, &announcer);
+        let collectors = Collectors::new(context);
+        let launcher = Launcher::new(context, &announcer, &ports, &networking, &mounter);
+        let signals = Signals::new(context, &announcer);
+        let teardown = Teardown::new(context, &announcer, &ports, &networking, &mounter, &collectors);
+        let lifecycle =
+            Lifecycle::new(context, &announcer, &probes, &collectors, &launcher, &signals, &teardown);
+        let creator = Creator::new(context, &announcer, &ports, &networking, &mounter, &teardown);
+        let copier = Copier::new(context, &mounter);
+        let recovery = Recovery::new(context, &networking, &mounter, &execs, &teardown, &lifecycle);
+        Duties {
+            announcer,
+            ports,
+            networking,
+            execs,
+            streams,
+            collectors,
+            lifecycle,
+            creator,
+            copier,
+            recovery,
+            build_locks: Locks::default(),
+        }
+    }
+}

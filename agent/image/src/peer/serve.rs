@@ -1,0 +1,129 @@
+//! Layers for other hosts.
+//!
+//! # What may be read
+//! Layers of images that came from a registry, and nothing else of the content store: no manifest, no configuration, and
+//! nothing that was built, committed, imported or loaded here. Who asks must name the digest of the layer. Digests of
+//! layers cannot be guessed, and stand in the image's manifest, which registries give to nobody but who may have the
+//! image; the digest of the manifest itself, by which images are pinned, listed and logged, opens nothing here. So
+//! whoever can ask for a layer could have had it from the registry, and a host gets no more by asking others than its
+//! own tasks entitle it to.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
+
+use crate::content::Digest;
+use crate::store::{ImageRecord, Origin};
+use crate::{Images, Inner, PullError};
+
+use super::PeerFault;
+use super::arriving::Progress;
+
+/// Bytes that are read at once. Some such pieces of each layer wait for the disk of the host that asked.
+const PIECE: usize = 64 << 10;
+/// The longest that a request may wait for a pull that does not exist yet.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// A layer that is read for another host.
+#[derive(Debug)]
+pub struct OpenLayer {
+    progress: watch::Receiver<Progress>,
+    /// The next byte.
+    offset: u64,
+}
+
+impl Images {
+    /// Opens a layer for another host, from byte `offset` on. One that is still arriving, or will, is opened only for a
+    /// host with a lower `place` than this one's; see the module `peer`. One that this host has not heard of is waited
+    /// for, since both may just have been told to run the image: at most for `patience`, and never for a request with
+    /// place 0.
+    ///
+    /// # Errors
+    /// [`PeerFault::Absent`], and [`PeerFault::Failed`] when the store cannot be read.
+    pub async fn open_layer(
+        &self,
+        digest: &Digest,
+        offset: u64,
+        place: u64,
+        patience: Duration,
+    ) -> Result<OpenLayer, PeerFault> {
+        let until = Instant::now() + patience.min(PATIENCE);
+        let mut news = self.inner.arrivals.news();
+        loop {
+            let coming = self.inner.arrivals.find(digest);
+            let stored = stored(&self.inner, digest, coming.is_some()).await;
+            if let Some((file, bytes)) = stored.map_err(|error| PeerFault::Failed(error.to_string()))? {
+                let whole = Progress::Here { file: Arc::new(file), bytes, whole: true };
+                return Ok(OpenLayer { progress: watch::channel(whole).1, offset });
+            }
+            match coming {
+                Some((own, progress)) if own > place && place > 0 => {
+                    return Ok(OpenLayer { progress, offset });
+                }
+                Some(_) => return Err(PeerFault::Absent),
+                None if place == 0 => return Err(PeerFault::Absent),
+                None => {}
+            }
+            match timeout_at(until, news.changed()).await {
+                Ok(Ok(())) => {}
+                _ => return Err(PeerFault::Absent),
+            }
+        }
+    }
+}
+
+/// The layer, if all of it is here and may be read by others.
+async fn stored(
+    inner: &Arc<Inner>,
+    digest: &Digest,
+    is_layer: bool,
+) -> Result<Option<(File, u64)>, PullError> {
+    let (content, wanted) = (Arc::clone(&inner.content), digest.clone());
+    let opened = tokio::task::spawn_blocking(move || {
+        let size = content.size(&wanted)?;
+        Ok::<_, PullError>(content.file(&wanted)?.zip(size))
+    });
+    let Some(opened) = opened.await?? else { return Ok(None) };
+    let may_be_read =
+        is_layer || inner.store.records().await?.iter().any(|record| names_layer(record, digest));
+    Ok(may_be_read.then_some(opened))
+}
+
+/// Whether the image came from a registry and this is a layer of it.
+fn names_layer(record: &ImageRecord, digest: &Digest) -> bool {
+    let documents = [record.id(), &record.manifest, &record.config];
+    record.origin == Origin::Registry && record.blobs.contains(digest) && !documents.contains(&digest)
+}
+
+impl OpenLayer {
+    /// The next bytes; `None` at the end. Waits for those that are still to arrive; a call that is dropped loses nothing.
+    ///
+    /// # Errors
+    /// When the layer will not arrive, or cannot be read.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, PeerFault> {
+        let offset = self.offset;
+        let is_news = |progress: &Progress| match progress {
+            Progress::Coming => false,
+            Progress::Here { bytes, whole, .. } => *whole || *bytes > offset,
+        };
+        let progress = self.progress.wait_for(is_news).await.map(|progress| progress.clone());
+        let Ok(Progress::Here { file, bytes, .. }) = progress else { return Err(PeerFault::Absent) };
+        let length = usize::try_from(bytes.saturating_sub(offset)).unwrap_or(PIECE).min(PIECE);
+        if length == 0 {
+            return Ok(None);
+        }
+        let read = tokio::task::spawn_blocking(move || {
+            let mut piece = vec![0; length];
+            file.read_exact_at(&mut piece, offset).map(|()| piece)
+        });
+        let piece = read.await.map_err(|fault| PeerFault::Failed(fault.to_string()))?;
+        let piece = piece.map_err(|fault| PeerFault::Failed(format!("cannot read the layer: {fault}")))?;
+        self.offset += length as u64;
+        Ok(Some(Bytes::from(piece)))
+    }
+}

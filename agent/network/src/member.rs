@@ -1,0 +1,66 @@
+//! Addresses on the networks of a cluster. The cluster gives them, so whoever speaks with it is asked; the engine itself
+//! knows none.
+
+use std::net::IpAddr;
+use std::sync::OnceLock;
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::entry::Entry;
+use super::error::NetworkError;
+use super::networks::Networks;
+use super::spec::EndpointSpec;
+
+/// Containers that may wait for an address; others wait to ask.
+const WAITING: usize = 64;
+
+/// A container that is about to be on a network of the cluster.
+#[derive(Debug)]
+pub struct AddressRequest {
+    /// Its id.
+    pub container: String,
+    /// The network's.
+    pub network: String,
+    /// Those it is to have: of a task, given by the cluster already; of others, as somebody wishes.
+    pub addresses: Vec<IpAddr>,
+    /// Its further names there.
+    pub aliases: Vec<String>,
+    /// Takes the addresses that it gets, or in words why it gets none.
+    pub answer: oneshot::Sender<Result<Vec<IpAddr>, String>>,
+}
+
+/// Who is asked, once somebody answers.
+#[derive(Debug, Default)]
+pub(super) struct Answerer(OnceLock<mpsc::Sender<AddressRequest>>);
+
+impl Networks {
+    /// From now on requests come here. The first caller gets them all.
+    pub fn address_requests(&self) -> mpsc::Receiver<AddressRequest> {
+        let (sender, requests) = mpsc::channel(WAITING);
+        // A second one gets a channel that nobody sends to.
+        let _ = self.inner.cluster.0.set(sender);
+        requests
+    }
+
+    /// The addresses of a container on a network of the cluster.
+    pub(super) async fn cluster_addresses(
+        &self,
+        container: &str,
+        spec: &EndpointSpec,
+        entry: &Entry,
+    ) -> Result<Vec<IpAddr>, NetworkError> {
+        let addresses: Vec<IpAddr> =
+            spec.ipv4.map(IpAddr::from).into_iter().chain(spec.ipv6.map(IpAddr::from)).collect();
+        let Some(cluster) = self.inner.cluster.0.get() else {
+            let refused =
+                entry.refused("its addresses come from a controller, and this host is in no cluster");
+            return if addresses.is_empty() { Err(refused) } else { Ok(addresses) };
+        };
+        let (answer, answered) = oneshot::channel();
+        let (container, network, aliases) = (container.to_owned(), entry.id.clone(), spec.aliases.clone());
+        // Without a receiver the answer is dropped, too.
+        let _ = cluster.send(AddressRequest { container, network, addresses, aliases, answer }).await;
+        let answered = answered.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));
+        answered.map_err(|reason| entry.refused(reason))
+    }
+}

@@ -1,0 +1,213 @@
+//! Network namespaces: made on a thread of their own, kept by a file, set up from inside.
+//!
+//! No helper process: a thread leaves the host's namespace by `unshare`, binds its own `/proc` entry to a file, opens
+//! a netlink socket (which stays in the namespace it was opened in) and ends. The thread never runs anything else.
+
+use std::{
+    fs::{File, OpenOptions},
+    io,
+    net::IpAddr,
+    os::{
+        fd::{AsFd, OwnedFd},
+        unix::fs::OpenOptionsExt,
+    },
+    path::{Path, PathBuf},
+};
+
+use nix::sched::{CloneFlags, unshare};
+use rustix::{
+    fs::statfs,
+    io::Errno,
+    mount::{UnmountFlags, mount_bind, unmount},
+    thread::{LinkNameSpaceType, move_into_link_name_space},
+};
+
+use super::{
+    error::NetworkError,
+    inside::{Inside, address, up, way_out},
+    sysctl,
+};
+
+const OWN_NAMESPACE: &str = "/proc/thread-self/ns/net";
+const NSFS_MAGIC: i64 = 0x6e73_6673;
+
+/// Settings of every new namespace. The namespace belongs to the host's user namespace, so a container's root has no
+/// capabilities over it: these let it open low ports and ping all the same.
+pub const SETTINGS: [(&str, &str); 2] =
+    [("net/ipv4/ip_unprivileged_port_start", "0"), (PING_GROUPS, "0 2147483647")];
+const PING_GROUPS: &str = "net/ipv4/ping_group_range";
+/// What new interfaces begin with. On networks without IPv6 it is turned off there, or each interface would take a
+/// link-local address and reach its neighbours past the packet filter. Loopback keeps `::1`. Absent on kernels without IPv6.
+const DEFAULT: &str = "net/ipv6/conf/default";
+/// Addresses are given by the engine: nobody else has them, and neighbours announce no others.
+const TRUSTING: [(&str, &str); 2] = [("accept_dad", "0"), ("accept_ra", "0")];
+
+/// A container's namespace seen from inside.
+#[derive(Debug)]
+pub(super) struct Netns {
+    file: File,
+    inside: Inside,
+}
+
+impl Netns {
+    /// Enters the namespace kept by the file, or makes one there, whose new interfaces have IPv6 if `ipv6` says so. True
+    /// when it was made.
+    pub(super) async fn ensure(path: &Path, ipv6: bool) -> Result<(Self, bool), NetworkError> {
+        let path = path.to_owned();
+        on_thread(move || match is_namespace(&path) {
+            true => Ok((enter(&path)?, false)),
+            false => Ok((make(&path, None, ipv6)?, true)),
+        })
+        .await
+    }
+
+    /// The namespace's descriptor.
+    pub(super) fn descriptor(&self) -> std::os::fd::BorrowedFd<'_> {
+        self.file.as_fd()
+    }
+
+    /// Brings an interface up with these addresses. Can be repeated.
+    pub(super) fn set_up(
+        &self,
+        name: &str,
+        addresses: impl IntoIterator<Item = (IpAddr, u8)>,
+    ) -> Result<(), NetworkError> {
+        let index = self.inside.index(name)?;
+        let addresses = addresses.into_iter().map(|(at, prefix)| address(index, at, prefix));
+        self.inside.tell(std::iter::once(up(name)).chain(addresses).collect())
+    }
+
+    /// Makes this gateway the way to everything else.
+    pub(super) fn route_by(&self, gateway: IpAddr) -> Result<(), NetworkError> {
+        self.inside.tell(vec![way_out(gateway)])
+    }
+
+    /// Deletes an interface; one that is not there is fine.
+    pub(super) fn delete(&self, name: &str) -> Result<(), NetworkError> {
+        self.inside.delete(name)
+    }
+
+    /// Turns IPv6 on or off for these interfaces.
+    pub(super) async fn set_ipv6(&self, interfaces: Vec<(String, bool)>) -> Result<(), NetworkError> {
+        let file = self.file.try_clone();
+        on_thread(move || {
+            let failed = |source| NetworkError::File { action: "enter", path: OWN_NAMESPACE.into(), source };
+            let file = file.map_err(failed)?;
+            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
+                .map_err(|errno| failed(errno.into()))?;
+            for (name, is_on) in interfaces {
+                let settings = TRUSTING.into_iter().chain([("disable_ipv6", if is_on { "0" } else { "1" })]);
+                for (setting, value) in settings {
+                    sysctl::ensure(&format!("net/ipv6/conf/{name}/{setting}"), value)?;
+                }
+            }
+            Ok(())
+        })
+        .await
+    }
+}
+
+/// Keeps a namespace that somebody else made, as [`Netns::ensure`] does one of its own.
+pub(super) async fn keep(path: &Path, namespace: OwnedFd, ipv6: bool) -> Result<(), NetworkError> {
+    let path = path.to_owned();
+    on_thread(move || make(&path, Some(namespace), ipv6).map(drop)).await
+}
+
+/// Removes the file and lets go of the namespace; it ends with the last process in it. Nothing there is fine.
+pub(super) fn remove(path: &Path) -> Result<(), NetworkError> {
+    let failed = |action| {
+        let path = path.to_owned();
+        move |source| NetworkError::File { action, path, source }
+    };
+    match unmount(path, UnmountFlags::DETACH) {
+        // Not mounted: the agent died between making the file and binding the namespace to it.
+        Ok(()) | Err(Errno::NOENT | Errno::INVAL) => {}
+        Err(errno) => return Err(failed("unmount network namespace")(errno.into())),
+    }
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove")(error)),
+        _ => Ok(()),
+    }
+}
+
+/// Whether a network namespace is bound to this file.
+pub(super) fn is_namespace(path: &Path) -> bool {
+    statfs(path).is_ok_and(|found| i128::from(found.f_type) == i128::from(NSFS_MAGIC))
+}
+
+fn enter(path: &Path) -> Result<Netns, NetworkError> {
+    let file = open(path)?;
+    move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network)).map_err(|errno| {
+        NetworkError::File { action: "enter network namespace", path: path.to_owned(), source: errno.into() }
+    })?;
+    connect(path, file)
+}
+
+/// Makes a namespace, or takes the one `given`, and binds it to the file.
+fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, NetworkError> {
+    let failed = |action, source| NetworkError::File { action, path: path.to_owned(), source };
+    // What a dead agent left half-made.
+    remove(path)?;
+    match given {
+        Some(given) => move_into_link_name_space(given.as_fd(), Some(LinkNameSpaceType::Network))
+            .map_err(|errno| failed("enter the network namespace of", errno.into()))?,
+        None => unshare(CloneFlags::CLONE_NEWNET)
+            .map_err(|errno| failed("make the network namespace of", errno.into()))?,
+    }
+    for (name, value) in SETTINGS {
+        sysctl::set(name, value)?;
+    }
+    // Containers' larger groups, too. Linux before 6.4 counts to half of that only.
+    let _ = sysctl::set(PING_GROUPS, "0 4294967294");
+    if ipv6 {
+        TRUSTING.iter().try_for_each(|(name, value)| sysctl::set(&format!("{DEFAULT}/{name}"), value))?;
+    } else {
+        sysctl::set_if_there(&format!("{DEFAULT}/disable_ipv6"), "1")?;
+    }
+    OpenOptions::new()
+        .write(true)
+        .create_new(true)
+        .mode(0o400)
+        .open(path)
+        .map_err(|source| failed("make", source))?;
+    let kept = mount_bind(OWN_NAMESPACE, path)
+        .map_err(|errno| failed("bind a network namespace to", errno.into()))
+        .and_then(|()| connect(path, open(path)?));
+    if kept.is_err() {
+        // The first error says more than one of the clean-up would.
+        let _ = remove(path);
+    }
+    kept
+}
+
+fn open(path: &Path) -> Result<File, NetworkError> {
+    File::open(path).map_err(|source| NetworkError::File { action: "open", path: path.to_owned(), source })
+}
+
+fn connect(path: &Path, file: File) -> Result<Netns, NetworkError> {
+    let inside = Inside::open().map_err(|source| NetworkError::File {
+        action: "open a netlink socket in",
+        path: path.to_owned(),
+        source,
+    })?;
+    Ok(Netns { file, inside })
+}
+
+/// Runs the work on a new thread, which may change namespaces as it likes, with the runtime entered.
+pub(super) async fn on_thread<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, NetworkError> + Send + 'static,
+) -> Result<T, NetworkError> {
+    let runtime = tokio::runtime::Handle::current();
+    let (sender, receiver) = tokio::sync::oneshot::channel();
+    let run = move || {
+        let _entered = runtime.enter();
+        // The receiver is gone only when the whole runtime is.
+        let _ = sender.send(work());
+    };
+    std::thread::Builder::new().name("netns".into()).spawn(run).map_err(|source| NetworkError::File {
+        action: "start a thread for",
+        path: PathBuf::from(OWN_NAMESPACE),
+        source,
+    })?;
+    receiver.await.map_err(|_| NetworkError::Stopped)?
+}
