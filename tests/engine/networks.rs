@@ -127,7 +127,7 @@ fn what_makes_no_network_is_refused_with_the_reason() {
         (&["create", "--gateway", "10.6.0.1", "other"], "--subnet"),
         (&["create", "--driver", "ipvlan", "other"], "ipvlan"),
         (&["create", "--config-only", "other"], "not taken"),
-        (&["rm", "bridge"], "always there"),
+        (&["rm", "bridge"], "predefined"),
         (&["inspect", "nobody"], "nobody"),
         (&["connect", "taken", "nobody"], "nobody"),
         (&["ls", "--filter", "colour=red"], "colour"),

@@ -113,7 +113,7 @@ fn a_pull_whose_unpacking_is_killed_fails_leaves_nothing_and_can_be_repeated() {
     kill(Pid::from_raw(pid), Signal::SIGKILL).expect("it is there");
     let failed = pull.expect("ctl starts").wait_with_output().expect("ctl ends");
     let said = String::from_utf8_lossy(&failed.stderr).into_owned();
-    assert!(!failed.status.success() && said.contains("the process that does it failed"), "{said}");
+    assert!(!failed.status.success() && said.contains("the helper process failed"), "{said}");
     std::thread::sleep(Duration::from_millis(100));
     for folder in ["incoming", "layers"] {
         let left = fs::read_dir(solo.root().join("data/agent/snapshots").join(folder)).expect("it is there");

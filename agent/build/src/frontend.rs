@@ -83,7 +83,7 @@ impl Bridge {
                     dockerfile::run(self, &options, request.frontend_inputs).boxed().await
                 }
                 (other, _) => Err(Error::invalid(format!(
-                    "unknown frontend {other:?}: there are dockerfile.v0 and gateway.v0"
+                    "unknown frontend {other:?}: use dockerfile.v0 or gateway.v0"
                 ))),
             }
         })

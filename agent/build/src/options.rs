@@ -66,7 +66,7 @@ impl Options {
         match all.len() {
             0 => Ok(vec![Platform::host()]),
             1..=MAX_PLATFORMS => Ok(all),
-            _ => Err(Error::invalid(format!("a build is for at most {MAX_PLATFORMS} platforms"))),
+            _ => Err(Error::invalid(format!("a build can target at most {MAX_PLATFORMS} platforms"))),
         }
     }
 }

@@ -30,7 +30,7 @@ impl Scratch {
 impl Drop for Scratch {
     fn drop(&mut self) {
         if let Err(error) = std::fs::remove_dir_all(&self.0) {
-            tracing::warn!(path = %self.0.display(), %error, "a directory of a build stays");
+            tracing::warn!(path = %self.0.display(), %error, "cannot delete a temporary build directory");
         }
     }
 }

@@ -99,7 +99,7 @@ pub async fn send(
     let (wanted, mut ids) = mpsc::channel::<u32>(files.len() + 1);
     let sending = tokio::task::spawn_blocking(move || {
         let send =
-            |packet| packets.blocking_send(packet).map_err(|_| Status::aborted("the receiver has left"));
+            |packet| packets.blocking_send(packet).map_err(|_| Status::aborted("the receiver disconnected"));
         for stat in files.iter().cloned().map(Some).chain([None]) {
             send(Packet { stat, ..packet(PacketType::PacketStat, 0) })?;
         }

@@ -159,7 +159,7 @@ impl Options<'_> {
 }
 
 fn required(name: &'static str) -> Wrong {
-    (name, "this driver requires it".to_owned())
+    (name, "required by this log driver".to_owned())
 }
 
 fn client() -> ClientBuilder {

@@ -83,7 +83,7 @@ impl Reserve {
             match self.fill() {
                 Ok(()) => self.is_whole.store(true, Ordering::Relaxed),
                 Err(error) => {
-                    debug!(%error, dir = %self.dir.display(), "there is no reserve for a full disk");
+                    debug!(%error, dir = %self.dir.display(), "cannot reserve space for when the disk is full");
                 }
             }
         }
@@ -95,8 +95,8 @@ impl Reserve {
             (0..self.pieces).map(|number| self.piece(number)).find(|piece| fs::remove_file(piece).is_ok());
         let dir = self.dir.display();
         match left {
-            Some(_) => warn!(%dir, "the disk is full: {} MiB of the reserve are given up", PIECE >> 20),
-            None => debug!(%dir, "the disk is full, and so is the reserve used up"),
+            Some(_) => warn!(%dir, "the disk is full: released {} MiB of reserved space", PIECE >> 20),
+            None => debug!(%dir, "the disk is full, and the reserved space is used up"),
         }
     }
 

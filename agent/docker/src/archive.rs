@@ -77,7 +77,7 @@ fn body(steps: CopySteps) -> Body {
                 Ok(CopyStep::Data(data)) => return Some((Ok(data), steps)),
                 Ok(CopyStep::Done(_)) => return None,
                 Err(error) => {
-                    tracing::warn!(%error, "a docker client's archive broke off");
+                    tracing::warn!(%error, "the transfer of a docker client's archive was interrupted");
                     return Some((Err(error), steps));
                 }
             }

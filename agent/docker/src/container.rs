@@ -100,7 +100,7 @@ async fn images(engine: &Engine) -> Images {
     match engine.images().list().await {
         Ok(images) => images.into_iter().map(|image| (image.manifest_digest.to_string(), image)).collect(),
         Err(error) => {
-            tracing::warn!(%error, "containers are shown without what their images say");
+            tracing::warn!(%error, "cannot list images; containers are shown without image details");
             Images::new()
         }
     }

@@ -46,7 +46,7 @@ pub(crate) fn of(headers: &HeaderMap, image: &Reference) -> Option<Credentials> 
     let padded = format!("{text}{}", "=".repeat((4 - text.len() % 4) % 4));
     let bytes = URL_SAFE.decode(&padded).or_else(|_| STANDARD.decode(&padded)).ok()?;
     let Ok(sent) = serde_json::from_slice::<Option<Sent>>(&bytes) else {
-        tracing::warn!(%image, "going on without the credentials in X-Registry-Auth, which are not readable");
+        tracing::warn!(%image, "ignoring invalid credentials in X-Registry-Auth");
         return None;
     };
     let sent = sent?;
@@ -66,14 +66,14 @@ pub(crate) fn of_builds(headers: &HeaderMap) -> BTreeMap<String, Credentials> {
 pub(crate) fn of_login(body: &[u8]) -> Result<(String, Credentials), ApiError> {
     // Not the parser's own words: they may quote a secret.
     let sent: Sent = serde_json::from_slice(body)
-        .map_err(|_| ApiError::BadRequest("the body is not what a login sends".to_owned()))?;
+        .map_err(|_| ApiError::BadRequest("the body is not a valid login request".to_owned()))?;
     let registry = if sent.serveraddress.is_empty() { "docker.io" } else { host(&sent.serveraddress) };
     let named = format!("{registry}/x").parse::<Reference>();
     if !named.is_ok_and(|named| named.domain() == registry) {
         return Err(ApiError::BadRequest(format!("{registry:?} is not a registry")));
     }
     let credentials = sent.credentials();
-    let missing = || ApiError::BadRequest("a login needs a user and a password".to_owned());
+    let missing = || ApiError::BadRequest("a login needs a username and a password".to_owned());
     Ok((registry.to_owned(), credentials.ok_or_else(missing)?))
 }
 

@@ -52,7 +52,7 @@ pub(crate) enum ApiError {
     #[error("plugin \"{0}\" not found")]
     NoSuchPlugin(String),
     /// Networks are not made of that.
-    #[error("plugin \"{0}\" not found: there are the network drivers bridge, macvlan and overlay")]
+    #[error("plugin \"{0}\" not found: the supported network drivers are bridge, macvlan and overlay")]
     NoSuchDriver(String),
     /// It may not be done to what is there.
     #[error("{0}")]

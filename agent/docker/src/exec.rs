@@ -72,7 +72,7 @@ impl Execs {
         let exec =
             all.iter_mut().find(|exec| exec.id == id).ok_or_else(|| ApiError::NoSuchExec(id.to_owned()))?;
         if !matches!(exec.phase, Phase::Prepared) {
-            return Err(ApiError::Conflict(format!("exec {id} was started already")));
+            return Err(ApiError::Conflict(format!("exec {id} has already been started")));
         }
         exec.phase = Phase::Starting;
         Ok(exec.clone())
@@ -277,7 +277,7 @@ pub(crate) async fn resize(
     params: Params,
 ) -> Result<StatusCode, ApiError> {
     let Phase::Started(running) = execs.get(&id)?.phase else {
-        return Err(ApiError::Conflict(format!("exec {id} does not run")));
+        return Err(ApiError::Conflict(format!("exec {id} is not running")));
     };
     engine.exec_resize(&running, size(&params)?).await?;
     Ok(StatusCode::OK)

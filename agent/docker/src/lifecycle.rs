@@ -59,7 +59,8 @@ fn stop_options(params: &Params) -> Result<StopOptions, ApiError> {
     let seconds = match text(params, "t").filter(|text| !text.is_empty()) {
         None => None,
         Some(text) => Some(
-            text.parse().map_err(|_| ApiError::BadRequest(format!("t: {text:?} is no number of seconds")))?,
+            text.parse()
+                .map_err(|_| ApiError::BadRequest(format!("t: {text:?} is not a number of seconds")))?,
         ),
     };
     Ok(StopOptions { signal: signal_of(params)?, grace: seconds.map(grace) })
@@ -113,7 +114,9 @@ pub(crate) fn size(params: &Params) -> Result<WindowSize, ApiError> {
         |name: &str| text(params, name).and_then(|text| text.parse().ok()).filter(|number| *number > 0);
     match (number("h"), number("w")) {
         (Some(rows), Some(columns)) => Ok(WindowSize { rows, columns }),
-        _ => Err(ApiError::BadRequest("h and w are the rows and columns of a terminal".to_owned())),
+        _ => Err(ApiError::BadRequest(
+            "h and w must be the terminal's height and width in rows and columns".to_owned(),
+        )),
     }
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn is_true(value: &str) -> bool {
 
 /// A moment as Docker's filters have it, in milliseconds since 1970: seconds since 1970, a time, or how long ago.
 pub(crate) fn moment_ms(text: &str) -> Result<u64, String> {
-    let wrong = || "expected how long ago (24h), a time, or seconds since 1970".to_owned();
+    let wrong = || "expected a duration (24h), a timestamp, or seconds since 1970".to_owned();
     let ms = |moment: i64| u64::try_from(moment).map_err(|_| wrong());
     if let Ok(seconds) = text.parse::<f64>() {
         // Nanoseconds after the point are more than is asked for here.

@@ -295,7 +295,7 @@ async fn answer((router, grpc): (Router, Router), scope: Scope, request: Request
     let mut response = match unversioned(&uri) {
         Ok((_, target)) if !scope.admits(&method, target.path()) => {
             discard(request.into_body().into_data_stream()).await;
-            let rule = "this socket is for looking only; another one of this host takes changes";
+            let rule = "this socket is read-only; use this host's read-write socket to make changes";
             ApiError::Forbidden(rule.to_owned()).into_response()
         }
         Ok(_) if is_grpc(&request) => {
@@ -314,7 +314,7 @@ async fn answer((router, grpc): (Router, Router), scope: Scope, request: Request
             refusal.into_response()
         }
     };
-    tracing::debug!(%method, path = uri.path(), status = response.status().as_u16(), "a docker client asked");
+    tracing::debug!(%method, path = uri.path(), status = response.status().as_u16(), "docker API request");
     response.headers_mut().extend(common());
     response
 }

@@ -114,9 +114,9 @@ impl Opening {
     pub(crate) async fn open(self) -> Option<Client> {
         match self {
             Self::Upgraded(line, delay) => {
-                let opened = line
-                    .await
-                    .inspect_err(|error| tracing::debug!(%error, "a docker client left before its stream"));
+                let opened = line.await.inspect_err(
+                    |error| tracing::debug!(%error, "a docker client disconnected before its stream started"),
+                );
                 if let Some(delay) = delay {
                     tokio::time::sleep(delay).await;
                 }
@@ -165,7 +165,8 @@ pub(crate) async fn join(
             true => copy(from_program, to_client).await,
             false => copy_frames(from_program, to_client, &wanted).await,
         };
-        done.inspect_err(|error| tracing::debug!(%error, "a docker client left its stream")).is_ok()
+        done.inspect_err(|error| tracing::debug!(%error, "a docker client disconnected from its stream"))
+            .is_ok()
     };
     let input = async {
         if !wanted.stdin {

@@ -142,7 +142,7 @@ async fn push_one(
 /// `POST /auth`: tries credentials.
 pub(crate) async fn auth(State(engine): State<Engine>, body: Bytes) -> Result<Json<Value>, ApiError> {
     if body.len() > MAX_LOGIN {
-        return Err(ApiError::BadRequest("a login is not as long as that".to_owned()));
+        return Err(ApiError::BadRequest("the login request is too large".to_owned()));
     }
     let (registry, credentials) = credentials::of_login(&body)?;
     let credentials: Credentials = credentials;
@@ -209,7 +209,7 @@ fn pulling(progress: PullProgress) -> Option<Value> {
     match progress {
         PullProgress::Resolving => None,
         PullProgress::Delayed { reason, wait } => {
-            Some(json!({ "status": format!("{reason}; trying again in {} s", wait.as_secs()) }))
+            Some(json!({ "status": format!("{reason}; retrying in {} s", wait.as_secs()) }))
         }
         PullProgress::Layer { digest, step } => Some(match step {
             LayerStep::Waiting => line(&digest, "Pulling fs layer", None),
@@ -223,7 +223,7 @@ fn pulling(progress: PullProgress) -> Option<Value> {
 fn pushing(progress: PushProgress) -> Option<Value> {
     match progress {
         PushProgress::Delayed { reason, wait } => {
-            Some(json!({ "status": format!("{reason}; trying again in {} s", wait.as_secs()) }))
+            Some(json!({ "status": format!("{reason}; retrying in {} s", wait.as_secs()) }))
         }
         PushProgress::Blob { digest, step } => Some(match step {
             PushStep::Waiting => line(&digest, "Waiting", None),

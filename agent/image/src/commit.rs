@@ -130,10 +130,10 @@ pub(super) fn below(
     lease.hold_all(&all);
     let document = |digest: &Digest, limit| -> Result<Map<String, Value>, PullError> {
         let bytes = inner.content.read_all(digest, limit).map_err(|fault| {
-            refuse(format!("the image below is not whole on this host ({fault}): pull it again"))
+            refuse(format!("the base image is incomplete on this host ({fault}): pull it again"))
         })?;
         serde_json::from_slice(&bytes)
-            .map_err(|fault| refuse(format!("the image below does not parse: {fault}")))
+            .map_err(|fault| refuse(format!("cannot parse the base image: {fault}")))
     };
     let manifest = document(base, MAX_MANIFEST)?;
     let config = digest_of(manifest.get("config")).ok_or_else(|| refuse(NO_DIGEST.to_owned()))?;
@@ -143,14 +143,14 @@ pub(super) fn below(
         let digest = digest_of(Some(layer)).ok_or_else(|| refuse(NO_DIGEST.to_owned()))?;
         if inner.content.size(&digest)?.is_none() {
             return Err(refuse(format!(
-                "layer {digest} of the image below is not on this host: pull it again"
+                "layer {digest} of the base image is not on this host: pull it again"
             )));
         }
     }
     Ok((config, layers))
 }
 
-const NO_DIGEST: &str = "the image below names a blob without a digest";
+const NO_DIGEST: &str = "the base image lists a blob without a digest";
 
 pub(super) fn digest_of(value: Option<&Value>) -> Option<Digest> {
     value?.get("digest")?.as_str()?.parse().ok()
@@ -178,7 +178,7 @@ fn take_in(
 ) -> Result<(Digest, DiffId, u64), PullError> {
     let failed = |fault: io::Error| PullError::Import {
         image: String::new(),
-        reason: format!("its layer cannot be kept: {fault}"),
+        reason: format!("cannot store its layer: {fault}"),
     };
     let stored = Stored { ingest: inner.content.begin(Expected::default())?, written: 0 };
     // A container may stand still meanwhile, so time counts for more than the last few percent.
@@ -253,7 +253,7 @@ fn describe(
 ) -> Result<(), String> {
     let created = new.created.to_string();
     let rootfs = config.get_mut("rootfs").and_then(|rootfs| rootfs.get_mut("diff_ids"));
-    let diff_ids = rootfs.and_then(Value::as_array_mut).ok_or("the image below names no layers")?;
+    let diff_ids = rootfs.and_then(Value::as_array_mut).ok_or("the base image has no layers")?;
     diff_ids.push(layer.to_string().into());
     config.insert("created".to_owned(), created.clone().into());
     config.insert("author".to_owned(), new.author.clone().into());

@@ -112,8 +112,8 @@ impl ImageConfig {
     /// Reads a configuration, and the diff ids of its layers.
     pub(super) fn parse(bytes: &[u8]) -> Result<(Self, Vec<DiffId>), String> {
         let text = std::str::from_utf8(bytes).map_err(|_| "its configuration is not UTF-8")?;
-        let document: Document = serde_json::from_str(text)
-            .map_err(|fault| format!("its configuration does not parse: {fault}"))?;
+        let document: Document =
+            serde_json::from_str(text).map_err(|fault| format!("its configuration is invalid: {fault}"))?;
         let defaults = document.config.unwrap_or_default();
         let diff_ids = document.rootfs.and_then(|rootfs| rootfs.diff_ids).unwrap_or_default();
         let config = Self {

@@ -55,7 +55,7 @@ impl Images {
         let fetched = Box::pin(self.inner.registry.manifest(access, name.digest())).await?;
         let unusable = |fault: serde_json::Error| PullError::Unusable {
             image: name.to_string(),
-            reason: format!("its manifest does not parse: {fault}"),
+            reason: format!("its manifest is invalid: {fault}"),
         };
         let document: Document = serde_json::from_slice(&fetched.bytes).map_err(unusable)?;
         let is_index = !document.manifests.is_empty();

@@ -35,7 +35,7 @@ pub enum PullError {
         what: String,
     },
     /// The registry does not take a user and password.
-    #[error("registry {registry} does not accept this user with this password")]
+    #[error("registry {registry} rejected the login: incorrect username or password")]
     WrongLogin {
         /// The registry.
         registry: String,
@@ -59,7 +59,7 @@ pub enum PullError {
         reason: String,
     },
     /// It took too long.
-    #[error("registry {registry} sent nothing of {what} for {} s", waited.as_secs_f32())]
+    #[error("registry {registry} timed out: it sent nothing of {what} for {} s", waited.as_secs_f32())]
     Stalled {
         /// The registry.
         registry: String,
@@ -79,7 +79,7 @@ pub enum PullError {
         waited: Duration,
     },
     /// The answer breaks the rules of the protocol.
-    #[error("registry {registry} gave an unacceptable answer for {what}: {reason}")]
+    #[error("registry {registry} sent an invalid response for {what}: {reason}")]
     Protocol {
         /// The registry.
         registry: String,
@@ -89,7 +89,7 @@ pub enum PullError {
         reason: String,
     },
     /// Content does not have its digest.
-    #[error("{what} {expected} has digest {actual} instead: the registry or the network damaged it")]
+    #[error("{what} {expected} has digest {actual} instead: the registry or the network corrupted it")]
     Damaged {
         /// Manifest, configuration or layer.
         what: &'static str,
@@ -100,7 +100,7 @@ pub enum PullError {
     },
     /// Content does not have its size.
     #[error(
-        "{what} {digest} is not {announced} bytes long as its manifest says: the registry or the network damaged it"
+        "{what} {digest} is not {announced} bytes long as its manifest says: the registry or the network corrupted it"
     )]
     WrongSize {
         /// Configuration or layer.
@@ -127,7 +127,7 @@ pub enum PullError {
         reason: String,
     },
     /// The process that unpacks a layer failed, not the layer.
-    #[error("layer {layer} is not unpacked: the process that does it failed: {reason}")]
+    #[error("cannot unpack layer {layer}: the helper process failed: {reason}")]
     Helper {
         /// The layer's blob.
         layer: Digest,
@@ -161,7 +161,7 @@ pub enum PullError {
         reason: String,
     },
     /// The registry has a limit of requests, and it is reached.
-    #[error("registry {registry} is asked too often{}, for {what}: try again {}, log in (ctl login {registry}) if you are not, or name a mirror for it in the agent's registries file", shown_limit(limit.as_ref()), shown_wait(wait.as_ref()))]
+    #[error("rate limit of registry {registry} reached{} for {what}: try again {}, log in (ctl login {registry}) if you have not, or set a mirror for it in the agent's registries file", shown_limit(limit.as_ref()), shown_wait(wait.as_ref()))]
     RateLimited {
         /// The registry.
         registry: String,
@@ -174,7 +174,7 @@ pub enum PullError {
     },
     /// Nobody that this host trusts vouches for the registry.
     #[error(
-        "registry {registry} is not who it says, or nobody that this host trusts vouches for it ({reason}); give its CA in the agent's registries file or in /etc/docker/certs.d/{registry}/ca.crt"
+        "cannot verify the TLS certificate of registry {registry} ({reason}); give its CA in the agent's registries file or in /etc/docker/certs.d/{registry}/ca.crt"
     )]
     Untrusted {
         /// The registry.
@@ -184,7 +184,7 @@ pub enum PullError {
     },
     /// The registry answers in plain http.
     #[error(
-        "registry {registry} does not speak TLS; if that is meant, give the agent --insecure-registry {registry}"
+        "registry {registry} does not use TLS; to allow plain HTTP, start the agent with --insecure-registry {registry}"
     )]
     NoTls {
         /// The registry.
@@ -192,7 +192,7 @@ pub enum PullError {
     },
     /// A token service that may not see the credentials refuses to go without.
     #[error(
-        "registry {registry} is spoken to without TLS and wants a token of {realm}, which gets no credentials for it; if you trust that host, list it under token_hosts of {registry} in the agent's registries file"
+        "registry {registry} uses plain HTTP and asks for a token from {realm}, so no credentials are sent there; if you trust that host, list it under token_hosts of {registry} in the agent's registries file"
     )]
     Realm {
         /// The registry.
@@ -232,7 +232,7 @@ pub enum PullError {
     #[error("{0}")]
     Malformed(String),
     /// The beginning of several ids.
-    #[error("{text:?} is the beginning of {count} image ids; give more of it")]
+    #[error("id prefix {text:?} is ambiguous: it matches {count} images; use a longer prefix")]
     Ambiguous {
         /// What was asked for.
         text: String,
@@ -264,7 +264,7 @@ pub enum PullError {
         reason: String,
     },
     /// The reader of an archive has gone.
-    #[error("nobody reads the archive any more")]
+    #[error("the client stopped reading the archive")]
     ReaderGone,
     /// The pull was stopped from outside.
     #[error("the pull was interrupted")]
@@ -310,7 +310,7 @@ impl PullError {
 
 fn shown_limit(limit: Option<&(u64, u64)>) -> String {
     limit
-        .map(|(requests, seconds)| format!(" (it allows {requests} times in {})", span(*seconds)))
+        .map(|(requests, seconds)| format!(" ({requests} requests per {})", span(*seconds)))
         .unwrap_or_default()
 }
 

@@ -54,7 +54,7 @@ impl Images {
         if record.layers.is_empty() {
             return Err(PullError::Unusable {
                 image: text.to_owned(),
-                reason: "it is no image that can be run".to_owned(),
+                reason: "it is not a runnable image".to_owned(),
             });
         }
         let name = match (found.name, &record.name, text.parse()) {
@@ -181,7 +181,7 @@ mod tests {
         ] {
             assert_eq!(found(text), Ok(id.to_owned()), "{text}");
         }
-        assert!(found("a").unwrap_err().contains("beginning of 2"), "{:?}", found("a"));
+        assert!(found("a").unwrap_err().contains("matches 2 images"), "{:?}", found("a"));
         for text in ["c", "debian", "ghcr.io/x/y", &format!("debian@sha256:{:0<64}", "a1")] {
             assert!(found(text).unwrap_err().contains("is not on this host"), "{text}");
         }

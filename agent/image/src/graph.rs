@@ -102,7 +102,7 @@ pub(super) fn read(content: &dyn ContentStore, digest: &Digest) -> Result<Option
     };
     let node = serde_json::from_slice(&bytes).map_err(|fault| ContentError::Blob {
         digest: digest.clone(),
-        reason: format!("it is no manifest: {fault}"),
+        reason: format!("it is not a valid manifest: {fault}"),
     })?;
     Ok(Some(node))
 }
@@ -125,7 +125,7 @@ pub(super) fn reach(
             Ok(node) => node.unwrap_or_default(),
             Err(error @ ContentError::Store { .. }) => return Err(error),
             Err(error) => {
-                tracing::warn!(%digest, %error, "a manifest is damaged: what it names is not known");
+                tracing::warn!(%digest, %error, "a manifest is corrupt: cannot tell which blobs it refers to");
                 Node::default()
             }
         };

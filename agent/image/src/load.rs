@@ -72,7 +72,7 @@ impl Images {
         drop(lease);
         // What no image needs: files that are no blobs of it, or all of an archive that was refused.
         if let Err(error) = collect::collect(&self.inner, in_use, Scope::Only(left)).await {
-            tracing::warn!(%error, "what an archive left behind is not collected yet");
+            tracing::warn!(%error, "cannot garbage-collect the unused blobs of an archive");
         }
         outcome
     }
@@ -142,7 +142,9 @@ fn of_image(root: &Digest, names: &BTreeSet<Reference>, fault: PullError) -> Pul
     match fault {
         PullError::Inflate { .. } | PullError::Unpack { .. } | PullError::WrongLayer { .. } => {
             let name = names.first().map_or_else(|| root.to_string(), ToString::to_string);
-            PullError::Archive { reason: format!("image {name} in it is bad, so none is kept: {fault}") }
+            PullError::Archive {
+                reason: format!("image {name} in it is invalid, so no image was loaded: {fault}"),
+            }
         }
         fault => fault,
     }

@@ -128,10 +128,10 @@ impl Document {
         platform: &Platform,
     ) -> Result<Self, String> {
         let raw: Raw =
-            serde_json::from_slice(bytes).map_err(|fault| format!("its manifest does not parse: {fault}"))?;
+            serde_json::from_slice(bytes).map_err(|fault| format!("its manifest is invalid: {fault}"))?;
         if raw.schema_version != 2 || raw.fs_layers.is_some() {
             return Err(
-                "its manifest is of schema version 1, which has been withdrawn; push it with a newer client"
+                "its manifest is of schema version 1, which is no longer supported; push it with a newer client"
                     .into(),
             );
         }
@@ -140,7 +140,7 @@ impl Document {
         }
         let called = content_type.and_then(|text| text.split(';').next()).map(str::trim);
         match is_index(&raw, called)? {
-            true => choose(&raw.manifests.ok_or("its index names no manifests")?, platform).map(Self::Index),
+            true => choose(&raw.manifests.ok_or("its index lists no manifests")?, platform).map(Self::Index),
             false => manifest(raw).map(Self::Manifest),
         }
     }
@@ -161,7 +161,7 @@ fn is_index(raw: &Raw, called: Option<&str>) -> Result<bool, String> {
     };
     match (own, called.and_then(known)) {
         (Some(own), Some(called)) if own != called => {
-            Err("its manifest is ambiguous: the registry calls it something else than it does itself".into())
+            Err("its manifest is ambiguous: its media type differs from the registry's Content-Type".into())
         }
         (Some(kind), _) | (None, Some(kind)) => Ok(kind),
         (None, None) => Ok(raw.manifests.is_some()),
@@ -169,8 +169,8 @@ fn is_index(raw: &Raw, called: Option<&str>) -> Result<bool, String> {
 }
 
 fn manifest(raw: Raw) -> Result<Manifest, String> {
-    let config = raw.config.ok_or("its manifest names no configuration")?;
-    let layers = raw.layers.ok_or("its manifest names no layers")?;
+    let config = raw.config.ok_or("its manifest has no configuration")?;
+    let layers = raw.layers.ok_or("its manifest lists no layers")?;
     if layers.len() > MAX_LAYERS {
         return Err(format!("it has {} layers, the limit is {MAX_LAYERS}", layers.len()));
     }
@@ -191,8 +191,7 @@ pub(super) fn compression(media_type: &str) -> Result<Compression, String> {
         "application/vnd.oci.image.layer.v1.tar+bzip2" => Ok(Compression::Bzip2),
         "application/vnd.oci.image.layer.v1.tar+xz" => Ok(Compression::Xz),
         other if other.contains("foreign") || other.contains("nondistributable") => {
-            Err("a layer must be fetched from elsewhere (a Windows base layer), which is not supported"
-                .into())
+            Err("it has a foreign layer (a Windows base layer), which is not supported".into())
         }
         other => Err(format!("a layer is of the unknown type {other:.100?}")),
     }
@@ -218,7 +217,7 @@ fn choose(manifests: &[Descriptor], wanted: &Platform) -> Result<Descriptor, Str
             let offered = manifests.iter().filter_map(|manifest| manifest.platform.as_ref());
             let offered: Vec<String> =
                 offered.filter(|platform| platform.is_known()).take(20).map(ToString::to_string).collect();
-            Err(format!("it is not made for {wanted}, only for {}", offered.join(", ")))
+            Err(format!("it is not built for {wanted}, only for {}", offered.join(", ")))
         }
     }
 }

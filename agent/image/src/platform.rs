@@ -25,7 +25,7 @@ pub struct Platform {
 
 /// Text that names no platform.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{0:?} is not a platform: expected OS/PROCESSOR[/VARIANT], for example linux/arm64")]
+#[error("{0:?} is not a platform: expected OS/ARCH[/VARIANT], for example linux/arm64")]
 pub struct PlatformError(String);
 
 impl Platform {

@@ -109,7 +109,7 @@ async fn bring(inner: &Arc<Inner>, asked: Asked<'_>, lease: &Lease) -> Result<Im
     lease.hold_all(&diff_ids);
     let (layers, named) = (manifest.layers.len(), diff_ids.len());
     if layers != named {
-        let reason = format!("its manifest has {layers} layers, its configuration {named}");
+        let reason = format!("its manifest has {layers} layers, but its configuration has {named}");
         return Err(PullError::Unusable { image: name.to_string(), reason });
     }
     let documents = manifest_size.saturating_add(manifest.config.size);
@@ -251,7 +251,7 @@ async fn resolve(
             Document::Index(entry) => wanted = Some(entry.digest),
         }
     }
-    Err(unusable(format!("its indexes name each other, {DEPTH} deep")))
+    Err(unusable(format!("its indexes are nested {DEPTH} levels deep")))
 }
 
 /// A manifest that an index names: it is only asked for when it is not here.
@@ -304,8 +304,8 @@ async fn configuration(
     {
         if !value.is_empty() && value != wanted {
             let reason = match platform == Platform::host() {
-                true => format!("it is made for the {what} {value:.20}, this host is {wanted}"),
-                false => format!("it is made for the {what} {value:.20}, not for {wanted}"),
+                true => format!("it is built for the {what} {value:.20}, but this host is {wanted}"),
+                false => format!("it is built for the {what} {value:.20}, not for {wanted}"),
             };
             return Err(unusable(reason));
         }

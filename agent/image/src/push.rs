@@ -205,16 +205,18 @@ impl Gather<'_> {
         let unusable = |reason: String| PullError::Unusable { image: image.to_owned(), reason };
         if let Some(platform) = platform {
             let chosen = self.choose(root, platform, 0)?;
-            let chosen = chosen.ok_or_else(|| unusable(format!("there is nothing for {platform} in it")))?;
-            let reason =
-                format!("what it has for {platform} is not here; pull it first (--platform {platform})");
+            let chosen = chosen.ok_or_else(|| unusable(format!("it has no variant for {platform}")))?;
+            let reason = format!(
+                "its variant for {platform} is not on this host; pull it first (--platform {platform})"
+            );
             return Ok((self.follow(&chosen)?.ok_or_else(|| unusable(reason))?, None));
         }
         if let Some(whole) = self.follow(root)? {
             return Ok((whole, None));
         }
         let whole = self.follow(manifest)?;
-        let whole = whole.ok_or_else(|| unusable("not all of it is here; pull it again".to_owned()))?;
+        let whole =
+            whole.ok_or_else(|| unusable("it is incomplete on this host; pull it again".to_owned()))?;
         Ok((whole, Some(root.clone())))
     }
 
@@ -277,7 +279,7 @@ impl Gather<'_> {
         let bytes = self.inner.content.read_all(digest, MAX_MANIFEST)?;
         let node = serde_json::from_slice(&bytes).map_err(|fault| PullError::Unusable {
             image: digest.to_string(),
-            reason: format!("its manifest does not parse: {fault}"),
+            reason: format!("its manifest is invalid: {fault}"),
         })?;
         Ok(Some((node, bytes)))
     }

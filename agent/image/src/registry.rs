@@ -272,7 +272,7 @@ impl Registry {
             tracing::debug!(mirror = name, "the mirror does not have it");
             return;
         }
-        tracing::warn!(mirror = name, %error, "going past a mirror");
+        tracing::warn!(mirror = name, %error, "skipping a mirror");
         let mut resting = self.resting.lock().unwrap_or_else(PoisonError::into_inner);
         resting.retain(|_, since| since.elapsed() < MIRROR_REST);
         resting.insert(name.clone(), Instant::now());
@@ -333,9 +333,9 @@ fn taken(response: &Response, digest: &Digest, request: &Request<'_>) -> Result<
     let theirs =
         transport::text(response.headers(), &DIGEST).and_then(|theirs| theirs.parse::<Digest>().ok());
     match theirs {
-        Some(theirs) if theirs.algorithm() == digest.algorithm() && theirs != *digest => {
-            Err(Failure::Final(request.unacceptable("it took it for something else than was sent")))
-        }
+        Some(theirs) if theirs.algorithm() == digest.algorithm() && theirs != *digest => Err(Failure::Final(
+            request.unacceptable("it reported a different digest than that of the uploaded content"),
+        )),
         _ => Ok(()),
     }
 }

@@ -49,7 +49,7 @@ impl Images {
     pub async fn tag(&self, image: &str, name: &Reference) -> Result<(), PullError> {
         if name.digest().is_some() {
             return Err(PullError::Malformed(format!(
-                "{name} holds a digest, which the content decides: give a name with a tag"
+                "{name} contains a digest, which cannot be assigned: use a name with a tag"
             )));
         }
         let _writing = self.inner.store.exclusively().await;
@@ -115,7 +115,7 @@ impl Images {
         if let Some((id, all)) = gone {
             // It is gone by its record; what a failure here leaves goes with the next collection.
             if let Err(error) = collect::collect(&self.inner, in_use, Scope::Only(all)).await {
-                tracing::warn!(image = %id, %error, "what a removed image leaves behind is not collected yet");
+                tracing::warn!(image = %id, %error, "cannot garbage-collect the layers of a removed image");
             }
             self.tell("delete", &id.to_string(), text);
             done.push(Removal::Deleted(id));
@@ -252,9 +252,9 @@ fn refuse(text: &str, found: &find::Found, force: bool, users: &[User]) -> Resul
         false => user.name.clone(),
     });
     let next = match useless {
-        true => "it goes once they are removed (`ctl image prune`)",
+        true => "remove them first, then run `ctl image prune`",
         false => {
-            "remove them, or take away its name with --force; it then stays without one until they are gone"
+            "remove them first, or untag the image with --force; it then stays as a dangling image until they are removed"
         }
     };
     Err(PullError::InUse { image, containers: containers.collect(), next })

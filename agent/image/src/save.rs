@@ -134,7 +134,7 @@ fn choose(
                 variants.iter().find(|variant| Some(&variant.link.digest) == own && variant.is_whole);
             let variant = variant.ok_or_else(|| PullError::Unusable {
                 image: shown(),
-                reason: "it is not whole on this host: pull it again".to_owned(),
+                reason: "it is incomplete on this host: pull it again".to_owned(),
             })?;
             (Link::to(inner.content.as_ref(), &found.id)?, variant.run.clone())
         }
@@ -274,7 +274,7 @@ impl Read for Checked {
             let actual = hasher.finish();
             if actual != self.digest {
                 return Err(io::Error::other(format!(
-                    "content {} has digest {actual} instead: the disk damaged it, pull the image again",
+                    "content {} has digest {actual} instead: it is corrupt on disk, pull the image again",
                     self.digest
                 )));
             }

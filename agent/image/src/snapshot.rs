@@ -307,7 +307,7 @@ impl Snapshots {
             agent_runtime::quota::forget(opened.as_fd(), project).map_err(|fault| store(&own, &fault))
         };
         if let Err(error) = blocking(forget).await {
-            tracing::debug!(container = container_id, %error, "the quota of a container stays");
+            tracing::debug!(container = container_id, %error, "cannot remove the disk quota of a container");
         }
     }
 

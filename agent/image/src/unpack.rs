@@ -98,7 +98,7 @@ fn write(source: impl BufRead, root: BorrowedFd<'_>, limits: &Limits) -> Result<
             return Err(UnpackError::Limit { what: "bytes in files", limit: limits.total_bytes });
         }
         if entry.size > limits.file_bytes {
-            return Err(UnpackError::Limit { what: "bytes in a file with holes", limit: limits.file_bytes });
+            return Err(UnpackError::Limit { what: "bytes in a sparse file", limit: limits.file_bytes });
         }
         extractor.extract(&entry, &mut archive)?;
     }

@@ -82,7 +82,7 @@ pub(super) fn read(content: &dyn ContentStore, manifest: &Digest) -> Result<Run,
     let (config, diff_ids) = ImageConfig::parse(&bytes)?;
     if manifest.layers.len() != diff_ids.len() {
         let (layers, named) = (manifest.layers.len(), diff_ids.len());
-        return Err(format!("its manifest has {layers} layers, its configuration {named}"));
+        return Err(format!("its manifest has {layers} layers, but its configuration has {named}"));
     }
     let layers = manifest.layers.into_iter().zip(diff_ids);
     let layers = layers.map(|((blob, compression), diff_id)| Layer { blob, compression, diff_id }).collect();
@@ -163,7 +163,7 @@ pub(super) fn describe(
     let chosen = image.or_else(|| variants.iter().find(|variant| variant.is_whole));
     let chosen = chosen.ok_or_else(|| PullError::Unusable {
         image: root.to_string(),
-        reason: "none of the manifests it names is whole on this host".to_owned(),
+        reason: "none of the manifests it lists is complete on this host".to_owned(),
     })?;
     let (config, layers) = match &chosen.run {
         Some(run) => (run.config_digest.clone(), run.diff_ids()),

@@ -52,7 +52,7 @@ impl Links {
                 message = message.mtu(mtu);
             }
             let add = self.handle().link().add(message.build()).execute();
-            request(|| format!("make bridge '{name}'"), add).await?;
+            request(|| format!("create bridge '{name}'"), add).await?;
         }
         let index = self.index(name).await?;
         let (setting, has_ipv6) =
@@ -82,7 +82,7 @@ impl Links {
     ) -> Result<(), NetworkError> {
         let message = self.handle().address().add(index, address, prefix).message_mut().clone();
         let delete = self.handle().address().del(message).execute();
-        match request(|| format!("take address {address} from bridge '{name}'"), delete).await {
+        match request(|| format!("remove address {address} from bridge '{name}'"), delete).await {
             Err(NetworkError::Link { source, .. }) if source.kind() == ErrorKind::AddrNotAvailable => Ok(()),
             other => other,
         }
@@ -98,7 +98,7 @@ impl Links {
     ) -> Result<(), NetworkError> {
         let mut add = self.handle().address().add(index, address, prefix).replace();
         skip_duplicate_detection(add.message_mut());
-        request(|| format!("give bridge '{name}' address {address}"), add.execute()).await
+        request(|| format!("add address {address} to bridge '{name}'"), add.execute()).await
     }
 
     /// Lets answers to connections from `::1` come back over a bridge, as `route_localnet` does for 127.0.0.1: the kernel takes
@@ -112,7 +112,7 @@ impl Links {
             .build();
         route.header.kind = RouteType::Local;
         let add = self.handle().route().add(route).replace().execute();
-        request(|| format!("lead answers to ::1 back by bridge '{name}'"), add).await
+        request(|| format!("add the route for replies to ::1 on bridge '{name}'"), add).await
     }
 
     /// Names of the interfaces in this group.

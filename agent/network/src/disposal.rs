@@ -24,7 +24,7 @@ impl Disposal {
         tokio::spawn(async move {
             while let Some((name, index)) = bridges.recv().await {
                 if let Err(error) = links.delete_bridge(&name, index).await {
-                    tracing::warn!(bridge = name, %error, "the bridge of a removed network stays; the next start deletes it");
+                    tracing::warn!(bridge = name, %error, "cannot delete the bridge of a removed network; will retry at the next start");
                 }
                 tokio::time::sleep(PAUSE).await;
             }

@@ -65,7 +65,7 @@ impl Default for DnsConfig {
 
 /// The server could not be started.
 #[derive(Debug, thiserror::Error)]
-#[error("cannot start the thread that answers DNS")]
+#[error("cannot start the DNS server thread")]
 pub struct DnsError(#[from] io::Error);
 
 /// The running server; dropping it closes its sockets.

@@ -78,12 +78,12 @@ impl Entry {
         for address in fixed.into_iter().flatten() {
             let of_family = |addresses: &&Addresses| addresses.subnet().addr().is_ipv4() == address.is_ipv4();
             let Some(addresses) = self.addresses.iter().find(of_family) else {
-                return Err(self.refused(format!("it has no range that {address} could be in")));
+                return Err(self.refused(format!("it has no subnet for address {address}")));
             };
             leases.push(addresses.claim(container, address).map_err(|refusal| match refusal {
                 Refusal::Taken => self.refused(format!("address {address} is in use or reserved")),
                 Refusal::Outside => self.refused(format!(
-                    "{address} is no address for a container in subnet {}",
+                    "{address} is not a valid container address in subnet {}",
                     addresses.subnet()
                 )),
             })?);

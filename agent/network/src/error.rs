@@ -9,7 +9,7 @@ use super::port::HostPorts;
 #[non_exhaustive]
 pub enum NetworkError {
     /// The host has that port, and it could not lead to the container.
-    #[error("port {ports} cannot lead to the container: {reason}")]
+    #[error("cannot publish port {ports} for the container: {reason}")]
     NoWay {
         /// What was wanted of the host.
         ports: HostPorts,
@@ -37,7 +37,7 @@ pub enum NetworkError {
         container: String,
     },
     /// The port could not be held for a reason other than being in use.
-    #[error("port {ports} cannot be held on this host")]
+    #[error("cannot reserve port {ports} on this host")]
     PortHold {
         /// What was wanted of the host.
         ports: HostPorts,
@@ -63,7 +63,7 @@ pub enum NetworkError {
     #[error("no network {0:?}; `ctl network ls` shows those on this host")]
     NotFound(String),
     /// A prefix that several ids share.
-    #[error("{0:?} is the beginning of {1} network ids; give more of it")]
+    #[error("id prefix {0:?} is ambiguous: it matches {1} networks; use a longer prefix")]
     Ambiguous(String, usize),
     /// The name is none.
     #[error(
@@ -75,19 +75,19 @@ pub enum NetworkError {
         name: String,
     },
     /// The name belongs to another one.
-    #[error("there is a network {name} already; remove it first or choose another name")]
+    #[error("network {name} already exists; remove it first or choose another name")]
     Exists {
         /// The name.
         name: String,
     },
     /// One that is always there cannot be removed.
-    #[error("network {name} is always there and cannot be removed")]
+    #[error("network {name} is predefined and cannot be removed")]
     Permanent {
         /// Its name.
         name: String,
     },
     /// The container is on it.
-    #[error("container {container} is on network {network} already")]
+    #[error("container {container} is already connected to network {network}")]
     Joined {
         /// Its name.
         container: String,
@@ -123,8 +123,8 @@ pub enum NetworkError {
     },
     /// No range of addresses is free.
     #[error(
-        "network {name}: no private range of {family} addresses is free on this host; remove networks that nobody uses \
-         (ctl network prune) or name a range with --subnet"
+        "network {name}: no private range of {family} addresses is free on this host; remove unused \
+         networks (ctl network prune) or choose a range with --subnet"
     )]
     NoRange {
         /// Its name.

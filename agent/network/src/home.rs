@@ -19,7 +19,7 @@ impl Network {
         if inner.links.has_bridge(name, *bridge).await? {
             return Err(error);
         }
-        tracing::warn!(bridge = name, "the bridge was deleted by somebody; it is made again");
+        tracing::warn!(bridge = name, "the bridge was deleted by another program; recreating it");
         *bridge = inner.links.ensure_bridge(name, *subnet).await?;
         set_up_bridge(&inner.links, &inner.config, *bridge).await?;
         inner.links.host_ends(*bridge, *subnet).await?;
@@ -63,7 +63,7 @@ pub(super) async fn choose_subnet(links: &Links, config: &NetworkConfig) -> Resu
     let free = choice.iter().find(|subnet| route(subnet).is_none()).copied();
     if let Some(subnet) = free {
         tracing::warn!(
-            "this host reaches {there}, so its containers have addresses of {subnet} instead of {}; --subnet chooses others",
+            "this host already has a route to {there}, so containers use subnet {subnet} instead of {}; choose another with --subnet",
             config.subnet
         );
     }

@@ -50,7 +50,7 @@ pub(super) fn address(index: u32, address: IpAddr, prefix: u8) -> Step {
         }
     };
     skip_duplicate_detection(&mut message);
-    Step("give a container an address", RouteNetlinkMessage::NewAddress(message))
+    Step("add an address to a container's interface", RouteNetlinkMessage::NewAddress(message))
 }
 
 /// Makes a new IPv6 address usable at once. Otherwise it is tentative until a worker of the kernel has run, even with

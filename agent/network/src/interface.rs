@@ -103,7 +103,7 @@ impl Notes {
     /// Opens the directory and makes it if it is not there.
     pub(super) fn open(run_dir: &Path) -> Result<Self, NetworkError> {
         let dir = run_dir.join("interfaces");
-        std::fs::create_dir_all(&dir).map_err(|error| failed("make directory", &dir, error))?;
+        std::fs::create_dir_all(&dir).map_err(|error| failed("create directory", &dir, error))?;
         Ok(Self { dir })
     }
 

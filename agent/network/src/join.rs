@@ -100,20 +100,22 @@ impl Networks {
             .keys()
             .find(|name| *name != INTERFACE_NAME && !super::spec::is_foreign_option(name))
         {
-            return Err(entry.refused(format!("option {unknown:?} is unknown; known is {INTERFACE_NAME}")));
+            return Err(entry.refused(format!(
+                "option {unknown:?} is unknown; the only supported option is {INTERFACE_NAME}"
+            )));
         }
         if let Some(name) = wanted.options.get(INTERFACE_NAME) {
             super::check_bridge(name)?;
         }
         if wanted.mac.is_some_and(|mac| mac[0] & 1 == 1 || mac == [0; 6]) {
-            return Err(entry.refused("the hardware address is that of a group or of nobody"));
+            return Err(entry.refused("the MAC address must not be multicast or all zeros"));
         }
         check_link_local(entry, &wanted.link_local)?;
         let pools = &entry.spec().pools;
         for address in [wanted.ipv4.map(IpAddr::from), wanted.ipv6.map(IpAddr::from)].into_iter().flatten() {
             if !pools.iter().any(|pool| super::rules::is_usable(pool.subnet, address)) {
                 let ranges: Vec<_> = pools.iter().map(|pool| pool.subnet.to_string()).collect();
-                let rule = format!("{address} is no address for a container in {}", ranges.join(", "));
+                let rule = format!("{address} is not a valid container address in {}", ranges.join(", "));
                 return Err(entry.refused(rule));
             }
         }
@@ -276,7 +278,7 @@ impl Networks {
         if let Some(index) = self.inner.host.link_index(&name) {
             return Ok(index);
         }
-        tracing::warn!(network = entry.name(), "the bridge was deleted by somebody; it is made again");
+        tracing::warn!(network = entry.name(), "the bridge was deleted by another program; recreating it");
         self.make_again(entry).await
     }
 

@@ -80,7 +80,7 @@ impl Leases {
             Err(NetworkError::Rule { name: "bridge".to_owned(), rule })
         };
         let Some(ordinal) = self.subnet.ordinal(address) else {
-            return refused(&format!("is no address for a container in subnet {}", self.subnet));
+            return refused(&format!("is not a valid container address in subnet {}", self.subnet));
         };
         if !self.ordinals.insert(ordinal) {
             return refused("is in use by another container");

@@ -151,7 +151,7 @@ impl Network {
         check_bridge(&config.bridge)?;
         let netns_dir = config.run_dir.join("netns");
         std::fs::create_dir_all(&netns_dir).map_err(|source| NetworkError::File {
-            action: "make directory",
+            action: "create directory",
             path: netns_dir,
             source,
         })?;
@@ -167,8 +167,8 @@ impl Network {
         sysctl::ensure("net/ipv4/ip_forward", "1")?;
         if has_legacy_rules() {
             tracing::warn!(
-                "this host has rules of iptables-legacy, which the agent cannot see: if they drop what is forwarded, run \
-                 `iptables-legacy -I FORWARD -i {0} -j ACCEPT` and the same with -o {0}",
+                "this host has iptables-legacy rules, which the agent cannot see: if they drop forwarded \
+                 traffic, run `iptables-legacy -I FORWARD -i {0} -j ACCEPT` and the same with -o {0}",
                 config.bridge
             );
         }
@@ -222,7 +222,7 @@ impl Network {
                 && !was_attached
                 && let Err(error) = network.tear_down(&id).await
             {
-                tracing::warn!(container = id, %error, "cannot undo a failed attach; the next sweep will");
+                tracing::warn!(container = id, %error, "cannot undo a failed attach; the next cleanup will retry");
             }
             result
         })
@@ -333,13 +333,13 @@ impl Network {
                 return Ok(());
             }
             Some(IpAddr::V6(_)) if !own.iter().any(IpAddr::is_ipv6) => {
-                "it has no address of IPv6; put it on a network with --ipv6, or publish on an address of IPv4"
+                "it has no IPv6 address; connect it to a network with --ipv6, or publish on an IPv4 address"
             }
             Some(IpAddr::V4(_)) if !own.iter().any(IpAddr::is_ipv4) => {
-                "it has no address of IPv4; publish on an address of IPv6"
+                "it has no IPv4 address; publish on an IPv6 address"
             }
             Some(address) if address == Ipv6Addr::LOCALHOST && sysctl::bridges_filter_ipv6() => {
-                "on this host the kernel drops answers to ::1 (net.bridge.bridge-nf-call-ip6tables is 1); publish on 127.0.0.1"
+                "on this host the kernel drops replies to ::1 (net.bridge.bridge-nf-call-ip6tables is 1); publish on 127.0.0.1"
             }
             _ => return Ok(()),
         };

@@ -162,7 +162,7 @@ impl Links {
         request(|| format!("bring bridge '{name}' up"), up.execute()).await?;
         let gateway = IpAddr::V4(subnet.gateway());
         let address = self.handle().address().add(index, gateway, subnet.prefix()).replace();
-        request(|| format!("give bridge '{name}' address {gateway}"), address.execute()).await?;
+        request(|| format!("add address {gateway} to bridge '{name}'"), address.execute()).await?;
         Ok(index)
     }
 
@@ -170,7 +170,7 @@ impl Links {
         // With an address of its own the bridge does not take over that of a port that comes or goes.
         let mac = container_mac(subnet.gateway()).to_vec();
         let message = LinkMessageBuilder::<LinkBridge>::new(name).address(mac).build();
-        request(|| format!("make bridge '{name}'"), self.handle().link().add(message).execute()).await?;
+        request(|| format!("create bridge '{name}'"), self.handle().link().add(message).execute()).await?;
         self.connection.index(name).await
     }
 
@@ -283,7 +283,7 @@ impl Links {
             (host, peer) = (host.mtu(mtu), peer.mtu(mtu));
         }
         let message = host.set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build()))).build();
-        request(|| format!("make interface '{name}'"), self.handle().link().add(message).execute()).await
+        request(|| format!("create interface '{name}'"), self.handle().link().add(message).execute()).await
     }
 
     /// Lets the bridge send a packet back out of the port it came from. Where bridged packets pass the packet

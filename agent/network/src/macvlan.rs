@@ -30,7 +30,7 @@ impl Links {
             }
             _ => return self.index(name).await,
         };
-        request(|| format!("make interface '{name}'"), self.handle().link().add(message).execute()).await?;
+        request(|| format!("create interface '{name}'"), self.handle().link().add(message).execute()).await?;
         self.index(name).await
     }
 
@@ -49,7 +49,7 @@ impl Links {
             message = message.mtu(mtu);
         }
         let add = self.handle().link().add(message.build()).execute();
-        match request(|| format!("make an interface on '{parent}'"), add).await {
+        match request(|| format!("create an interface on '{parent}'"), add).await {
             Err(NetworkError::Link { source, .. }) if source.kind() == ErrorKind::AlreadyExists => Ok(()),
             other => other,
         }

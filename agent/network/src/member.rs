@@ -53,7 +53,7 @@ impl Networks {
             spec.ipv4.map(IpAddr::from).into_iter().chain(spec.ipv6.map(IpAddr::from)).collect();
         let Some(cluster) = self.inner.cluster.0.get() else {
             let refused =
-                entry.refused("its addresses come from a controller, and this host is in no cluster");
+                entry.refused("its addresses come from a controller, but this host is not in a cluster");
             return if addresses.is_empty() { Err(refused) } else { Ok(addresses) };
         };
         let (answer, answered) = oneshot::channel();

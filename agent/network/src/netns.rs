@@ -152,7 +152,7 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
         Some(given) => move_into_link_name_space(given.as_fd(), Some(LinkNameSpaceType::Network))
             .map_err(|errno| failed("enter the network namespace of", errno.into()))?,
         None => unshare(CloneFlags::CLONE_NEWNET)
-            .map_err(|errno| failed("make the network namespace of", errno.into()))?,
+            .map_err(|errno| failed("create the network namespace of", errno.into()))?,
     }
     for (name, value) in SETTINGS {
         sysctl::set(name, value)?;
@@ -169,7 +169,7 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
         .create_new(true)
         .mode(0o400)
         .open(path)
-        .map_err(|source| failed("make", source))?;
+        .map_err(|source| failed("create", source))?;
     let kept = mount_bind(OWN_NAMESPACE, path)
         .map_err(|errno| failed("bind a network namespace to", errno.into()))
         .and_then(|()| connect(path, open(path)?));

@@ -133,7 +133,7 @@ impl Networks {
             };
             if let Err(error) = made {
                 // The others work, and so does the host.
-                tracing::error!(network = entry.name(), %error, "a network has no interface");
+                tracing::error!(network = entry.name(), %error, "cannot create the interface of a network");
             }
         });
         futures::future::join_all(made).await;
@@ -176,7 +176,7 @@ impl Networks {
         }
         if let Err(error) = made {
             if let Err(left) = self.delete_interface(&entry).await {
-                tracing::warn!(network = entry.name(), %left, "cannot undo a failed network; the next start will");
+                tracing::warn!(network = entry.name(), %left, "cannot clean up after a failed network creation; will retry at the next start");
             }
             self.entries().remove(&entry.id);
             return Err(error);
@@ -212,9 +212,9 @@ impl Networks {
             for (range, there) in rules::reached_elsewhere(&spec, &routed) {
                 tracing::warn!(
                     network = spec.name,
-                    "its range {range} overlaps {there}, which this host reaches elsewhere: who is there and who is on the \
-                     network may not reach each other; make it again with another --subnet, or start controllers with \
-                     --network-pool"
+                    "its range {range} overlaps {there}, to which this host already has a route: hosts \
+                     there and containers on the network may not reach each other; recreate it with \
+                     another --subnet, or start controllers with --network-pool"
                 );
             }
             // Not of this host: nobody removes it here.
@@ -256,7 +256,7 @@ impl Networks {
         rules::choose_ranges(&mut spec, &ranges, routed, self.inner.own_ipv6)?;
         if let Some((address, link)) = own {
             let rule = format!(
-                "its subnet has {address} in it, which is this host's own on interface '{link}'; choose another --subnet"
+                "its subnet contains {address}, the address of this host on interface '{link}'; choose another --subnet"
             );
             return Err(NetworkError::Rule { name: spec.name, rule });
         }
@@ -283,7 +283,7 @@ impl Networks {
             addresses,
         };
         if !is_there && self.inner.host.link_index(&bridge.name).is_some() {
-            return Err(entry.refused(format!("this host has an interface {} already", bridge.name)));
+            return Err(entry.refused(format!("this host already has an interface {}", bridge.name)));
         }
         // The rules are in place before anything is forwarded.
         let (interface, rules) = (bridge.name.clone(), filter_rules(&entry.record.spec)?);

@@ -96,7 +96,7 @@ impl Filter {
         let state = State::default();
         let (has_overlays, removed, tells_unanswered) = (false, false, None);
         let mut filter = Self { socket, sees, table, state, has_overlays, removed, tells_unanswered };
-        filter.read_back().map_err(|error| filter.failed("list what is there", error))?;
+        filter.read_back().map_err(|error| filter.failed("list the existing rules", error))?;
         Ok(filter)
     }
 
@@ -154,7 +154,7 @@ impl Filter {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
             _ => self.write_again(),
         };
-        restored.map_err(|error| self.failed("write the rules again", error))
+        restored.map_err(|error| self.failed("restore the rules", error))
     }
 
     /// Lets what containers send and are sent pass the host's own firewall as well, if it has one.
@@ -164,7 +164,7 @@ impl Filter {
         }
         let ours = firewall::Ours { table: &self.table, containers, tunnel };
         let passed = firewall::pass(&mut self.socket, &ours);
-        passed.map_err(|error| self.failed("let containers pass the host's firewall", error))
+        passed.map_err(|error| self.failed("allow container traffic through the host's firewall", error))
     }
 
     /// The kernel's number of the socket that all changes of this table come from.
@@ -183,14 +183,16 @@ impl Filter {
         if self.sees == Sees::Inet
             && let Err(error) = firewall::leave(&mut self.socket, &ours)
         {
-            tracing::warn!(%error, "rules of ours stay behind in the host's firewall");
+            tracing::warn!(%error, "cannot remove the agent's rules from the host's firewall");
         }
         self.removed = true;
         self.state = State::default();
         let mut batch = self.socket.batch(self.sees, &self.table);
         batch.delete_table();
         match self.socket.commit(batch) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(self.failed("remove it", error)),
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(self.failed("delete the rules", error))
+            }
             _ => Ok(()),
         }
     }
@@ -215,7 +217,7 @@ impl Filter {
     fn write_again(&mut self) -> io::Result<()> {
         tracing::warn!(
             table = self.table,
-            "the packet filter was flushed by somebody; writing our rules again"
+            "the nftables rules were flushed by another program; restoring them"
         );
         // What is left of it may be half of it.
         let mut batch = self.socket.batch(self.sees, &self.table);
@@ -265,7 +267,7 @@ impl Filter {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 // Everything is as wanted already: those flows end by themselves once their clients are silent for
                 // two minutes.
-                Err(error) => tracing::warn!(?flows, %error, "cannot end stale flows"),
+                Err(error) => tracing::warn!(?flows, %error, "cannot delete stale conntrack entries"),
                 Ok(()) => {}
             }
         }
@@ -329,7 +331,7 @@ impl Filter {
     /// Versions before this one had a table of family `ip`, which would translate ports too, and rules in a chain of Docker's.
     fn remove_predecessor(&mut self) {
         if let Err(error) = firewall::remove_predecessor(&mut self.socket, &self.table) {
-            tracing::warn!(%error, "rules of an earlier version stay in Docker's chain DOCKER-USER");
+            tracing::warn!(%error, "cannot remove the rules of an earlier version from Docker's chain DOCKER-USER");
         }
         let mut batch = self.socket.batch(Sees::Ipv4, &self.table);
         batch.delete_table();

@@ -46,22 +46,24 @@ impl Options {
         };
         if let Some(unknown) = spec.options.keys().find(|name| !known.contains(&name.as_str())) {
             let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-            return Err(rule(format!("option {unknown:?} is unknown; known are {known}")));
+            return Err(rule(format!("option {unknown:?} is unknown; supported options: {known}")));
         }
         let flag = |name: &str| match spec.options.get(name).map(|value| value.to_ascii_lowercase()) {
             None => Ok(true),
             Some(value) if value == "true" || value == "1" => Ok(true),
             Some(value) if value == "false" || value == "0" => Ok(false),
-            Some(value) => Err(rule(format!("option {name} is true or false, not {value:?}"))),
+            Some(value) => Err(rule(format!("option {name} must be true or false, not {value:?}"))),
         };
         if let Some(mode) = spec.options.get(MODE).filter(|mode| *mode != "bridge") {
-            return Err(rule(format!("option {MODE} is bridge, not {mode:?}")));
+            return Err(rule(format!("option {MODE} must be bridge, not {mode:?}")));
         }
         let bridge = spec.options.get(NAME).filter(|name| !name.is_empty()).cloned();
         if let Some(name) = &bridge {
             check_bridge(name)?;
             if let Some(own) = [HOST_PREFIX, PREFIX].into_iter().find(|own| name.starts_with(own)) {
-                return Err(rule(format!("interfaces called {own}... are the engine's own")));
+                return Err(rule(format!(
+                    "interface names that start with {own} are reserved for the engine"
+                )));
             }
         }
         Ok(Self {
@@ -78,7 +80,7 @@ fn mtu(options: &BTreeMap<String, String>, ipv6: bool) -> Result<Option<u32>, St
     let Some(text) = options.get(MTU).filter(|text| *text != "0") else { return Ok(None) };
     let smallest = SMALLEST[usize::from(ipv6)];
     let fits = text.parse().ok().filter(|mtu| (smallest..=65_535).contains(mtu));
-    fits.map(Some).ok_or_else(|| format!("option {MTU} is {smallest} to 65535, not {text:?}"))
+    fits.map(Some).ok_or_else(|| format!("option {MTU} must be {smallest} to 65535, not {text:?}"))
 }
 
 #[cfg(test)]

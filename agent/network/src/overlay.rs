@@ -168,7 +168,10 @@ impl State {
             // Tasks of this host reach each other all the same.
             match device::ensure_tunnel(&connection, tunnel).await {
                 Ok((made, fits)) => (index, mtu) = (Some(made), fits),
-                Err(error) => tracing::error!(error = describe(&error), "there is no way to other nodes"),
+                Err(error) => tracing::error!(
+                    error = describe(&error),
+                    "cannot set up the VXLAN tunnel; other nodes are unreachable"
+                ),
             }
         }
         let encrypted = open_encrypted(&wanted, encrypted);
@@ -214,7 +217,10 @@ fn open_encrypted(wanted: &OverlaySet, open: Option<Arc<tunnel::Tunnel>>) -> Opt
     match tunnel::Tunnel::open(device::ENCRYPTED, wanted.encrypted_port(), key.clone()) {
         Ok(tunnel) => Some(Arc::new(tunnel)),
         Err(error) => {
-            tracing::error!(error = describe(&error), "encrypted networks reach no other node");
+            tracing::error!(
+                error = describe(&error),
+                "cannot set up the encrypted tunnel; encrypted networks cannot reach other nodes"
+            );
             None
         }
     }

@@ -145,7 +145,7 @@ impl Network {
         let results = futures::future::join_all(stale.iter().map(|id| self.detach(id))).await;
         for (id, result) in stale.iter().zip(results) {
             if let Err(error) = result {
-                tracing::warn!(network = id, %error, "a network in stock stays; the next start sweeps it");
+                tracing::warn!(network = id, %error, "cannot delete a pooled network namespace; will retry at the next start");
             }
         }
     }
@@ -185,7 +185,7 @@ pub(super) async fn keep(network: Weak<Inner>) {
             if network.inner.pool.is_short()
                 && let Err(error) = network.stock_up().await
             {
-                tracing::debug!(%error, "no network is made in advance");
+                tracing::debug!(%error, "cannot create a network namespace in advance");
                 tokio::time::sleep(PAUSE).await;
             }
             continue;

@@ -159,7 +159,10 @@ impl Publisher {
         self.filter.restore()?;
         if let Err(error) = self.filter.pass_firewalls(&[&self.name, OTHER_BRIDGES, TASKS], TUNNEL) {
             // Ours is in order, and so may theirs be.
-            tracing::warn!(?error, "the host's own firewall may keep names and the way out from containers");
+            tracing::warn!(
+                ?error,
+                "cannot add rules to the host's firewall; it may block DNS and outbound traffic of containers"
+            );
         }
         Ok(())
     }

@@ -91,7 +91,7 @@ impl Failure {
             _ => None,
         };
         let source = code.map_or_else(|| io::Error::other(self.0.to_string()), io::Error::from_raw_os_error);
-        NetworkError::Link { action: "take a container's network apart".into(), source }
+        NetworkError::Link { action: "tear down a container's network".into(), source }
     }
 }
 
@@ -114,7 +114,7 @@ async fn run(mut host: Host, mut requests: mpsc::Receiver<Request>) {
                 Some(done) => drop(done.send(result)),
                 None => {
                     if let Err(Failure(error)) = result {
-                        tracing::warn!(%error, "the network of a container that ended is not gone");
+                        tracing::warn!(%error, "cannot clean up the network of an exited container");
                     }
                 }
             }

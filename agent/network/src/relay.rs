@@ -43,7 +43,7 @@ impl Drop for Relay {
         self.task.iter().for_each(AbortHandle::abort);
         // The task lets go of it a moment later, and the port may be wanted again at once.
         if let Some(Err(error)) = self.listener.as_ref().map(|listener| shutdown(listener, Shutdown::Both)) {
-            tracing::debug!(%error, "a port on [::1] is free a moment later");
+            tracing::debug!(%error, "cannot shut down a listener on [::1]; its port is released shortly");
         }
     }
 }
@@ -66,7 +66,7 @@ impl Relay {
                 let work = serve(Arc::clone(&listener), Arc::clone(&self.targets));
                 (self.listener, self.task) = (Some(listener), Some(runtime.spawn(work).abort_handle()));
             }
-            Err(error) => tracing::warn!(%error, "a published port is not served on [::1]"),
+            Err(error) => tracing::warn!(%error, "cannot serve a published port on [::1]"),
         }
     }
 }

@@ -23,27 +23,29 @@ pub(super) fn complete(mut spec: NetworkSpec) -> Result<NetworkSpec, NetworkErro
     match spec.driver {
         Driver::Bridge | Driver::Macvlan => {}
         Driver::Host | Driver::None => {
-            return refused("there is one network of this driver, and it is always there".to_owned());
+            return refused("only one network of this driver is allowed, and it is predefined".to_owned());
         }
         Driver::Overlay => {
-            return refused("a network of the cluster is made by its controller, not by one host".to_owned());
+            return refused(
+                "a cluster network must be created through a controller, not on a single host".to_owned(),
+            );
         }
     }
     Options::parse(&spec)?;
     for is_ipv6 in [false, true] {
         if spec.pools.iter().filter(|pool| is_of(pool, is_ipv6)).count() > 1 {
             let family = if is_ipv6 { "IPv6" } else { "IPv4" };
-            return refused(format!("it can have one range of {family} addresses, not several"));
+            return refused(format!("it can have only one {family} subnet"));
         }
     }
     let has = |is_ipv6| spec.pools.iter().any(|pool| is_of(pool, is_ipv6));
     if spec.no_ipv4 && has(false) {
-        return refused("it has a range of IPv4 addresses and is to be without IPv4".to_owned());
+        return refused("it has an IPv4 subnet, but IPv4 is disabled".to_owned());
     }
     // Whoever names a range wants it used.
     spec.ipv6 |= has(true);
     if spec.no_ipv4 && !spec.ipv6 {
-        return refused("without IPv4 and without IPv6 it has no addresses".to_owned());
+        return refused("IPv4 and IPv6 cannot both be disabled".to_owned());
     }
     let name = spec.name.clone();
     for pool in &mut spec.pools {
@@ -115,14 +117,14 @@ fn complete_pool(pool: &mut AddressPool) -> Result<(), String> {
     let subnet = pool.subnet;
     let (address, longest) = (subnet.addr(), subnet.max_prefix_len() - 2);
     if subnet.trunc() != subnet {
-        return Err(format!("subnet {subnet} has bits right of its prefix: {} is meant", subnet.trunc()));
+        return Err(format!("subnet {subnet} has host bits set: did you mean {}?", subnet.trunc()));
     }
     if !(8..=longest).contains(&subnet.prefix_len()) {
         return Err(format!("the prefix of subnet {subnet} must have 8 to {longest} bits"));
     }
     let is_local = matches!(subnet, IpNet::V6(net) if net.addr().is_unicast_link_local());
     if address.is_loopback() || address.is_multicast() || address.is_unspecified() || is_local {
-        return Err(format!("subnet {subnet} must be ordinary unicast addresses"));
+        return Err(format!("subnet {subnet} must be a unicast range"));
     }
     let gateway = pool.gateway.unwrap_or_else(|| first_host(subnet));
     if let Some(range) = pool.range
@@ -133,7 +135,7 @@ fn complete_pool(pool: &mut AddressPool) -> Result<(), String> {
     let reserved = pool.reserved.iter().map(|(name, address)| (name.as_str(), *address));
     for (name, address) in reserved.chain([("the gateway", gateway)]) {
         if !is_usable(subnet, address) {
-            return Err(format!("{address} of {name} is no address for a host in subnet {subnet}"));
+            return Err(format!("{address} of {name} is not a valid host address in subnet {subnet}"));
         }
     }
     pool.gateway = Some(gateway);
@@ -197,11 +199,13 @@ mod tests {
     fn what_cannot_work_is_refused_with_the_reason() {
         assert!(refused(|spec| spec.name = "a b".into()).contains("a b"));
         assert!(refused(|spec| spec.name = "host".into()).contains("host"));
-        assert!(refused(|spec| spec.driver = Driver::Host).contains("always there"));
-        assert!(refused(|spec| spec.no_ipv4 = true).contains("without IPv4"));
-        assert!(refused(|spec| spec.pools.push(spec.pools[0].clone())).contains("one range"));
+        assert!(refused(|spec| spec.driver = Driver::Host).contains("predefined"));
+        assert!(refused(|spec| spec.no_ipv4 = true).contains("IPv4 is disabled"));
+        assert!(refused(|spec| spec.pools.push(spec.pools[0].clone())).contains("only one IPv4 subnet"));
         let pool = |change: fn(&mut AddressPool)| refused(|spec| change(&mut spec.pools[0]));
-        assert!(pool(|pool| pool.subnet = "10.5.0.1/16".parse().unwrap()).contains("10.5.0.0/16 is meant"));
+        assert!(
+            pool(|pool| pool.subnet = "10.5.0.1/16".parse().unwrap()).contains("did you mean 10.5.0.0/16?")
+        );
         assert!(pool(|pool| pool.subnet = "10.5.0.0/31".parse().unwrap()).contains("8 to 30"));
         assert!(pool(|pool| pool.subnet = "127.0.0.0/16".parse().unwrap()).contains("unicast"));
         assert!(pool(|pool| pool.gateway = "10.6.0.1".parse().ok()).contains("10.6.0.1"));

@@ -88,11 +88,11 @@ impl FromStr for Subnet {
             return Err(bad("the prefix must have 8 to 29 bits"));
         }
         if address.is_loopback() || address.is_multicast() || address.is_unspecified() {
-            return Err(bad("it must be ordinary unicast addresses"));
+            return Err(bad("it must be a unicast range"));
         }
         let subnet = Self { network: u32::from(address), prefix };
         if !subnet.contains(address) {
-            return Err(bad("bits are set right of the prefix"));
+            return Err(bad("it has host bits set after the prefix"));
         }
         Ok(subnet)
     }

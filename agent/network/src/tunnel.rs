@@ -87,7 +87,7 @@ impl Tunnel {
         let run = move || {
             // Whatever packet made it panic, the other nodes are to be reached again.
             while std::panic::catch_unwind(AssertUnwindSafe(|| carrier.run())).is_err() {
-                tracing::error!("the tunnel to other nodes begins anew");
+                tracing::error!("the tunnel to other nodes panicked; restarting it");
             }
         };
         let thread = std::thread::Builder::new().name("tunnel".into()).spawn(run);

@@ -36,7 +36,7 @@ impl Watcher {
     /// Listens in the network namespace of the calling thread.
     pub(super) fn start(publisher: Arc<Mutex<Publisher>>) -> Result<Self, NetworkError> {
         let announcements = listen().map_err(|source| {
-            let action = "listen to changes of the packet filter".to_owned();
+            let action = "watch for nftables changes".to_owned();
             NetworkError::Link { action, source }
         })?;
         Ok(Self { task: tokio::spawn(watch(announcements, publisher)) })
@@ -60,7 +60,7 @@ async fn watch(mut announcements: TokioSocket, publisher: Arc<Mutex<Publisher>>)
         let mut authors = BTreeSet::new();
         let heard = hear(&announcements, &mut authors).await;
         if let Err(error) = heard.or_else(|error| overflow(error, &mut authors)) {
-            tracing::warn!(%error, "changes of the packet filter are not heard; listening anew");
+            tracing::warn!(%error, "cannot watch for nftables changes; retrying");
             tokio::time::sleep(AGAIN).await;
             announcements = listen().unwrap_or(announcements);
             authors.insert(KERNEL);
@@ -101,7 +101,7 @@ async fn restore(publisher: &Arc<Mutex<Publisher>>, authors: BTreeSet<u32>) -> D
         let since = Instant::now();
         let is_others = authors.iter().any(|author| !publisher.is_own(*author));
         if is_others && let Err(error) = publisher.restore() {
-            tracing::error!(?error, "cannot write the packet filter rules again");
+            tracing::error!(?error, "cannot restore the nftables rules");
         }
         since.elapsed()
     };

@@ -204,7 +204,7 @@ impl Writer {
             false => format!("{fault}; check the disk and restart the agent"),
         };
         let error = RecordsError::Write { dir: self.dir.clone(), reason };
-        tracing::error!(%error, "the records take no writes");
+        tracing::error!(%error, "cannot write the agent's records");
         self.failed = Some(Failure { error: error.clone(), is_disk_full });
         error
     }
@@ -220,10 +220,10 @@ impl Writer {
             Ok(()) => {
                 self.failed = None;
                 if self.sync().is_ok() {
-                    tracing::info!("the disk has free space again, and the records take writes");
+                    tracing::info!("the disk has free space again; the agent's records are writable");
                 }
             }
-            Err(error) => tracing::warn!(%error, "cannot open the records again; the next write retries"),
+            Err(error) => tracing::warn!(%error, "cannot reopen the agent's records; the next write retries"),
         }
     }
 

@@ -54,7 +54,7 @@ impl fmt::Display for Mismatch {
 #[derive(Debug, thiserror::Error)]
 pub enum AttestError {
     /// The kernel shows another container than the one asked for.
-    #[error("the kernel shows another confinement than asked for: {}", listed(.0))]
+    #[error("the container's isolation is not what was requested: {}", listed(.0))]
     Differs(Vec<Mismatch>),
     /// What it is cannot be read, which is no reason to believe anything.
     #[error("cannot read {object} of process {pid}: {source}")]

@@ -114,7 +114,7 @@ impl Cgroup {
             self.layout.hierarchies().iter().try_for_each(|hierarchy| {
                 self.create_in(hierarchy).map_err(|source| {
                     let _ = self.remove();
-                    self.failed("make", hierarchy, source)
+                    self.failed("create", hierarchy, source)
                 })
             })
         })

@@ -130,7 +130,7 @@ pub fn memory_of(namespace: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
     let found = rustix::fs::openat2(CWD, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)?;
     let kind = rustix::fs::fstatfs(&found)?.f_type;
     if u64::try_from(kind).ok() != Some(TMPFS) {
-        return Err(io::Error::new(io::ErrorKind::InvalidData, "it is no filesystem in memory"));
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "it is not a filesystem in memory (tmpfs)"));
     }
     mount::clone(found.as_fd(), false)
 }

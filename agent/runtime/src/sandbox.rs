@@ -52,7 +52,7 @@ pub enum SandboxError {
     #[error("cannot {0}: {1}")]
     Step(&'static str, #[source] io::Error),
     /// The list of calls cannot be made into a filter.
-    #[error("cannot make the filter of system calls: {0}")]
+    #[error("cannot build the seccomp filter: {0}")]
     Filter(String),
 }
 
@@ -80,7 +80,7 @@ pub fn close_inherited() -> io::Result<()> {
 pub fn enter(sandbox: &Sandbox<'_>) -> Result<OwnedFd, SandboxError> {
     let step = |what| move |error| SandboxError::Step(what, error);
     let filter = custom::filter(sandbox.calls).map_err(SandboxError::Filter)?;
-    leave_others().map_err(step("let go of other processes"))?;
+    leave_others().map_err(step("isolate itself from other processes"))?;
     limit(sandbox).map_err(step("set limits"))?;
     let flags = CloneFlags::CLONE_NEWNS
         | CloneFlags::CLONE_NEWNET
@@ -89,16 +89,16 @@ pub fn enter(sandbox: &Sandbox<'_>) -> Result<OwnedFd, SandboxError> {
         | CloneFlags::CLONE_NEWCGROUP;
     // While it lies in the mounts that this process sees.
     let tree = mount::clone(rustix::stdio::stdout(), false).map_err(step("mount the directory"))?;
-    nix::sched::unshare(flags).map_err(io::Error::from).map_err(step("make namespaces"))?;
+    nix::sched::unshare(flags).map_err(io::Error::from).map_err(step("create namespaces"))?;
     let root = change_root(&tree).map_err(step("change the root directory"))?;
     let named = |set: u64, name: &&str| set | CapSet::named(name).0;
     let keep = CapSet(sandbox.capabilities.iter().fold(0, named));
     capabilities::limit_bounding(keep)
         .and_then(|()| capabilities::set(keep, keep))
         .map_err(step("drop capabilities"))?;
-    rustix::thread::set_no_new_privs(true).map_err(io::Error::from).map_err(step("refuse new privileges"))?;
-    forbid_files(&root).map_err(step("give up rights to files"))?;
-    sys::seccomp::load_filter(&filter, 0).map_err(step("load the filter of system calls"))?;
+    rustix::thread::set_no_new_privs(true).map_err(io::Error::from).map_err(step("set no_new_privs"))?;
+    forbid_files(&root).map_err(step("restrict file access"))?;
+    sys::seccomp::load_filter(&filter, 0).map_err(step("load the seccomp filter"))?;
     Ok(root)
 }
 

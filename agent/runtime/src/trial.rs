@@ -36,7 +36,7 @@ pub fn run(directory: &Path) -> Trial {
     // What a trial left that was cut short.
     let _gone = fs::remove_dir_all(&place);
     let stack = detached::leave_namespace()
-        .map_err(|error| cannot("make a mount namespace", &error))
+        .map_err(|error| cannot("create a mount namespace", &error))
         .and_then(|()| Stack::new(&place))
         .and_then(|stack| stack.works().map(|()| stack));
     let reason = |error: io::Error| match error.kind() {
@@ -69,17 +69,18 @@ impl Stack {
     fn new(place: &Path) -> io::Result<Stack> {
         let [top, base, upper, work] = ["top", "base", "upper", "work"].map(|name| place.join(name));
         let make = |path: &Path| DirBuilder::new().recursive(true).mode(0o700).create(path);
-        let failed = |error: io::Error| cannot("make files", &error);
+        let failed = |error: io::Error| cannot("create files", &error);
         for path in [&top.join("emptied"), &base.join("emptied"), &upper, &work] {
             make(path).map_err(failed)?;
         }
         for name in ["deleted", "emptied/old", "kept"] {
             fs::write(base.join(name), name).map_err(failed)?;
         }
-        mknodat(CWD, top.join("deleted"), FileType::CharacterDevice, Mode::empty(), 0)
-            .map_err(|error| cannot("mark a file as deleted (a character device 0:0)", &error.into()))?;
+        mknodat(CWD, top.join("deleted"), FileType::CharacterDevice, Mode::empty(), 0).map_err(|error| {
+            cannot("mark a file as deleted (a whiteout: character device 0:0)", &error.into())
+        })?;
         setxattr(top.join("emptied"), "trusted.overlay.opaque", b"y", XattrFlags::empty()).map_err(
-            |error| cannot("mark a directory as emptied (an attribute `trusted.*`)", &error.into()),
+            |error| cannot("mark a directory as opaque (an attribute `trusted.*`)", &error.into()),
         )?;
         Ok(Stack { lower: [top, base], upper, work })
     }
@@ -88,24 +89,26 @@ impl Stack {
         let writable = Some(Writable { upper: &self.upper, work: &self.work });
         let root =
             overlay::open(&Layers { lower: &self.lower, writable, userns: None, options: overlay::plain() })
-                .map_err(|error| cannot("stack layers (overlayfs)", &error))?;
+                .map_err(|error| cannot("mount overlayfs", &error))?;
         let opened =
             |name: &str, flags| openat(&root, name, flags | OFlags::CLOEXEC, Mode::from_raw_mode(0o600));
         if opened("deleted", OFlags::RDONLY).is_ok() || opened("emptied/old", OFlags::RDONLY).is_ok() {
-            return Err(io::Error::other("what a layer deletes is still there"));
+            return Err(io::Error::other("a file that a layer deletes is still visible"));
         }
         let written =
             opened("kept", OFlags::RDWR).and_then(|_| opened("new", OFlags::CREATE | OFlags::WRONLY));
         let removed = written.and_then(|_| rustix::fs::unlinkat(&root, "kept", rustix::fs::AtFlags::empty()));
-        removed.map_err(|error| cannot("write to stacked layers", &error.into()))
+        removed.map_err(|error| cannot("write to overlayfs", &error.into()))
     }
 
     fn works_mapped(&self) -> io::Result<()> {
         let ids = vec![IdMap { container: 0, host: FIRST_ID, size: 65_536 }];
         let users = users::with_maps(&IdMaps { uids: ids.clone(), gids: ids })
-            .map_err(|error| cannot("make a user namespace", &error))?;
+            .map_err(|error| cannot("create a user namespace", &error))?;
         let layers = Layers { lower: &self.lower, writable: None, userns: Some(users.as_fd()), options: &[] };
-        overlay::open(&layers).map(drop).map_err(|error| cannot("stack layers with mapped ids", &error))
+        overlay::open(&layers)
+            .map(drop)
+            .map_err(|error| cannot("mount overlayfs with id-mapped layers", &error))
     }
 }
 
@@ -130,6 +133,6 @@ mod tests {
     #[test]
     fn a_file_system_without_special_files_is_named_by_what_it_cannot() {
         let said = tried(Path::new("/proc")).layers.unwrap();
-        assert!(said.starts_with("cannot make files"), "{said}");
+        assert!(said.starts_with("cannot create files"), "{said}");
     }
 }

@@ -106,7 +106,7 @@ fn a_container_joins_the_processes_of_another_with_its_users_or_the_hosts() {
     refused(
         |oci| joining(oci, &[(Kind::Pid, "/of/pids")]),
         &expect![
-            "linux.namespaces: who joins another container's processes or objects has its users, or the host's"
+            "linux.namespaces: a container that joins another's PID or IPC namespace must use that container's user namespace or the host's"
         ],
     );
     refused(
@@ -179,7 +179,7 @@ fn what_cannot_be_done_is_refused_by_name() {
                 hooks.set_create_container(Some(all));
             });
         },
-        &expect!["hooks: the host's files for them were not handed over"],
+        &expect!["hooks: the host files that they need were not passed"],
     );
     refused(
         |oci| {
@@ -187,7 +187,7 @@ fn what_cannot_be_done_is_refused_by_name() {
                 mounts.push(handed_over("/x", "/etc", &["idmap"]));
             }
         },
-        &expect!["mounts[/x]: its source must be the number of a descriptor handed over"],
+        &expect!["mounts[/x]: its source must be the number of a passed file descriptor"],
     );
     refused(
         |oci| {

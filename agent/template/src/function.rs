@@ -19,7 +19,7 @@ pub(super) fn check(name: &str) -> Result<(), String> {
     match KNOWN.contains(&name) || OF_FILES.contains(&name) {
         true => Ok(()),
         false => Err(format!(
-            "there is no function {name:?}; there are {}, and in secrets and configs {}",
+            "unknown function {name:?}; available: {}, and in secrets and configs {}",
             KNOWN.join(", "),
             OF_FILES.join(", ")
         )),
@@ -75,11 +75,11 @@ fn index(value: &Value, key: &Value) -> Result<Value, String> {
         Value::Array(items) => {
             let at = key.as_u64().and_then(|at| usize::try_from(at).ok());
             let found = at.and_then(|at| items.get(at)).cloned();
-            found.ok_or_else(|| format!("there is no item {} among {}", text(key), items.len()))
+            found.ok_or_else(|| format!("index {} is out of range (length {})", text(key), items.len()))
         }
         Value::Object(fields) => Ok(fields.get(&text(key)).cloned().unwrap_or_default()),
         Value::Null => Ok(Value::Null),
-        other => Err(format!("{} has nothing to index", text(other))),
+        other => Err(format!("cannot index {}", text(other))),
     }
 }
 
@@ -128,7 +128,7 @@ pub(super) fn items(value: Value) -> Result<Vec<(Value, Value)>, String> {
             Ok(items.into_iter().enumerate().map(|(at, item)| (at.into(), item)).collect())
         }
         Value::Object(fields) => Ok(fields.into_iter().map(|(key, item)| (key.into(), item)).collect()),
-        other => Err(format!("{} is no list to range over", text(&other))),
+        other => Err(format!("cannot range over {}: it is not a list", text(&other))),
     }
 }
 

@@ -126,7 +126,7 @@ mod tests {
             let error = render(template).expect_err(template);
             assert!(error.contains(said), "{template}: {error}");
         }
-        assert_eq!(render("{{env `A`}}"), Err("env is known only in secrets and configs".into()));
+        assert_eq!(render("{{env `A`}}"), Err("env is available only in secrets and configs".into()));
         let deep = format!("{{{{{}.ID{}}}}}", "(".repeat(1_000), ")".repeat(1_000));
         assert!(render(&deep).is_err());
     }

@@ -71,7 +71,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Node>, String> {
     let (nodes, end) = block(&mut pieces, 0)?;
     match end {
         None => Ok(nodes),
-        Some(action) => Err(format!("a {{{{{}}}}} without its if, with or range", word_of(&action))),
+        Some(action) => Err(format!("unexpected {{{{{}}}}} without if, with or range", word_of(&action))),
     }
 }
 
@@ -82,7 +82,7 @@ fn pieces(mut text: &str) -> Result<Vec<Piece>, String> {
         pieces.push(Piece::Text(if trims { before.trim_end() } else { before }.to_owned()));
         let behind = if trims { &behind[1..] } else { behind };
         if let Some(comment) = behind.strip_prefix("/*") {
-            let (_, rest) = comment.split_once("*/}}").ok_or("a comment without its */}}")?;
+            let (_, rest) = comment.split_once("*/}}").ok_or("unclosed comment: missing */}}")?;
             text = rest;
             continue;
         }
@@ -116,14 +116,14 @@ fn action(mut text: &str) -> Result<(Vec<Token>, &str), String> {
                 (Token::Close(keys(path)?), rest)
             }
             '`' => {
-                let (inside, rest) = rest.split_once('`').ok_or("a quote ` without its end")?;
+                let (inside, rest) = rest.split_once('`').ok_or("unclosed quote: missing `")?;
                 (Token::Text(inside.to_owned()), rest)
             }
             '"' => quoted(rest)?,
             _ => {
                 let (word, rest) = word(text);
                 if word.is_empty() {
-                    return Err(format!("{first:?} makes no sense in a template"));
+                    return Err(format!("unexpected {first:?} in the template"));
                 }
                 (Token::Word(word.to_owned()), rest)
             }
@@ -153,13 +153,13 @@ fn quoted(text: &str) -> Result<(Token, &str), String> {
             c => inside.push(c),
         }
     }
-    Err("a quote \" without its end".to_owned())
+    Err("unclosed quote: missing \"".to_owned())
 }
 
 /// The names in `.a.b`.
 fn keys(path: &str) -> Result<Vec<String>, String> {
     let Some(path) = path.strip_prefix('.') else {
-        return if path.is_empty() { Ok(Vec::new()) } else { Err(format!("{path:?} makes no sense here")) };
+        return if path.is_empty() { Ok(Vec::new()) } else { Err(format!("unexpected {path:?}")) };
     };
     let keys = path.split('.').filter(|_| !path.is_empty());
     keys.map(
@@ -171,7 +171,7 @@ fn keys(path: &str) -> Result<Vec<String>, String> {
 /// Nodes up to `end` or `else`, which is answered.
 fn block(pieces: &mut IntoIter<Piece>, depth: usize) -> Result<(Vec<Node>, Option<Vec<Token>>), String> {
     if depth > DEEPEST {
-        return Err("its blocks lie too deep in each other".to_owned());
+        return Err("blocks are nested too deeply".to_owned());
     }
     let mut nodes = Vec::new();
     while let Some(piece) = pieces.next() {
@@ -186,7 +186,7 @@ fn block(pieces: &mut IntoIter<Piece>, depth: usize) -> Result<(Vec<Node>, Optio
             "end" | "else" => return Ok((nodes, Some(tokens))),
             "if" | "with" | "range" => nodes.push(branch(tokens, pieces, depth)?),
             word @ ("define" | "template" | "block" | "break" | "continue") => {
-                return Err(format!("{{{{{word}}}}} is not known here; there are if, with and range"));
+                return Err(format!("unknown action {{{{{word}}}}}; use if, with or range"));
             }
             _ => nodes.push(single(tokens)?),
         }
@@ -201,7 +201,7 @@ fn single(mut tokens: Vec<Token>) -> Result<Node, String> {
     match (names.pop(), names.is_empty()) {
         (None, _) => Ok(Node::Print(value)),
         (Some(name), true) => Ok(Node::Set { name, value }),
-        (Some(_), false) => Err("only range has two variables".to_owned()),
+        (Some(_), false) => Err("only range can declare two variables".to_owned()),
     }
 }
 
@@ -229,7 +229,7 @@ fn branch(tokens: Vec<Token>, pieces: &mut IntoIter<Piece>, depth: usize) -> Res
         "if" => Ok(Node::If { condition: pipeline, then, other }),
         "with" => Ok(Node::With { value: pipeline, then, other }),
         "range" => Ok(Node::Range { names, over: pipeline, body: then, other }),
-        word => Err(format!("{{{{else {word}}}}} makes no sense")),
+        word => Err(format!("unexpected {{{{else {word}}}}}")),
     }
 }
 
@@ -245,7 +245,7 @@ fn variables(tokens: &mut Vec<Token>) -> Result<Vec<String>, String> {
     });
     let names: Vec<String> = names.collect();
     if names.is_empty() || names.len() > 2 {
-        Err("before := stands a variable, such as $x; range may have two".to_owned())
+        Err("expected a variable such as $x before :=; range may have two".to_owned())
     } else {
         Ok(names)
     }
@@ -263,13 +263,13 @@ fn whole(tokens: Vec<Token>) -> Result<Pipeline, String> {
     let pipeline = pipeline(&mut tokens, 0)?;
     match tokens.next() {
         None => Ok(pipeline),
-        Some(token) => Err(format!("{token:?} makes no sense there")),
+        Some(token) => Err(format!("unexpected {token:?}")),
     }
 }
 
 fn pipeline(tokens: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
     if depth > DEEPEST {
-        return Err("its parentheses lie too deep in each other".to_owned());
+        return Err("parentheses are nested too deeply".to_owned());
     }
     let mut commands = vec![Command(Vec::new())];
     while let Some(token) = tokens.next_if(|token| !matches!(token, Token::Close(_) | Token::Comma)) {
@@ -282,7 +282,7 @@ fn pipeline(tokens: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
                 let inside = pipeline(tokens, depth + 1)?;
                 match tokens.next() {
                     Some(Token::Close(keys)) => Operand::Group(inside, keys),
-                    _ => return Err("a ( without its )".to_owned()),
+                    _ => return Err("unclosed (: missing )".to_owned()),
                 }
             }
             Token::Text(text) => Operand::Literal(Value::String(text)),
@@ -314,7 +314,7 @@ fn operand(word: &str) -> Result<Operand, String> {
         return Ok(Operand::Literal(value));
     }
     if matches!(word, "=" | ":=") {
-        return Err("a variable is set in an action of its own, once: {{$x := .ID}}".to_owned());
+        return Err("a variable must be declared once, in its own action: {{$x := .ID}}".to_owned());
     }
     function::check(word)?;
     Ok(Operand::Function(word.to_owned()))

@@ -154,7 +154,7 @@ fn apply(name: &str, arguments: &[Value], scope: &Scope<'_>) -> Result<Value, St
             Ok(Value::String(found))
         }
         (Some(_), _) => Err(format!("{name} takes one name, as in {{{{{name} \"NAME\"}}}}")),
-        (None, _) => Err(format!("{name} is known only in secrets and configs")),
+        (None, _) => Err(format!("{name} is available only in secrets and configs")),
     }
 }
 
@@ -169,7 +169,12 @@ fn operand(operand: &Operand, scope: &Scope<'_>) -> Result<Value, String> {
                 Origin::Root => (scope.root, true),
                 Origin::Variable(name) => {
                     let known = scope.variables.iter().rev().find(|(known, _)| known == name);
-                    (known.map(|(_, value)| &**value).ok_or_else(|| format!("there is no ${name}"))?, false)
+                    (
+                        known
+                            .map(|(_, value)| &**value)
+                            .ok_or_else(|| format!("undefined variable ${name}"))?,
+                        false,
+                    )
                 }
             };
             if let (Some(key), Value::Object(fields), true) = (keys.first(), start, must_exist)

@@ -35,7 +35,7 @@ pub(super) fn printf(format: &str, values: &[Value]) -> Result<String, String> {
     out.push_str(rest);
     match values.next() {
         None => Ok(out),
-        Some(value) => Err(format!("printf {format:?} has no place for {}", text(value))),
+        Some(value) => Err(format!("printf {format:?} has no verb for the extra argument {}", text(value))),
     }
 }
 
@@ -82,7 +82,7 @@ fn shown(letter: char, value: &Value, precision: Option<usize>) -> Result<String
             let number: f64 = plain.parse().map_err(|_| wrong())?;
             Ok(format!("{number:.*}", precision.unwrap_or(6)))
         }
-        _ => Err(format!("printf does not know %{letter}; there are %s %v %q %t %d %x %f")),
+        _ => Err(format!("printf does not support %{letter}; use %s %v %q %t %d %x %f")),
     }
 }
 
@@ -120,9 +120,9 @@ mod tests {
     fn a_format_that_does_not_fit_is_an_error() {
         for (format, values, said) in [
             ("%s", json!([]), "printf \"%s\" has no value for %s"),
-            ("a", json!(["b"]), "printf \"a\" has no place for b"),
+            ("a", json!(["b"]), "printf \"a\" has no verb for the extra argument b"),
             ("%d", json!(["b"]), "printf cannot print b as %d"),
-            ("%é", json!(["b"]), "printf does not know %é; there are %s %v %q %t %d %x %f"),
+            ("%é", json!(["b"]), "printf does not support %é; use %s %v %q %t %d %x %f"),
             ("100%", json!([]), "printf has a % without its verb, such as %s"),
             ("%99999999999999999999s", json!([1]), "printf prints at most 1000 characters of a value"),
         ] {

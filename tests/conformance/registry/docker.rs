@@ -34,7 +34,7 @@ fn dockers_client_logs_in_pulls_and_pushes() {
         assert!(!worked && said.contains("denies access"), "{said}");
         let login = ["login", "-u", USER, "--password-stdin", ADDRESS];
         let (worked, said) = try_docker(&login, "wrong");
-        assert!(!worked && said.contains("does not accept this user"), "{said}");
+        assert!(!worked && said.contains("rejected the login"), "{said}");
         let (worked, said) = try_docker(&login, PASSWORD);
         assert!(worked && said.contains("Login Succeeded"), "{said}");
         let (worked, said) = try_docker(&["pull", &name], "");

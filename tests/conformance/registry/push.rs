@@ -13,7 +13,7 @@ fn a_login_is_refused_accepted_kept_and_forgotten() {
     let lab = Lab::start(&host, dir.path());
     let arguments = ["login", "-u", USER, "--password-stdin", ADDRESS];
     let (worked, said) = lab.try_ctl(&arguments, "wrong\n");
-    assert!(!worked && said.contains("does not accept this user with this password"), "{said}");
+    assert!(!worked && said.contains("incorrect username or password"), "{said}");
     assert!(!lab.config.join("config.json").exists(), "what was refused is not kept");
     let image = format!("{ADDRESS}/none:1");
     let (worked, said) = lab.try_ctl(&["image", "pull", &image], "");

@@ -285,7 +285,7 @@ fn archives() -> Vec<Case> {
         refused(
             "a file that stands twice",
             saved("c.json", "l.tar", &[file("l.tar", "another")]),
-            "stands in it twice",
+            "contains l.tar twice",
         ),
         refused("a file out of the archive", saved("c.json", "l.tar", &[file("../../escape", "x")]), ".."),
         refused(

@@ -87,7 +87,7 @@ fn devices() -> Vec<Case> {
         refused(
             "a device in a format without devices",
             &archive(&[Entry::new(b'3', "n").put(257, &[0; 8]).bytes()]),
-            "format that knows none",
+            "its tar format does not support",
         ),
         refused(
             "a device with a number that is none",
@@ -224,23 +224,23 @@ fn extensions() -> Vec<Case> {
         refused(
             "a name that stands twice in PAX",
             &next(&[pax(&[("path", b"b"), ("path", b"c")])]),
-            "stands twice",
+            "appears twice",
         ),
         refused(
             "two PAX headers",
             &next(&[pax(&[("path", b"b")]), pax(&[("mtime", b"1")])]),
-            "stands twice",
+            "appears twice",
         ),
-        refused("two long names", &next(&[long(b'L', "b"), long(b'L', "c")]), "stands twice"),
+        refused("two long names", &next(&[long(b'L', "b"), long(b'L', "c")]), "appears twice"),
         refused(
             "names of PAX and GNU that differ",
             &next(&[long(b'L', "b"), pax(&[("path", b"c")])]),
-            "stated twice and differently",
+            "given twice with different values",
         ),
         refused(
             "targets of PAX and GNU that differ",
             &archive(&[long(b'K', "b"), pax(&[("linkpath", b"c")]), link(b'2', "a", "d")]),
-            "stated twice and differently",
+            "given twice with different values",
         ),
         refused("a record that is longer than its header", &raw(b"99 path=b\n"), "longer than its header"),
         refused("a record that ends too early", &raw(b"5 path=b\n"), "does not end where its length says"),

@@ -3,9 +3,9 @@
 use super::tar::{Entry, archive, file, folder, link, long, pax};
 use super::{Case, holds, refused};
 
-const UP: &str = "its path holds ..";
+const UP: &str = "its path contains ..";
 const THROUGH: &str = "goes through something that is not a directory";
-const LIKE_ONE: &str = "is no directory, and its name ends as one's";
+const LIKE_ONE: &str = "ends with a slash, but it is not a directory";
 const NO_FILE: &str = "hard link target is not a file of this layer";
 
 /// Every kind of entry, under a name.
@@ -69,7 +69,7 @@ fn odd() -> Vec<Case> {
             &archive(&[file("--checkpoint-action=exec=sh", "x")]),
             &["--checkpoint-action=exec=sh 755 x"],
         ),
-        refused("a name with a NUL", &by_pax("a\0/../b"), "holds"),
+        refused("a name with a NUL", &by_pax("a\0/../b"), "contains a NUL"),
         refused("a part of 256 bytes", &by_pax(&"a".repeat(256)), "longer than 255 bytes"),
         refused("a path of more than 4096 bytes", &by_pax(&"abc/".repeat(1100)), "longer than 4096 bytes"),
         refused("257 folders deep", &by_pax(&"d/".repeat(257)), "deeper than 256"),
@@ -122,11 +122,11 @@ fn hard_links() -> Vec<Case> {
         refused("a hard link to a folder", &to("d"), NO_FILE),
         refused("a hard link to the root", &to("./"), NO_FILE),
         refused("a hard link to itself", &to("./new"), "hard link to itself"),
-        refused("a hard link without a target", &to(""), "link to nothing"),
+        refused("a hard link without a target", &to(""), "link without a target"),
         refused(
             "a symbolic link without a target",
             &archive(&[link(b'2', "a", "")]),
-            "link to nothing",
+            "link without a target",
         ),
         refused("a hard link to a whiteout", &archive(&[file(".wh.a", ""), link(b'1', "b", "a")]), NO_FILE),
         holds(
@@ -183,9 +183,9 @@ fn twice() -> Vec<Case> {
 fn whiteouts() -> Vec<Case> {
     let one = |name: &str| archive(&[folder("d"), file(name, "")]);
     vec![
-        refused("a whiteout of nothing", &one("d/.wh."), "whiteout of no file"),
-        refused("a whiteout of its folder", &one("d/.wh.."), "whiteout of no file"),
-        refused("a whiteout of the folder above", &one("d/.wh..."), "whiteout of no file"),
+        refused("a whiteout of nothing", &one("d/.wh."), "without a valid file name"),
+        refused("a whiteout of its folder", &one("d/.wh.."), "without a valid file name"),
+        refused("a whiteout of the folder above", &one("d/.wh..."), "without a valid file name"),
         refused("a file below a whiteout", &one(".wh.d/f"), "lies under a whiteout"),
         holds(
             "a whiteout in a folder that is not there",
@@ -212,7 +212,7 @@ fn whiteouts() -> Vec<Case> {
         refused(
             "overlay's own whiteout",
             &archive(&[Entry::new(b'3', "a").device(0, 0).bytes()]),
-            "how overlayfs spells a whiteout",
+            "reserved for overlayfs whiteouts",
         ),
         holds(
             "a hidden folder that gets a file all the same",

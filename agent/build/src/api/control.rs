@@ -52,7 +52,7 @@ impl Control for Builder {
         // To ignore a condition would remove more than was asked for.
         if request.min_free_space > 0 || request.filter.iter().any(|filter| !filter.is_empty()) {
             return Err(Status::invalid_argument(
-                "the build cache is pruned by --filter until=AGE or --max-used-space only",
+                "the build cache can only be pruned with --filter until=AGE or --max-used-space",
             ));
         }
         let keep_bytes =

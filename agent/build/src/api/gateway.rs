@@ -77,7 +77,7 @@ impl LlbBridge for Gateway {
         let outcome = error.map_or(Ok(result.unwrap_or_default()), |error| {
             Err(Status::new(error.code.into(), error.message).into())
         });
-        bridge.returned.set(outcome).map_err(|_| Status::already_exists("the build has a result already"))?;
+        bridge.returned.set(outcome).map_err(|_| Status::already_exists("the build already has a result"))?;
         Ok(wire::ReturnResponse {}.into())
     }
 

@@ -78,7 +78,7 @@ pub(super) async fn scan(
             Ok(statement) if statement["predicateType"].is_string() => {
                 Ok(Attestation { file, statement, only_if_pushed: false })
             }
-            _ => Err(Error::failed(format!("{file} of the scanner {name} is no in-toto statement"))),
+            _ => Err(Error::failed(format!("{file} of the scanner {name} is not an in-toto statement"))),
         }
     };
     files.iter().map(read).collect()

@@ -31,7 +31,7 @@ pub(super) async fn answer(
         "frontend.targets" => targets(file)?,
         _ => {
             return Err(Error::invalid(format!(
-                "unsupported request {request}: there are check, outline and targets"
+                "unsupported request {request}: use check, outline or targets"
             )));
         }
     };

@@ -28,7 +28,7 @@ pub(super) async fn run(
     inputs: Inputs,
 ) -> Result<gateway::Result> {
     if parent.depth == MAX_DEPTH {
-        return Err(Error::invalid(format!("more than {MAX_DEPTH} frontends call each other")));
+        return Err(Error::invalid(format!("frontends are nested more than {MAX_DEPTH} deep")));
     }
     let (build, engine, platform) = (&parent.build, parent.build.engine(), Platform::host());
     let image = build.image(name, &platform).await?;
@@ -44,7 +44,7 @@ pub(super) async fn run(
     env.push(format!("BUILDKIT_WORKERS={}", json!([{"ID": "roadstead", "Platforms": Platform::runnable()}])));
     let (command, working_dir) = (image.config.command(), image.config.text("WorkingDir"));
     if command.is_empty() {
-        return Err(Error::invalid(format!("{name} is no frontend: it has no entrypoint")));
+        return Err(Error::invalid(format!("{name} is not a frontend: it has no entrypoint")));
     }
     let mut config =
         ContainerConfig { command, env, working_dir, open_stdin: true, ..ContainerConfig::default() };

@@ -116,10 +116,7 @@ fn from(
             warn("StageNameCasing", format!("write the stage name '{name}' in lower case"));
         }
         if matches!(name, "scratch" | "context") {
-            warn(
-                "ReservedStageName",
-                format!("'{name}' has a meaning of its own; choose another stage name"),
-            );
+            warn("ReservedStageName", format!("'{name}' is reserved; choose another stage name"));
         }
         if !names.insert(name.to_lowercase()) {
             warn("DuplicateStageName", format!("an earlier stage is called '{name}' too"));
@@ -196,7 +193,7 @@ fn defaults(file: &Dockerfile) -> Option<Warning> {
         })?,
     };
     let is_variable = file.instructions.iter().any(|one| one.line == line && one.text.contains('$'));
-    let detail = "without --build-arg this is no valid image name; give the ARG a default".to_owned();
+    let detail = "without --build-arg this is not a valid image name; give the ARG a default".to_owned();
     is_variable.then_some(Warning { line, rule: "InvalidDefaultArgInFrom", detail })
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn read(instruction: &Instruction, escape: char, values: Values<'_>) 
         None => expand_words(text, escape, values).map_err(fault),
     };
     Ok(match instruction.keyword {
-        Keyword::From => return Err(fault("FROM stands in the middle of a stage".to_owned())),
+        Keyword::From => return Err(fault("FROM is not allowed in the middle of a stage".to_owned())),
         Keyword::Arg => Command::Arg(arguments(text, escape, values).map_err(fault)?),
         Keyword::Cmd => Command::Cmd(line(text)),
         Keyword::Entrypoint => Command::Entrypoint(line(text)),
@@ -169,8 +169,8 @@ fn check_flags(instruction: &Instruction) -> Result<(), Fault> {
         return Ok(());
     };
     let hint = match known {
-        [] => format!("{} has none", instruction.keyword.name()),
-        _ => format!("there are --{}", known.join(", --")),
+        [] => format!("{} takes no flags", instruction.keyword.name()),
+        _ => format!("valid flags: --{}", known.join(", --")),
     };
     Err(Fault::new(instruction.line, format!("unknown flag: {name}; {hint}")).near(format!("--{name}")))
 }
@@ -223,16 +223,12 @@ fn run(instruction: &Instruction, word: Word<'_>) -> Result<Run, Fault> {
             ("mount", value) => run.mounts.push(mount(&word(value)?).map_err(fault)?),
             ("network", "default" | "none" | "host") => run.network = Some(value.clone()),
             ("network", other) => {
-                return Err(fault(format!(
-                    "invalid network mode {other:?}: there are default, none and host"
-                )));
+                return Err(fault(format!("invalid network mode {other:?}: use default, none or host")));
             }
             ("security", "sandbox") => run.insecure = false,
             ("security", "insecure") => run.insecure = true,
             ("security", other) => {
-                return Err(fault(format!(
-                    "security {other:?} is not valid: there are sandbox and insecure"
-                )));
+                return Err(fault(format!("security {other:?} is not valid: use sandbox or insecure")));
             }
             (_, device) => {
                 let (name, option) = device.split_once(',').unwrap_or((device, ""));
@@ -343,8 +339,9 @@ fn health(instruction: &Instruction) -> Result<Value, String> {
                 continue;
             }
         };
-        let time = duration(value)
-            .ok_or_else(|| format!("--{name}: {value:?} is no time; write for example 30s or 1m30s"))?;
+        let time = duration(value).ok_or_else(|| {
+            format!("--{name}: {value:?} is not a duration; write for example 30s or 1m30s")
+        })?;
         if time > 0 {
             health.insert(key, json!(time));
         }

@@ -101,7 +101,7 @@ pub(crate) struct Dockerfile {
 /// With the line of the first thing that makes no sense.
 pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
     if text.len() > MOST {
-        return Err(Fault::new(1, format!("the file has {} bytes, at most {MOST} are read", text.len())));
+        return Err(Fault::new(1, format!("the file has {} bytes, the limit is {MOST}", text.len())));
     }
     let text = text.trim_start_matches('\u{feff}');
     let lines: Vec<&str> = text.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).collect();

@@ -77,7 +77,7 @@ pub(super) fn mount(text: &str) -> Result<Mount, String> {
         }
     }
     if mount.target.is_empty() && !matches!(mount.kind, MountKind::Secret | MountKind::Ssh) {
-        return Err("invalid mount target \"\": say where it goes with target=".to_owned());
+        return Err("invalid mount target \"\": set one with target=".to_owned());
     }
     Ok(mount)
 }

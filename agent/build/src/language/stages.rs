@@ -64,7 +64,7 @@ pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, Faul
             (_, None) => {
                 let name = instruction.keyword.name();
                 return Err(fault(format!(
-                    "no build stage in current context: {name} stands before the first FROM"
+                    "no build stage in current context: {name} comes before the first FROM"
                 )));
             }
         }
@@ -108,7 +108,7 @@ fn begin(from: &Instruction, earlier: &[Stage], escape: char, values: Values<'_>
     let mut platform = None;
     for (flag, value) in &from.flags {
         if flag != "platform" {
-            return Err(fault(format!("unknown flag: {flag}; there is --platform")));
+            return Err(fault(format!("unknown flag: {flag}; the only valid flag is --platform")));
         }
         platform = Some(expand(value, escape, values).map_err(fault)?).filter(|value| !value.is_empty());
     }
@@ -146,9 +146,9 @@ impl Stages {
         self.find(wanted).ok_or_else(|| {
             let names: Vec<&str> = self.stages.iter().filter_map(|stage| stage.name.as_deref()).collect();
             let known = if names.is_empty() {
-                "none has a name".to_owned()
+                "no stage has a name".to_owned()
             } else {
-                format!("there are {}", names.join(", "))
+                format!("available stages: {}", names.join(", "))
             };
             Fault::new(1, format!("target stage {wanted:?} could not be found; {known}"))
         })
@@ -180,7 +180,7 @@ mod tests {
         assert_eq!(read.stages[1].base, Base::Image("b-amd64".into()));
         assert_eq!((&read.stages[2].base, &read.stages[3].base), (&Base::Stage(0), &Base::Scratch));
         assert_eq!((read.target(""), read.target("BUILD"), read.target("1")), (Ok(4), Ok(0), Ok(1)));
-        assert!(read.target("bild").unwrap_err().reason.contains("there are build"));
+        assert!(read.target("bild").unwrap_err().reason.contains("available stages: build"));
     }
 
     #[test]

@@ -30,7 +30,7 @@ pub(crate) fn expand_text(text: &str, escape: char, values: Values<'_>) -> Resul
     while let Some(letter) = reader.next() {
         match (letter, reader.peek()) {
             _ if text.len() > super::lines::MOST => {
-                return Err("a heredoc becomes larger than a Dockerfile may be".to_owned());
+                return Err("a heredoc expands beyond the size limit of a Dockerfile".to_owned());
             }
             ('$', _) => text.push_str(&reader.variable(0)?),
             (_, Some(next)) if letter == escape && (next == '$' || next == escape) => {
@@ -84,12 +84,12 @@ impl Reader<'_> {
     /// Up to `stop`, or to the end; answers the text, and as a pattern, in which what was quoted stands for itself.
     fn read(&mut self, stop: Option<char>, depth: usize) -> Result<(String, String), String> {
         if depth > DEPTH {
-            return Err(format!("more than {DEPTH} variables stand in each other"));
+            return Err(format!("variables are nested more than {DEPTH} deep"));
         }
         let (mut text, mut pattern) = (String::new(), String::new());
         while let Some(letter) = self.next() {
             if text.len() > MOST {
-                return Err(format!("a word becomes longer than {MOST} bytes"));
+                return Err(format!("a word expands to more than {MOST} bytes"));
             }
             match letter {
                 letter if Some(letter) == stop => return Ok((text, pattern)),

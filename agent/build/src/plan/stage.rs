@@ -131,10 +131,7 @@ impl Planner<'_> {
         let command = command::read(instruction, escape, &values);
         self.llb.size = size.get();
         if self.llb.size > buildkit::MAX_MESSAGE {
-            return Err(Fault::new(
-                stage.line,
-                "with its variables filled in, the build is larger than 16 MiB",
-            ));
+            return Err(Fault::new(stage.line, "after variable expansion, the build is larger than 16 MiB"));
         }
         for name in checks::variables(&instruction.original).filter(|name| unset.borrow().contains(*name)) {
             self.warn(

@@ -30,7 +30,7 @@ pub(crate) struct Transfer {
 }
 
 fn broken() -> Error {
-    Error::failed("the transfer of the client's files broke off")
+    Error::failed("the transfer of the client's files was interrupted")
 }
 
 impl Session {

@@ -26,7 +26,7 @@ pub(crate) async fn get(State(engine): State<Engine>, params: Params) -> Result<
     let names: Vec<String> =
         params.iter().filter(|(key, _)| key == "names").map(|(_, value)| value.clone()).collect();
     if names.is_empty() {
-        return Err(ApiError::BadRequest("no images are named".to_owned()));
+        return Err(ApiError::BadRequest("no image names given".to_owned()));
     }
     save(&engine, &names, platform(&params)?).await
 }
@@ -41,7 +41,9 @@ pub(super) async fn save(
     let pieces = futures::stream::unfold(pieces, |mut pieces| async {
         let piece = pieces.recv().await?;
         Some((
-            piece.inspect_err(|error| tracing::warn!(%error, "a docker client's archive broke off")),
+            piece.inspect_err(
+                |error| tracing::warn!(%error, "the transfer of a docker client's archive was interrupted"),
+            ),
             pieces,
         ))
     });

@@ -75,7 +75,10 @@ impl Asked {
             return Err(ApiError::NoSuchPlugin(self.addresses.driver));
         }
         if driver != Driver::Overlay && matches!(self.scope.as_str(), "swarm" | "global") {
-            return Err(wrong(format!("a {} network is this host's, not the cluster's", driver.name())));
+            return Err(wrong(format!(
+                "a {} network is local to this host and cannot span the cluster",
+                driver.name()
+            )));
         }
         // A family without a word about its addresses is as good as no entry.
         let pools = self.addresses.config.into_iter().filter(|pool| !pool.is_empty());

@@ -227,7 +227,7 @@ fn what_cannot_be_is_refused_before_anything_is_made() {
         assert!(refused(vec![on("one"), on("host")]).await.contains("other networks"));
         let outside = EndpointSpec { ipv4: "10.9.0.1".parse().ok(), ..on("one") };
         assert!(
-            refused(vec![outside]).await.contains("10.9.0.1 is no address for a container in 10.5.0.0/24")
+            refused(vec![outside]).await.contains("10.9.0.1 is not a valid container address in 10.5.0.0/24")
         );
         assert!(engine.list().is_empty());
         let host_mode = started(&engine, sleeper(vec![on("host")])).await;

@@ -40,7 +40,7 @@ fn a_network_is_a_bridge_with_addresses_until_it_is_removed() {
             assert_eq!(engine.network(wanted).unwrap(), made);
         }
         let again = engine.create_network(named("web")).await.unwrap_err().to_string();
-        assert!(again.contains("a network web already"), "{again}");
+        assert!(again.contains("network web already exists"), "{again}");
         let taken = NetworkSpec { pools: made.spec.pools.clone(), ..named("other") };
         let taken = engine.create_network(taken).await.unwrap_err().to_string();
         assert!(taken.contains("of network web"), "{taken}");

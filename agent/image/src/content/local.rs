@@ -253,7 +253,7 @@ impl Drop for LocalIngest {
             && !is_rest
             && let Err(fault) = fs::remove_file(&self.path)
         {
-            tracing::warn!(path = %self.path.display(), error = %fault, "a half-made blob stays until the next start");
+            tracing::warn!(path = %self.path.display(), error = %fault, "cannot delete an incomplete blob; it stays until the next start");
         }
     }
 }

@@ -51,7 +51,7 @@ impl Files {
                 EntryKind::File => {
                     let file = blob(inner, &name, &entry, &mut archive, lease)?;
                     if files.by_name.insert(name.clone(), file).is_some() {
-                        return Err(refused(format!("{name:.200} stands in it twice")));
+                        return Err(refused(format!("it contains {name:.200} twice")));
                     }
                 }
                 EntryKind::Symlink => {
@@ -112,7 +112,7 @@ fn blob<R: std::io::BufRead>(
     let mut ingest: Box<dyn Ingest> =
         inner.content.begin(Expected { digest: digest.clone(), size: Some(entry.size) })?;
     if !inner.limits.may_inflate(entry.stored, entry.size) {
-        return Err(refused(format!("{name:.200} is a sparse file, and nearly all of it a hole")));
+        return Err(refused(format!("{name:.200} is a sparse file that consists almost entirely of holes")));
     }
     let mut end = 0;
     archive.copy_data::<Failure>(|place, piece| {

@@ -36,7 +36,7 @@ pub(super) fn roots(inner: &Inner, files: &Files, lease: &Lease) -> Result<Vec<R
         )
     })?;
     let entries: Vec<Entry> = serde_json::from_slice(&bytes)
-        .map_err(|fault| refuse(format!("its manifest.json does not parse: {fault}")))?;
+        .map_err(|fault| refuse(format!("its manifest.json is invalid: {fault}")))?;
     let mut found = Vec::new();
     for entry in &entries {
         let digest = manifest(inner, files, entry, lease)?;
@@ -65,7 +65,9 @@ fn manifest(inner: &Inner, files: &Files, entry: &Entry, lease: &Lease) -> Resul
     let paths = entry.layers.as_deref().unwrap_or_default();
     if paths.len() != diff_ids.len() {
         let (layers, named) = (paths.len(), diff_ids.len());
-        return Err(refuse(format!("its manifest.json has {layers} layers, the configuration {named}")));
+        return Err(refuse(format!(
+            "its manifest.json has {layers} layers, but the configuration has {named}"
+        )));
     }
     let mut layers = Vec::new();
     for (path, diff_id) in paths.iter().zip(&diff_ids) {

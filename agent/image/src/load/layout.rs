@@ -21,7 +21,7 @@ pub(super) fn roots(inner: &Inner, files: &Files) -> Result<Option<Vec<Root>>, P
     let refuse = |reason: String| PullError::Archive { reason };
     let Some(bytes) = files.read(inner, "index.json", MAX_MANIFEST)? else { return Ok(None) };
     let index: Index = serde_json::from_slice(&bytes)
-        .map_err(|fault| refuse(format!("its index.json does not parse: {fault}")))?;
+        .map_err(|fault| refuse(format!("its index.json is invalid: {fault}")))?;
     if index.manifests.is_empty() {
         return Err(refuse("its index.json names no images".to_owned()));
     }

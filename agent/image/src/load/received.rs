@@ -38,7 +38,7 @@ impl BufRead for Received {
             match self.pieces.blocking_recv() {
                 Some(Some(piece)) => self.current = piece,
                 Some(None) => {
-                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it broke off on its way"));
+                    return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "the transfer was interrupted"));
                 }
                 None => self.is_over = true,
             }

@@ -92,7 +92,7 @@ impl Gathering<'_> {
                 match self.take(peer.as_ref(), request).await? {
                     Ok(()) => return Ok(self.gathered),
                     Err(fault) => {
-                        tracing::debug!(layer = %self.wanted.digest, peer = peer.id(), %fault, "going past another host");
+                        tracing::debug!(layer = %self.wanted.digest, peer = peer.id(), %fault, "skipping a peer host");
                         is_busy |= fault == PeerFault::Busy;
                     }
                 }
@@ -118,7 +118,7 @@ impl Gathering<'_> {
         request: LayerRequest,
     ) -> Result<Result<(), PeerFault>, PullError> {
         let silence = self.patience.silence;
-        let silent = || PeerFault::Failed(format!("it said nothing for {} s", silence.as_secs()));
+        let silent = || PeerFault::Failed(format!("timed out: no data received in {} s", silence.as_secs()));
         let mut stream = match timeout(silence, peer.layer(request)).await {
             Ok(Ok(stream)) => stream,
             Ok(Err(fault)) => return Ok(Err(fault)),
@@ -130,7 +130,11 @@ impl Gathering<'_> {
             let piece = match timeout(silence, stream.next()).await {
                 Ok(Some(Ok(piece))) => piece,
                 Ok(Some(Err(fault))) => return Ok(Err(fault)),
-                Ok(None) => return Ok(Err(PeerFault::Failed("it ended before the layer did".into()))),
+                Ok(None) => {
+                    return Ok(Err(PeerFault::Failed(
+                        "the transfer ended before the layer was complete".into(),
+                    )));
+                }
                 Err(_) => return Ok(Err(silent())),
             };
             // What comes in time counts as work, the rest as waiting.

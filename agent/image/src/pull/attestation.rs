@@ -28,13 +28,13 @@ pub(super) async fn bring(
 ) {
     let found = match read(inner, index).await {
         Ok(node) => node,
-        Err(error) => return tracing::warn!(%index, %error, "no attestations are looked for"),
+        Err(error) => return tracing::warn!(%index, %error, "cannot read the index; skipping attestations"),
     };
     let about = about.to_string();
     let attestations = found.children().iter().filter(|link| link.annotation(ABOUT) == Some(&about));
     for link in attestations.take(MOST) {
         if let Err(error) = bring_one(inner, asked, link, lease).await {
-            tracing::warn!(image = %asked.name, attestation = %link.digest, %error, "an attestation is left out");
+            tracing::warn!(image = %asked.name, attestation = %link.digest, %error, "skipping an attestation");
         }
     }
 }
@@ -52,7 +52,7 @@ async fn bring_one(
     let node = read(inner, &link.digest).await?;
     let blobs: Vec<&Link> = node.leaves().collect();
     if blobs.len() > MOST_BLOBS || blobs.iter().any(|blob| blob.size > MAX_BLOB) {
-        return Err(refuse("it is larger than attestations are"));
+        return Err(refuse("it exceeds the size limit for attestations"));
     }
     for blob in blobs {
         lease.hold(&blob.digest);

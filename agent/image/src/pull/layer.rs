@@ -171,7 +171,7 @@ async fn fetch(
             let gathered = gather(peers, wanted, asked.since, &sources.doubted, &sink, &report).await?;
             if gathered.done > kept {
                 let (layer, bytes) = (wanted.digest, gathered.done - kept);
-                tracing::debug!(%layer, bytes, total, from = ?gathered.from, "had from other hosts");
+                tracing::debug!(%layer, bytes, total, from = ?gathered.from, "downloaded from peer hosts");
             }
             (wanted.done, sources.peers) = (gathered.done, gathered.from);
         }

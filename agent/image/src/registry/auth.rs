@@ -55,7 +55,7 @@ pub(super) async fn answer(
         },
     };
     if let Some(fault) = &fault {
-        tracing::warn!(registry = name, %fault, "going on without a login");
+        tracing::warn!(registry = name, %fault, "continuing without a login");
     }
     match (with(transport, request, target, headers, credentials).await, fault) {
         (Ok(None) | Err(Failure::Final(PullError::Denied { .. })), Some(fault)) => Err(Failure::Final(fault)),
@@ -157,9 +157,9 @@ impl Answer {
 fn checked_realm(realm: &str, request: &Request<'_>) -> Result<Url, Failure> {
     let refuse = |reason: &str| Failure::Final(request.unacceptable(reason));
     let url = Url::parse(realm).map_err(|_| refuse("its token service is not a URL"))?;
-    let own = Url::parse(&request.origin.base).map_err(|_| refuse("its name does not make a URL"))?;
+    let own = Url::parse(&request.origin.base).map_err(|_| refuse("its name is not valid in a URL"))?;
     if !url.username().is_empty() || url.password().is_some() {
-        return Err(refuse("its token service's URL has a user in it"));
+        return Err(refuse("its token service's URL contains a username"));
     }
     let plain_but_own = url.scheme() == "http" && own.scheme() == "http" && url.host_str() == own.host_str();
     if url.scheme() == "https" || plain_but_own {

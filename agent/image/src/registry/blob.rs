@@ -95,7 +95,7 @@ impl Download<'_> {
         if let Some(length) =
             response.content_length().filter(|length| length - skip.min(*length) != self.missing())
         {
-            let reason = format!("it is {length} bytes long, its manifest says {}", self.wanted.size);
+            let reason = format!("it is {length} bytes long, but its manifest says {}", self.wanted.size);
             return Err(Failure::Final(request.unacceptable(&reason)));
         }
         while let Some(piece) =
@@ -136,7 +136,7 @@ impl Download<'_> {
         {
             Ok(0)
         } else {
-            Err(Failure::Final(request.unacceptable("it sent another range than was asked for")))
+            Err(Failure::Final(request.unacceptable("it sent a different byte range than requested")))
         }
     }
 }

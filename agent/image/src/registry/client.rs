@@ -173,7 +173,7 @@ impl Profile {
     fn no_identity(&self) -> String {
         let files = self.identity.iter().flat_map(|(certificate, key)| [certificate, key]);
         let files: Vec<String> = files.map(|file| file.path.display().to_string()).collect();
-        format!("{} are no certificate with its key", files.join(" and "))
+        format!("{} are not a certificate and its key", files.join(" and "))
     }
 }
 

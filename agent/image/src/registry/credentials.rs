@@ -140,7 +140,7 @@ fn of_variable(text: &str, registry: &str) -> Option<Credentials> {
     match serde_json::from_str::<File>(text) {
         Ok(file) => file.entry(registry),
         Err(_) => {
-            tracing::warn!("{VARIABLE} is not what docker login writes; going on without it");
+            tracing::warn!("{VARIABLE} is not in the format of Docker's config.json; ignoring it");
             None
         }
     }
@@ -154,8 +154,9 @@ async fn of_file(path: &Path, registry: &str) -> Result<Option<Credentials>, Pul
         Err(fault) => return Err(failed(fault.to_string())),
     };
     // Not the parser's own words: they may quote a secret.
-    let file: File = serde_json::from_slice(&bytes)
-        .map_err(|fault| failed(format!("line {} is not what docker login writes", fault.line())))?;
+    let file: File = serde_json::from_slice(&bytes).map_err(|fault| {
+        failed(format!("line {} is not in the format that docker login writes", fault.line()))
+    })?;
     let own = file.cred_helpers.iter().find(|(key, _)| host(key) == registry).map(|(_, helper)| helper);
     let helper = own.or(Some(&file.creds_store)).filter(|helper| !helper.is_empty());
     let key = if registry == "docker.io" { HUB_KEY } else { registry };

@@ -32,7 +32,7 @@ struct Answer {
 pub(super) async fn get(name: &str, registry: &str) -> Result<Option<Credentials>, String> {
     let plain = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     if !name.bytes().all(plain) {
-        return Err(format!("{name:.40?} is no name of a credential helper"));
+        return Err(format!("{name:.40?} is not a valid credential helper name"));
     }
     let program = PathBuf::from(format!("docker-credential-{name}"));
     let asking = ask(&program, registry);
@@ -61,14 +61,15 @@ async fn ask(program: &Path, registry: &str) -> Result<Option<Credentials>, Stri
         reading.map_err(|fault| failed(&fault.to_string()))?;
     }
     if output.len() as u64 > MAX_OUTPUT {
-        return Err(failed("it prints without end"));
+        return Err(failed("its output is too long"));
     }
     let status = child.wait().await.map_err(|fault| failed(&fault.to_string()))?;
     if !status.success() {
         let nothing = String::from_utf8_lossy(&output).contains(NONE);
         return if nothing { Ok(None) } else { Err(failed(&format!("it failed ({status})"))) };
     }
-    let answer = find(&output).ok_or_else(|| failed("what it printed is not what a helper prints"))?;
+    let answer =
+        find(&output).ok_or_else(|| failed("its output is not a valid credential helper response"))?;
     Ok(match (answer.username.as_str(), answer.secret.as_str()) {
         (_, "") => None,
         ("<token>", token) => Some(Credentials::identity_token(token)),
@@ -116,8 +117,8 @@ mod tests {
     async fn a_helper_that_misbehaves_is_named_and_not_quoted() {
         for (script, expected) in [
             ("echo hunter2; exit 3", "failed"),
-            ("echo hunter2", "not what a helper prints"),
-            ("yes hunter2", "without end"),
+            ("echo hunter2", "not a valid credential helper response"),
+            ("yes hunter2", "output is too long"),
         ] {
             let reason = run(script).await.unwrap_err();
             assert!(reason.contains(expected) && !reason.contains("hunter2"), "{reason}");

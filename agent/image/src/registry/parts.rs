@@ -107,13 +107,14 @@ impl<'a> Parts<'a> {
         };
         let refuse = |reason| Failure::Final(request.unacceptable(reason));
         if !self.is(&response, from, last) {
-            return Err(refuse("it sent another range than was asked for"));
+            return Err(refuse("it sent a different byte range than requested"));
         }
         let (mut pieces, mut missing) = (Vec::new(), last - from + 1);
         let transport = &self.registry.transport;
         while let Some(piece) = response.chunk().await.map_err(|fault| transport.broken(&fault, &request))? {
             let length = piece.len() as u64;
-            missing = missing.checked_sub(length).ok_or_else(|| refuse("it sent more than was asked for"))?;
+            missing =
+                missing.checked_sub(length).ok_or_else(|| refuse("it sent more bytes than requested"))?;
             arrived(self.from + count.fetch_add(length, Ordering::Relaxed) + length);
             pieces.push(piece);
         }

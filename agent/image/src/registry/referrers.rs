@@ -64,7 +64,7 @@ pub(super) async fn note(
     }
     entries.push(entry);
     let target = super::Target { push: true, ..registry.own(&access).await };
-    let what = format!("the list of what is about {subject}");
+    let what = format!("the referrers of {subject}");
     let path = format!("/v2/{}/manifests/{tag}", target.repository);
     let body = Some((OCI_INDEX, Bytes::from(list.to_string())));
     let request = Request { method: Method::PUT, body, ..Request::get(&target.origin, &path, &what) };

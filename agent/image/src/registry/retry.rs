@@ -134,7 +134,7 @@ impl Tries {
         let doubled = 2_u32.saturating_pow(self.failures.saturating_sub(1).min(8));
         let pause = (options.retry_delay * doubled).min(MAX_PAUSE);
         let pause = wait.map_or(pause, |wait| wait.max(pause));
-        tracing::debug!(%error, failures = self.failures, ?pause, "trying again");
+        tracing::debug!(%error, failures = self.failures, ?pause, "retrying");
         if pause >= Duration::from_secs(1) {
             (access.tell)(&error.to_string(), pause);
         }

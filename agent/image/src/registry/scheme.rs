@@ -43,7 +43,7 @@ impl Transport {
     }
 
     async fn is_plain(&self, origin: &Origin) -> bool {
-        let request = Request::get(origin, "/v2/", "whether it speaks TLS");
+        let request = Request::get(origin, "/v2/", "the TLS check");
         let Ok(url) = request.url() else { return false };
         let (plain, lasts) = match self.send_once(&url, None, &request).await {
             Ok(_) => (false, SURE),

@@ -86,7 +86,7 @@ async fn ask<T: DeserializeOwned>(
     let response = registry.send(target, &request).await?;
     let bytes = registry.transport.read_all(response, MAX_ANSWER, &request).await?;
     serde_json::from_slice(&bytes).map_err(|fault| {
-        Failure::Final(request.unacceptable(&format!("it is no list of repositories: {fault}")))
+        Failure::Final(request.unacceptable(&format!("it is not a list of repositories: {fault}")))
     })
 }
 

@@ -41,7 +41,7 @@ pub struct RegistrySettings {
 
 /// A file of settings that cannot be used.
 #[derive(Debug, Clone, thiserror::Error)]
-#[error("cannot use the registries' settings in {}: {reason}", path.display())]
+#[error("cannot use the registry settings in {}: {reason}", path.display())]
 pub struct SettingsError {
     path: PathBuf,
     reason: String,
@@ -121,15 +121,15 @@ impl RegistrySettings {
                 return Err(wrong("a registry is named by its host and port, such as \"example.com:5000\""));
             }
             if settings.client_certificate.is_some() != settings.client_key.is_some() {
-                return Err(wrong("client_certificate and client_key go together"));
+                return Err(wrong("client_certificate and client_key must be set together"));
             }
             let files = [&settings.ca, &settings.client_certificate, &settings.client_key];
             if files.into_iter().flatten().any(|file| !file.is_absolute()) {
-                return Err(wrong("paths start with a slash"));
+                return Err(wrong("paths must be absolute"));
             }
             if settings.insecure == Insecure::Http && (settings.ca.is_some() || settings.client_key.is_some())
             {
-                return Err(wrong("without TLS (insecure = \"http\") there is no use for certificates"));
+                return Err(wrong("certificates cannot be used without TLS (insecure = \"http\")"));
             }
         }
         Ok(Self { registries: file.registry, ..Self::default() })
@@ -210,7 +210,7 @@ impl TryFrom<String> for Mirror {
         let sound = prefix.is_empty() || format!("x.invalid/{prefix}").parse::<Reference>().is_ok();
         if !is_host(host) || !sound || prefix.contains([':', '@']) {
             return Err(format!(
-                "{text:?} is not a mirror: write HOST[:PORT][/PREFIX], and how it is reached in its own table"
+                "{text:?} is not a mirror: write HOST[:PORT][/PREFIX], and put its connection settings in its own table"
             ));
         }
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
@@ -292,9 +292,9 @@ mod tests {
             ("[registry.\"a.example\"]\ninsecure = \"yes\"", "unknown variant"),
             ("[registry.\"a.example\"]\nmirrors = [\"https://x\"]", "is not a mirror"),
             ("[registry.\"a.example\"]\nmirrors = [\"x/../y\"]", "is not a mirror"),
-            ("[registry.\"a.example\"]\nca = \"ca.pem\"", "paths start with a slash"),
-            ("[registry.\"a.example\"]\nclient_key = \"/k\"", "go together"),
-            ("[registry.\"a.example\"]\ninsecure = \"http\"\nca = \"/k\"", "no use for certificates"),
+            ("[registry.\"a.example\"]\nca = \"ca.pem\"", "paths must be absolute"),
+            ("[registry.\"a.example\"]\nclient_key = \"/k\"", "must be set together"),
+            ("[registry.\"a.example\"]\ninsecure = \"http\"\nca = \"/k\"", "cannot be used without TLS"),
             ("[registry.\"../x\"]", "named by its host"),
         ] {
             let reason = RegistrySettings::parse(text).unwrap_err();

@@ -53,9 +53,9 @@ async fn list_at(
         let (tags, next) = retry::run(registry.options(), &access, attempt).await?;
         for tag in &tags {
             let name = access.image.tagged(tag);
-            found.push(
-                name.map_err(|_| request.unacceptable(&format!("it lists {tag:.150?}, which is no tag")))?,
-            );
+            found.push(name.map_err(|_| {
+                request.unacceptable(&format!("it lists {tag:.150?}, which is not a valid tag"))
+            })?);
         }
         if found.len() > MOST {
             return Err(request.unacceptable(&format!("it lists more than {MOST} tags")));
@@ -84,8 +84,9 @@ async fn page(
     let next = next(response.headers()).and_then(|next| target.origin.resolve(response.url(), &next));
     let next = next.map(String::from);
     let bytes = registry.transport.read_all(response, MAX_PAGE, request).await?;
-    let page: Page = serde_json::from_slice(&bytes)
-        .map_err(|fault| Failure::Final(request.unacceptable(&format!("it is no list of tags: {fault}"))))?;
+    let page: Page = serde_json::from_slice(&bytes).map_err(|fault| {
+        Failure::Final(request.unacceptable(&format!("it is not a list of tags: {fault}")))
+    })?;
     Ok((page.tags.unwrap_or_default(), next))
 }
 

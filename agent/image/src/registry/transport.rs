@@ -67,12 +67,13 @@ impl<'a> Request<'a> {
 
     /// The URL, which is of the registry's own origin.
     pub(super) fn url(&self) -> Result<Url, Failure> {
-        let base = Url::parse(&self.origin.base).map_err(|_| self.refuse("its name does not make a URL"))?;
-        let url = base.join(self.path).map_err(|_| self.refuse("its name does not make a URL"))?;
+        let base =
+            Url::parse(&self.origin.base).map_err(|_| self.refuse("its name is not valid in a URL"))?;
+        let url = base.join(self.path).map_err(|_| self.refuse("its name is not valid in a URL"))?;
         if url.origin() == base.origin() {
             Ok(url)
         } else {
-            Err(self.refuse("it wants this at another address than its own"))
+            Err(self.refuse("it points to an address outside the registry"))
         }
     }
 }
@@ -100,7 +101,7 @@ impl Transport {
                 None => return settled(response, at_home, request.origin).await,
             }
         }
-        Err(request.refuse("it redirects too often"))
+        Err(request.refuse("too many redirects"))
     }
 
     /// One request, no redirect followed, whatever the status.
@@ -252,14 +253,14 @@ pub(super) fn redirect(
     }
     let keeps = [StatusCode::TEMPORARY_REDIRECT, StatusCode::PERMANENT_REDIRECT].contains(&status);
     if !keeps && !matches!(*method, Method::GET | Method::HEAD) {
-        return Err("it redirects what is sent to it in a way that would lose it");
+        return Err("it redirects an upload with a status other than 307 or 308, which would drop the body");
     }
     let (from, location) = (response.url(), text(response.headers(), &LOCATION));
     let url = location.and_then(|location| origin.resolve(from, &location));
-    let url = url.ok_or("it redirects to no valid URL")?;
+    let url = url.ok_or("it redirects to an invalid URL")?;
     match is_protected(from, &url) {
         true => Ok(Some(url)),
-        false => Err("it redirects to an unprotected address"),
+        false => Err("it redirects to an insecure (plain HTTP) address"),
     }
 }
 

@@ -247,7 +247,7 @@ impl Upload<'_> {
                     None => return settled(response, at_home, request.origin).await,
                 }
             }
-            Err(Failure::Final(request.unacceptable("it redirects too often")))
+            Err(Failure::Final(request.unacceptable("too many redirects")))
         };
         self.registry.with_login(&self.target, request, send).await
     }
@@ -318,16 +318,15 @@ impl Upload<'_> {
     /// Where the registry wants the upload: at its own address, or at another one that is no less protected.
     fn location(&self, response: &Response, request: &Request<'_>) -> Result<Url, Failure> {
         let refuse = |reason| Failure::Final(request.unacceptable(reason));
-        let location =
-            text(response.headers(), &LOCATION).ok_or(refuse("it names no place for the upload"))?;
+        let location = text(response.headers(), &LOCATION).ok_or(refuse("it sent no upload location"))?;
         let url = self.target.origin.resolve(response.url(), &location);
-        let url = url.ok_or(refuse("the place it names for the upload is no URL"))?;
+        let url = url.ok_or(refuse("its upload location is not a valid URL"))?;
         if !url.username().is_empty() || url.password().is_some() {
-            return Err(refuse("the place it names for the upload has a user in it"));
+            return Err(refuse("its upload location contains a username"));
         }
         match is_protected(response.url(), &url) {
             true => Ok(url),
-            false => Err(refuse("it wants the upload at an unprotected address")),
+            false => Err(refuse("its upload location is an insecure (plain HTTP) address")),
         }
     }
 }

@@ -73,7 +73,7 @@ impl Drop for IncomingLayer {
         if !self.committed
             && let Err(fault) = self.snapshots.discard(&self.path)
         {
-            tracing::warn!(error = %fault, "a half-made layer stays until the next start");
+            tracing::warn!(error = %fault, "cannot delete an incomplete layer; it stays until the next start");
         }
     }
 }

@@ -21,7 +21,7 @@ pub fn open(layers: &[PathBuf]) -> io::Result<OwnedFd> {
 pub fn apart<T: Send>(work: impl FnOnce() -> io::Result<T> + Send) -> io::Result<T> {
     std::thread::scope(|scope| {
         let done = scope.spawn(|| detached::leave_namespace().and_then(|()| work())).join();
-        done.unwrap_or_else(|_| Err(io::Error::other("the thread that mounts it ended")))
+        done.unwrap_or_else(|_| Err(io::Error::other("the mount thread ended unexpectedly")))
     })
 }
 

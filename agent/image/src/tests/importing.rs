@@ -31,6 +31,6 @@ async fn a_configuration_that_is_none_and_a_hostile_layer_are_refused() {
     let fault = host.images.import(&name, Vec::new(), json!([])).await.unwrap_err();
     assert!(fault.to_string().starts_with("cannot import x:latest"), "{fault}");
     let fault = host.images.import(&name, vec![tar_of(&[(".wh.", b"")])], json!({})).await.unwrap_err();
-    assert!(fault.to_string().contains("whiteout of no file"), "{fault}");
+    assert!(fault.to_string().contains("whiteout without a valid file name"), "{fault}");
     host.assert_untouched().await;
 }

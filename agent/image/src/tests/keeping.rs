@@ -87,7 +87,7 @@ async fn what_containers_use_is_refused_and_forced_it_stays_without_a_name() {
     assert_eq!(done, [Removal::Untagged(reference("used"))]);
     assert_eq!((names(&host).await, contents(&host)), (vec!["<none>".to_owned()], (3, 1)));
     let fault = remove(&host, image.id.short(), true, &user).await.unwrap_err();
-    assert!(fault.to_string().contains("once they are removed"), "{fault}");
+    assert!(fault.to_string().contains("then run `ctl image prune`"), "{fault}");
     assert_eq!(remove(&host, image.id.short(), false, &[]).await.unwrap(), [Removal::Deleted(image.id)]);
     assert_eq!(contents(&host), (0, 0));
 }

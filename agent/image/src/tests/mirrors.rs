@@ -113,7 +113,7 @@ async fn tls_is_verified_unless_settings_say_otherwise() {
     Certificate::new(&["127.0.0.1"]).trust(certs.path(), &server.address);
     let strict = host(RegistrySettings::default().with_certs_dir(certs.path().to_path_buf())).await;
     let fault = strict.pull(&name).await.unwrap_err().to_string();
-    assert!(fault.contains("nobody that this host trusts") && fault.contains("certs.d"), "{fault}");
+    assert!(fault.contains("cannot verify the TLS certificate") && fault.contains("certs.d"), "{fault}");
     strict.assert_untouched().await;
     // A certificate for somebody else.
     let other = Certificate::new(&["registry.example"]);
@@ -121,7 +121,7 @@ async fn tls_is_verified_unless_settings_say_otherwise() {
     other.trust(certs.path(), &server.address);
     let strict = host(RegistrySettings::default().with_certs_dir(certs.path().to_path_buf())).await;
     let fault = strict.pull(&format!("{}/app:1", server.address)).await.unwrap_err().to_string();
-    assert!(fault.contains("is not who it says") && server.seen().is_empty(), "{fault}");
+    assert!(fault.contains("cannot verify the TLS certificate") && server.seen().is_empty(), "{fault}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -136,7 +136,7 @@ async fn a_registry_without_tls_and_unusable_certificates_are_explained() {
     let text = format!("[registry.{address:?}]\ninsecure = \"unverified-tls\"");
     let host = Host::with(RegistryOptions { settings: settings(&text), ..RegistryOptions::default() }).await;
     let fault = host.pull(&format!("{address}/app:1")).await.unwrap_err().to_string();
-    assert!(fault.contains("does not speak TLS") && fault.contains("--insecure-registry"), "{fault}");
+    assert!(fault.contains("does not use TLS") && fault.contains("--insecure-registry"), "{fault}");
     let text = "[registry.\"127.0.0.1:1\"]\nca = \"/nonexistent/ca.pem\"";
     let host = Host::with(RegistryOptions { settings: settings(text), ..RegistryOptions::default() }).await;
     let fault = host.pull("127.0.0.1:1/app:1").await.unwrap_err().to_string();

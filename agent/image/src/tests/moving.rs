@@ -271,7 +271,7 @@ async fn what_is_no_archive_of_images_or_a_wrong_one_is_refused_and_leaves_nothi
         (tar_of(&[(&blob, b"not it")]), "has digest"),
         (layout(json!({"manifests": []})), "names no images"),
         (layout(json!({"manifests": [descriptor(MANIFEST, b"x")]})), "which is not in it"),
-        (tar_of(&[("a", b"1"), ("a", b"2")]), "stands in it twice"),
+        (tar_of(&[("a", b"1"), ("a", b"2")]), "twice"),
         (vec![0x28, 0xb5, 0x2f, 0xfd, 0, 0], "zstd"),
         (tar_of_path(b"../../etc/x"), ".."),
         (gzip(&layer)[..40].to_vec(), "cannot be loaded"),

@@ -139,17 +139,17 @@ async fn a_registry_that_misuses_a_push_is_refused() {
     let other = Digest::of(b"other").to_string();
     let taken = Answer::status(201).header("docker-content-digest", other);
     for (method, expected, misuse) in [
-        ("POST", "has a user in it", place("http://x:y@127.0.0.2/u")),
-        ("POST", "no URL", place("http://[")),
-        ("POST", "unprotected", place("ftp://127.0.0.2/u")),
-        ("POST", "no place", Answer::status(202)),
-        ("POST", "would lose it", Answer::status(302).header("location", "http://127.0.0.2/u")),
-        ("PATCH", "too often", Answer::status(307).header("location", "/v2/app/blobs/uploads/0")),
+        ("POST", "contains a username", place("http://x:y@127.0.0.2/u")),
+        ("POST", "not a valid URL", place("http://[")),
+        ("POST", "insecure", place("ftp://127.0.0.2/u")),
+        ("POST", "no upload location", Answer::status(202)),
+        ("POST", "would drop the body", Answer::status(302).header("location", "http://127.0.0.2/u")),
+        ("PATCH", "too many redirects", Answer::status(307).header("location", "/v2/app/blobs/uploads/0")),
         ("PATCH", "cannot reach", Answer { raw: Some((Vec::new(), 1)), ..Answer::default() }),
         ("PUT", "413", Answer::status(413)),
         ("PUT", "denies access", basic),
-        ("PUT /blobs/", "something else", taken.clone()),
-        ("PUT /manifests/", "something else", taken),
+        ("PUT /blobs/", "different digest", taken.clone()),
+        ("PUT /manifests/", "different digest", taken),
         ("HEAD", "507", Answer::status(507)),
     ] {
         let said = misused(method, misuse).await.unwrap_err();
@@ -268,7 +268,7 @@ async fn of_an_index_what_is_here_is_pushed_and_that_is_said() {
     assert_eq!((pushed.digest, pushed.instead_of), (Digest::of(&image.manifest), Some(digest)));
     let only = PushOptions { platform: Some("linux/riscv64".parse().unwrap()), ..PushOptions::default() };
     let said = host.images.push(&reference(&name), &only, |_| {}).await.unwrap_err().to_string();
-    assert!(said.contains("linux/riscv64 is not here; pull it first"), "{said}");
+    assert!(said.contains("linux/riscv64 is not on this host; pull it first"), "{said}");
     let said = host.images.push(&reference("none:1"), &PushOptions::default(), |_| {}).await.unwrap_err();
     assert!(said.to_string().starts_with("image none:1 is not on this host"), "{said}");
 }
@@ -287,5 +287,5 @@ async fn a_login_is_tried_and_told() {
     };
     check("right").await.unwrap();
     let said = check("wrong").await.unwrap_err().to_string();
-    assert!(said.contains("does not accept this user") && !said.contains("wrong"), "{said}");
+    assert!(said.contains("rejected the login") && !said.contains("wrong"), "{said}");
 }

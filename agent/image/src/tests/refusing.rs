@@ -80,7 +80,7 @@ async fn content_with_a_wrong_digest_is_refused_with_both_digests() {
     let actual = Digest::of(&damaged);
     assert_eq!(
         fault,
-        format!("layer {layer} has digest {actual} instead: the registry or the network damaged it")
+        format!("layer {layer} has digest {actual} instead: the registry or the network corrupted it")
     );
 }
 
@@ -99,7 +99,7 @@ async fn sizes_are_exact() {
             answer
         })
         .await;
-        assert!(fault.contains("bytes long, its manifest says"), "{fault}");
+        assert!(fault.contains("bytes long, but its manifest says"), "{fault}");
     }
     let (fault, _) = spoiled(image.clone(), move |request, answer| {
         if request.path.contains("/blobs/") { Answer { endless: true, ..answer } } else { answer }
@@ -165,10 +165,10 @@ async fn credentials_do_not_go_to_a_realm_elsewhere_and_redirects_end() {
     assert!(thief.seen().is_empty());
     let (fault, server) =
         refusal(|request| Answer::status(302).header("location", request.path.clone())).await;
-    assert!(fault.contains("redirects too often"), "{fault}");
+    assert!(fault.contains("too many redirects"), "{fault}");
     assert_eq!(server.seen().len(), 6);
     let (fault, _) = refusal(|_| Answer::status(302).header("location", "file:///etc/passwd")).await;
-    assert!(fault.contains("unprotected address"), "{fault}");
+    assert!(fault.contains("insecure (plain HTTP) address"), "{fault}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -184,14 +184,14 @@ async fn images_that_contradict_themselves_are_refused() {
         ),
         (
             Pushed::assemble(std::slice::from_ref(&layer), &[], LAYER),
-            "its manifest has 1 layers, its configuration 0",
+            "its manifest has 1 layers, but its configuration has 0",
         ),
         (
             Pushed::assemble(std::slice::from_ref(&archive), std::slice::from_ref(&right), LAYER),
             "cannot be decompressed",
         ),
         (Pushed::new(&[tar_of(&[("a", b"b")])[..300].to_vec()]), "cannot be unpacked"),
-        (Pushed::new(&[tar_of(&[(".wh.", b"")])]), "whiteout of no file"),
+        (Pushed::new(&[tar_of(&[(".wh.", b"")])]), "whiteout without a valid file name"),
     ];
     for (image, expected) in cases {
         let (fault, _) = spoiled(image, |_, answer| answer).await;

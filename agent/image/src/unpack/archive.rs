@@ -123,7 +123,7 @@ impl<R: BufRead> Archive<R> {
                 return if pending.is_empty() {
                     Ok(None)
                 } else {
-                    Err(self.malformed("it ends after an extension"))
+                    Err(self.malformed("it ends after an extension header"))
                 };
             };
             let header = Header::parse(&block).map_err(|reason| self.malformed(reason))?;
@@ -136,7 +136,7 @@ impl<R: BufRead> Archive<R> {
                 kind => {
                     let holes = pending.pax.as_mut().and_then(|pax| pax.sparse.take());
                     if holes.is_some() && header.is_gnu {
-                        return Err(self.malformed("it is a sparse file of one format in another"));
+                        return Err(self.malformed("it is a PAX sparse file with a GNU header"));
                     }
                     let applied = pending.apply(header, self.is_pax);
                     let mut entry = applied.map_err(|reason| self.malformed(reason))?;
@@ -196,7 +196,7 @@ impl<R: BufRead> Archive<R> {
                 loop {
                     let read = entry.stored >= BLOCK as u64 && self.fill(&mut block)?;
                     if !read {
-                        return Err(self.malformed("the list of its parts does not end"));
+                        return Err(self.malformed("its sparse map is not terminated"));
                     }
                     entry.stored -= BLOCK as u64;
                     if lines.take(&block).map_err(|reason| self.malformed(reason))? {
@@ -215,10 +215,10 @@ impl<R: BufRead> Archive<R> {
                 }
                 (old.size, old.finish())
             }
-            _ => return Err(self.malformed("it is a sparse file in two ways")),
+            _ => return Err(self.malformed("it is marked as sparse in two formats")),
         };
         if entry.kind != Kind::File || size > i64::MAX as u64 {
-            return Err(self.malformed("it has holes and is no file, or is too large for one"));
+            return Err(self.malformed("it is sparse but not a regular file, or is too large"));
         }
         let parts = sparse::parts(&places, size, entry.stored).map_err(|reason| self.malformed(reason))?;
         self.announce(entry.stored);
@@ -245,7 +245,7 @@ impl<R: BufRead> Archive<R> {
             return Ok(Some(block));
         }
         if self.fill(&mut block)? && block.iter().any(|byte| *byte != 0) {
-            return Err(self.malformed("a zero block is followed by more"));
+            return Err(self.malformed("a zero block is followed by more data"));
         }
         Ok(None)
     }
@@ -302,7 +302,7 @@ impl Pending {
                 false
             }
         };
-        if twice { Err("an extension header stands twice".into()) } else { Ok(()) }
+        if twice { Err("an extension header appears twice".into()) } else { Ok(()) }
     }
 
     fn apply(self, header: Header, is_pax: bool) -> Result<Entry, String> {
@@ -324,18 +324,18 @@ impl Pending {
         };
         let device = (header.major, header.minor);
         if header.kind == 0 && path.ends_with(b"/") != is_called_directory {
-            return Err("one of its names is a directory's and the other is not".into());
+            return Err("only one of its names ends with a slash".into());
         }
         let kind = kind(header.kind, &path, device)?;
         if path.is_empty() {
             return Err("it has no name".into());
         }
         match (matches!(kind, Kind::Hardlink | Kind::Symlink), link.is_empty()) {
-            (true, true) => return Err("it is a link to nothing".into()),
+            (true, true) => return Err("it is a link without a target".into()),
             // busybox makes a hard link of an empty file that has a target. In a whiteout that is harmless, and usual: the
             // writers of dockerd and buildah leave the name there that the first one has, since overlayfs links them.
             (false, false) if !(kind == Kind::File && size == 0 && is_whiteout(&path)) => {
-                return Err("it has a target and is no link".into());
+                return Err("it has a link target but is not a link".into());
             }
             _ => {}
         }
@@ -345,7 +345,7 @@ impl Pending {
             Kind::File => size,
             Kind::Hardlink if size != 0 && is_pax => return Err("it is a hard link with data".into()),
             _ if size != 0 && (header.kind == 0 || pax.size.is_some()) => {
-                return Err("an entry that is no file has data".into());
+                return Err("an entry that is not a regular file has data".into());
             }
             _ => 0,
         };
@@ -355,7 +355,7 @@ impl Pending {
         }
         let mtime = pax.mtime.unwrap_or((header.mtime, 0));
         if !YEARS.contains(&mtime.0) {
-            return Err("the time is in no year from 1 to 9999".into());
+            return Err("the timestamp is outside the years 1 to 9999".into());
         }
         let uid = id(pax.uid.unwrap_or(header.uid), "user")?;
         let gid = id(pax.gid.unwrap_or(header.gid), "group")?;
@@ -378,7 +378,9 @@ fn is_short_form(short: &[u8], pax: Option<&[u8]>, gnu: bool) -> bool {
 /// PAX and GNU may both state a long name; they have to state the same one.
 fn agree(pax: Option<Vec<u8>>, gnu: Option<Vec<u8>>, what: &str) -> Result<Option<Vec<u8>>, String> {
     match (pax, gnu) {
-        (Some(pax), Some(gnu)) if pax != gnu => Err(format!("its {what} is stated twice and differently")),
+        (Some(pax), Some(gnu)) if pax != gnu => {
+            Err(format!("its {what} is given twice with different values"))
+        }
         (pax, gnu) => Ok(pax.or(gnu)),
     }
 }
@@ -396,7 +398,7 @@ fn kind(flag: u8, path: &[u8], (major, minor): (u32, u32)) -> Result<Kind, Strin
         // Before ustar a directory was a file whose name ends in a slash.
         0 if path.ends_with(b"/") => Ok(Kind::Directory),
         0 | b'0'..=b'4' | b'6' | b'7' | b'S' if slash => {
-            Err("it is no directory, and its name ends as one's".into())
+            Err("its name ends with a slash, but it is not a directory".into())
         }
         0 | b'0' | b'7' | b'S' => Ok(Kind::File),
         b'1' => Ok(Kind::Hardlink),
@@ -411,7 +413,7 @@ fn kind(flag: u8, path: &[u8], (major, minor): (u32, u32)) -> Result<Kind, Strin
 
 /// A name of GNU's. Where its end is not marked, some programs read on in what fills the block.
 fn until_nul(mut data: Vec<u8>) -> Result<Vec<u8>, String> {
-    let end = data.iter().position(|byte| *byte == 0).ok_or("a long name has no end")?;
+    let end = data.iter().position(|byte| *byte == 0).ok_or("a long name is not terminated")?;
     data.truncate(end);
     Ok(data)
 }

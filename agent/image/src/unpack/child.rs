@@ -121,8 +121,9 @@ pub fn main() -> ExitCode {
 }
 
 fn locked_up() -> Result<(Job, OwnedFd, OwnedFd), String> {
-    let told = std::env::args().nth(2).ok_or("it was told nothing")?;
-    let job: Job = serde_json::from_str(&told).map_err(|fault| format!("it was told nonsense: {fault}"))?;
+    let told = std::env::args().nth(2).ok_or("the job argument is missing")?;
+    let job: Job =
+        serde_json::from_str(&told).map_err(|fault| format!("the job argument is invalid: {fault}"))?;
     let input = std::io::stdin().as_fd().try_clone_to_owned().map_err(|fault| fault.to_string())?;
     let calls = calls().map_err(|fault| fault.to_string())?;
     let sandbox = Sandbox {
@@ -168,7 +169,7 @@ pub(super) fn work(job: &Job, input: File, root: BorrowedFd<'_>) -> Answer {
     let algorithm =
         [Algorithm::Sha256, Algorithm::Sha512].into_iter().find(|one| one.name() == job.algorithm);
     let Some(algorithm) = algorithm else {
-        return Answer::Helper(format!("{:?} is no algorithm of digests", job.algorithm));
+        return Answer::Helper(format!("{:?} is not a supported digest algorithm", job.algorithm));
     };
     let (plain, pieces) = sync_channel::<Vec<u8>>(WAITING);
     let (used, used_pieces) = sync_channel::<Vec<u8>>(WAITING + 2);
@@ -194,7 +195,9 @@ fn judge(inflated: Result<(), Stop>, written: Result<(Written, Digest), UnpackEr
     match (inflated, written) {
         (Err(Stop::Data(reason)), _) => Answer::Inflate(reason),
         (_, Err(fault)) => Answer::Unpack(fault.to_string()),
-        (Err(Stop::Receiver), Ok(_)) => Answer::Helper("the two threads disagree".to_owned()),
+        (Err(Stop::Receiver), Ok(_)) => {
+            Answer::Helper("the extractor stopped before the decompressor finished".to_owned())
+        }
         (Ok(()), Ok((Written { unpacked, marks }, diff_id))) => Answer::Done { diff_id, unpacked, marks },
     }
 }

@@ -151,7 +151,7 @@ impl<'a> Extractor<'a> {
                         .and_then(|()| mkdirat(parent, name.last(), Mode::from_raw_mode(0o700)))
                         .map_err(|fault| UnpackError::write("create", &entry.path, fault))?;
                 }
-                Err(fault) => return Err(UnpackError::write("look at", &entry.path, fault)),
+                Err(fault) => return Err(UnpackError::write("stat", &entry.path, fault)),
             },
             Err(fault) => return Err(UnpackError::write("create", &entry.path, fault)),
         }
@@ -169,7 +169,7 @@ impl<'a> Extractor<'a> {
         if entry.link.is_empty() || entry.link.contains(&0) || entry.link.len() >= self.limits.path_bytes {
             return Err(UnpackError::refused(
                 &entry.path,
-                "its link target is empty, too long or holds a NUL",
+                "its link target is empty, too long or contains a NUL",
             ));
         }
         // Any target will do: nothing here follows it, and the container follows it within its own root.
@@ -200,7 +200,7 @@ impl<'a> Extractor<'a> {
             Kind::Character { major: 0, minor: 0 } => {
                 return Err(UnpackError::refused(
                     &entry.path,
-                    "device 0:0 is how overlayfs spells a whiteout",
+                    "device 0:0 is reserved for overlayfs whiteouts",
                 ));
             }
             Kind::Character { major, minor } => (FileType::CharacterDevice, makedev(major, minor)),
@@ -434,7 +434,7 @@ pub(super) fn mark(root: BorrowedFd<'_>, marks: &Marks) -> Result<(), UnpackErro
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(()),
             Err(fault) => Err(fault),
         };
-        marked.map_err(|fault| UnpackError::write("mark for overlayfs", path, fault))?;
+        marked.map_err(|fault| UnpackError::write("set the overlayfs marker on", path, fault))?;
     }
     Ok(())
 }

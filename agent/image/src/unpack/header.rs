@@ -42,28 +42,28 @@ impl Header {
         let magic = field(257, 6);
         let is_gnu = field(257, 8) == b"ustar  \0";
         if magic != b"ustar\0" && !is_gnu && field(257, 8) != [0; 8] {
-            return Err("its format is none that is known".into());
+            return Err("its tar format is unknown".into());
         }
         let mut name = text(field(0, 100)).to_vec();
         let prefix = text(field(345, 155));
         let kind = block.get(156).copied().unwrap_or_default();
         let is_sparse = kind == b'S';
         if is_sparse && !is_gnu {
-            return Err("it is a sparse file of one format in another".into());
+            return Err("it is a PAX sparse file with a GNU header".into());
         }
         if magic != b"ustar\0" && !is_sparse && field(345, BLOCK - 345).iter().any(|byte| *byte != 0) {
             // Times of incremental backups and sizes of sparse files; Python's tarfile takes it for a part of the name.
-            return Err("it has a prefix in a format that knows none".into());
+            return Err("it has a path prefix, which its tar format does not support".into());
         }
         if !prefix.is_empty() {
             name = [prefix, b"/", &name].concat();
         }
         if kind == 0 && magic != [0; 6] && name.ends_with(b"/") {
-            return Err("it is a directory of one format in another".into());
+            return Err("it is an old-style (V7) directory entry in a newer tar format".into());
         }
         let device = matches!(kind, b'3' | b'4');
         if device && magic == [0; 6] {
-            return Err("it is a device in a format that knows none".into());
+            return Err("it is a device, which its tar format does not support".into());
         }
         // Read whatever the entry is: some programs do, and stop at what is no number. Blanks are none, and harmless there.
         let is_blank = |field: &[u8]| !device && field.iter().all(|byte| *byte == b' ');

@@ -22,16 +22,16 @@ impl Name {
             ));
         }
         if path.contains(&0) {
-            return Err(UnpackError::refused(path, "its path holds a NUL"));
+            return Err(UnpackError::refused(path, "its path contains a NUL"));
         }
         let mut bytes = Vec::with_capacity(path.len());
         let mut depth = 0;
         for component in path.split(|byte| *byte == b'/').filter(|part| !matches!(*part, b"" | b".")) {
             if component == b".." {
-                return Err(UnpackError::refused(path, "its path holds .."));
+                return Err(UnpackError::refused(path, "its path contains .."));
             }
             if component.len() > MAX_COMPONENT {
-                return Err(UnpackError::refused(path, "a part of its path is longer than 255 bytes"));
+                return Err(UnpackError::refused(path, "a component of its path is longer than 255 bytes"));
             }
             depth += 1;
             if depth > limits.depth {

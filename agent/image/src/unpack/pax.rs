@@ -65,17 +65,17 @@ impl Extensions {
                 b"mtime" => found.mtime = Some(time(value)?),
                 // Sizes of what is in the file rather than in the archive: libarchive goes by them, others do not.
                 b"SCHILY.realsize" | b"SUN.holesdata" => {
-                    return Err("it is a sparse file of a kind that few programs read".into());
+                    return Err("it is a sparse file in an unsupported format".into());
                 }
                 b"hdrcharset" if !CHARSETS.contains(&value) => {
-                    return Err("its names are in a character set that is not known".into());
+                    return Err("its names are in an unknown character set".into());
                 }
                 b"SCHILY.devmajor" | b"SCHILY.devminor" => {
-                    return Err("a PAX record sets numbers of a device, which few programs read".into());
+                    return Err("a PAX record sets device numbers, which is not supported".into());
                 }
                 _ if key.starts_with(GNU) => match key.strip_prefix(SPARSE) {
                     Some(key) => holes.take(key, value)?,
-                    None => return Err("it is an entry that only GNU tar knows".into()),
+                    None => return Err("it is an unsupported GNU tar extension".into()),
                 },
                 _ => {
                     if let Some(attribute) = key.strip_prefix(XATTR) {
@@ -122,12 +122,12 @@ fn records(mut data: &[u8]) -> Result<Vec<Record<'_>>, String> {
         let (key, value) = body.split_at(equals);
         // GNU tar passes over blanks before a key, so that another key follows.
         if key.is_empty() || key.starts_with(b" ") || key.starts_with(b"\t") {
-            return Err("a PAX record has an empty key, or one that begins with a blank".into());
+            return Err("a PAX record has an empty key, or one that begins with a space".into());
         }
         found.push((key, value.get(1..).unwrap_or_default()));
         if !keys.insert(key) && !REPEATED.contains(&key) {
             return Err(format!(
-                "the PAX record {} stands twice",
+                "the PAX record {} appears twice",
                 String::from_utf8_lossy(key).escape_debug()
             ));
         }
@@ -137,7 +137,7 @@ fn records(mut data: &[u8]) -> Result<Vec<Record<'_>>, String> {
 }
 
 fn name(value: &[u8], what: &str) -> Result<Vec<u8>, String> {
-    if value.contains(&0) { Err(format!("the PAX {what} holds a NUL")) } else { not_empty(value, what) }
+    if value.contains(&0) { Err(format!("the PAX {what} contains a NUL")) } else { not_empty(value, what) }
 }
 
 fn not_empty(value: &[u8], what: &str) -> Result<Vec<u8>, String> {

@@ -61,7 +61,7 @@ impl Records {
             }
             _ => true,
         };
-        if known { Err("what it says of its holes makes no sense".into()) } else { Ok(()) }
+        if known { Err("its sparse map is invalid".into()) } else { Ok(()) }
     }
 
     /// What they say together, if they say anything.
@@ -78,7 +78,7 @@ impl Records {
             _ => return Err("it is a sparse file of an unknown kind".into()),
         };
         if places.as_ref().is_some_and(|places| blocks != Some(places.len() as u64 / 2)) {
-            return Err("it has another number of parts than it says".into());
+            return Err("its sparse map has a different number of segments than declared".into());
         }
         Ok(Some(Sparse { size, places }))
     }
@@ -106,14 +106,18 @@ impl Lines {
                         self.numbers.push(number);
                     } else {
                         let parts = usize::try_from(number).ok().filter(|parts| *parts <= MAX_PARTS);
-                        self.expected = Some(2 * parts.ok_or("its file has too many parts")?);
+                        self.expected = Some(2 * parts.ok_or("its sparse map has too many segments")?);
                     }
                 }
                 Some(byte) if self.line.len() < 20 => self.line.push(*byte),
-                Some(_) => return Err("the list of its parts is no list of numbers".into()),
+                Some(_) => return Err("its sparse map is not a list of numbers".into()),
             }
         }
-        if rest.all(|byte| *byte == 0) { Ok(true) } else { Err("more than its parts is listed".into()) }
+        if rest.all(|byte| *byte == 0) {
+            Ok(true)
+        } else {
+            Err("its sparse map is followed by extra data".into())
+        }
     }
 
     pub(super) fn finish(self) -> Vec<u64> {
@@ -137,7 +141,7 @@ impl Old {
         // What is before and behind is of incremental backups.
         if [(345, 41), (495, 17)].iter().any(|(at, length)| field(*at, *length).iter().any(|byte| *byte != 0))
         {
-            return Err("it is of an incremental backup".into());
+            return Err("it is part of an incremental backup".into());
         }
         let size = super::header::number(field(483, 12), "size")?;
         let mut old = Self { size, places: Vec::new(), is_over: false };
@@ -150,7 +154,7 @@ impl Old {
         let (places, rest) = block.split_at(21 * PLACE);
         let (more, padding) = rest.split_at(1);
         if padding.iter().any(|byte| *byte != 0) {
-            return Err("there is more behind the list of its parts".into());
+            return Err("there is extra data after its sparse map".into());
         }
         self.add(places, more)
     }
@@ -162,16 +166,16 @@ impl Old {
                 continue;
             }
             if self.is_over || self.places.len() >= 2 * MAX_PARTS {
-                return Err("the list of its parts has gaps, or too many of them".into());
+                return Err("its sparse map has gaps or too many segments".into());
             }
             let (offset, length) = place.split_at(PLACE / 2);
-            self.places.push(super::header::number(offset, "place of a part")?);
-            self.places.push(super::header::number(length, "length of a part")?);
+            self.places.push(super::header::number(offset, "offset of a sparse segment")?);
+            self.places.push(super::header::number(length, "length of a sparse segment")?);
         }
         match more {
             [0] => Ok(false),
             [1] if !self.is_over => Ok(true),
-            _ => Err("the list of its parts has no clear end".into()),
+            _ => Err("its sparse map has no clear end".into()),
         }
     }
 
@@ -185,25 +189,29 @@ pub(super) fn parts(numbers: &[u64], size: u64, stored: u64) -> Result<Vec<Part>
     let mut parts: Vec<Part> = Vec::new();
     let (mut end, mut sum, mut is_whole) = (0_u64, 0_u64, true);
     for pair in numbers.chunks(2) {
-        let [offset, length] = *pair else { return Err("one of its parts has no length".into()) };
+        let [offset, length] = *pair else { return Err("one of its sparse segments has no length".into()) };
         let next = offset.checked_add(length).filter(|next| *next <= size && offset >= end);
-        end = next.ok_or("its parts overlap, or lie outside of it")?;
+        end = next.ok_or("its sparse segments overlap, or lie outside the file")?;
         if length > 0 {
             if !is_whole {
-                return Err("one of its parts ends within a block".into());
+                return Err("one of its sparse segments ends within a block".into());
             }
             is_whole = length.is_multiple_of(BLOCK as u64);
             sum += length;
             parts.push(Part { offset, length });
         }
     }
-    if sum == stored { Ok(parts) } else { Err(format!("its parts have {sum} bytes, the archive {stored}")) }
+    if sum == stored {
+        Ok(parts)
+    } else {
+        Err(format!("its sparse segments have {sum} bytes, but the archive stores {stored}"))
+    }
 }
 
 fn decimal(value: &[u8]) -> Result<u64, String> {
     let digits = (1..=20).contains(&value.len()) && value.iter().all(u8::is_ascii_digit);
     let text = std::str::from_utf8(value).ok().filter(|_| digits);
-    text.and_then(|text| text.parse().ok()).ok_or_else(|| "what it says of its holes is no number".into())
+    text.and_then(|text| text.parse().ok()).ok_or_else(|| "a value in its sparse map is not a number".into())
 }
 
 #[cfg(test)]

@@ -51,7 +51,7 @@ pub(super) fn meaning<'a>(parent: &[u8], last: &'a [u8]) -> Result<Meaning<'a>, 
     }
     match last.strip_prefix(PREFIX) {
         // `.wh...` would otherwise address the parent directory.
-        Some(b"" | b"." | b"..") => Err("it is a whiteout of no file"),
+        Some(b"" | b"." | b"..") => Err("it is a whiteout without a valid file name"),
         Some(name) => Ok(Meaning::Hide(name)),
         None => Ok(Meaning::Plain),
     }

@@ -116,11 +116,11 @@ impl Worker {
     fn end(&mut self) -> String {
         match &mut self.work {
             Work::Process(child) => match child.wait() {
-                Ok(status) => format!("it ended without a word: {status}"),
+                Ok(status) => format!("it exited without a result: {status}"),
                 Err(fault) => fault.to_string(),
             },
             #[cfg(test)]
-            Work::Thread(_) => "the thread ended without a word".to_owned(),
+            Work::Thread(_) => "the thread ended without a result".to_owned(),
         }
     }
 }

@@ -42,7 +42,7 @@ impl Custody {
             // Nobody has started one yet.
             Ok(Err(ClientError::Connect(_))) | Err(_) => BTreeMap::new(),
             Ok(Err(error)) => {
-                tracing::info!(%error, "the keeper has no DNS sockets for us");
+                tracing::info!(%error, "cannot get the DNS sockets from the keeper");
                 BTreeMap::new()
             }
         };
@@ -85,7 +85,7 @@ async fn carry_out(keeper: PathBuf, mut waiting: mpsc::UnboundedReceiver<Order>)
         let socket = keeper.clone();
         let told = tokio::task::spawn_blocking(move || tell(&socket, &order)).await;
         if let Ok(Err(error)) = told {
-            tracing::info!(%error, "questions may be refused while this agent is restarted");
+            tracing::info!(%error, "cannot hand a DNS socket to the keeper; queries may be refused while the agent restarts");
         }
     }
 }

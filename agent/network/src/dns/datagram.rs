@@ -22,7 +22,7 @@ pub(super) async fn serve(socket: &Arc<UdpSocket>, directory: &Directory, forwar
         let (length, client) = match socket.recv_from(&mut buffer).await {
             Ok(received) => received,
             Err(error) => {
-                tracing::debug!(%error, "cannot receive a DNS question");
+                tracing::debug!(%error, "cannot receive a DNS query");
                 tokio::task::yield_now().await;
                 continue;
             }

@@ -162,8 +162,7 @@ async fn first_answer(order: &[SocketAddr], packet: &[u8], asked: &Forwarded) ->
 }
 
 fn judge(order: &[SocketAddr], (place, answer): (usize, io::Result<Answer>)) -> Option<(usize, Answer)> {
-    let note =
-        |error: &io::Error| tracing::debug!(server = %order[place], %error, "a resolver does not answer");
+    let note = |error: &io::Error| tracing::debug!(server = %order[place], %error, "an upstream DNS server does not answer");
     answer.inspect_err(note).ok().map(|answer| (place, answer))
 }
 

@@ -72,7 +72,7 @@ async fn serve_udp(address: IpAddr, directory: Directory, forwarder: Arc<Forward
         // Whatever packet made it panic, the others are to be answered.
         let served = datagram::serve(&socket, &directory, &forwarder);
         if AssertUnwindSafe(served).catch_unwind().await.is_err() {
-            tracing::error!(%address, "answering DNS begins anew");
+            tracing::error!(%address, "the DNS server panicked; restarting it");
         }
     }
 }
@@ -96,7 +96,7 @@ fn name(protocol: &str, address: IpAddr) -> String {
 
 /// The runtime takes every socket, unless the host has nothing left.
 fn registered<T>(address: IpAddr, socket: io::Result<T>) -> Option<T> {
-    socket.inspect_err(|error| tracing::error!(%address, %error, "cannot answer DNS")).ok()
+    socket.inspect_err(|error| tracing::error!(%address, %error, "cannot serve DNS")).ok()
 }
 
 fn family(address: IpAddr) -> rustix::net::AddressFamily {
@@ -124,9 +124,9 @@ async fn bound(
                 custody.keep(name, &socket);
                 return socket;
             }
-            Err(error) if is_told => tracing::debug!(%address, protocol, %error, "still cannot answer DNS"),
+            Err(error) if is_told => tracing::debug!(%address, protocol, %error, "still cannot serve DNS"),
             Err(error) => {
-                tracing::warn!(%address, protocol, %error, "cannot answer DNS; containers there find no names");
+                tracing::warn!(%address, protocol, %error, "cannot serve DNS; containers on this network cannot resolve names");
                 is_told = true;
             }
         }

@@ -255,7 +255,7 @@ fn settle(
     }
     tracing::debug!(
         table = name,
-        "the host's own firewall lets containers pass where it would refuse everything"
+        "allowed container traffic through the host's firewall, which rejects by default"
     );
     socket.commit(batch)
 }

@@ -170,7 +170,7 @@ impl Filter {
     pub(crate) fn set_control_ports(&mut self, ports: &[u16]) -> Result<(), NetworkError> {
         let wanted = state(ports.iter().map(|port| Key::new(Set::Control, port.to_be_bytes().to_vec())));
         let replaced = self.replace(self.state.keys(&[Set::Control]), wanted);
-        replaced.map_err(|error| self.failed("close ports to containers", error))
+        replaced.map_err(|error| self.failed("block containers from the control ports", error))
     }
 }
 

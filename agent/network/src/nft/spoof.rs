@@ -109,6 +109,6 @@ impl Filter {
         let keys = senders.iter().flat_map(|(name, sender)| sender.keys(name));
         let wanted = State { entries: keys.map(|key| (key, Value::Nothing)).collect(), ..State::default() };
         let replaced = self.replace(self.state.keys(&SETS), wanted);
-        replaced.map_err(|error| self.failed("change who is watched", error))
+        replaced.map_err(|error| self.failed("update the anti-spoofing rules", error))
     }
 }

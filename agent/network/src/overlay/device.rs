@@ -48,7 +48,7 @@ pub(super) async fn ensure_gateways(connection: &Connection) -> Result<u32, Netw
     }
     let message = LinkMessageBuilder::<LinkBridge>::new(GATEWAYS).up().build();
     let add = connection.handle.link().add(message).execute();
-    request(|| format!("make interface '{GATEWAYS}'"), add).await?;
+    request(|| format!("create interface '{GATEWAYS}'"), add).await?;
     connection.index(GATEWAYS).await
 }
 
@@ -63,7 +63,7 @@ pub(super) async fn ensure_tunnel(
         found.take_if(|link| !leads_from(link, local.then_some(wanted.data_address), wanted.port))
     {
         let delete = connection.handle.link().del(link.header.index).execute();
-        request(|| format!("remove interface '{TUNNEL}' to make it anew"), delete).await?;
+        request(|| format!("remove interface '{TUNNEL}' to recreate it"), delete).await?;
     }
     let mac = LinkAttribute::Address(node_mac(wanted.own).to_vec());
     let has_mac = found.as_ref().is_some_and(|link| link.attributes.contains(&mac));
@@ -78,7 +78,7 @@ pub(super) async fn ensure_tunnel(
             };
             let add = connection.handle.link().add(message.build()).execute();
             let made =
-                request(|| format!("make interface '{TUNNEL}' for UDP port {}", wanted.port), add).await;
+                request(|| format!("create interface '{TUNNEL}' for UDP port {}", wanted.port), add).await;
             if let Err(error) = made {
                 return Err(explained(connection, wanted.port, error).await);
             }
@@ -115,8 +115,8 @@ async fn explained(connection: &Connection, port: u16, error: NetworkError) -> N
         })
     });
     let action = format!(
-        "make interface '{TUNNEL}': interface '{}' has VXLAN identifier {VNI} on UDP port {port}; start the agents of all \
-         nodes with another --data-port",
+        "create interface '{TUNNEL}': interface '{}' has VXLAN identifier {VNI} on UDP port {port}; start \
+         the agents of all nodes with another --data-port",
         rival.as_deref().unwrap_or("of another program")
     );
     NetworkError::Link { action, source: ErrorKind::AlreadyExists.into() }

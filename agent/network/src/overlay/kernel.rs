@@ -62,7 +62,8 @@ impl Kernel {
             let (Some(_), Key::Route(..) | Key::Forward(_) | Key::Encrypted(_)) = (value, key) else {
                 return Ok(());
             };
-            let source = io::Error::new(io::ErrorKind::NotFound, "there is no interface to other nodes");
+            let source =
+                io::Error::new(io::ErrorKind::NotFound, "the tunnel interface to other nodes is missing");
             return Err(NetworkError::Link { action: action(), source });
         };
         match request(action, send(&self.connection.handle, message)).await {

@@ -357,11 +357,11 @@ fn read_route(message: &RouteMessage, interfaces: Interfaces) -> Option<(Key, Va
 pub(super) fn describe(key: Key) -> String {
     match key {
         Key::Address(_, address) => format!("address {address} of this host on overlay networks"),
-        Key::Forward(node) | Key::Neighbour(node, _) => format!("the way to node {node}"),
-        Key::Rule(_, Rule::Node(node)) => format!("the rule for answers by node {node}"),
-        Key::Rule(..) => "the rules for answers by other nodes".to_owned(),
-        Key::Encrypted(network) => format!("the encrypted way to {network}"),
+        Key::Forward(node) | Key::Neighbour(node, _) => format!("the forwarding entry for node {node}"),
+        Key::Rule(_, Rule::Node(node)) => format!("the routing rule for replies via node {node}"),
+        Key::Rule(..) => "the routing rules for replies via other nodes".to_owned(),
+        Key::Encrypted(network) => format!("the encrypted route to {network}"),
         Key::Route(MAIN, destination) => format!("the route to {destination}"),
-        Key::Route(_, _) => "a route for answers by another node".to_owned(),
+        Key::Route(_, _) => "a route for replies via another node".to_owned(),
     }
 }

@@ -138,7 +138,7 @@ async fn create(
         .up()
         .set_info_data(InfoData::Veth(InfoVeth::Peer(peer)))
         .build();
-    request(|| format!("make interface '{name}'"), host.handle.link().add(pair).execute()).await
+    request(|| format!("create interface '{name}'"), host.handle.link().add(pair).execute()).await
 }
 
 /// One after the other: routes need the addresses before them.

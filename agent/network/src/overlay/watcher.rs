@@ -40,7 +40,7 @@ impl Watcher {
     pub(super) fn start(state: &Arc<Mutex<Option<State>>>) -> Result<Self, NetworkError> {
         let groups = [Link, Neigh, Ipv4Route, Ipv6Route, Ipv4Rule, Ipv6Rule];
         let (connection, _, mut told) = new_multicast_connection(&groups)
-            .map_err(|source| NetworkError::Link { action: "listen to changes of routes".into(), source })?;
+            .map_err(|source| NetworkError::Link { action: "watch for route changes".into(), source })?;
         let state = Arc::downgrade(state);
         let task = async move {
             while let Some((message, _)) = told.next().await {
@@ -88,6 +88,5 @@ async fn repair(state: &Weak<Mutex<Option<State>>>) {
         Err(error) => {
             tracing::error!(error = describe(&error), "cannot restore routes that another program removed");
         }
-        Err(error) => tracing::error!(error = describe(&error), "routes that somebody removed are not back"),
     }
 }

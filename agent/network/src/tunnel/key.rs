@@ -36,7 +36,7 @@ impl PrivateKey {
                 let mut bytes = [0; 32];
                 File::open("/dev/urandom")
                     .and_then(|mut file| file.read_exact(&mut bytes))
-                    .map_err(failed("make a key for"))?;
+                    .map_err(failed("generate a key for"))?;
                 let key = Self(bytes.into());
                 key.write(path).map_err(failed("write"))?;
                 Ok(key)

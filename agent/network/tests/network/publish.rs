@@ -137,7 +137,7 @@ fn loopback6(bridge_netfilter: &'static str) {
         let elsewhere = HostPorts { address: Some("fd00:77::1".parse().unwrap()), ..held };
         let without = network.check_way(elsewhere, &[one.address.into()]).unwrap_err().to_string();
         assert!(
-            without.contains("[fd00:77::1]:8081/tcp") && without.contains("no address of IPv6"),
+            without.contains("[fd00:77::1]:8081/tcp") && without.contains("no IPv6 address"),
             "{without}"
         );
         network.remove_all().await.unwrap();

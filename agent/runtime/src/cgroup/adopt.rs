@@ -12,7 +12,8 @@ impl Cgroup {
         let mut made = false;
         super::readable(|| {
             for hierarchy in self.layout.hierarchies() {
-                made |= self.adopt_in(hierarchy).map_err(|source| self.failed("make", hierarchy, source))?;
+                made |=
+                    self.adopt_in(hierarchy).map_err(|source| self.failed("create", hierarchy, source))?;
             }
             Ok(made)
         })

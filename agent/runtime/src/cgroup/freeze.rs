@@ -60,7 +60,7 @@ impl Cgroup {
                 return Ok(());
             }
             if Instant::now() > until {
-                return Err(io::Error::new(io::ErrorKind::TimedOut, "a process of it does not stop"));
+                return Err(io::Error::new(io::ErrorKind::TimedOut, "one of its processes does not freeze"));
             }
             std::thread::sleep(PAUSE);
         }

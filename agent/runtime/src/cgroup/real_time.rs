@@ -28,7 +28,7 @@ impl Cgroup {
     /// When the host has less than that left, or shares none out.
     pub fn make_room_for_real_time(&self, runtime: u64, period: u64) -> Result<(), CgroupError> {
         let hierarchy = self.layout.of_v1("cpu").ok_or(CgroupError::None)?;
-        let failed = |source| self.failed("make room above", hierarchy, source);
+        let failed = |source| self.failed("reserve real-time runtime in the parents of", hierarchy, source);
         files::make_parents(hierarchy, &self.path).map_err(failed)?;
         let mut raised = Vec::new();
         let (mut below, mut needed) = (self.path.as_str(), part(runtime, period));
@@ -47,8 +47,10 @@ impl Cgroup {
             let value = runtime.to_string();
             files::write(hierarchy, &format!("{path}/{RUNTIME}"), &value).map_err(|error| {
                 let all = files::read(hierarchy, RUNTIME).unwrap_or_default();
-                let said =
-                    format!("{error}; all of the host share {} microseconds of each second", all.trim());
+                let said = format!(
+                    "{error}; all cgroups of the host share {} microseconds of each second",
+                    all.trim()
+                );
                 CgroupError::Limit { file: RUNTIME, value, source: io::Error::other(said) }
             })?;
         }

@@ -73,7 +73,7 @@ pub(super) fn make_in_place(root: &RootFd, at: &Path, node: &Special) -> io::Res
         Err(Errno::EXIST) => {
             let there = rustix::fs::statat(&parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
             if FileType::from_raw_mode(there.st_mode) != kind || there.st_rdev != number {
-                let text = "a file that is not this device is there already";
+                let text = "a file that is not this device already exists";
                 return Err(io::Error::new(io::ErrorKind::AlreadyExists, text));
             }
         }

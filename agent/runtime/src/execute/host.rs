@@ -172,7 +172,10 @@ impl<'a> Host<'a> {
                 done => return done,
             }
         }
-        Err(io::Error::new(io::ErrorKind::Unsupported, "this kernel's disk scheduler has no weights"))
+        Err(io::Error::new(
+            io::ErrorKind::Unsupported,
+            "this kernel's I/O scheduler does not support weights",
+        ))
     }
 
     fn fill(&mut self, slot: Slot, descriptor: OwnedFd) -> io::Result<()> {

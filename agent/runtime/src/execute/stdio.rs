@@ -121,7 +121,7 @@ fn attach_console(root: &RootFd, master: &OwnedFd, slave: &OwnedFd) -> io::Resul
     if (there.st_dev, there.st_ino) != (ours.st_dev, ours.st_ino) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,
-            format!("{name} is not the terminal just made"),
+            format!("{name} is not the terminal that was just created"),
         ));
     }
     let console = root.target(Path::new("/dev/console"), Target::File, Links::Refused)?;

@@ -71,13 +71,13 @@ pub enum Event {
 #[derive(Debug, thiserror::Error)]
 pub enum ClientError {
     /// Nobody listens there.
-    #[error("connect to the keeper: {0}")]
+    #[error("cannot connect to the keeper: {0}")]
     Connect(#[source] io::Error),
     /// The connection broke or the keeper did not answer in time.
-    #[error("the connection to the keeper: {0}")]
+    #[error("the connection to the keeper failed: {0}")]
     Io(#[from] io::Error),
     /// It speaks another version of the protocol.
-    #[error("the keeper (process {pid}) speaks protocol {theirs}, this program {VERSION}")]
+    #[error("the keeper (process {pid}) uses protocol version {theirs}, but this program uses {VERSION}")]
     Version {
         /// The keeper's process.
         pid: i32,
@@ -93,7 +93,7 @@ pub enum ClientError {
         message: String,
     },
     /// What it said is no answer.
-    #[error("the keeper answered out of turn or in a way not understood: {0}")]
+    #[error("unexpected response from the keeper: {0}")]
     Answer(String),
 }
 

@@ -252,10 +252,10 @@ pub enum ContainerState {
 #[derive(Debug, thiserror::Error)]
 pub enum CodecError {
     /// The length is beyond [`MAX_MESSAGE`], or zero.
-    #[error("a message of {0} bytes; at most {MAX_MESSAGE} are allowed")]
+    #[error("a message of {0} bytes is too large; at most {MAX_MESSAGE} are allowed")]
     Length(usize),
     /// The bytes are not the JSON of a message.
-    #[error("not a message: {0}")]
+    #[error("invalid message: {0}")]
     Json(#[from] serde_json::Error),
 }
 

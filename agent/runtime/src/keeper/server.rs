@@ -149,7 +149,7 @@ impl Server {
             self.waiting_logs.add(id.into());
         }
         if let Some(error) = streams.take_log_error() {
-            self.journal.line(&format!("log of {id}: {error}; it is tried again"), None);
+            self.journal.line(&format!("log of {id}: {error}; retrying"), None);
         }
     }
 
@@ -157,7 +157,7 @@ impl Server {
         let socket = match accept_with(&self.listener.fd, SocketFlags::CLOEXEC) {
             Ok(socket) => socket,
             Err(Errno::MFILE | Errno::NFILE | Errno::NOMEM | Errno::NOBUFS) => {
-                self.journal.line("out of descriptors or memory; new clients wait", None);
+                self.journal.line("out of file descriptors or memory; new clients wait", None);
                 self.accept_paused = self.listener.want(&self.poller, None).is_ok();
                 return;
             }
@@ -203,7 +203,7 @@ impl Server {
     }
 
     fn refuse_garbage(&mut self, token: u64, error: &CodecError) {
-        self.journal.line(&format!("a client sent garbage: {error}"), None);
+        self.journal.line(&format!("a client sent an invalid message: {error}"), None);
         self.reply(token, &Reply::Error { kind: ErrorKind::Protocol, message: error.to_string() });
         if let Some(client) = self.clients.get_mut(&token) {
             client.closing = true;

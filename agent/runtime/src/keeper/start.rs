@@ -24,7 +24,7 @@ use crate::process::{CreateError, Staging};
 pub(crate) enum KeeperError {
     #[error(transparent)]
     Options(#[from] OptionsError),
-    #[error("another keeper holds {0}; it must end before a new one can start")]
+    #[error("another keeper holds {0}; it must exit before a new one can start")]
     Locked(String),
     #[error(transparent)]
     Staging(#[from] CreateError),
@@ -54,13 +54,13 @@ pub(crate) fn run(options: &Options) -> Result<(), KeeperError> {
     let _lock = lock(&data, &options.data)?;
     let mut keep = vec![options.data.as_path(), options.socket.as_path()];
     keep.extend(options.keep_mounts.iter().map(std::path::PathBuf::as_path));
-    let pruned = mounts::enter_private(&keep).map_err(step("make a mount namespace (are you root?)"))?;
+    let pruned = mounts::enter_private(&keep).map_err(step("create a mount namespace (are you root?)"))?;
     let staging = Staging::open(&options.data.join("staging"))?;
     let listener = listen(&options.socket)?;
     let mut journal = Journal::open(data).map_err(step("open keeper.log"))?;
     journal.line(&format!("keeper {} listens, {pruned} mounts pruned", std::process::id()), None);
     let server = Server::new(listener, staging, journal).map_err(step("prepare epoll"))?;
-    server.ready().map_err(step("let go of the terminal"))?;
+    server.ready().map_err(step("detach from the terminal"))?;
     server.run().map_err(step("wait for events"))?;
     // Absent is what is wanted.
     let _ = rustix::fs::unlink(&options.socket);

@@ -28,7 +28,7 @@ pub enum Console<'a> {
 
 pub(super) fn check(console: &Console<'_>, terminal: bool) -> Result<(), OciError> {
     let text = match (console, terminal) {
-        (Console::None, true) => "process.terminal is true: give a console socket that takes the terminal",
+        (Console::None, true) => "process.terminal is true, but no console socket was given",
         (Console::Socket(_), false) => "a console socket was given, but process.terminal is false",
         _ => return Ok(()),
     };

@@ -82,19 +82,19 @@ impl Runtime {
         builder
             .recursive(true)
             .create(&self.root)
-            .map_err(cannot(format!("make {}", self.root.display())))?;
+            .map_err(cannot(format!("create {}", self.root.display())))?;
         match builder.recursive(false).create(&directory) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
                 Err(OciError::Exists(id.to_owned()))
             }
-            made => made.map_err(cannot(format!("make {}", directory.display()))).map(|()| directory),
+            made => made.map_err(cannot(format!("create {}", directory.display()))).map(|()| directory),
         }
     }
 }
 
 /// Before anything is cloned: one thread, and no descriptor that the program would inherit by accident.
 pub(super) fn prepare(preserve: u32) -> Result<(), OciError> {
-    one_thread().map_err(cannot("make a process"))?;
+    one_thread().map_err(cannot("create a process"))?;
     crate::sys::task::close_on_exec_from(preserve.saturating_add(3))
         .map_err(cannot("prepare the descriptors"))
 }
@@ -120,7 +120,7 @@ fn make(plan: &Plan, record: &mut Record, directory: &Path, asked: &Create<'_>) 
     record.write(directory)?;
     let staging = Staging::open(directory)?;
     let cgroup = staging.cgroup(&plan.cgroup)?;
-    let gate = listen(directory).map_err(cannot("make the gate"))?;
+    let gate = listen(directory).map_err(cannot("create the start socket"))?;
     let given = Given { gate: Some(gate), hook_state: Some(record.hook_state()), ..Given::default() };
     let mut making = spawn::begin(plan, given, &cgroup, &staging, &mut Timings::default())?;
     record.pid = making.pid;
@@ -131,7 +131,7 @@ fn make(plan: &Plan, record: &mut Record, directory: &Path, asked: &Create<'_>) 
             Report::Streams(ends) => master = console::hand_over(&asked.console, ends.terminal)?,
             Report::Mounted => {
                 run_hooks(record)?;
-                making.channel.send(&ToInit::Prepared, &[]).map_err(cannot("go on after the hooks"))?;
+                making.channel.send(&ToInit::Prepared, &[]).map_err(cannot("continue after the hooks"))?;
             }
             Report::Ready(_) => break,
             Report::Hooks | Report::Closed => return Err(silent(asked.id).into()),

@@ -92,7 +92,7 @@ impl From<ProcessError> for OciError {
                 OciError::NotExecutable { program, source }
             }
             ProcessError::Start(StartError::Lost { source }) => {
-                cannot("hear from the container's process")(source)
+                cannot("read the status of the container's process")(source)
             }
         }
     }

@@ -53,7 +53,7 @@ impl Runtime {
             rustix::fs::unlinkat(&opened, GATE, rustix::fs::AtFlags::empty())?;
             Ok(KeeperEnd::of(socket))
         };
-        let gate = connect().map_err(cannot("open the container's gate"))?;
+        let gate = connect().map_err(cannot("connect to the container's start socket"))?;
         let process = record.spec.process().as_ref();
         let program = process.and_then(|process| process.args().as_ref()?.first());
         Ok(report::open_gate(&gate, program.map_or("", String::as_str))?)
@@ -134,7 +134,7 @@ impl Runtime {
         while record.process().is_some() {
             if Instant::now() >= until {
                 let source = io::Error::from(io::ErrorKind::TimedOut);
-                return Err(OciError::Io { action: format!("end container {}", record.id), source });
+                return Err(OciError::Io { action: format!("kill container {}", record.id), source });
             }
             // Readable once it has ended, reaped or not.
             let _ = poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&pause));

@@ -11,7 +11,7 @@ pub(crate) fn plan(block: &LinuxBlockIo, v1: bool) -> Result<Vec<HostStep>, Plan
         |field: &str, reason: &str| Err(PlanError::new(format!("linux.resources.blockIO.{field}"), reason));
     let mut steps = Vec::new();
     if block.leaf_weight().is_some() {
-        return refuse("leafWeight", "no scheduler of Linux 5.0 or later has it");
+        return refuse("leafWeight", "is not supported by any I/O scheduler since Linux 5.0");
     }
     if let Some(weight) = block.weight().filter(|weight| *weight > 0) {
         steps.push(set_weight(v1, weight, None)?);
@@ -47,7 +47,10 @@ fn throttle(device: &LinuxThrottleDevice, v1: bool, file: &'static str, key: &st
 /// Which file there is depends on the scheduler that the kernel was built with.
 fn set_weight(v1: bool, weight: u16, device: Option<(i64, i64)>) -> Result<HostStep, PlanError> {
     if !(10..=1000).contains(&weight) {
-        return Err(PlanError::new("linux.resources.blockIO.weight", format!("{weight} is not 10 to 1000")));
+        return Err(PlanError::new(
+            "linux.resources.blockIO.weight",
+            format!("{weight} is not in the range 10 to 1000"),
+        ));
     }
     let line = |weight: u32| match device {
         Some((major, minor)) => format!("{major}:{minor} {weight}"),

@@ -153,11 +153,11 @@ fn special(device: &LinuxDevice) -> Result<Special, PlanError> {
         LinuxDeviceType::B => 'b',
         LinuxDeviceType::P => 'p',
         LinuxDeviceType::A => {
-            return Err(PlanError::new(FIELD, format!("{} is no device", device.path().display())));
+            return Err(PlanError::new(FIELD, format!("{} is not a device", device.path().display())));
         }
     };
     let number = |number: i64| {
-        u32::try_from(number).map_err(|_| PlanError::new(FIELD, format!("{number} is no device number")))
+        u32::try_from(number).map_err(|_| PlanError::new(FIELD, format!("{number} is not a device number")))
     };
     Ok(Special {
         kind,

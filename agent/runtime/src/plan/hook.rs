@@ -66,11 +66,11 @@ fn among_host_files(
 ) -> Result<Hooked, PlanError> {
     if joined.pid.is_some() {
         // Those see them, and through them the host's files.
-        return Err(PlanError::new("hooks", "do not run among the processes of another container"));
+        return Err(PlanError::new("hooks", "cannot run among the processes of another container"));
     }
     let index = request
         .host_files
-        .ok_or_else(|| PlanError::new("hooks", "the host's files for them were not handed over"))?;
+        .ok_or_else(|| PlanError::new("hooks", "the host files that they need were not passed"))?;
     let mut shown = request.oci.clone();
     if let Some(root) = shown.root_mut() {
         root.set_path(ROOT.into());

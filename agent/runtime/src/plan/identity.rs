@@ -105,7 +105,9 @@ fn capabilities(request: &ProcessRequest<'_>) -> Result<Capabilities, PlanError>
             let missing = CapSet(needs.0 & !within.0);
             return Err(PlanError::new(
                 format!("process.capabilities.{field}"),
-                format!("{missing} must also be among the permitted (ambient ones: and inheritable) ones"),
+                format!(
+                    "{missing} must also be in the permitted set (and, if ambient, in the inheritable set)"
+                ),
             ));
         }
     }

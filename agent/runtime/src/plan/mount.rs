@@ -82,7 +82,7 @@ pub(super) fn plan(
     }
     steps.seal = seal(request, linux)?;
     if !namespaces.mount && !steps.seal.is_empty() {
-        return Err(PlanError::new("linux.namespaces", "paths can only be hidden in a mount namespace"));
+        return Err(PlanError::new("linux.namespaces", "paths can only be masked in a mount namespace"));
     }
     let is_alone = namespaces.mount && namespaces.joined.mount.is_none();
     steps.seal.push(if is_alone { InitStep::Pivot } else { InitStep::Chroot });
@@ -116,7 +116,7 @@ impl Planner<'_> {
                 || mount.uid_mappings().is_some()
                 || mount.gid_mappings().is_some() =>
             {
-                return Err(PlanError::new(field, "only bind mounts can be shown through an id map"));
+                return Err(PlanError::new(field, "only bind mounts can be id-mapped"));
             }
             "" | "none" => return Err(PlanError::new(field, "has neither a type nor the option bind")),
             "cgroup" | "cgroup2" => {
@@ -225,11 +225,14 @@ impl Planner<'_> {
     ) -> Result<(), PlanError> {
         let number = mount.source().as_deref().and_then(Path::to_str).and_then(|text| text.parse().ok());
         let index = number.filter(|index| *index < MOST_GIVEN).ok_or_else(|| {
-            PlanError::new(field, "its source must be the number of a descriptor handed over")
+            PlanError::new(field, "its source must be the number of a passed file descriptor")
         })?;
         // Flags are set already; the options repeat them for whoever compares.
         if let Some(option) = options.data.first() {
-            return Err(PlanError::new(field, format!("{option:?} is not an option of what is handed over")));
+            return Err(PlanError::new(
+                field,
+                format!("{option:?} is not an option of a mount passed as a file descriptor"),
+            ));
         }
         if options.propagation == Some(libc::MS_SHARED) && self.namespaces.user.is_some() {
             return Err(PlanError::new(field, "shared propagation would reach out of the user namespace"));
@@ -280,7 +283,10 @@ fn root_propagation(linux: &Linux) -> Result<u64, PlanError> {
         Some("shared" | "rshared") => libc::MS_SHARED,
         Some("unbindable" | "runbindable") => libc::MS_UNBINDABLE,
         Some(other) => {
-            return Err(PlanError::new("linux.rootfsPropagation", format!("{other:?} is not a propagation")));
+            return Err(PlanError::new(
+                "linux.rootfsPropagation",
+                format!("{other:?} is not a propagation mode"),
+            ));
         }
     })
 }

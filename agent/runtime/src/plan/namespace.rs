@@ -166,7 +166,7 @@ fn user_maps(linux: &Linux, listed: bool) -> Result<Option<IdMaps>, PlanError> {
     let has_root = |runs: &[IdMap]| runs.iter().any(|run| run.container == 0);
     match (maps(field, linux.uid_mappings(), linux.gid_mappings())?, listed) {
         (None, false) => Ok(None),
-        (None, true) => refuse("a new user namespace needs maps of users and groups"),
+        (None, true) => refuse("a new user namespace needs uid and gid mappings"),
         (Some(_), false) => refuse("need a user namespace"),
         (Some(maps), true) if has_root(&maps.uids) && has_root(&maps.gids) => Ok(Some(maps)),
         (Some(_), true) => refuse("id 0 of the container must be mapped"),
@@ -191,7 +191,7 @@ pub(super) fn maps(
 /// The runs of a map, each within what the kernel takes.
 fn runs(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, PlanError> {
     if given.len() > MOST_RUNS {
-        return Err(PlanError::new(field, format!("more than {MOST_RUNS} runs")));
+        return Err(PlanError::new(field, format!("more than {MOST_RUNS} ranges")));
     }
     let mut maps = Vec::with_capacity(given.len());
     for run in given {
@@ -199,7 +199,10 @@ fn runs(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, PlanError> 
         // The largest number is no id; -1 means "leave it" to the kernel.
         let fits = |first: u32| first.checked_add(size).is_some();
         if size == 0 || !fits(container) || !fits(host) {
-            return Err(PlanError::new(field, format!("the run {container}:{host}:{size} is out of range")));
+            return Err(PlanError::new(
+                field,
+                format!("the mapping {container}:{host}:{size} is out of range"),
+            ));
         }
         maps.push(IdMap { container, host, size });
     }

@@ -56,7 +56,7 @@ fn check_process(process: &Process) -> Result<(), PlanError> {
     {
         Some((field, _)) => Err(PlanError::new(
             format!("process.capabilities.{field}"),
-            "must be empty: it would let programs without privileges gain some",
+            "must be empty: it would let unprivileged programs gain capabilities",
         )),
         None => Ok(()),
     }
@@ -96,7 +96,9 @@ fn check_linux(linux: &Linux) -> Result<(), PlanError> {
             return refuse(&format!("joining a {} namespace by path is not supported", joined.typ()));
         }
         if find(Type::User).is_some_and(|users| users.path().is_none()) {
-            return refuse("who joins another container's processes or objects has its users, or the host's");
+            return refuse(
+                "a container that joins another's PID or IPC namespace must use that container's user namespace or the host's",
+            );
         }
     }
     let is_of_objects = |name: &&String| namespace_of(name) == Some("ipc");

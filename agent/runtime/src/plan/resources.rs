@@ -63,7 +63,7 @@ fn memory_steps(memory: &LinuxMemory, v1: bool, steps: &mut Vec<HostStep>) -> Re
     {
         return Err(PlanError::new(
             "linux.resources.memory.swap",
-            format!("{total} is memory and swap together and less than the memory limit {limit}"),
+            format!("{total} (memory plus swap) is less than the memory limit {limit}"),
         ));
     }
     if let Some(limit) = limit {
@@ -96,7 +96,7 @@ fn memory_steps(memory: &LinuxMemory, v1: bool, steps: &mut Vec<HostStep>) -> Re
         match value {
             Some(value) if v1 => steps.push(set("memory", file, value.to_string())),
             Some(_) => {
-                let reason = "cgroups of version 2 do not have it";
+                let reason = "is not supported by cgroup version 2";
                 return Err(PlanError::new(format!("linux.resources.memory.{field}"), reason));
             }
             None => {}
@@ -114,7 +114,7 @@ fn cpu_steps(cpu: &LinuxCpu, v1: bool, steps: &mut Vec<HostStep>) -> Result<(), 
     if !(1_000..=1_000_000).contains(&period) {
         return Err(PlanError::new(
             "linux.resources.cpu.period",
-            format!("{period} is not 1,000 to 1,000,000"),
+            format!("{period} is not between 1,000 and 1,000,000"),
         ));
     }
     for (field, file, value) in [
@@ -124,7 +124,7 @@ fn cpu_steps(cpu: &LinuxCpu, v1: bool, steps: &mut Vec<HostStep>) -> Result<(), 
         match value {
             Some(value) if v1 => steps.push(set("cpu", file, value)),
             Some(_) => {
-                let reason = "cgroups of version 2 do not have it";
+                let reason = "is not supported by cgroup version 2";
                 return Err(PlanError::new(format!("linux.resources.cpu.{field}"), reason));
             }
             None => {}

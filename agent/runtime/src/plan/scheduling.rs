@@ -31,7 +31,10 @@ pub(super) fn plan(process: &Process) -> Result<Vec<InitStep>, PlanError> {
         };
         let level = u32::try_from(asked.priority()).ok().filter(|level| *level < 8);
         let level = level.ok_or_else(|| {
-            PlanError::new("process.ioPriority.priority", format!("{} is not 0 to 7", asked.priority()))
+            PlanError::new(
+                "process.ioPriority.priority",
+                format!("{} is not between 0 and 7", asked.priority()),
+            )
         })?;
         steps.push(InitStep::IoPriority(class, level));
     }
@@ -66,7 +69,7 @@ fn scheduler_flag(flag: LinuxSchedulerFlag) -> u64 {
 pub(super) fn personality(linux: &oci_spec::runtime::Linux) -> Result<Option<InitStep>, PlanError> {
     let Some(asked) = linux.personality() else { return Ok(None) };
     if asked.flags().as_ref().is_some_and(|flags| !flags.is_empty()) {
-        return Err(PlanError::new("linux.personality.flags", "none is defined"));
+        return Err(PlanError::new("linux.personality.flags", "no flags are supported"));
     }
     let persona = match asked.domain() {
         LinuxPersonalityDomain::PerLinux => 0,

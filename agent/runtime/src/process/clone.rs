@@ -97,7 +97,7 @@ pub(crate) fn one_thread() -> io::Result<()> {
     if task.st_nlink == 3 {
         return Ok(());
     }
-    Err(io::Error::other("a process with several threads cannot make a container"))
+    Err(io::Error::other("a multi-threaded process cannot create a container"))
 }
 
 /// A child that is killed and reaped unless its preparation is finished.

@@ -31,7 +31,7 @@ impl Gate {
             return Err(silent("the container"));
         };
         if !cgroup.kill_others(pid) {
-            let source = io::Error::other("a process that a hook left running does not end");
+            let source = io::Error::other("a process that a hook left running does not exit");
             return Err(failed("run-hooks", "the container", source));
         }
         run_at_gate(&steps, pid, cgroup)

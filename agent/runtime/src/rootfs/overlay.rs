@@ -100,7 +100,7 @@ pub(crate) fn wants_names(error: &io::Error) -> bool {
 pub(crate) fn open_named(layers: &Layers<'_>, naming: Naming) -> io::Result<OwnedFd> {
     let lower = distinct(layers.lower);
     if lower.len() > MOST_LAYERS {
-        let text = format!("the kernel stacks {MOST_LAYERS} layers at most, and these are {}", lower.len());
+        let text = format!("overlayfs supports {MOST_LAYERS} layers at most, but there are {}", lower.len());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
     let mut set = if layers.userns.is_some() { libc::MOUNT_ATTR_NODEV } else { 0 };

@@ -38,7 +38,7 @@ pub(crate) fn filter(profile: &LinuxSeccomp) -> Result<Vec<Instruction>, String>
     let program = compile::compile(&decisions(profile, Table::X86_64)?, of_32_bit.as_ref());
     match program.len() {
         0..=MOST => Ok(program),
-        length => Err(format!("it needs {length} instructions, the kernel takes {MOST}")),
+        length => Err(format!("it needs {length} instructions, but the kernel's limit is {MOST}")),
     }
 }
 
@@ -107,7 +107,7 @@ fn action(action: LinuxSeccompAction, errno: Option<u32>) -> Result<u32, String>
         Action::ScmpActKill | Action::ScmpActKillThread => 0,
         Action::ScmpActKillProcess => 0x8000_0000,
         Action::ScmpActTrace | Action::ScmpActNotify => {
-            return Err(format!("{action} needs a program that answers, which is not supported"));
+            return Err(format!("{action} needs a tracer or seccomp agent, which is not supported"));
         }
     })
 }
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn what_cannot_be_done_is_said() {
         for (json, word) in [
-            (serde_json::json!({ "defaultAction": "SCMP_ACT_NOTIFY" }), "answers"),
+            (serde_json::json!({ "defaultAction": "SCMP_ACT_NOTIFY" }), "tracer"),
             (
                 serde_json::json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_ARM"] }),
                 "X86_64",

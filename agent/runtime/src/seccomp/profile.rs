@@ -126,7 +126,7 @@ const EPERM: u16 = 1;
 
 /// The built-in profile is damaged: a mistake in this crate.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the built-in seccomp profile is wrong: {0}")]
+#[error("the built-in seccomp profile is invalid: {0}")]
 pub struct ProfileError(String);
 
 /// The default profile's decisions about one table, for a container whose bounding set is `capabilities`.

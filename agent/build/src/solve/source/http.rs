@@ -36,7 +36,7 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
     let mut hasher = Hasher::new(expected.as_ref().map_or(Algorithm::Sha256, Digest::algorithm));
     while let Some(chunk) = chunks.next().await {
         let chunk: bytes::Bytes =
-            chunk.ok_or_else(|| Error::failed(format!("the download of {shown} broke off")))?;
+            chunk.ok_or_else(|| Error::failed(format!("the download of {shown} was interrupted")))?;
         hasher.update(&chunk);
         file.write_all(&chunk).await?;
     }

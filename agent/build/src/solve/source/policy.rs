@@ -54,7 +54,7 @@ pub(super) async fn admit(
         }
     }
     Err(Error::failed(format!(
-        "the build policy needs more about {} than is known here: names and URLs, and digests and configurations of images",
+        "the build policy needs metadata about {} that is not available: only names, URLs, image digests and image configurations are supported",
         source.identifier
     )))
 }

@@ -51,12 +51,12 @@ async fn wrong_lengths_and_bytes_are_refused() {
         answer.body.pop();
         answer
     };
-    assert!(spoiled("a byte too few", "layer", short).await.contains("bytes long, its manifest says"));
+    assert!(spoiled("a byte too few", "layer", short).await.contains("bytes long, but its manifest says"));
     let long = |mut answer: Answer| {
         answer.body.push(0);
         answer
     };
-    assert!(spoiled("a byte too many", "layer", long).await.contains("bytes long, its manifest says"));
+    assert!(spoiled("a byte too many", "layer", long).await.contains("bytes long, but its manifest says"));
     let other = |mut answer: Answer| {
         answer.body[1000] ^= 1;
         answer
@@ -85,7 +85,7 @@ async fn wrong_lengths_and_bytes_are_refused() {
         Answer { body: packed, ..answer }.header("content-encoding", "gzip")
     };
     let said = spoiled("an encoding that nobody asked for", "layer", zipped).await;
-    assert!(said.contains("bytes long, its manifest says"), "{said}");
+    assert!(said.contains("bytes long, but its manifest says"), "{said}");
     let bomb = |answer: Answer| {
         Answer { body: gzip(&vec![b' '; 5 << 20]), ..answer }.header("content-encoding", "gzip")
     };
@@ -104,12 +104,12 @@ async fn lies_about_ranges_are_noticed() {
         move |answer: Answer| Answer { status: 206, ..answer }.header("content-range", range)
     };
     let said = spoiled("a part that nobody asked for", "layer", part("bytes 5-9/300000")).await;
-    assert!(said.contains("another range"), "{said}");
+    assert!(said.contains("different byte range"), "{said}");
     // Cut in the middle, and then: another place, other bytes, the same again and again.
     for (what, resumed, expected) in [
-        ("another place", "bytes 7-300090/300091", "another range"),
-        ("beyond the end", "bytes 999999999-9999999999/*", "another range"),
-        ("no range", "", "another range"),
+        ("another place", "bytes 7-300090/300091", "different byte range"),
+        ("beyond the end", "bytes 999999999-9999999999/*", "different byte range"),
+        ("no range", "", "different byte range"),
     ] {
         let image = Pushed::new(&[tar_of(&[("a", &noise(300_000))])]);
         let layer = image.layers[0].to_string();
@@ -184,7 +184,7 @@ async fn it_cannot_make_us_wait_for_years() {
     })
     .await;
     assert!(
-        said.contains("100 times in 6 h") && said.contains("in 2 h") && said.contains("ctl login"),
+        said.contains("100 requests per 6 h") && said.contains("in 2 h") && said.contains("ctl login"),
         "{said}"
     );
     let (said, _) = play("words for the terminal", |_, _| {

@@ -35,7 +35,7 @@ async fn indexes_lead_to_one_manifest_or_nowhere() {
         Answer::ok(bytes.as_bytes()).header("content-type", OCI_INDEX)
     })
     .await;
-    assert!(said.contains("not made for") || said.contains("another index"), "{said}");
+    assert!(said.contains("not built for") || said.contains("another index"), "{said}");
     let (said, _) = play("an index that names itself", |request, _| {
         if request.authorization.is_none() {
             return basic();
@@ -70,7 +70,7 @@ async fn documents_that_can_be_read_two_ways_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn documents_beyond_measure_are_refused() {
     let deep = [b"{\"schemaVersion\":2,\"x\":".to_vec(), b"[".repeat(1_000_000)].concat();
-    assert!(manifest("a million brackets", deep, MANIFEST).await.contains("does not parse"));
+    assert!(manifest("a million brackets", deep, MANIFEST).await.contains("is invalid"));
     let layer = |size: u64| json!({"mediaType": LAYER, "digest": digest("b"), "size": size});
     let config = |size: u64| json!({"mediaType": "application/json", "digest": digest("c"), "size": size});
     let with = |config: Value, layers: Vec<Value>| {
@@ -87,7 +87,7 @@ async fn documents_beyond_measure_are_refused() {
     let mut negative = layer(3);
     negative["size"] = json!(-1);
     let said = manifest("a layer below zero", with(config(3), vec![negative]), MANIFEST).await;
-    assert!(said.contains("does not parse"), "{said}");
+    assert!(said.contains("is invalid"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,7 +99,7 @@ async fn digests_are_digests_and_nothing_is_fetched_from_elsewhere() {
         let document = json!({"schemaVersion": 2, "mediaType": MANIFEST, "layers": [layer],
             "config": {"mediaType": "application/json", "digest": digest("c"), "size": 3}});
         let said = manifest(bad, document.to_string().into_bytes(), MANIFEST).await;
-        assert!(said.contains("does not parse"), "{said}");
+        assert!(said.contains("is invalid"), "{said}");
     }
     let image = Pushed::new(&[tar_of(&[("a", b"b")])]);
     let (said, heard) = play("layers with addresses of their own", move |request, to| {
@@ -122,5 +122,5 @@ async fn digests_are_digests_and_nothing_is_fetched_from_elsewhere() {
     let foreign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip";
     let archive = tar_of(&[("a", b"b")]);
     let foreign = Pushed::assemble(&[gzip(&archive)], &[Digest::of(&archive)], foreign);
-    assert!(manifest("a foreign layer", foreign.manifest, MANIFEST).await.contains("fetched from elsewhere"));
+    assert!(manifest("a foreign layer", foreign.manifest, MANIFEST).await.contains("foreign layer"));
 }

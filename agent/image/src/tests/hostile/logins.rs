@@ -14,12 +14,12 @@ async fn a_token_service_elsewhere_gets_no_credentials() {
     assert!(said.contains("neither https nor on the registry's own host"), "{said}");
     assert_eq!(heard, "");
     let (said, heard) = play("realm on another host, with TLS", |_, to| bearer(&to.tls)).await;
-    assert!(said.contains("gets no credentials") && said.contains("token_hosts"), "{said}");
+    assert!(said.contains("no credentials are sent") && said.contains("token_hosts"), "{said}");
     assert!(heard.contains("GET /?service=s&scope="), "it is asked, anonymously: {heard}");
     let (said, _) =
         play("realm with a user in it", |_, to| bearer(&to.address.replace("http://", "http://127.0.0.1@")))
             .await;
-    assert!(said.contains("has a user in it"), "{said}");
+    assert!(said.contains("contains a username"), "{said}");
     for realm in ["file:///etc/shadow", "gopher://127.0.0.2/", "//127.0.0.2/token", "token"] {
         let (said, _) = play(realm, move |_, _| bearer(realm)).await;
         assert!(said.contains("its token service"), "{said}");

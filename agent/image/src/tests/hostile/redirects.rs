@@ -33,19 +33,19 @@ async fn credentials_stay_at_home_when_it_redirects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn redirects_to_nowhere_and_without_end_are_refused() {
     for (what, location, expected) in [
-        ("to a file", "file:///etc/shadow", "unprotected address"),
-        ("to gopher", "gopher://127.0.0.2:70/", "unprotected address"),
-        ("to data", "data:text/plain,x", "unprotected address"),
-        ("to no URL", "http://[", "no valid URL"),
-        ("to itself", "/v2/app/manifests/1", "too often"),
+        ("to a file", "file:///etc/shadow", "insecure (plain HTTP) address"),
+        ("to gopher", "gopher://127.0.0.2:70/", "insecure (plain HTTP) address"),
+        ("to data", "data:text/plain,x", "insecure (plain HTTP) address"),
+        ("to no URL", "http://[", "invalid URL"),
+        ("to itself", "/v2/app/manifests/1", "too many redirects"),
     ] {
         let (said, _) = play(what, move |_, _| to(location)).await;
         assert!(said.contains(expected), "{said}");
     }
     let (said, _) = play("without Location", |_, _| Answer::status(302)).await;
-    assert!(said.contains("no valid URL"), "{said}");
+    assert!(said.contains("invalid URL"), "{said}");
     let (said, _) = play("ever deeper", |request, _| to(format!("{}/x", request.path))).await;
-    assert!(said.contains("too often"), "{said}");
+    assert!(said.contains("too many redirects"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -53,7 +53,7 @@ async fn tls_is_not_given_up_on_the_way() {
     let certificate = Certificate::new(&["127.0.0.1"]);
     let (said, heard) =
         play_as("from https to http", Some(&certificate), |_, addresses| to(addresses.address.clone())).await;
-    assert!(said.contains("unprotected address"), "{said}");
+    assert!(said.contains("insecure (plain HTTP) address"), "{said}");
     assert_eq!(heard, "");
     let (said, heard) =
         play_as("a token over http", Some(&certificate), |_, addresses| bearer(&addresses.address)).await;

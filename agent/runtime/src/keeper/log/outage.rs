@@ -66,7 +66,10 @@ impl Log {
         if self.outage.is_none() {
             return tried;
         }
-        let text = format!("it ended with {} bytes of records that could not be written", self.batch.len());
+        let text = format!(
+            "the log was closed with {} bytes of records that could not be written",
+            self.batch.len()
+        );
         Err(io::Error::other(text))
     }
 

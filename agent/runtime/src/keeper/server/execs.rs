@@ -55,11 +55,12 @@ impl Server {
     fn send_in(&mut self, token: u64, container: &str, spec: &ExecSpec, asked: Asked) -> Result<(), Refused> {
         let socket = asked.socket.map(attachable).transpose()?;
         if self.containers.contains_key(spec.id.as_str()) || self.executions.contains_key(spec.id.as_str()) {
-            return Err(Refused::new(ErrorKind::Exists, format!("process {:?} exists", spec.id)));
+            return Err(Refused::new(ErrorKind::Exists, format!("process {:?} already exists", spec.id)));
         }
         let living = self.executions.values().filter(|one| &*one.container == container);
         if living.filter(|one| one.process().is_some()).count() >= MAX_LIVING {
-            let message = format!("{MAX_LIVING} processes were sent into {container} already");
+            let message =
+                format!("container {container} already has {MAX_LIVING} exec processes, which is the limit");
             return Err(Refused::new(ErrorKind::State, message));
         }
         let held = self.containers.get_mut(container).ok_or_else(|| Refused::not_found(container))?;
@@ -147,7 +148,7 @@ impl Server {
         let Some((id, entering)) = held else {
             return Some(Err(Refused::new(
                 ErrorKind::State,
-                format!("process {id} waits for nobody's word"),
+                format!("process {id} is not waiting to be started"),
             )));
         };
         let id = id.clone();
@@ -268,7 +269,7 @@ impl Server {
     pub(super) fn forget_exec(&mut self, id: &str) -> Result<Reply, Refused> {
         match self.executions.get(id) {
             Some(execution) if execution.process().is_some() => {
-                Err(Refused::new(ErrorKind::State, format!("process {id} runs")))
+                Err(Refused::new(ErrorKind::State, format!("process {id} is still running")))
             }
             _ => {
                 self.executions.remove(id);

@@ -42,7 +42,8 @@ impl Server {
             Request::Hello { .. } => Ok(Reply::Done),
             Request::Create { spec, netns, mounts } => {
                 if descriptors.len() != usize::from(netns) + mounts {
-                    let message = "the descriptors of the network namespace and the mounts must come along";
+                    let message =
+                        "the request lacks the file descriptors of the network namespace and the mounts";
                     return Some(Err(Refused::new(ErrorKind::Invalid, message)));
                 }
                 let mounts = descriptors.split_off(usize::from(netns));
@@ -92,7 +93,7 @@ impl Server {
     }
 
     fn lend_sockets(&self, to: Option<OwnedFd>) -> Result<Reply, Refused> {
-        let to = to.ok_or_else(|| Refused::new(ErrorKind::Invalid, "a socket must come along"))?;
+        let to = to.ok_or_else(|| Refused::new(ErrorKind::Invalid, "the request lacks a socket"))?;
         let lent = self.custody.lend(to.as_fd());
         lent.map(|()| Reply::Done).map_err(|error| Refused::new(ErrorKind::Failed, error.to_string()))
     }

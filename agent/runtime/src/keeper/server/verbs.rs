@@ -115,7 +115,7 @@ impl Server {
         match gate.open() {
             Ok(()) => {
                 if let Some(Err(error)) = held.alive().map(|alive| exit::begin(&alive.state_dir)) {
-                    self.journal.line(&format!("start {id} is not noted: {error}"), trace);
+                    self.journal.line(&format!("cannot record the start of {id}: {error}"), trace);
                 }
                 Ok(Reply::Done)
             }
@@ -152,7 +152,9 @@ impl Server {
             Ok(()) => Ok(Reply::Done),
             // Gone: it has ended and is about to be reaped, which is as good.
             Err(error) if error.raw_os_error() == Some(libc::ESRCH) => Ok(Reply::Done),
-            Err(error) => Err(Refused::new(ErrorKind::Failed, format!("send a signal to {id}: {error}"))),
+            Err(error) => {
+                Err(Refused::new(ErrorKind::Failed, format!("cannot send a signal to {id}: {error}")))
+            }
         }
     }
 
@@ -163,9 +165,9 @@ impl Server {
         };
         let size =
             rustix::termios::Winsize { ws_row: size.rows, ws_col: size.columns, ws_xpixel: 0, ws_ypixel: 0 };
-        rustix::termios::tcsetwinsize(terminal, size)
-            .map(|()| Reply::Done)
-            .map_err(|error| Refused::new(ErrorKind::Failed, format!("resize the terminal of {id}: {error}")))
+        rustix::termios::tcsetwinsize(terminal, size).map(|()| Reply::Done).map_err(|error| {
+            Refused::new(ErrorKind::Failed, format!("cannot resize the terminal of {id}: {error}"))
+        })
     }
 
     pub(super) fn attach(&mut self, id: &str, socket: Option<OwnedFd>) -> Result<Reply, Refused> {
@@ -177,7 +179,7 @@ impl Server {
         } else {
             streams
                 .attach(&id, socket, &mut self.poller)
-                .map_err(|error| Refused::new(ErrorKind::Failed, format!("attach to {id}: {error}")))
+                .map_err(|error| Refused::new(ErrorKind::Failed, format!("cannot attach to {id}: {error}")))
         };
         attached.map(|()| Reply::Done)
     }
