@@ -28,7 +28,7 @@ pub fn sealed_again() -> io::Result<()> {
     let copy = open_tree(CWD, own, OpenTreeFlags::OPEN_TREE_CLONE | OpenTreeFlags::OPEN_TREE_CLOEXEC)?;
     match make_read_only(copy.as_fd(), false) {
         Err(error) if error.raw_os_error() == Some(libc::ENOSYS) => {
-            apart(|| make_read_only(copy.as_fd(), false))?
+            apart(|| make_read_only(copy.as_fd(), false))?;
         }
         done => done?,
     }
