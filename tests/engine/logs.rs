@@ -168,7 +168,7 @@ fn what_is_not_kept_or_not_taken_is_said() {
         (&["--log-driver", "awslogs"][..], "awslogs-group"),
         (&["--log-driver", "none", "--log-opt", "max-size=1m"], "keeps nothing"),
         (&["--log-opt", "compress=maybe"], "neither true nor false"),
-        (&["--log-opt", "mode=fast"], "blocking and non-blocking"),
+        (&["--log-opt", "mode=fast"], "blocking or non-blocking"),
         (&["--log-opt", "max-buffer-size=4m"], "mode=non-blocking"),
         (&["--log-opt", "max-size=lots"], "10m"),
         (&["--log-opt", "size=1m"], "valid options are max-size"),

@@ -331,7 +331,7 @@ mod tests {
             ("jsonfile", ("", ""), "local, json-file, none"),
             ("none", ("max-size", "1m"), "keeps nothing"),
             ("local", ("compress", "maybe"), "neither true nor false"),
-            ("local", ("mode", "fast"), "blocking and non-blocking"),
+            ("local", ("mode", "fast"), "blocking or non-blocking"),
             ("json-file", ("max-buffer-size", "1m"), "mode=non-blocking"),
             ("json-file", ("syslog-address", "x"), "unknown option"),
         ] {
