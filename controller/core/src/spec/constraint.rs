@@ -78,6 +78,8 @@ impl Subject {
         match self {
             Self::Ip => is_within(found.trim_matches(['[', ']']), value),
             Self::Architecture => architecture(found).eq_ignore_ascii_case(architecture(value)),
+            // Docker means the kernel; nodes report their distribution, which matches too.
+            Self::Os => ["linux", found].iter().any(|name| name.eq_ignore_ascii_case(value)),
             _ => found.eq_ignore_ascii_case(value),
         }
     }
@@ -153,6 +155,12 @@ impl fmt::Display for Constraint {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_node_is_linux_whatever_its_distribution() {
+        let is = |value| Subject::Os.is_equal("Debian GNU/Linux 12", value);
+        assert_eq!(["linux", "Debian GNU/Linux 12", "windows"].map(is), [true, true, false]);
+    }
 
     #[test]
     fn what_is_shown_is_what_was_written() {
