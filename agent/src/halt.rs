@@ -13,7 +13,9 @@ use tonic::transport::Endpoint;
 
 use crate::config::Config;
 use crate::daemon::{Failure, engine_config};
+use crate::fabric::Fabric;
 use crate::preflight::{self, Obstacle};
+use crate::publish::Publisher;
 
 /// Between two looks whether the agent has ended.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -38,9 +40,12 @@ pub async fn run(config: &Config) -> Result<(), Failure> {
         is_told = is_told || tell(&config.agent_socket()).await;
         tokio::time::sleep(PAUSE).await;
     };
-    let config = engine_config(config, false)?;
-    if UnixStream::connect(config.keeper_socket()).await.is_ok() {
-        Engine::open(config).await?.shutdown(true).await?;
+    let of_engine = engine_config(config, false)?;
+    if UnixStream::connect(of_engine.keeper_socket()).await.is_ok() {
+        let engine = Engine::open(of_engine).await?;
+        // The engine removes the interfaces of the cluster's networks only once it knows that they are its own.
+        Fabric::open(engine.clone(), Publisher::new(engine.clone()), config).await;
+        engine.shutdown(true).await?;
     }
     Ok(())
 }
