@@ -5,7 +5,7 @@ use crate::manifests;
 use crate::tree::{File, Violation};
 
 /// Our own crates.
-const OURS: [&str; 21] = [
+const OURS: [&str; 22] = [
     "agent",
     "agent-base",
     "agent-build",
@@ -14,6 +14,7 @@ const OURS: [&str; 21] = [
     "agent-image",
     "agent-network",
     "agent-records",
+    "agent-router",
     "agent-runtime",
     "agent-task",
     "buildkit",
@@ -43,7 +44,7 @@ enum Others {
     Never(&'static [&'static str]),
 }
 
-const BOUNDARIES: [Boundary; 22] = [
+const BOUNDARIES: [Boundary; 23] = [
     // The brain: no IO, no clock, no async, no wire format in its reach.
     Boundary {
         manifest: "controller/core",
@@ -105,7 +106,7 @@ const BOUNDARIES: [Boundary; 22] = [
     Boundary { manifest: "agent/task", ours: &["proto"], others: Others::Only(&["thiserror"]) },
     Boundary {
         manifest: "agent/docker",
-        ours: &["agent-build", "agent-engine", "buildkit", "container-spec"],
+        ours: &["agent-build", "agent-engine", "buildkit", "container-spec", "proto"],
         others: Others::Never(&["raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {
@@ -119,6 +120,7 @@ const BOUNDARIES: [Boundary; 22] = [
             "agent-build",
             "agent-docker",
             "agent-engine",
+            "agent-router",
             "agent-task",
             "container-spec",
             "disk",
@@ -132,6 +134,11 @@ const BOUNDARIES: [Boundary; 22] = [
     Boundary { manifest: "agent/dockerignore", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "agent/disk", ours: &[], others: Others::Only(&["rustix", "tracing"]) },
     Boundary { manifest: "agent/hello", ours: &[], others: Others::Only(&[]) },
+    Boundary {
+        manifest: "agent/router",
+        ours: &["container-spec"],
+        others: Others::Never(&["tonic", "prost", "sled"]),
+    },
     Boundary { manifest: "agent/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",

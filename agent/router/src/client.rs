@@ -1,0 +1,111 @@
+//! The agent's side of the control socket.
+
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+use tokio::net::UnixStream;
+
+use crate::control::{self, Reply, Request};
+use crate::{Config, Error};
+
+/// Talks to the router of this host. Each call uses a connection of its own, and takes at most 30 seconds.
+#[derive(Clone, Debug)]
+pub struct Client {
+    socket: PathBuf,
+}
+
+/// What a running router says about itself.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Status {
+    /// Its process ID.
+    pub pid: u32,
+    /// Identifies the file that it was started from.
+    pub executable: String,
+    /// Whether it has a configuration, from the agent or from the router that it replaced.
+    pub configured: bool,
+    /// The addresses that it listens on for HTTP, with the real port where 0 was asked for.
+    pub http: Vec<std::net::SocketAddr>,
+    /// The same for HTTPS.
+    pub https: Vec<std::net::SocketAddr>,
+    /// How many client connections are open.
+    pub connections: usize,
+}
+
+impl Status {
+    /// Whether the router runs the same executable as the caller. If not, start a new one: it takes over.
+    #[must_use]
+    pub fn is_current(&self) -> bool {
+        self.executable == control::executable()
+    }
+}
+
+impl Client {
+    /// A client for the router at `control_socket`. Does not connect yet.
+    pub fn new(control_socket: impl Into<PathBuf>) -> Self {
+        Self { socket: control_socket.into() }
+    }
+
+    /// Replaces the router's configuration. Open connections stay open.
+    ///
+    /// # Errors
+    /// [`Error::Partial`] lists what could not be applied (a port in use, an invalid route or certificate); the
+    /// rest is in effect, and sending the same configuration again retries. Also [`Error::NotRunning`].
+    pub async fn configure(&self, config: &Config) -> Result<(), Error> {
+        done(self.call(&Request::Configure(Box::new(config.clone()))).await?)
+    }
+
+    /// The router's status, or `None` if none is running.
+    ///
+    /// # Errors
+    /// If the socket cannot be used, or the router does not answer.
+    pub async fn status(&self) -> Result<Option<Status>, Error> {
+        match self.call(&Request::Status).await {
+            Ok(Reply::Status(status)) => Ok(Some(status)),
+            Ok(other) => Err(refusal(other)),
+            Err(Error::NotRunning(_)) => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stops the router, if one is running. Its ports and control socket are gone on return; the process exits
+    /// once the requests in progress are answered, after 10 seconds at most.
+    ///
+    /// # Errors
+    /// If the socket cannot be used, or the router does not answer.
+    pub async fn stop(&self) -> Result<(), Error> {
+        match self.call(&Request::Stop).await {
+            Err(Error::NotRunning(_)) => Ok(()),
+            reply => done(reply?),
+        }
+    }
+
+    async fn call(&self, request: &Request) -> Result<Reply, Error> {
+        let failed = Error::io(format!("talk to the router at {}", self.socket.display()));
+        let mut stream = match UnixStream::connect(&self.socket).await {
+            Ok(stream) => stream,
+            Err(error) if control::is_absent(&error) => return Err(Error::NotRunning(self.socket.clone())),
+            Err(error) => return Err(failed(error)),
+        };
+        let exchange = async {
+            control::send(&mut stream, request).await?;
+            control::receive(&mut stream).await
+        };
+        control::in_time(exchange).await.map_err(failed)
+    }
+}
+
+fn done(reply: Reply) -> Result<(), Error> {
+    match reply {
+        Reply::Done { problems } if problems.is_empty() => Ok(()),
+        Reply::Done { problems } => Err(Error::Partial(problems)),
+        other => Err(refusal(other)),
+    }
+}
+
+pub(crate) fn refusal(reply: Reply) -> Error {
+    match reply {
+        Reply::Refused(reason) => Error::Refused(reason),
+        _ => Error::Refused("its reply does not fit the request".into()),
+    }
+}

@@ -1,0 +1,168 @@
+//! What the agent tells the router: where to listen, with which certificates, and where requests go.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// The router's whole configuration. Each one replaces the one before.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Config {
+    /// Where to serve plain HTTP. `[::]:80` takes IPv4 too, and means `0.0.0.0:80` on a host without IPv6.
+    pub http: Vec<SocketAddr>,
+    /// Where to serve HTTPS. Redirects from HTTP go to the port of the first address.
+    pub https: Vec<SocketAddr>,
+    /// Addresses or CIDR ranges of load balancers in front of the router. Only they may send a PROXY protocol
+    /// header, and only their `X-Forwarded-*` and `Forwarded` headers are kept.
+    pub trusted_proxies: Vec<String>,
+    /// Where each request is logged.
+    pub access_log: AccessLog,
+    /// Certificates, chosen by the server name that a client asks for. If two have a name, the first wins.
+    pub certificates: Vec<Certificate>,
+    /// Pending ACME HTTP-01 challenges: the key authorization for each token.
+    pub http_challenges: BTreeMap<String, String>,
+    /// Pending ACME TLS-ALPN-01 challenges, shown only to clients that ask for the protocol `acme-tls/1`.
+    pub tls_challenges: Vec<Certificate>,
+    /// The routes. An exact host beats a wildcard, then the longest path wins, then the first in this list.
+    pub routes: Vec<Route>,
+    /// How long to wait for clients and backends.
+    pub timeouts: Timeouts,
+}
+
+/// Where the access log goes: one JSON object per line.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum AccessLog {
+    /// Nowhere.
+    #[default]
+    Off,
+    /// To the router's standard output.
+    Stdout,
+    /// To this file. At 64 MiB it is renamed to `NAME.1`, which replaces the previous one.
+    File(PathBuf),
+}
+
+/// A certificate with its private key.
+#[derive(Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Certificate {
+    /// The names to use it for. `*.example.com` stands for exactly one label.
+    pub names: Vec<String>,
+    /// The chain in PEM, the server's own certificate first.
+    pub chain: String,
+    /// The private key in PEM: PKCS #8, PKCS #1 or SEC 1.
+    pub key: String,
+}
+
+impl fmt::Debug for Certificate {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Certificate").field("names", &self.names).finish_non_exhaustive()
+    }
+}
+
+/// What happens to the requests for one host and path.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Route {
+    /// A host name without a port. `*.example.com` stands for exactly one label.
+    pub host: String,
+    /// A prefix of whole segments: `/api` matches `/api` and `/api/x`, not `/apix`. Empty means `/`.
+    pub path: String,
+    /// Removes `path` from the request, and passes it in `X-Forwarded-Prefix`.
+    pub strip_prefix: bool,
+    /// Answers with a redirect instead of asking a backend.
+    pub redirect: Option<Redirect>,
+    /// Answers plain HTTP with a redirect (308) to HTTPS.
+    pub redirect_to_https: bool,
+    /// Headers to set on requests. An empty value removes the header.
+    pub request_headers: BTreeMap<String, String>,
+    /// Headers to set on responses. An empty value removes the header.
+    pub response_headers: BTreeMap<String, String>,
+    /// The largest request body in bytes; larger ones get 413.
+    pub max_body_bytes: Option<u64>,
+    /// How many requests one client may send to this router; more get 429.
+    pub rate_limit: Option<RateLimit>,
+    /// The name of a cookie that keeps a client with one task while that task is healthy.
+    pub sticky_cookie: Option<String>,
+    /// The services that share the requests. Without a healthy task in any of them, requests get 503.
+    pub backends: Vec<Backend>,
+}
+
+/// A redirect to another address.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Redirect {
+    /// A URL such as `https://example.com`. The request's path (after `strip_prefix`) and query are appended.
+    pub to: String,
+    /// 301, 302, 303, 307 or 308. 0 means 308.
+    pub status: u16,
+}
+
+/// A limit on the requests of one client: an IPv4 address, or an IPv6 /64.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RateLimit {
+    /// Requests per period.
+    pub requests: u32,
+    /// The period in seconds. 0 means 1.
+    pub period_seconds: u32,
+    /// How many requests may come at once. 0 means `requests`.
+    pub burst: u32,
+}
+
+/// The healthy tasks of one service.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backend {
+    /// The service's name, for the access log.
+    pub service: String,
+    /// Its share of the route's requests, relative to the other backends that have tasks. With 0 it gets new
+    /// clients only while no backend with a weight has a task.
+    pub weight: u32,
+    /// What the tasks speak.
+    pub protocol: Protocol,
+    /// Where the tasks listen.
+    pub addresses: Vec<SocketAddr>,
+}
+
+/// What a backend speaks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Protocol {
+    /// HTTP/1.1, including WebSocket.
+    #[default]
+    Http1,
+    /// HTTP/2 without TLS, as gRPC servers do.
+    H2c,
+}
+
+/// Time limits, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Timeouts {
+    /// For a new client to finish the PROXY header and the TLS handshake, and to send its first request.
+    pub handshake_ms: u32,
+    /// For a client to send its next request on an open connection.
+    pub idle_ms: u32,
+    /// For a task to accept a connection, before another task is tried.
+    pub connect_ms: u32,
+    /// For a request in progress to make progress: a response, or more of either body. WebSockets are exempt.
+    pub stall_ms: u32,
+    /// For open connections to finish, once their router has been replaced or their port removed.
+    pub drain_ms: u32,
+}
+
+impl Default for Timeouts {
+    fn default() -> Self {
+        Self {
+            handshake_ms: 10_000,
+            idle_ms: 75_000,
+            connect_ms: 2_000,
+            stall_ms: 300_000,
+            drain_ms: 3_600_000,
+        }
+    }
+}

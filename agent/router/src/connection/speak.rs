@@ -1,0 +1,148 @@
+//! HTTP on a client's connection.
+//!
+//! hyper holds 16 KiB of buffers for an HTTP/1.1 connection, and most connections are idle most of the time. So
+//! between requests the stream is taken back from hyper, and given to it again when the client sends more.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::task::Poll;
+use std::time::Duration;
+
+use futures::FutureExt;
+use http::{Request, Response};
+use hyper::body::Incoming;
+use hyper::server::conn::{http1, http2};
+use hyper::service::{Service, service_fn};
+use hyper_util::rt::{TokioExecutor, TokioIo};
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tokio::time::{sleep, timeout};
+
+use super::activity::{Verdict, Watch};
+use super::rewind::Rewind;
+use super::{Connection, LINGER};
+use crate::pool::{BUFFER, WINDOW};
+use crate::proxy::{self, Download};
+
+/// Requests at once on one HTTP/2 connection.
+const MAX_STREAMS: u32 = 128;
+/// How an HTTP/2 connection begins.
+const PREFACE: &[u8] = b"PRI ";
+/// How long an HTTP/1.1 connection is idle before it gives up its buffers.
+const PARK_AFTER_MS: u64 = 50;
+
+pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Io for S {}
+
+/// Serves the connection until it ends. The boxes keep hyper's state out of the memory of idle connections.
+pub(super) async fn speak(mut stream: Rewind<impl Io>, connection: Arc<Connection>) {
+    let mut watch = Watch::default();
+    while stream.unread.len() < PREFACE.len() {
+        if !await_more(&mut stream, &mut watch, &connection).await {
+            return;
+        }
+    }
+    if stream.unread.starts_with(PREFACE) {
+        return Box::pin(speak_http2(stream, &mut watch, &connection)).await;
+    }
+    while let Some(idle) = Box::pin(speak_http1(stream, &mut watch, &connection)).await {
+        stream = idle;
+        if !await_more(&mut stream, &mut watch, &connection).await {
+            return;
+        }
+    }
+}
+
+/// Whether the client sends more in time.
+async fn await_more(stream: &mut Rewind<impl Io>, watch: &mut Watch, connection: &Connection) -> bool {
+    if let Ok(read) = supervise(pin!(stream.read_ahead()), watch, connection).await {
+        return read.is_ok();
+    }
+    let _ = timeout(LINGER, stream.shutdown()).await;
+    false
+}
+
+/// The result of `work`, or the verdict on the connection that comes first.
+async fn supervise<T>(
+    mut work: impl Future<Output = T> + Unpin,
+    watch: &mut Watch,
+    connection: &Connection,
+) -> Result<T, Verdict> {
+    loop {
+        let is_draining = connection.drain.is_cancelled();
+        let verdict = watch.judge(&connection.activity, &connection.table.get().timeouts, is_draining);
+        let Verdict::Wait(time) = verdict else { return Err(verdict) };
+        tokio::select! {
+            biased;
+            result = &mut work => return Ok(result),
+            () = sleep(time) => {}
+            () = connection.drain.cancelled(), if !is_draining => {}
+        }
+    }
+}
+
+type Answer = futures::future::BoxFuture<'static, Result<Response<Download>, Infallible>>;
+
+fn service(
+    connection: Arc<Connection>,
+) -> impl Service<Request<Incoming>, Response = Response<Download>, Error = Infallible, Future = Answer> + Unpin
+{
+    service_fn(move |request| proxy::handle(request, connection.clone()).map(Ok).boxed())
+}
+
+async fn speak_http2(stream: impl Io, watch: &mut Watch, connection: &Arc<Connection>) {
+    let mut http = http2::Builder::new(TokioExecutor::new())
+        .max_concurrent_streams(MAX_STREAMS)
+        .initial_stream_window_size(WINDOW)
+        .initial_connection_window_size(4 * WINDOW)
+        .max_header_list_size(64 << 10)
+        .max_send_buf_size(BUFFER)
+        .serve_connection(TokioIo::new(stream), service(connection.clone()));
+    while let Err(Verdict::Close) = supervise(&mut http, watch, connection).await {
+        Pin::new(&mut http).graceful_shutdown();
+    }
+}
+
+/// Returns the stream once it is idle, or `None` at its end.
+async fn speak_http1<S: Io>(
+    stream: Rewind<S>,
+    watch: &mut Watch,
+    connection: &Arc<Connection>,
+) -> Option<Rewind<S>> {
+    let is_writing = stream.is_writing.clone();
+    let mut http = http1::Builder::new()
+        .max_buf_size(BUFFER)
+        .header_read_timeout(None)
+        .serve_connection(TokioIo::new(stream), service(connection.clone()))
+        .with_upgrades();
+    let mut timer = pin!(sleep(Duration::from_millis(PARK_AFTER_MS)));
+    let mut may_park = true;
+    loop {
+        let is_idle = poll_fn(|cx| {
+            if http.poll_unpin(cx).is_ready() {
+                return Poll::Ready(false);
+            }
+            while may_park && !is_writing.load(Relaxed) && timer.as_mut().poll(cx).is_ready() {
+                match connection.activity.idle_for() {
+                    Some(PARK_AFTER_MS..) => return Poll::Ready(true),
+                    Some(_) => timer.set(sleep(Duration::from_millis(PARK_AFTER_MS))),
+                    None => break,
+                }
+            }
+            Poll::Pending
+        });
+        match supervise(is_idle, watch, connection).await {
+            Ok(true) => break,
+            Err(Verdict::Close) => Pin::new(&mut http).graceful_shutdown(),
+            _ => return None,
+        }
+        may_park = false;
+    }
+    // hyper may have read a part of the next request's head.
+    let parts = http.into_parts()?;
+    let mut stream = parts.io.into_inner();
+    stream.unread = [parts.read_buf, stream.unread].concat().into();
+    Some(stream)
+}

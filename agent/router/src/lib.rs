@@ -1,0 +1,27 @@
+//! The router of a host: a reverse proxy that terminates TLS and spreads requests over the tasks of services.
+//!
+//! It is a process of its own ([`run`]), which the agent configures through a [`Client`]. One thread answers
+//! the control socket and accepts connections (`process`, `listener`). Each connection then stays on one of the
+//! `workers`, where `connection` serves it and `proxy` handles its requests, by the current `table` and over that
+//! worker's `pool` of connections to tasks.
+#![forbid(unsafe_code)]
+
+mod access_log;
+mod client;
+mod clock;
+mod config;
+mod connection;
+mod control;
+mod error;
+mod listener;
+mod pool;
+mod process;
+mod proxy;
+mod table;
+mod tls;
+mod workers;
+
+pub use client::{Client, Status};
+pub use config::{AccessLog, Backend, Certificate, Config, Protocol, RateLimit, Redirect, Route, Timeouts};
+pub use error::Error;
+pub use process::run;

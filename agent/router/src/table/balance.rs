@@ -1,0 +1,96 @@
+//! Which task gets a request: a service by weight, then its tasks in turn.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
+
+use ring::digest::{SHA256, digest};
+
+use crate::{Backend, Protocol, clock};
+
+/// How long a task that did not accept a connection is used only as a last resort.
+const AVOID_MS: u64 = 5_000;
+/// 2^64 divided by the golden ratio. Its multiples spread evenly, so a small weight gets its share in any
+/// short run of requests, not in bursts.
+const STRIDE: u64 = 0x9e37_79b9_7f4a_7c15;
+
+pub(crate) struct Task {
+    pub(crate) service: Arc<str>,
+    pub(crate) address: SocketAddr,
+    pub(crate) protocol: Protocol,
+    /// The value of the sticky cookie. It is the same on every router.
+    pub(crate) id: String,
+    avoid_until: AtomicU64,
+}
+
+impl Task {
+    pub(crate) fn avoid(&self) {
+        self.avoid_until.store(clock::millis() + AVOID_MS, Relaxed);
+    }
+
+    fn is_avoided(&self) -> bool {
+        let until = self.avoid_until.load(Relaxed);
+        until != 0 && until > clock::millis()
+    }
+}
+
+struct Group {
+    weight: u64,
+    tasks: Vec<Task>,
+    turn: AtomicUsize,
+}
+
+pub(crate) struct Balancer {
+    groups: Vec<Group>,
+    position: AtomicU64,
+}
+
+impl Balancer {
+    /// Continues where `previous` was, or frequent changes would favour the first task.
+    pub(crate) fn new(backends: &[Backend], previous: Option<&Self>) -> Self {
+        let group = |(index, backend): (usize, &Backend)| {
+            let service: Arc<str> = backend.service.as_str().into();
+            let task = |&address: &SocketAddr| Task {
+                service: service.clone(),
+                address,
+                protocol: backend.protocol,
+                id: hex::encode(&digest(&SHA256, format!("{service} {address}").as_bytes()).as_ref()[..8]),
+                avoid_until: AtomicU64::new(0),
+            };
+            let turn = previous.and_then(|old| old.groups.get(index)).map_or(0, |old| old.turn.load(Relaxed));
+            let tasks = backend.addresses.iter().map(task).collect();
+            Group { weight: backend.weight.into(), tasks, turn: turn.into() }
+        };
+        let position = previous.map_or(0, |old| old.position.load(Relaxed)).into();
+        Self { groups: backends.iter().enumerate().map(group).collect(), position }
+    }
+
+    /// The task that a sticky cookie names, if it is still there and accepts connections.
+    pub(crate) fn named(&self, id: &[u8]) -> Option<&Task> {
+        let mut tasks = self.groups.iter().flat_map(|group| &group.tasks);
+        tasks.find(|task| task.id.as_bytes() == id && !task.is_avoided())
+    }
+
+    /// The next task, apart from those already `tried` for this request.
+    pub(crate) fn pick(&self, tried: &[SocketAddr]) -> Option<&Task> {
+        let is_new = |task: &Task| !tried.contains(&task.address);
+        self.pick_among(|task| is_new(task) && !task.is_avoided()).or_else(|| self.pick_among(is_new))
+    }
+
+    fn pick_among(&self, usable: impl Fn(&Task) -> bool) -> Option<&Task> {
+        let mut groups = self.groups.iter().filter(|group| group.tasks.iter().any(&usable));
+        let total: u64 = groups.clone().map(|group| group.weight).sum();
+        let position = self.position.fetch_add(STRIDE, Relaxed);
+        let mut point = u64::try_from((u128::from(position) * u128::from(total)) >> 64).ok()?;
+        let group = groups.find(|group| {
+            let is_hit = total == 0 || point < group.weight;
+            point = point.saturating_sub(group.weight);
+            is_hit
+        })?;
+        // Each skipped task uses up a turn, or its neighbour would get a double share. Other threads take
+        // turns too, so these may miss the usable tasks.
+        let turns =
+            group.tasks.iter().map(|_| &group.tasks[group.turn.fetch_add(1, Relaxed) % group.tasks.len()]);
+        turns.chain(&group.tasks).find(|task| usable(task))
+    }
+}

@@ -1,0 +1,99 @@
+//! Limits on size, rate and time.
+
+use std::time::Duration;
+
+use agent_router::{Protocol, RateLimit, Route, Timeouts};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+
+use crate::backends::echo;
+use crate::harness::{Router, eventually, rest, route};
+
+#[tokio::test]
+async fn a_body_over_the_limit_gets_413_whether_or_not_its_length_is_declared() {
+    let mut router =
+        Router::start(vec![Route { max_body_bytes: Some(1000), ..route(&[echo("a").await]) }]).await;
+    for protocol in [Protocol::Http1, Protocol::H2c] {
+        router.change(|config| config.routes[0].backends[0].protocol = protocol).await;
+        for (size, code) in [(1000, "200"), (1001, "413")] {
+            for flags in
+                [&["--http1.1"][..], &["--http1.1", "-H", "Transfer-Encoding: chunked"], &["--http2"]]
+            {
+                let data = "x".repeat(size);
+                let args = [flags, &["-d", &data, "https://shop.test/"]].concat();
+                assert_eq!(router.codes(&args).await, code, "{protocol:?} {flags:?}");
+            }
+        }
+    }
+    // This client reads only after it has sent everything.
+    let head = "POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 20000000\r\n\r\n";
+    assert!(router.raw(head.to_owned() + &"x".repeat(20_000_000)).await.starts_with("HTTP/1.1 413"));
+    let large = format!("X-Large: {}", "x".repeat(100_000));
+    assert!(router.codes(&["-H", &large, "http://shop.test/"]).await.ends_with("431"));
+}
+
+#[tokio::test]
+async fn each_client_has_its_own_rate_which_a_new_configuration_does_not_reset() {
+    let rate_limit = Some(RateLimit { requests: 1, period_seconds: 600, burst: 3 });
+    let mut router = Router::start(vec![Route { rate_limit, ..route(&[echo("a").await]) }]).await;
+    assert_eq!(router.codes(&["http://shop.test/?[1-5]"]).await, "200 200 200 429 429");
+    assert_eq!(router.codes(&["-H", "X-Forwarded-For: 192.0.2.1", "http://shop.test/"]).await, "429");
+    router.change(|config| config.trusted_proxies = vec!["127.0.0.1".into()]).await;
+    let response = router.curl(&["-i", "http://shop.test/"]).await;
+    let seconds = response.lines().find_map(|line| line.strip_prefix("retry-after: ")?.parse::<u32>().ok());
+    assert!(seconds.is_some_and(|seconds| (540..=600).contains(&seconds)), "{response}");
+    for (client, codes) in
+        [("2001:db8::1", "200 200"), ("2001:db8::2", "200 429"), ("2001:db8:1::1", "200 200")]
+    {
+        let header = format!("X-Forwarded-For: {client}");
+        assert_eq!(router.codes(&["-H", &header, "http://shop.test/?[1-2]"]).await, codes);
+    }
+    let quick = RateLimit { requests: 1, period_seconds: 1, burst: 0 };
+    router.change(|config| config.routes[0].rate_limit = Some(quick)).await;
+    eventually("the limit is hit", async || router.codes(&["http://shop.test/"]).await == "429").await;
+    eventually("it recovers", async || router.codes(&["http://shop.test/"]).await == "200").await;
+}
+
+#[tokio::test]
+async fn slow_clients_and_silent_backends_are_given_up_on() {
+    let mut router = Router::start(vec![route(&[echo("a").await])]).await;
+    let short = Timeouts { handshake_ms: 1500, idle_ms: 500, stall_ms: 1000, ..Timeouts::default() };
+    router.change(|config| config.timeouts = short).await;
+    let router = &router;
+    let answers = async |request: &str, start: &str| {
+        let response = router.raw(request).await;
+        assert!(
+            response.starts_with(start) && response.is_empty() == start.is_empty(),
+            "{request}: {response}"
+        );
+    };
+    let silent_tls =
+        async { assert_eq!(rest(&mut TcpStream::connect(router.https).await.unwrap()).await, "") };
+    let dripping_head = async {
+        let mut stream = TcpStream::connect(router.http).await.unwrap();
+        stream.write_all(b"GET / HTTP/1.1\r\nX: ").await.unwrap();
+        eventually("the connection is closed", async || stream.write_all(b"x").await.is_err()).await;
+    };
+    let steady_upload = async {
+        let mut stream = TcpStream::connect(router.http).await.unwrap();
+        stream.write_all(b"POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 30\r\n\r\n").await.unwrap();
+        for _ in 0..30 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            stream.write_all(b"x").await.unwrap();
+        }
+        assert!(rest(&mut stream).await.contains("\"bytes\":30"));
+    };
+    let mut never_reads = TcpStream::connect(router.http).await.unwrap();
+    never_reads.write_all(b"GET /endless HTTP/1.1\r\nHost: shop.test\r\n\r\n").await.unwrap();
+    tokio::join!(
+        answers("", ""),
+        answers("GET /name HTTP/1.1\r\nHost: shop.test\r\n\r\n", "HTTP/1.1 200"),
+        answers("GET /never HTTP/1.1\r\nHost: shop.test\r\n\r\n", "HTTP/1.1 504"),
+        answers("POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 9\r\n\r\nx", "HTTP/1.1 408"),
+        silent_tls,
+        dripping_head,
+        steady_upload,
+    );
+    eventually("all are closed", async || router.client.status().await.unwrap().unwrap().connections == 0)
+        .await;
+}
