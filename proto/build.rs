@@ -20,7 +20,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "ports",
         "raft",
         "registry",
+        "route",
         "secret",
+        "stack",
         "steer",
         "types",
         "user",
@@ -44,6 +46,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     tonic_prost_build::configure()
         .btree_map(".roadstead.v1.Isolation")
         .btree_map(".roadstead.v1.Mount")
+        .btree_map(".roadstead.v1.Route")
+        .btree_map(".roadstead.v1.Routing")
         .boxed(isolation)
         .boxed(options)
         .skip_debug(secrets.into_iter().chain([keys, passphrase]))

@@ -125,6 +125,11 @@ pub struct Config {
     #[arg(long, value_name = "CIDR")]
     pub network_pool: Vec<Subnet>,
 
+    /// Program that publishes the TXT records of ACME DNS-01 challenges, called as "PROGRAM present|cleanup NAME
+    /// VALUE". Give it to every controller.
+    #[arg(long, value_name = "PROGRAM")]
+    pub acme_dns_hook: Option<PathBuf>,
+
     /// Name of this controller [default: the hostname]
     #[arg(long)]
     pub name: Option<String>,

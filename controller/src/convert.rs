@@ -14,6 +14,7 @@ mod object;
 mod options;
 mod policy;
 mod spec;
+mod stack;
 mod state;
 
 use controller_core::SpecError;
@@ -28,6 +29,7 @@ pub(crate) use self::{
     object::{convergence, node, revisions, service, task},
     options::check as check_options,
     spec::{service_spec, to_wire as spec_to_wire},
+    stack::{difference, stack},
     state::availability,
 };
 

@@ -18,6 +18,7 @@ mod container;
 mod inbound;
 mod outbound;
 mod registry;
+mod routing;
 mod session;
 
 use std::sync::Arc;

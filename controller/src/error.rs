@@ -130,6 +130,7 @@ fn refused(refusal: &Refusal) -> Status {
         Refusal::Renamed { .. } => Status::invalid_argument(format!("spec.name: {text}")),
         Refusal::NameTaken { .. }
         | Refusal::PortTaken { .. }
+        | Refusal::RouteTaken { .. }
         | Refusal::RangeTaken { .. }
         | Refusal::AddressTaken { .. }
         | Refusal::Exists { .. } => Status::already_exists(text),
@@ -141,7 +142,7 @@ fn refused(refusal: &Refusal) -> Status {
         | Refusal::AlwaysThere { .. }
         | Refusal::NotAttachable { .. } => Status::failed_precondition(text),
         Refusal::NetworkFull { .. } | Refusal::PoolsExhausted { .. } => Status::resource_exhausted(text),
-        Refusal::Stale { .. } => Status::aborted(text),
+        Refusal::Stale { .. } | Refusal::StackBusy { .. } => Status::aborted(text),
         Refusal::NotFound { .. } | Refusal::NoRevision { .. } => Status::not_found(text),
         Refusal::TokenUnknown | Refusal::NotAllowed { .. } | Refusal::NotAdmitted { .. } => {
             Status::permission_denied(text)

@@ -109,6 +109,8 @@ fn of_others(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String> {
         FileKind::Secret => ("secret", &file.source),
         FileKind::Config => ("config", &file.source),
     }));
+    let of_routes = spec.routes.iter().flat_map(|route| [&route.certificate_secret, &route.key_secret]);
+    let named = named.chain(of_routes.filter(|name| !name.is_empty()).map(|name| ("secret", name)));
     named.filter(|(_, name)| !user.may_change(name)).map(|(kind, name)| format!("{kind}={name}")).collect()
 }
 
@@ -168,7 +170,15 @@ mod tests {
         let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
         let id: UserId = "a".repeat(25).parse().unwrap();
         let (name, created_at) = ("dora".to_owned(), Timestamp::default());
-        User { id, name, role, services: texts(services), allowed: texts(allowed), created_at }
+        User {
+            id,
+            name,
+            role,
+            services: texts(services),
+            allowed: texts(allowed),
+            nodes: Vec::new(),
+            created_at,
+        }
     }
 
     fn bind(source: &str) -> Mount {

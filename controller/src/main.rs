@@ -172,6 +172,7 @@ async fn control(
         limits: Limits::default(),
         pools,
         own,
+        acme_dns_hook: config.acme_dns_hook.clone(),
     };
     let stop = async {
         let reason = stop.await;

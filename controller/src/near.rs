@@ -34,6 +34,7 @@ fn names<'a>(state: &'a State, kind: &str) -> Vec<&'a str> {
         "network" => state.networks().map(|network| network.spec.name.as_str()).collect(),
         "secret" => files(FileKind::Secret).collect(),
         "config" => files(FileKind::Config).collect(),
+        "stack" => state.stacks().map(|stack| stack.name.as_str()).collect(),
         "user" => state.users().map(|user| user.name.as_str()).collect(),
         "controller" => state.controllers().map(|controller| controller.name.as_str()).collect(),
         _ => Vec::new(),

@@ -22,19 +22,24 @@ use proto::v1::key_lock_server::KeyLockServer;
 use proto::v1::membership_server::MembershipServer;
 use proto::v1::raft_server::RaftServer;
 use proto::v1::roots_server::RootsServer;
+use proto::v1::routes_server::RoutesServer;
 use proto::v1::secrets_server::SecretsServer;
+use proto::v1::stacks_server::StacksServer;
 use proto::v1::steer_server::SteerServer;
 use proto::v1::users_server::UsersServer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
+use tonic::service::Routes;
 use tonic::transport::Server;
 
 use self::access::AccessLayer;
 use self::caller::CallerLayer;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
-use crate::api::{ControlApi, ControllersApi, KeyLockApi, RootsApi, SecretsApi, SteerApi, UsersApi};
+use crate::api::{
+    ControlApi, ControllersApi, KeyLockApi, RootsApi, RoutesApi, SecretsApi, StacksApi, SteerApi, UsersApi,
+};
 use crate::ca::{Ca, CaError};
 use crate::context::Closing;
 use crate::context::Context;
@@ -59,6 +64,8 @@ const GRACE: Duration = Duration::from_secs(2);
 const STREAMS: u32 = 8192;
 /// The largest report of an agent, in bytes: 1,000 statuses with long errors.
 const REPORT_MAX: usize = 16 << 20;
+/// The largest stack with its secrets and configs, in bytes.
+const STACK_MAX: usize = 8 << 20;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Why the server ended, or never began.
@@ -94,6 +101,8 @@ pub struct Services {
     pub pools: NetworkPools,
     /// Who this controller is among the others.
     pub own: Own,
+    /// The program that publishes the DNS records of ACME challenges.
+    pub acme_dns_hook: Option<PathBuf>,
 }
 
 /// Serves until `shutdown` resolves; then open calls are told, and what has not
@@ -107,7 +116,7 @@ pub async fn serve(
     services: Services,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServerError> {
-    let Services { store, leader, ca, ids, admin_dir, limits, pools, own: me } = services;
+    let Services { store, leader, ca, ids, admin_dir, limits, pools, own: me, acme_dns_hook } = services;
     let pools = Arc::new(pools);
     let at = SystemTime::now();
     ca.follow(|| store.state())?;
@@ -122,14 +131,14 @@ pub async fn serve(
     let (close, closing) = watch::channel(false);
     let roots = rotation::run(store.clone(), ca.clone(), Arc::clone(&own), admin_dir.clone());
     let renewal = tls::keep_fresh(own, ca.clone(), admin_dir);
+    let certificates = crate::certificates::run(store.clone(), ca.clone(), acme_dns_hook);
     let forget = forget_removed_nodes(store.clone(), nodes.clone());
     let links = group::keep_links(store.clone(), me.clone(), controllers.clone());
     let closing = Closing(closing);
     let context =
         Context { store, leader, ca, ids, nodes, controllers, own: me, pools, closing: closing.clone() };
     let members = group::keep_members(context.clone());
-    let agents = DispatchApi::new(context.clone());
-    let dispatch = DispatchServer::new(agents.clone()).max_decoding_message_size(REPORT_MAX);
+    let deploys = crate::stack::run(context.clone());
     let server = Server::builder()
         .layer(CallerLayer)
         .layer(AccessLayer(context.store.clone()))
@@ -138,18 +147,7 @@ pub async fn serve(
         .max_concurrent_streams(STREAMS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
-        .add_service(ControlServer::new(ControlApi::new(context.clone())))
-        .add_service(SteerServer::new(SteerApi::new(context.clone())))
-        .add_service(dispatch)
-        .add_service(MembershipServer::new(agents))
-        .add_service(ControllersServer::new(ControllersApi::new(context.clone())))
-        .add_service(ControllerEntryServer::new(EntryApi::new(context.clone())))
-        .add_service(RaftServer::new(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX))
-        .add_service(KeyLockServer::new(KeyLockApi::new(context.clone())))
-        .add_service(RootsServer::new(RootsApi::new(context.clone())))
-        .add_service(UsersServer::new(UsersApi::new(context.clone())))
-        .add_service(SecretsServer::new(SecretsApi::new(context.clone())))
-        .add_service(IdentityServer::new(IdentityApi::new(context)))
+        .add_routes(routes(context))
         .serve_with_incoming_shutdown(incoming, async move { closing.closed().await });
     let mut server = std::pin::pin!(server);
     tokio::select! {
@@ -157,18 +155,38 @@ pub async fn serve(
         () = shutdown => {}
         () = renewal => {}
         () = roots => {}
+        () = certificates => {}
         () = forget => {}
         () = links => {}
+        () = deploys => {}
         () = members => {}
     }
     close.send_replace(true);
-    match timeout(GRACE, server).await {
-        Ok(result) => Ok(result?),
-        Err(_) => {
-            tracing::info!("cancelled calls that were still open at the shutdown timeout");
-            Ok(())
-        }
-    }
+    let Ok(result) = timeout(GRACE, server).await else {
+        tracing::info!("cancelled calls that were still open at the shutdown timeout");
+        return Ok(());
+    };
+    Ok(result?)
+}
+
+/// All gRPC services. `access.rs` says who may call them.
+fn routes(context: Context) -> Routes {
+    let agents = DispatchApi::new(context.clone());
+    Routes::default()
+        .add_service(ControlServer::new(ControlApi::new(context.clone())))
+        .add_service(SteerServer::new(SteerApi::new(context.clone())))
+        .add_service(StacksServer::new(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX))
+        .add_service(DispatchServer::new(agents.clone()).max_decoding_message_size(REPORT_MAX))
+        .add_service(MembershipServer::new(agents))
+        .add_service(ControllersServer::new(ControllersApi::new(context.clone())))
+        .add_service(ControllerEntryServer::new(EntryApi::new(context.clone())))
+        .add_service(RaftServer::new(RaftApi::new(context.clone())).max_decoding_message_size(RAFT_MAX))
+        .add_service(KeyLockServer::new(KeyLockApi::new(context.clone())))
+        .add_service(RootsServer::new(RootsApi::new(context.clone())))
+        .add_service(RoutesServer::new(RoutesApi::new(context.clone())))
+        .add_service(UsersServer::new(UsersApi::new(context.clone())))
+        .add_service(SecretsServer::new(SecretsApi::new(context.clone())))
+        .add_service(IdentityServer::new(IdentityApi::new(context)))
 }
 
 /// Hands the leadership over, if this controller has it and somebody can take it, and waits until that is known.

@@ -4,6 +4,7 @@
 mod isolation;
 mod mount;
 mod port;
+mod route;
 
 use std::time::Duration;
 

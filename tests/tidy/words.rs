@@ -107,8 +107,15 @@ const RULES: &[Rule] = &[
     ),
     only_in(
         "reqwest::",
-        &["agent/cloudlog/", "agent/image/", "agent/engine/src/web.rs", "agent/engine/tests/", "tests/tidy/"],
-        "HTTP is for registries, downloads and hosted log services",
+        &[
+            "agent/cloudlog/",
+            "agent/image/",
+            "agent/engine/src/web.rs",
+            "agent/engine/tests/",
+            "controller/src/certificates/http.rs",
+            "tests/tidy/",
+        ],
+        "HTTP is for registries, downloads, hosted log services and ACME",
     ),
     Rule {
         word: "tonic::",
@@ -132,8 +139,8 @@ const RULES: &[Rule] = &[
     Rule {
         word: "Command::new",
         within: &["controller/src/", "agent/runtime/src/"],
-        // What an OCI configuration calls hooks.
-        except: &["agent/runtime/src/oci/hook.rs"],
+        // What an OCI configuration calls hooks, and the DNS hook of ACME.
+        except: &["agent/runtime/src/oci/hook.rs", "controller/src/certificates/hook.rs"],
         in_tests: true,
         why: "no helper processes",
     },

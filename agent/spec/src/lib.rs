@@ -24,6 +24,7 @@ pub mod notation;
 pub mod placeholder;
 pub mod port;
 pub mod restart;
+pub mod route;
 pub mod signal;
 pub mod task;
 

@@ -14,7 +14,9 @@ mod plan;
 mod report;
 mod revision;
 mod root;
+mod routing;
 mod service;
+mod stack;
 mod user;
 
 use crate::{command::Command, event::Event, refusal::Refusal, state::State};
@@ -23,7 +25,15 @@ pub(crate) use self::{network::resolve as resolve_networks, plan::carry_out};
 
 /// Carries out a committed command. Equal states and commands give equal states and events, on every machine.
 pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
-    let done = match command {
+    try_apply(state, command).unwrap_or_else(|refusal| vec![Event::Refused(refusal)])
+}
+
+/// As [`apply()`], for trying commands on a copy of the State.
+///
+/// # Errors
+/// Why the command was refused; nothing has changed then.
+pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Refusal> {
+    match command {
         Command::Bootstrap { cluster_id, root_der, at } => {
             cluster::bootstrap(state, *cluster_id, root_der, *at)
         }
@@ -46,6 +56,7 @@ pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
         Command::RemoveNode { id, force, at: _ } => node::remove(state, *id, *force),
         Command::SetLostAfter { seconds } => cluster::set_lost_after(state, *seconds),
         Command::SetAbsence { hours } => cluster::set_absence(state, *hours),
+        Command::Routing(change) => routing::change(state, change),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),
         Command::CreateService { id, spec, source, trace, at } => {
             service::create(state, *id, spec, source, trace.as_deref(), *at)
@@ -71,6 +82,9 @@ pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
             file::update(state, *id, *version, labels, value.as_ref(), *at)
         }
         Command::RemoveFile { id } => file::remove(state, *id),
+        Command::ChangeStack { name, version, step, commands, at } => {
+            stack::change(state, (name, *version), step, commands, *at)
+        }
         Command::ReplaceRoot { root_der, root_key, link_der, at } => {
             root::replace(state, root_der, root_key, link_der, *at)
         }
@@ -82,6 +96,5 @@ pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
         Command::Note { user, action, object, at } => Ok(person::note(state, user, action, object, *at)),
         Command::Plan(plan) => plan::apply(state, plan),
         Command::ReportTasks { reports, at } => Ok(report::apply(state, reports, *at)),
-    };
-    done.unwrap_or_else(|refusal: Refusal| vec![Event::Refused(refusal)])
+    }
 }

@@ -14,7 +14,10 @@ use serde::{Deserialize, Serialize};
 use crate::{
     generation::Release,
     ids::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, Standing, User},
+    object::{
+        Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep, Standing,
+        User, routing::RoutingChange,
+    },
     spec::{NetworkSpec, ServiceSpec},
     time::Timestamp,
 };
@@ -259,6 +262,21 @@ pub enum Command {
         /// Which.
         id: FileId,
     },
+    /// Takes one step in the deploy of a stack. Refused as a whole when one of its commands is.
+    ChangeStack {
+        /// The stack.
+        name: String,
+        /// The version that was read, or 0 for a new stack; refused when it is no longer the current one.
+        version: u64,
+        /// What it means for the stack.
+        step: StackStep,
+        /// What it does to services, networks, secrets and configs.
+        commands: Vec<Command>,
+        /// Now.
+        at: Timestamp,
+    },
+    /// Changes the settings or certificates of routes.
+    Routing(RoutingChange),
     /// Says what locks the cluster's keys on the controllers' disks.
     LockKeys {
         /// The key for it, encrypted; `None`: nothing does.

@@ -71,6 +71,8 @@ pub enum Event {
     FileUpdated(FileId),
     /// A secret or config was forgotten.
     FileRemoved(FileId),
+    /// A stack, by its name, took a step or was removed.
+    StackChanged(String),
     /// The roots whose certificates count are others.
     RootChanged,
     /// A user was made, or may do something else.

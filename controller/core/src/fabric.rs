@@ -3,7 +3,7 @@
 //!
 //! A node knows the networks that its tasks are on, `ingress`, those by which published ports lead to tasks, and those that
 //! its plain containers may join. It knows the services and tasks that are on one of the first two kinds, or that every
-//! node has to lead to.
+//! node has to lead to. A node that serves routes knows the networks by which they lead to tasks as if it had a task there.
 //!
 //! What changed between two versions of the State is found from what was touched between them, so it costs no more than
 //! that, however large the cluster is.
@@ -215,7 +215,9 @@ struct Sight<'a> {
 impl<'a> Sight<'a> {
     fn of(state: &'a State, node: NodeId) -> Self {
         let ingress = state.network_by_name(INGRESS).map(|network| network.id);
-        let places = state.index.members.of_node(node).chain(ingress).chain([EVERYWHERE]).collect();
+        let routed = state.index.members.of_routers().filter(|_| state.is_router(&node));
+        let places =
+            state.index.members.of_node(node).chain(routed).chain(ingress).chain([EVERYWHERE]).collect();
         Self { state, places, knows_nodes: true }
     }
 

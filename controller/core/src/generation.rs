@@ -14,7 +14,7 @@ use crate::{
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 4;
+pub const GENERATION: u32 = 5;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,12 +42,10 @@ impl Command {
             Self::LockKeys { .. } | Self::ReplaceRoot { .. } | Self::RetireRoot { .. } => 1,
             Self::MoveTasks { .. } => 2,
             Self::RegisterNode { description, .. } => description.generation(),
-            Self::CreateService { spec, .. } | Self::UpdateService { spec, .. }
-                if !spec.container.generic.is_empty() || spec.schedule.is_some() =>
-            {
-                2
-            }
-            Self::CreateUser { user } | Self::UpdateUser { user } if !user.allowed.is_empty() => 4,
+            Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.generation(),
+            Self::CreateUser { user } | Self::UpdateUser { user } => user.generation(),
+            Self::ChangeStack { commands, .. } => commands.iter().map(Self::generation).fold(5, u32::max),
+            Self::Routing(_) => 5,
             Self::SetAbsence { .. } => 4,
             Self::CreateFile { file } if file.is_template() => 3,
             Self::UpdateFile { value: Some(value), .. } if value.is_template => 3,

@@ -37,13 +37,15 @@ pub mod ranges;
 pub mod reconcile;
 pub mod refusal;
 pub mod resources;
+pub mod rollout;
+pub mod routes;
 pub mod schedule;
 pub mod spec;
 pub mod state;
 pub mod time;
 
 pub use self::{
-    apply::apply,
+    apply::{apply, try_apply},
     check::Violation,
     command::{Change, Command, NodeReport, Plan, Progress, TaskStatus},
     control::{Control, Input},
@@ -56,6 +58,10 @@ pub use self::{
         FileVersion, FormerRoot, INGRESS, ImageSource, Login, Network, NetworkAddress, Node, NodeDescription,
         NodeStatus, Role, Sealed, Service, Standing, Task, TaskFile, TaskSpec, TaskState, Token, UpdateState,
         UpdateStatus, User, UserRole,
+    },
+    object::{
+        Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
+        StackRevision, StackService, StackState, StackStep, is_of_stack,
     },
     ranges::NetworkPools,
     refusal::Refusal,

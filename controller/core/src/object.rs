@@ -7,8 +7,10 @@ mod controller;
 mod file;
 mod network;
 mod node;
+pub mod routing;
 mod service;
 mod source;
+mod stack;
 mod task;
 mod token;
 mod user;
@@ -23,6 +25,10 @@ pub use self::{
     node::{Availability, DISK_FULL, Node, NodeDescription, NodeStatus},
     service::{HISTORY, Revision, Service, UpdateState, UpdateStatus},
     source::{ImageSource, Login, Sealed},
+    stack::{
+        Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
+        StackRevision, StackService, StackState, StackStep, is_of_stack,
+    },
     task::{Attempts, Desired, Task, TaskSpec, TaskState},
     token::{Role, Token},
     user::{ADMIN, RoleError, User, UserRole},

@@ -30,6 +30,17 @@ pub enum Refusal {
         /// Name of the service that has it.
         service: String,
     },
+    /// Another service has the route.
+    #[error(
+        "{address} already leads to service {service}: remove that route, or share the address by giving one \
+         of them a weight, such as weight=5"
+    )]
+    RouteTaken {
+        /// Host and path.
+        address: String,
+        /// Name of the service that has it.
+        service: String,
+    },
     /// Another network has addresses of the range.
     #[error(
         "{range} overlaps with {taken} of network {network}: choose another range, or omit --subnet to get a free one"
@@ -102,6 +113,16 @@ pub enum Refusal {
         service: String,
         /// `revision 3`.
         revision: String,
+    },
+    /// A stack takes one change at a time.
+    #[error(
+        "stack {stack} is being changed by {user}: wait until that has finished, or undo it with  ctl stack cancel {stack}"
+    )]
+    StackBusy {
+        /// Its name.
+        stack: String,
+        /// Who started the change.
+        user: String,
     },
     /// What runs on the node would be lost.
     #[error("node {name} is up: drain it and stop its agent first, or run  ctl node rm --force {name}")]

@@ -10,6 +10,7 @@ mod dump;
 mod generic;
 mod index;
 mod query;
+mod stack;
 mod verify;
 
 use std::{fmt, sync::Arc};
@@ -21,7 +22,10 @@ pub use self::index::Usage;
 pub(crate) use self::index::{EVERYWHERE, Index, ports_held};
 use crate::{
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
-    object::{AttachedContainer, Cluster, Controller, File, Network, Node, Service, Task, Token, User},
+    object::{
+        AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User,
+        routing::Routing,
+    },
     time::Timestamp,
 };
 
@@ -35,6 +39,7 @@ pub struct State {
     pub(crate) plan_seal: u64,
     pub(crate) time: Timestamp,
     pub(crate) cluster: Option<Arc<Cluster>>,
+    pub(crate) routing: Arc<Routing>,
     pub(crate) tokens: Table<String, Token>,
     pub(crate) controllers: Table<u64, Controller>,
     /// The largest number that any controller ever had.
@@ -44,6 +49,7 @@ pub struct State {
     pub(crate) services: Table<ServiceId, Service>,
     pub(crate) tasks: Table<TaskId, Task>,
     pub(crate) containers: Table<TaskId, AttachedContainer>,
+    pub(crate) stacks: Table<String, Stack>,
     pub(crate) files: Table<FileId, File>,
     pub(crate) users: Table<UserId, User>,
     pub(crate) audit: audit::Audit,
@@ -95,6 +101,7 @@ impl State {
     pub(crate) fn put_file(&mut self, mut file: File) {
         file.version += 1;
         self.index.file_names.insert_mut((file.kind, file.name.clone()), file.id);
+        self.index.routing = self.version;
         self.files.insert_mut(file.id, Arc::new(file));
     }
 

@@ -110,7 +110,8 @@ async fn create(
     Ok(v1::CreateFileResponse { file: Some(convert::file(&state, file)) })
 }
 
-fn version(
+/// Checks and encrypts one value.
+pub(super) fn version(
     context: &Context,
     kind: FileKind,
     (id, number): (&controller_core::FileId, u64),

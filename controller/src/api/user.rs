@@ -1,8 +1,9 @@
 //! The Users service: people, their certificates, and what they did.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, SystemTime};
 
-use controller_core::{ADMIN, Command, SpecError, User, UserId, UserRole};
+use controller_core::{ADMIN, Command, SpecError, State, User, UserId, UserRole};
 use proto::v1::{self, users_server::Users};
 use tonic::{Request, Response, Status};
 
@@ -44,12 +45,16 @@ impl Users for UsersApi {
     ) -> Result<Response<v1::CreateUserResponse>, Status> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let user = from_wire(request.user, self.context.ids.user())?;
+        let state = self.context.store.state();
+        let user = from_wire(&state, request.user, self.context.ids.user())?;
         // Before the user is made, so that a refused request leaves none behind.
-        let chain_der = certify(&self.context, &user.id, &request.csr_der, request.days)?;
+        let chain_der = match request.csr_der.is_empty() && !user.nodes.is_empty() {
+            true => Vec::new(),
+            false => certify(&self.context, &user.id, &request.csr_der, request.days)?,
+        };
         let command = Command::CreateUser { user: user.clone() };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
-        Ok(Response::new(v1::CreateUserResponse { user: Some(to_wire(&user)), chain_der }))
+        Ok(Response::new(v1::CreateUserResponse { user: Some(to_wire(&state, &user)), chain_der }))
     }
 
     async fn update_user(
@@ -58,10 +63,10 @@ impl Users for UsersApi {
     ) -> Result<Response<v1::UpdateUserResponse>, Status> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let mut user = from_wire(request.user, self.context.ids.user())?;
+        let state = self.context.store.state();
+        let mut user = from_wire(&state, request.user, self.context.ids.user())?;
         let chain_der = match request.csr_der.is_empty() {
             true => {
-                let state = self.context.store.state();
                 let known = state.user_by_name(&user.name).map(|known| known.id);
                 user.id = known.ok_or_else(|| ApiError::unknown(&state, "user", &user.name))?;
                 Vec::new()
@@ -70,7 +75,7 @@ impl Users for UsersApi {
         };
         let command = Command::UpdateUser { user: user.clone() };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
-        Ok(Response::new(v1::UpdateUserResponse { user: Some(to_wire(&user)), chain_der }))
+        Ok(Response::new(v1::UpdateUserResponse { user: Some(to_wire(&state, &user)), chain_der }))
     }
 
     async fn remove_user(
@@ -88,7 +93,7 @@ impl Users for UsersApi {
         _: Request<v1::ListUsersRequest>,
     ) -> Result<Response<v1::ListUsersResponse>, Status> {
         let state = self.context.store.state();
-        let mut users: Vec<_> = state.users().map(|user| to_wire(user)).collect();
+        let mut users: Vec<_> = state.users().map(|user| to_wire(&state, user)).collect();
         users.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(Response::new(v1::ListUsersResponse { users }))
     }
@@ -175,21 +180,41 @@ fn certify(context: &Context, id: &UserId, csr: &[u8], days: u32) -> Result<Vec<
 }
 
 /// The rest is judged by the core.
-fn from_wire(user: Option<v1::User>, id: UserId) -> Result<User, ApiError> {
+fn from_wire(state: &State, user: Option<v1::User>, id: UserId) -> Result<User, ApiError> {
     let user = user.ok_or(ApiError::Protocol("user: must be given"))?;
     let role: Result<UserRole, _> = user.role.parse();
     let role = role.map_err(|error| SpecError { field: "role".to_owned(), rule: error.to_string() })?;
-    let v1::User { name, services, allowed, .. } = user;
-    Ok(User { id, name, role, services, allowed, created_at: clock() })
+    let v1::User { name, services, allowed, nodes, .. } = user;
+    let nodes: BTreeSet<String> = nodes.iter().map(|node| node_id(state, node)).collect::<Result<_, _>>()?;
+    Ok(User { id, name, role, services, allowed, nodes: nodes.into_iter().collect(), created_at: clock() })
 }
 
-fn to_wire(user: &User) -> v1::User {
+/// Ids come before names: a node can name itself after the id of another.
+fn node_id(state: &State, text: &str) -> Result<String, ApiError> {
+    if text == User::ALL_NODES {
+        return Ok(text.to_owned());
+    }
+    let node = text.parse().ok().and_then(|id| state.node(&id)).or_else(|| state.node_by_name(text));
+    node.map(|node| node.id.to_string()).ok_or_else(|| ApiError::unknown(state, "node", text))
+}
+
+/// What [`node_id`] reads as the same node. `None` for one that was removed.
+fn node_name(state: &State, id: &str) -> Option<String> {
+    if id == User::ALL_NODES {
+        return Some(id.to_owned());
+    }
+    let name = &state.node(&id.parse().ok()?)?.name;
+    Some(if node_id(state, name).is_ok_and(|found| found == id) { name.clone() } else { id.to_owned() })
+}
+
+fn to_wire(state: &State, user: &User) -> v1::User {
     v1::User {
         id: user.id.to_string(),
         name: user.name.clone(),
         role: user.role.to_string(),
         services: user.services.clone(),
         allowed: user.allowed.clone(),
+        nodes: user.nodes.iter().filter_map(|id| node_name(state, id)).collect(),
         created_at_ms: user.created_at.0,
     }
 }

@@ -20,6 +20,7 @@ pub fn assignments(diff: &AssignmentDiff, applies_to: Option<String>, results_in
         peers: Vec::new(),
         fabric: None,
         renew: false,
+        routing: None,
     }
 }
 

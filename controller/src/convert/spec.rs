@@ -25,6 +25,7 @@ pub(crate) fn service_spec(spec: Option<v1::ServiceSpec>) -> Result<ServiceSpec,
 fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
     let container = spec.container.ok_or_else(|| broken("spec.container", "must be given"))?;
     let ports = spec.ports.into_iter().enumerate();
+    let routes = spec.routes.into_iter().map(container_spec::route::Route::try_from);
     let endpoint_mode = match v1::service_spec::EndpointMode::try_from(spec.endpoint_mode) {
         Ok(v1::service_spec::EndpointMode::Vip) => EndpointMode::Vip,
         Ok(v1::service_spec::EndpointMode::Dnsrr) => EndpointMode::Dnsrr,
@@ -42,6 +43,7 @@ fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
         update: update("update", spec.update)?,
         networks: spec.networks.into_iter().map(network_from_wire).collect(),
         endpoint_mode,
+        routes: routes.collect::<Result<_, _>>().map_err(|error| broken("spec.routes", error.rule))?,
         mode: policy::mode_from_wire(spec.mode)?,
         max_concurrent: spec.max_concurrent,
         schedule: spec.schedule.map(policy::schedule_from_wire),
@@ -131,6 +133,7 @@ pub(crate) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
         ports: spec.ports.iter().map(port_to_wire).collect(),
         update: Some(policy::update_to_wire(&spec.update)),
         networks: spec.networks.iter().map(network_to_wire).collect(),
+        routes: spec.routes.iter().cloned().map(Into::into).collect(),
         endpoint_mode: match spec.endpoint_mode {
             EndpointMode::Vip => v1::service_spec::EndpointMode::Vip,
             EndpointMode::Dnsrr => v1::service_spec::EndpointMode::Dnsrr,
@@ -332,7 +335,7 @@ mod tests {
             let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
             ServiceSpec {
                 name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
-                max_concurrent, options, force, rollback, restart, placement, schedule,
+                max_concurrent, options, force, rollback, restart, placement, schedule, routes: Vec::new(),
             }
         }
     }

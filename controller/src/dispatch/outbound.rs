@@ -10,6 +10,7 @@ use controller_core::peers::image_peers;
 use controller_core::{NodeId, State};
 use proto::v1::{self, session_response::Message as Down};
 
+use super::routing::Told;
 use super::session::Sender;
 use crate::ca::{Ca, wanted_roots};
 use crate::context::Context;
@@ -27,8 +28,15 @@ pub(super) async fn run(
     sender: &Sender,
 ) -> Result<(), ApiError> {
     let mut changes = context.store.changes();
-    let mut chain =
-        Chain { ca: context.ca.clone(), told_to_renew: Vec::new(), node, serial, count: 0, sent: None };
+    let mut chain = Chain {
+        ca: context.ca.clone(),
+        told_to_renew: Vec::new(),
+        node,
+        serial,
+        count: 0,
+        sent: None,
+        routing: Told::default(),
+    };
     loop {
         changes.borrow_and_update();
         let state = context.store.state();
@@ -58,12 +66,14 @@ struct Chain {
     count: u64,
     /// What the agent knows, and the State that it follows from.
     sent: Option<(AssignmentSet, State)>,
+    routing: Told,
 }
 
 impl Chain {
     /// The message that brings the agent to `state`; none when it is there.
     fn next(&mut self, state: State) -> Option<v1::Assignments> {
         let renew = self.renew(&state);
+        let routing = self.routing.next(&self.ca, &state, &self.node);
         let id = |count: u64| format!("{}.{count}", self.serial);
         let (set, diff, fabric, applies_to) = match self.sent.take() {
             Some((sent, old)) => {
@@ -79,12 +89,14 @@ impl Chain {
                 (set, diff, fabric(&state, &self.node), None)
             }
         };
-        let is_news = applies_to.is_none() || !diff.is_empty() || !fabric.is_empty() || renew;
+        let is_news =
+            applies_to.is_none() || !diff.is_empty() || !fabric.is_empty() || renew || routing.is_some();
         let message = is_news.then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
             registry_login::lend(&self.ca, &diff, &mut message);
             kept_file::lend(&self.ca, &diff, &mut message);
             message.renew = renew;
+            message.routing = routing;
             message.peers = convert::peers(image_peers(&state, &self.node, &set));
             message.fabric = (message.complete || !fabric.is_empty()).then(|| convert::fabric(&fabric));
             message

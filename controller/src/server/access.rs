@@ -5,6 +5,8 @@
 //! node still belongs to the cluster is a question to the State, and asked by
 //! the services that serve nodes.
 
+mod grant;
+
 use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::SystemTime;
@@ -49,7 +51,9 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
             | "roadstead.v1.Controllers"
             | "roadstead.v1.KeyLock"
             | "roadstead.v1.Roots"
+            | "roadstead.v1.Routes"
             | "roadstead.v1.Secrets"
+            | "roadstead.v1.Stacks"
             | "roadstead.v1.Steer"
             | "roadstead.v1.Users",
             _,
@@ -100,6 +104,10 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
         (Rule::Node, Role::Node) | (Rule::Controller, Role::Controller) => Ok(None),
         (Rule::Person(role), Role::User) => {
             person(&name.id, role, service, method, state).map(|()| Some(Caller::new(&name.id)))
+        }
+        (Rule::Person(role), Role::Node) if grant::covers(service, method) => {
+            let user = grant::user_of(&name.id, state)?;
+            person(user.as_str(), role, service, method, state).map(|()| Some(Caller::new(user.as_str())))
         }
         _ => Err(Status::permission_denied(format!("{} {} may not call {path}", name.role, name.id))),
     }
@@ -193,7 +201,12 @@ where
             Ok(user) => user,
             Err(status) => {
                 let who = peer.and_then(|peer| peer.verified.as_ref()).map(|peer| peer.name.to_string());
-                tracing::warn!(path, who, why = status.message(), "refused a call");
+                // Every `docker info` on such a node asks.
+                if grant::is_missing(&status) {
+                    tracing::debug!(path, who, "refused a call of a node without a grant");
+                } else {
+                    tracing::warn!(path, who, why = status.message(), "refused a call");
+                }
                 return Box::pin(std::future::ready(Ok(status.into_http())));
             }
         };

@@ -26,13 +26,17 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
     match (service, method) {
         // The value of a config, and files of containers, among which are secrets.
         ("roadstead.v1.Secrets", "GetFile") => UserRole::Operator,
+        // A plan tells whether a guessed value is the value of a secret.
+        ("roadstead.v1.Stacks", "PlanStack") => UserRole::Operator,
         ("roadstead.v1.Users", "ListUsers" | "ListAudit") => UserRole::Admin,
         ("roadstead.v1.ContainerFiles", "StatFile" | "ListChanges") => UserRole::Viewer,
         ("roadstead.v1.ContainerFiles", "ReadFiles" | "WriteFiles" | "ExportContainer") => UserRole::Operator,
+        // No more than a service with any image can do: a digest names it, so it replaces nothing.
+        ("roadstead.v1.Images", "ReceiveImage") => UserRole::Operator,
         // The history of builds has their arguments and logs.
         ("moby.buildkit.v1.Control", _) => UserRole::Admin,
         _ if looks => UserRole::Viewer,
-        ("roadstead.v1.Secrets" | "roadstead.v1.Exec", _) => UserRole::Operator,
+        ("roadstead.v1.Secrets" | "roadstead.v1.Exec" | "roadstead.v1.Stacks", _) => UserRole::Operator,
         ("roadstead.v1.NodeControl", "AttachContainer") => UserRole::Operator,
         ("roadstead.v1.Steer", "RollBackService" | "RebalanceService" | "UpdateNode") => UserRole::Operator,
         ("roadstead.v1.Control", _) if method.ends_with("Service") || method.ends_with("Network") => {

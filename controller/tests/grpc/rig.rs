@@ -65,6 +65,7 @@ impl Rig {
             limits,
             pools: pools.clone(),
             own: Own::alone(),
+            acme_dns_hook: None,
         };
         let (stop, stopped) = oneshot::channel::<()>();
         let server = tokio::spawn(async move {

@@ -3,7 +3,7 @@
 
 mod bundle;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use proto::v1::users_client::UsersClient;
@@ -35,12 +35,16 @@ pub enum Command {
         /// Allow the user's services this access to the host; see `ctl user allow` for the rules
         #[arg(long = "allow", value_name = "RULE")]
         allowed: Vec<String>,
+        /// Let the Docker socket of this node act as the user in `docker service`, `docker stack` and the
+        /// other Swarm commands; "*" for all nodes
+        #[arg(long = "docker-socket", value_name = "NODE")]
+        nodes: Vec<String>,
         /// Days until the certificate expires, at most 365
         #[arg(long, default_value_t = 90, value_name = "DAYS")]
         days: u32,
-        /// Directory to write the credentials to; must not exist yet
-        #[arg(long, value_name = "DIR")]
-        out: PathBuf,
+        /// Directory to write the credentials to; must not exist yet. Optional with --docker-socket
+        #[arg(long, value_name = "DIR", required_unless_present = "nodes")]
+        out: Option<PathBuf>,
         /// User name; may contain a-z, 0-9, "-", "_", "." and "@"
         name: String,
     },
@@ -65,6 +69,14 @@ pub enum Command {
         /// user's services to nodes with that label
         #[arg(value_name = "RULE")]
         rules: Vec<String>,
+    },
+    /// Set the nodes whose Docker socket acts as a user in Swarm commands, replacing the previous list
+    DockerSocket {
+        /// User name
+        name: String,
+        /// Node names, or "*" for all nodes that no other user lists. With no nodes, the grant is revoked
+        #[arg(value_name = "NODE")]
+        nodes: Vec<String>,
     },
     /// Check whether a user may change a service, and show the reason if not
     Can {
@@ -104,24 +116,31 @@ struct UserRow {
     role: String,
     services: Vec<String>,
     allowed: Vec<String>,
+    docker_sockets: Vec<String>,
     created: String,
 }
 
 impl From<User> for UserRow {
     fn from(user: User) -> Self {
         let created = time::rfc3339(user.created_at_ms);
-        let User { name, role, services, allowed, .. } = user;
-        Self { name, role, services, allowed, created }
+        let User { name, role, services, allowed, nodes, .. } = user;
+        Self { name, role, services, allowed, docker_sockets: nodes, created }
     }
 }
 
 impl Row for UserRow {
     fn headings() -> Vec<&'static str> {
-        vec!["NAME", "ROLE", "SERVICES", "CREATED"]
+        vec!["NAME", "ROLE", "SERVICES", "CREATED", "DOCKER SOCKETS"]
     }
     fn cells(&self) -> Vec<String> {
         let services = if self.services.is_empty() { "all".to_owned() } else { self.services.join(", ") };
-        vec![self.name.clone(), self.role.clone(), services, self.created.clone()]
+        vec![
+            self.name.clone(),
+            self.role.clone(),
+            services,
+            self.created.clone(),
+            self.docker_sockets.join(", "),
+        ]
     }
 }
 
@@ -132,12 +151,14 @@ impl Row for UserRow {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     let mut client = UsersClient::new(super::controller(global).await?);
     match command {
-        Command::Create { role, services, allowed, days, out, name } => {
-            let bundle = Bundle::new(&out)?;
-            let user = Some(User { name, role, services, allowed, ..User::default() });
-            let request = CreateUserRequest { user, csr_der: bundle.request()?, days };
-            let chain = client.create_user(request).await?.into_inner().chain_der;
-            hand_over(global, &bundle, &chain)?;
+        Command::Create { role, services, allowed, nodes, days, out, name } => {
+            let user = User { name, role, services, allowed, nodes, ..User::default() };
+            create(global, &mut client, user, days, out.as_deref()).await?;
+        }
+        Command::DockerSocket { name, nodes } => {
+            let user = Some(User { nodes: nodes.clone(), ..find(&mut client, &name).await? });
+            let request = UpdateUserRequest { user, ..UpdateUserRequest::default() };
+            check_granted(&nodes, client.update_user(request).await?.into_inner().user)?;
         }
         Command::Ls => {
             let users = client.list_users(ListUsersRequest {}).await?.into_inner().users;
@@ -184,6 +205,33 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn create(
+    global: &Global,
+    client: &mut UsersClient<Cluster>,
+    user: User,
+    days: u32,
+    out: Option<&Path>,
+) -> Result<(), CommandError> {
+    let (name, nodes) = (user.name.clone(), user.nodes.clone());
+    let bundle = out.map(Bundle::new).transpose()?;
+    let csr_der = bundle.as_ref().map(Bundle::request).transpose()?.unwrap_or_default();
+    let made = client.create_user(CreateUserRequest { user: Some(user), csr_der, days }).await?.into_inner();
+    match bundle {
+        Some(bundle) => hand_over(global, &bundle, &made.chain_der)?,
+        None => output::line(&name),
+    }
+    check_granted(&nodes, made.user)
+}
+
+/// A controller of an earlier version ignores the list.
+fn check_granted(asked: &[String], stored: Option<User>) -> Result<(), CommandError> {
+    if asked.is_empty() || stored.is_some_and(|user| !user.nodes.is_empty()) {
+        return Ok(());
+    }
+    let text = "no Docker socket was granted: the controller runs an earlier version";
+    Err(CommandError::new(crate::error::Kind::Environment, text).hint("upgrade the controllers first"))
 }
 
 async fn find(client: &mut UsersClient<Cluster>, name: &str) -> Result<User, CommandError> {

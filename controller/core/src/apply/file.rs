@@ -80,7 +80,8 @@ fn roll(state: &mut State, id: FileId, at: Timestamp) -> Vec<Event> {
 fn forget(state: &mut State, id: FileId) {
     let Some(file) = state.file(&id).filter(|file| file.versions.len() > KEPT) else { return };
     let revisions = state.services().flat_map(|service| service.revisions());
-    let files = revisions.flat_map(|template| &template.files).filter(|has| has.file == id);
+    let of_stacks = state.stacks().flat_map(|stack| stack.files());
+    let files = revisions.flat_map(|template| &template.files).chain(of_stacks).filter(|has| has.file == id);
     let used: BTreeSet<u64> = files.map(|has| has.version).collect();
     let mut file = File::clone(file);
     let old: Vec<u64> = file.versions.keys().rev().skip(KEPT).copied().collect();
@@ -93,7 +94,12 @@ fn forget(state: &mut State, id: FileId) {
 /// The services that have a file, or return to having it if their update fails.
 fn users(state: &State, id: FileId) -> impl Iterator<Item = String> + '_ {
     let uses = move |service: &&Arc<Service>| {
+        let mut of_routes = service.spec.routes.iter().flat_map(container_spec::route::Route::secrets);
+        let is_it = |name: &String| {
+            state.file_by_name(crate::FileKind::Secret, name).is_some_and(|file| file.id == id)
+        };
         service.templates().flat_map(|template| &template.files).any(|has| has.file == id)
+            || of_routes.any(is_it)
     };
     state.services().filter(uses).map(|service| format!("service {}", service.spec.name))
 }

@@ -7,7 +7,7 @@ use crate::{
     ids::NetworkId,
     object::{INGRESS, Network, Node, Service},
     refusal::Refusal,
-    spec::{EndpointMode, NetworkSpec, PublishedPort, ServiceSpec, SpecError},
+    spec::{EndpointMode, NetworkSpec, ServiceSpec, SpecError},
     state::{EVERYWHERE, State},
     time::Timestamp,
 };
@@ -113,11 +113,12 @@ pub(crate) fn resolve(state: &State, spec: &mut ServiceSpec) -> Result<Vec<Netwo
     networks.sort_by_key(|network| (!network.spec.carries_mesh(), network.spec.internal));
     let ingress = state.network_by_name(INGRESS);
     let mesh = spec.ports.iter().find(|port| port.is_mesh());
-    if let (Some(port), Some(first)) = (mesh, networks.first())
+    let route = spec.route_to_tasks().map(container_spec::route::Route::address);
+    if let (Some(entrance), Some(first)) = (mesh.map(ToString::to_string).or(route), networks.first())
         && !first.spec.carries_mesh()
     {
         if first.spec.internal {
-            return Err(Refusal::Invalid(unreachable(port)));
+            return Err(Refusal::Invalid(unreachable(&entrance)));
         }
         networks.splice(0..0, ingress.map(AsRef::as_ref));
     }
@@ -126,9 +127,9 @@ pub(crate) fn resolve(state: &State, spec: &mut ServiceSpec) -> Result<Vec<Netwo
     Ok(if only_ingress { Vec::new() } else { networks })
 }
 
-fn unreachable(port: &PublishedPort) -> SpecError {
+fn unreachable(entrance: &str) -> SpecError {
     let rule = format!(
-        "cannot publish {port}: all networks of the service are internal; add one that is not, such as {INGRESS}"
+        "cannot publish {entrance}: all networks of the service are internal; add one that is not, such as {INGRESS}"
     );
     SpecError { field: "networks".into(), rule }
 }

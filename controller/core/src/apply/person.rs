@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{
     command::Command,
     event::Event,
-    object::{ADMIN, AuditEntry, User},
+    object::{ADMIN, AuditEntry, StackState, StackStep, User},
     refusal::Refusal,
     state::State,
     time::Timestamp,
@@ -26,7 +26,9 @@ struct Deed {
 pub(super) fn apply(state: &mut State, user: &str, command: &Command, at: Timestamp) -> Vec<Event> {
     let deed = deed(state, command);
     let known = user.parse().ok().and_then(|id| state.user(&id)).cloned();
-    let events = match allowed(user, known.as_deref(), &deed) {
+    let events = match allowed(user, known.as_deref(), &deed)
+        .and_then(|()| own_hosts(state, known.as_deref(), command))
+    {
         Ok(()) => super::apply(state, command),
         Err(refusal) => vec![Event::Refused(refusal)],
     };
@@ -48,6 +50,16 @@ fn allowed(id: &str, user: Option<&User>, deed: &Deed) -> Result<(), Refusal> {
         (Some(user), _) if user.services.is_empty() => Ok(()),
         (Some(user), Some(service)) if user.may_change(service) => Ok(()),
         (Some(user), _) => refuse(&user.name),
+    }
+}
+
+/// A user who may change only some services must not route the host of another.
+fn own_hosts(state: &State, user: Option<&User>, command: &Command) -> Result<(), Refusal> {
+    match (user, command) {
+        (Some(user), Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }) => {
+            state.check_hosts(user, spec)
+        }
+        _ => Ok(()),
     }
 }
 
@@ -100,10 +112,12 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::CreateFile { file } => plain("create", format!("{} {}", file.kind, file.name)),
         Command::UpdateFile { id, .. } => plain("update", file(id)),
         Command::RemoveFile { id } => plain("remove", file(id)),
+        Command::ChangeStack { name, step, .. } => plain(stack_action(step), format!("stack {name}")),
         Command::CreateUser { user } => plain("create", format!("user {} ({})", user.name, user.role)),
         Command::UpdateUser { user } => plain("update", format!("user {} ({})", user.name, user.role)),
         Command::RemoveUser { name } => plain("remove", format!("user {name}")),
         Command::CreateToken { .. } => plain("create", "join token".to_owned()),
+        Command::Routing(_) => plain("change", "settings of routes".to_owned()),
         Command::SetAbsence { .. } => plain("change", "how long nodes may be away".to_owned()),
         Command::LockKeys { unlock_key } => {
             let action = if unlock_key.is_some() { "lock" } else { "unlock" };
@@ -112,5 +126,14 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::ReplaceRoot { .. } => plain("replace", "root certificate".to_owned()),
         // The name that the log gives it says what it is.
         other => plain("change", other.kind()),
+    }
+}
+
+fn stack_action(step: &StackStep) -> &'static str {
+    match step {
+        StackStep::Begin { revision, .. } if revision.state == StackState::Removing => "remove",
+        StackStep::Begin { revision, .. } if revision.restores.is_some() => "roll back",
+        StackStep::Begin { .. } => "deploy",
+        _ => "cancel the deploy of",
     }
 }

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    apply::{file, network, revision},
+    apply::{file, network, revision, routing},
     event::Event,
     ids::{NetworkId, ServiceId, TaskId},
     object::{Desired, ImageSource, Service, Task, TaskFile, TaskSpec, UpdateStatus},
@@ -53,6 +53,7 @@ pub(super) fn admit(
             return Err(Refusal::PortTaken { port: *port, service: holder.spec.name.clone() });
         }
     }
+    routing::admit(state, id, spec)?;
     let mut spec = spec.clone();
     let networks = network::resolve(state, &mut spec)?;
     let files = file::resolve(state, &mut spec)?;

@@ -13,7 +13,10 @@ const MOST_SERVICES: usize = 256;
 /// The most bytes of one thing that a user may ask of hosts.
 const LONGEST_RULE: usize = 4096;
 
-fn check(user: &User) -> Result<(), Refusal> {
+/// The most nodes that one user lists.
+const MOST_NODES: usize = 1024;
+
+fn check(state: &State, user: &User) -> Result<(), Refusal> {
     let broken = |field: &str, rule: &str| {
         Refusal::Invalid(SpecError { field: field.to_owned(), rule: rule.to_owned() })
     };
@@ -33,6 +36,20 @@ fn check(user: &User) -> Result<(), Refusal> {
     if user.allowed.len() > MOST_SERVICES || !user.allowed.iter().all(is_rule) {
         return Err(broken("allowed", "must be at most 256 rules of at most 4096 bytes"));
     }
+    if user.nodes.len() > MOST_NODES {
+        return Err(broken("nodes", "must be at most 1024 nodes, or \"*\" for all"));
+    }
+    // A socket acts as one user.
+    for other in state.users().filter(|other| other.name != user.name) {
+        if let Some(both) = other.nodes.iter().find(|node| user.nodes.contains(node)) {
+            let node = both.parse().ok().and_then(|id| state.node(&id)).map_or(both, |node| &node.name);
+            let name = &other.name;
+            let rule = format!(
+                "{node:?} is already granted to user {name}; change that first: ctl user docker-socket {name} [NODE...]"
+            );
+            return Err(broken("nodes", &rule));
+        }
+    }
     Ok(())
 }
 
@@ -41,7 +58,7 @@ fn named(name: &str) -> String {
 }
 
 pub(super) fn create(state: &mut State, user: &User) -> Result<Vec<Event>, Refusal> {
-    check(user)?;
+    check(state, user)?;
     if state.user(&user.id).is_some() || state.user_by_name(&user.name).is_some() {
         return Err(Refusal::Exists { object: named(&user.name) });
     }
@@ -52,7 +69,7 @@ pub(super) fn create(state: &mut State, user: &User) -> Result<Vec<Event>, Refus
 
 /// Puts `user` in the place of the one with its name, whose certificates end with its id if that is another one.
 pub(super) fn update(state: &mut State, user: &User) -> Result<Vec<Event>, Refusal> {
-    check(user)?;
+    check(state, user)?;
     let Some(old) = state.user_by_name(&user.name) else {
         return Err(Refusal::NotFound { object: named(&user.name) });
     };

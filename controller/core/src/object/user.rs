@@ -67,11 +67,27 @@ pub struct User {
     /// ask for everything.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allowed: Vec<String>,
+    /// The nodes whose Docker socket acts as this user: ids, or [`User::ALL_NODES`]. Never names, which a node chooses.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<String>,
     /// When the user was made.
     pub created_at: Timestamp,
 }
 
 impl User {
+    /// In [`User::nodes`]: every node that no other user lists.
+    pub const ALL_NODES: &str = "*";
+
+    /// The first generation of controllers that keeps all of it.
+    #[must_use]
+    pub fn generation(&self) -> u32 {
+        match (self.nodes.is_empty(), self.allowed.is_empty()) {
+            (false, _) => 5,
+            (true, false) => 4,
+            (true, true) => 0,
+        }
+    }
+
     /// Whether the user may change the service of this name.
     #[must_use]
     pub fn may_change(&self, service: &str) -> bool {

@@ -2,6 +2,7 @@
 
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
+use container_spec::route::Route;
 use serde::{Deserialize, Serialize};
 
 use crate::spec::{ContainerSpec, Mode, Placement, RestartPolicy, Schedule, UpdatePolicy};
@@ -153,4 +154,27 @@ pub struct ServiceSpec {
     pub networks: Vec<ServiceNetwork>,
     /// Where its name leads.
     pub endpoint_mode: EndpointMode,
+    /// The addresses at which routers serve it. Tasks know nothing of them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub routes: Vec<Route>,
+}
+
+impl ServiceSpec {
+    /// The first route that leads to its tasks.
+    #[must_use]
+    pub fn route_to_tasks(&self) -> Option<&Route> {
+        self.routes.iter().find(|route| route.redirect.is_none())
+    }
+
+    /// The first generation of controllers that accepts and keeps all of it.
+    #[must_use]
+    pub fn generation(&self) -> u32 {
+        if self.name.contains('_') || !self.routes.is_empty() {
+            5
+        } else if !self.container.generic.is_empty() || self.schedule.is_some() {
+            2
+        } else {
+            0
+        }
+    }
 }

@@ -57,6 +57,7 @@ impl ServiceSpec {
         labels("labels", self.labels.iter())?;
         ports(self)?;
         networks(self)?;
+        container_spec::route::validate_all(&self.routes).map_err(|error| broken("routes", error.rule))?;
         placement(&self.placement)?;
         if self.options.len() > MOST_OPTIONS {
             let rule = format!("must be at most {} as the log holds them", Bytes(MOST_OPTIONS as u64));
@@ -94,13 +95,13 @@ fn placement(placement: &Placement) -> Result<(), SpecError> {
 }
 
 fn name(name: &str) -> Result<(), SpecError> {
-    let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
+    let inner = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_';
     if name.is_empty() {
         return Err(broken("name", "must not be empty"));
     }
-    if name.len() > 63 || !name.bytes().all(inner) || name.starts_with('-') || name.ends_with('-') {
-        let rule =
-            "must be a DNS label: at most 63 characters of a-z, 0-9 and \"-\", not \"-\" at either end";
+    if name.len() > 63 || !name.bytes().all(inner) || name.trim_matches(['-', '_']) != name {
+        let rule = "must be a DNS label: at most 63 characters of a-z, 0-9, \"-\" and \"_\", with a letter or \
+                    digit at both ends";
         return Err(broken("name", rule));
     }
     Ok(())
@@ -298,7 +299,7 @@ mod tests {
 
     #[test]
     fn names_are_dns_labels() {
-        for name in ["", "-a", "a-", "Web", "a.b", "a_b", &"a".repeat(64)] {
+        for name in ["", "-a", "a-", "Web", "a.b", "_a", &"a".repeat(64)] {
             assert!(refused(|spec| spec.name = name.into()).starts_with("name: must"), "{name}");
         }
     }

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::{
     ids::{ServiceId, TaskId},
     object::{
-        AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Task, TaskSpec,
-        Token, User,
+        AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task,
+        TaskSpec, Token, User, routing::Routing,
     },
     state::{Index, State},
 };
@@ -42,6 +42,8 @@ pub(super) struct Dump {
     version: u64,
     plan_seal: u64,
     cluster: Option<Arc<Cluster>>,
+    #[serde(skip_serializing_if = "is_unused")]
+    routing: Arc<Routing>,
     tokens: Vec<Arc<Token>>,
     controllers: Vec<Arc<Controller>>,
     last_controller: u64,
@@ -51,9 +53,15 @@ pub(super) struct Dump {
     revisions: Vec<SharedRevision>,
     tasks: Vec<Arc<Task>>,
     containers: Vec<Arc<AttachedContainer>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    stacks: Vec<Arc<Stack>>,
     files: Vec<Arc<File>>,
     users: Vec<Arc<User>>,
     audit: Vec<Arc<AuditEntry>>,
+}
+
+fn is_unused(routing: &Routing) -> bool {
+    *routing == Routing::default()
 }
 
 impl From<State> for Dump {
@@ -68,6 +76,7 @@ impl From<State> for Dump {
             version: state.version,
             plan_seal: state.plan_seal,
             cluster: state.cluster,
+            routing: state.routing,
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
             last_controller: state.last_controller,
@@ -77,6 +86,7 @@ impl From<State> for Dump {
             revisions: revisions.into_iter().map(revision).collect(),
             tasks: state.tasks.values().cloned().collect(),
             containers: state.containers.values().cloned().collect(),
+            stacks: state.stacks.values().cloned().collect(),
             files: state.files.values().cloned().collect(),
             users: state.users.values().cloned().collect(),
             audit: state.audit.entries().cloned().collect(),
@@ -92,6 +102,7 @@ impl TryFrom<Dump> for State {
             version: dump.version,
             plan_seal: dump.plan_seal,
             cluster: dump.cluster,
+            routing: dump.routing,
             last_controller: dump.last_controller,
             index: Index::read(dump.version),
             ..Self::default()
@@ -111,6 +122,9 @@ impl TryFrom<Dump> for State {
         }
         for entry in dump.audit {
             state.audit.push(entry);
+        }
+        for stack in dump.stacks {
+            state.stacks.insert_mut(stack.name.clone(), stack);
         }
         for file in dump.files {
             state.index.file_names.insert_mut((file.kind, file.name.clone()), file.id);

@@ -41,6 +41,10 @@ pub(crate) struct Index {
     pub(crate) node_numbers: RedBlackTreeMapSync<u16, NodeId>,
     /// Services that have a task on every node.
     pub(crate) global: RedBlackTreeSetSync<ServiceId>,
+    /// Services that have routes.
+    pub(crate) routed: RedBlackTreeSetSync<ServiceId>,
+    /// See [`crate::State::routing_version`].
+    pub(crate) routing: u64,
     pub(crate) service_names: RedBlackTreeMapSync<String, ServiceId>,
     pub(crate) network_names: RedBlackTreeMapSync<String, NetworkId>,
     pub(crate) file_names: RedBlackTreeMapSync<(FileKind, String), FileId>,
@@ -196,6 +200,7 @@ impl Index {
     }
 
     pub(crate) fn service_added(&mut self, service: &Service, version: u64) {
+        self.route(service, true, version);
         self.service_names.insert_mut(service.spec.name.clone(), service.id);
         for port in ports_held(service) {
             self.ports.insert_mut((port, service.id));
@@ -211,6 +216,7 @@ impl Index {
     }
 
     pub(crate) fn service_removed(&mut self, service: &Service, version: u64) {
+        self.route(service, false, version);
         self.service_names.remove_mut(&service.spec.name);
         for port in ports_held(service) {
             self.ports.remove_mut(&(port, service.id));
@@ -218,6 +224,22 @@ impl Index {
         self.global.remove_mut(&service.id);
         self.exchange(&service.addresses, &[], version);
         self.members.remove_service(service.id, self.places(service).into_iter());
+    }
+
+    /// A service with routes comes or goes, and with it the networks by which routers reach its tasks.
+    fn route(&mut self, service: &Service, comes: bool, version: u64) {
+        if service.spec.routes.is_empty() {
+            return;
+        }
+        self.routing = version;
+        if comes {
+            self.routed.insert_mut(service.id);
+        } else {
+            self.routed.remove_mut(&service.id);
+        }
+        for network in service.templates().filter_map(|template| template.networks.first()) {
+            self.members.route(*network, comes);
+        }
     }
 
     /// Moves a task from what it was (`None`: new) to what it is (`None`: gone).
@@ -248,6 +270,9 @@ impl Index {
             if let Some(node) = to {
                 self.node_tasks.insert_mut((node, task.id));
             }
+        }
+        if self.routed.contains(&task.service) {
+            self.routing = version;
         }
         self.hold(old, new, version);
         self.attach(old, new, version);

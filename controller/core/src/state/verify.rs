@@ -26,6 +26,7 @@ impl State {
             ("node names", have.node_names == want.node_names),
             ("node numbers", have.node_numbers == want.node_numbers),
             ("global services", have.global == want.global),
+            ("services with routes", have.routed == want.routed),
             ("service names", have.service_names == want.service_names),
             ("ports", have.ports == want.ports),
             ("ports of nodes", have.host_ports == want.host_ports),

@@ -17,6 +17,7 @@ mod scale;
 mod scheduling;
 mod script;
 mod snapshot;
+mod stacks;
 mod steer;
 mod upgrade;
 mod verdict;

@@ -9,7 +9,15 @@ fn user(cluster: &mut Cluster, name: &str, services: &[&str]) -> UserId {
     let services = services.iter().map(|one| (*one).to_owned()).collect();
     let (role, created_at) = (UserRole::Operator, cluster.now);
     cluster.must(&Command::CreateUser {
-        user: User { id, name: name.into(), role, services, allowed: Vec::new(), created_at },
+        user: User {
+            id,
+            name: name.into(),
+            role,
+            services,
+            allowed: Vec::new(),
+            nodes: Vec::new(),
+            created_at,
+        },
     });
     id
 }

@@ -129,6 +129,7 @@ impl Reader {
                 task_id: self.task.to_string(),
                 slot: self.slot,
                 node_name: node.name.clone(),
+                node_id: node.id.to_string(),
                 line: Some(line),
             };
             if self.sender.send(Ok(response)).await.is_err() {

@@ -233,6 +233,7 @@ fn spec_of(args: Args) -> Result<ServiceSpec, CommandError> {
         replicas: args.replicas.unwrap_or(if is_global { 0 } else { 1 }),
         container: Some(container),
         ports: args.publish,
+        routes: Vec::new(),
         networks: args.network,
         endpoint_mode: EndpointMode::from(args.endpoint_mode).into(),
         mode: args.mode.wire().into(),

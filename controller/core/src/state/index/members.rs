@@ -13,6 +13,8 @@ use crate::{
 pub(crate) const EVERYWHERE: NetworkId = NetworkId::MIN;
 /// Stands for all nodes. No node has this id.
 const ALL_NODES: NodeId = NodeId::MIN;
+/// Stands for the nodes that serve routes. No node has this id.
+const ROUTERS: NodeId = NodeId::MAX;
 
 /// Who is on which network.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -66,6 +68,16 @@ impl Members {
     /// A network that plain containers may join is known to all nodes, or not any more.
     pub(super) fn offer(&mut self, network: NetworkId, is_offered: bool) {
         self.count((ALL_NODES, network), is_offered);
+    }
+
+    /// One more service, or one less, has routes that lead to its tasks by this network.
+    pub(super) fn route(&mut self, network: NetworkId, is_more: bool) {
+        self.count((ROUTERS, network), is_more);
+    }
+
+    /// The networks by which routes lead to tasks, beside `ingress`.
+    pub(crate) fn of_routers(&self) -> impl Iterator<Item = NetworkId> + use<'_> {
+        self.of_node(ROUTERS)
     }
 
     fn count(&mut self, key: (NodeId, NetworkId), is_more: bool) {

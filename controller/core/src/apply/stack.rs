@@ -1,0 +1,117 @@
+//! Stacks: one step of a revision, together with the commands that it consists of. All of them are applied, or none.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use crate::{
+    command::Command,
+    event::Event,
+    object::{HISTORY, Rollout, Stack, StackRevision, StackState, StackStep},
+    refusal::Refusal,
+    state::State,
+    time::Timestamp,
+};
+
+pub(super) fn change(
+    state: &mut State,
+    (name, version): (&str, u64),
+    step: &StackStep,
+    commands: &[Command],
+    at: Timestamp,
+) -> Result<Vec<Event>, Refusal> {
+    let new = || Stack { name: name.to_owned(), ..Stack::default() };
+    let mut stack = state.stack(name).map_or_else(new, |stack| Stack::clone(stack));
+    if stack.version != version {
+        return Err(Refusal::Stale { object: format!("stack {name}"), have: stack.version, read: version });
+    }
+    let mut next = state.clone();
+    let mut events = Vec::new();
+    for command in commands {
+        events.extend(super::try_apply(&mut next, command)?);
+    }
+    take(&next, &mut stack, step, at)?;
+    next.begin();
+    // A stack that is removed and deployed again must not have the version of an old plan.
+    stack.version = next.version;
+    let is_removed = stack.rollout.is_none() && stack.revisions.last().is_some_and(is_removal);
+    if is_removed {
+        next.stacks.remove_mut(name);
+    } else {
+        next.stacks.insert_mut(name.to_owned(), Arc::new(stack));
+    }
+    *state = next;
+    events.push(Event::StackChanged(name.to_owned()));
+    Ok(events)
+}
+
+fn is_removal(revision: &StackRevision) -> bool {
+    revision.state == StackState::Removing
+}
+
+fn take(state: &State, stack: &mut Stack, step: &StackStep, at: Timestamp) -> Result<(), Refusal> {
+    if let StackStep::Begin { revision, before, pending } = step {
+        begin(stack, revision)?;
+        let (before, pending) = (Arc::clone(before), pending.clone());
+        stack.rollout = Some(Rollout { before, pending, stepped_at: at, ..Rollout::default() });
+        return Ok(());
+    }
+    let (Some(rollout), Some(revision)) = (&mut stack.rollout, stack.revisions.last_mut()) else {
+        return Err(Refusal::NotFound { object: format!("deploy in progress for stack {}", stack.name) });
+    };
+    rollout.stepped_at = at;
+    match step {
+        StackStep::Begin { .. } => {}
+        StackStep::Advance { applied, skipped } => {
+            rollout.pending.retain(|name| !applied.contains(name) && !skipped.contains_key(name));
+            rollout.applied.extend(applied.iter().map(|name| (name.clone(), at)));
+            rollout.problems.extend(skipped.iter().map(|(name, why)| format!("service {name}: {why}")));
+        }
+        StackStep::Undo { reason } => {
+            let before = rollout.before.services.iter().map(|service| &service.spec.name);
+            let is_touched =
+                |name: &&String| rollout.applied.contains_key(*name) || state.service_by_name(name).is_none();
+            rollout.pending = before.filter(is_touched).cloned().collect::<BTreeSet<_>>();
+            rollout.applied.clear();
+            (revision.state, revision.message) = (StackState::RollingBack, reason.clone());
+            // Nobody returns to it, so it need not hold on to its secrets and credentials.
+            revision.content = Arc::default();
+        }
+        StackStep::Finish { problems } => {
+            let problems = [rollout.problems.as_slice(), problems].concat();
+            finish(revision, &problems);
+            stack.rollout = None;
+        }
+    }
+    Ok(())
+}
+
+/// Adds a revision. Only a removal may interrupt another one.
+fn begin(stack: &mut Stack, revision: &StackRevision) -> Result<(), Refusal> {
+    if let (Some(_), Some(last)) = (&stack.rollout, stack.revisions.last_mut()) {
+        if !is_removal(revision) {
+            return Err(Refusal::StackBusy { stack: stack.name.clone(), user: last.user.clone() });
+        }
+        (last.state, last.message) = (StackState::Failed, "the stack was removed meanwhile".to_owned());
+    }
+    let number = stack.revisions.last().map_or(1, |last| last.number + 1);
+    stack.revisions.push(StackRevision { number, ..revision.clone() });
+    if stack.revisions.len() > HISTORY {
+        // However many deploys fail, the last two that worked stay.
+        let kept: Vec<u64> = stack.deployed().take(2).map(|revision| revision.number).collect();
+        let oldest = stack.revisions.iter().position(|revision| !kept.contains(&revision.number));
+        stack.revisions.remove(oldest.unwrap_or_default());
+    }
+    Ok(())
+}
+
+fn finish(revision: &mut StackRevision, problems: &[String]) {
+    match revision.state {
+        StackState::Deploying => revision.state = StackState::Deployed,
+        StackState::RollingBack if problems.is_empty() => revision.state = StackState::RolledBack,
+        StackState::RollingBack => {
+            revision.state = StackState::Failed;
+            revision.message =
+                format!("{}; rolling back failed too: {}", revision.message, problems.join("; "));
+        }
+        _ => {}
+    }
+}

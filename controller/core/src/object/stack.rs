@@ -1,0 +1,248 @@
+//! A stack: services, networks, secrets and configs that are deployed together, with its revisions.
+//!
+//! What belongs to a stack is whatever carries its name in [`STACK_LABEL`], as in Docker. The object holds the history
+//! and how far the current deploy is.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    ids::ServiceId,
+    object::{Sealed, TaskFile},
+    spec::{NetworkSpec, ServiceSpec},
+    time::Timestamp,
+};
+
+/// The label that names the stack of a service, container, network, secret or config.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// A stack of the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stack {
+    /// Unique; never changes.
+    pub name: String,
+    /// Grows with every write; a change states the version it read.
+    pub version: u64,
+    /// The last few, the newest last.
+    pub revisions: Vec<StackRevision>,
+    /// The progress of the newest revision, until it has an outcome.
+    pub rollout: Option<Rollout>,
+}
+
+/// One deploy, rollback or removal.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackRevision {
+    /// From 1 on.
+    pub number: u64,
+    /// The name of the user who asked for it.
+    pub user: String,
+    /// When it began.
+    pub started_at: Timestamp,
+    /// How far it is.
+    pub state: StackState,
+    /// Why it failed, or what it left behind.
+    pub message: String,
+    /// What it changes.
+    pub differences: Arc<[Difference]>,
+    /// Of a rollback, the revision that it returns to.
+    pub restores: Option<u64>,
+    /// What the stack consists of afterwards.
+    pub content: Arc<StackContent>,
+}
+
+/// How far a revision is.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StackState {
+    /// Its services are being changed.
+    #[default]
+    Deploying,
+    /// All of them converged.
+    Deployed,
+    /// It failed or was cancelled, and is being undone.
+    RollingBack,
+    /// The stack is as it was before.
+    RolledBack,
+    /// Undoing it failed too.
+    Failed,
+    /// Everything is being removed, the stack last.
+    Removing,
+}
+
+/// What a stack consists of.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackContent {
+    /// Each after those that it depends on.
+    pub services: Vec<StackService>,
+    /// Its own networks.
+    pub networks: Vec<StackNetwork>,
+    /// Its own secrets and configs, each in one version.
+    pub files: Vec<TaskFile>,
+}
+
+/// A service of a stack, with all that is needed to create it again.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackService {
+    /// With fixed versions of the stack's own secrets and configs.
+    pub spec: ServiceSpec,
+    /// What the name of its image stood for.
+    pub digest: Option<String>,
+    /// Registry credentials, and the service that they were encrypted for.
+    pub login: Option<(ServiceId, Sealed)>,
+    /// What is deployed before it.
+    pub depends_on: Vec<Dependency>,
+}
+
+/// Another service of the stack that has to come first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Dependency {
+    /// Its name.
+    pub service: String,
+    /// One started container is enough; otherwise the service has to converge.
+    pub started_is_enough: bool,
+    /// Replacing its tasks also replaces those of the service that depends on it.
+    pub restart: bool,
+}
+
+/// A network as it was asked for: address ranges that are not named are chosen each time it is created.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct StackNetwork {
+    /// Its specification.
+    pub spec: NetworkSpec,
+    /// Whether it has IPv4 addresses.
+    pub ipv4: bool,
+    /// Whether it has IPv6 addresses.
+    pub ipv6: bool,
+}
+
+/// What a revision does to one object, for people.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Difference {
+    /// `service`, `network`, `secret` or `config`.
+    pub kind: String,
+    /// The object's name.
+    pub name: String,
+    /// What happens to it.
+    pub action: Action,
+    /// `replicas 2 -> 3`.
+    pub details: Vec<String>,
+    /// `3 tasks, one after the other`.
+    pub rollout: String,
+}
+
+/// What happens to an object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    /// It is new.
+    Create,
+    /// It changes.
+    Update,
+    /// It goes.
+    Remove,
+    /// It is removed and created again.
+    Replace,
+}
+
+/// The progress of a revision, or of undoing it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Rollout {
+    /// The stack as it ran when the revision began, changes by hand included: where a failure returns to.
+    pub before: Arc<StackContent>,
+    /// Services that have yet to be created or updated.
+    pub pending: BTreeSet<String>,
+    /// Services that were, and when.
+    pub applied: BTreeMap<String, Timestamp>,
+    /// What could not be undone.
+    pub problems: Vec<String>,
+    /// When the last step was taken.
+    pub stepped_at: Timestamp,
+}
+
+/// One step in the life of a stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StackStep {
+    /// Starts a revision, and the stack with its first one.
+    Begin {
+        /// It; its number is chosen when this is applied.
+        revision: Box<StackRevision>,
+        /// See [`Rollout::before`].
+        before: Arc<StackContent>,
+        /// The services that it changes.
+        pending: BTreeSet<String>,
+    },
+    /// Services were created, updated or removed.
+    Advance {
+        /// Those that were created or updated.
+        applied: Vec<String>,
+        /// Those that cannot be restored, and why.
+        skipped: BTreeMap<String, String>,
+    },
+    /// Turns back.
+    Undo {
+        /// Why.
+        reason: String,
+    },
+    /// Gives the revision its outcome.
+    Finish {
+        /// Services that could not be restored.
+        problems: Vec<String>,
+    },
+}
+
+impl Stack {
+    /// The revision that is deployed, or was before the one in progress.
+    #[must_use]
+    pub fn current(&self) -> Option<&StackRevision> {
+        self.deployed().next()
+    }
+
+    /// The revisions that worked, the newest first.
+    pub fn deployed(&self) -> impl Iterator<Item = &StackRevision> {
+        self.revisions.iter().rev().filter(|revision| revision.state == StackState::Deployed)
+    }
+
+    /// The revision that worked and has this number; without a number, the one before the current.
+    #[must_use]
+    pub fn rollback_target(&self, to: Option<u64>) -> Option<&StackRevision> {
+        match to {
+            Some(number) => self.deployed().find(|revision| revision.number == number),
+            None => self.deployed().nth(1),
+        }
+    }
+
+    /// The versions of secrets and configs that it runs with or may return to.
+    pub fn files(&self) -> impl Iterator<Item = &TaskFile> {
+        let before = self.rollout.iter().map(|rollout| &rollout.before);
+        self.revisions
+            .iter()
+            .map(|revision| &revision.content)
+            .chain(before)
+            .flat_map(|content| &content.files)
+    }
+}
+
+impl StackContent {
+    /// The service with this name.
+    #[must_use]
+    pub fn service(&self, name: &str) -> Option<&StackService> {
+        self.services.iter().find(|service| service.spec.name == name)
+    }
+}
+
+/// Whether these labels are of an object of that stack.
+#[must_use]
+pub fn is_of_stack(labels: &BTreeMap<String, String>, stack: &str) -> bool {
+    labels.get(STACK_LABEL).is_some_and(|name| name == stack)
+}

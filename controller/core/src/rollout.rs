@@ -1,0 +1,173 @@
+//! What comes next in the deploy of a stack. It follows from the State alone, so a new leader continues where the old
+//! one stopped.
+//!
+//! ```text
+//! deploy:  apply services in the order of their dependencies ► remove old services ► remove old networks and files
+//!             │ one fails, or takes too long
+//! undo:       └► remove new services ► restore the changed ones ► remove new networks and files
+//! ```
+
+use std::{collections::BTreeMap, time::Duration};
+
+use crate::{
+    apply::try_apply,
+    command::Command,
+    convergence::{Convergence, convergence},
+    object::{
+        Dependency, Rollout, Service, Stack, StackContent, StackService, StackState, TaskState, is_of_stack,
+    },
+    state::State,
+    time::Timestamp,
+};
+
+/// How long the tasks of removed services may take to stop. After that, what they still use is left behind.
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// How long new services stay after their deploy failed, so that whoever waits for it can read their logs.
+const LOG_GRACE: Duration = Duration::from_secs(2);
+
+/// The next thing to do for a stack.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Next<'a> {
+    /// Nothing yet; says what is waited for.
+    Wait(String),
+    /// Create or update these services.
+    Apply(Vec<&'a StackService>),
+    /// Remove services that are no longer part of it.
+    Remove(Vec<Command>),
+    /// Turn back, for this reason.
+    Undo(String),
+    /// It is done.
+    Finish {
+        /// Removals of networks, secrets and configs that nothing needs any more.
+        cleanup: Vec<Command>,
+        /// Services that did not work again after they were restored.
+        problems: Vec<String>,
+    },
+}
+
+/// `None` when no revision is in progress.
+#[must_use]
+pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<'a>> {
+    let (rollout, revision) = (stack.rollout.as_ref()?, stack.revisions.last()?);
+    let is_undo = revision.state == StackState::RollingBack;
+    let content = if is_undo { &rollout.before } else { &revision.content };
+    let removals = removals(state, &stack.name, content, now);
+    // New services go first: they may hold ports that the old ones need back.
+    if is_undo && !removals.is_empty() {
+        let is_read = now.since(rollout.stepped_at) >= LOG_GRACE;
+        return Some(if is_read { Next::Remove(removals) } else { Next::Wait(String::new()) });
+    }
+    let verdicts = verdicts(state, rollout, now);
+    let failure = |(name, verdict): (&&str, &Convergence)| match verdict {
+        Convergence::Failed { reason, .. } => Some(format!("service {name}: {reason}")),
+        _ => None,
+    };
+    let problems: Vec<String> = verdicts.iter().filter_map(failure).collect();
+    if let Some(reason) = problems.first().filter(|_| !is_undo) {
+        return Some(Next::Undo(reason.clone()));
+    }
+    let is_met = |dependency: &Dependency| {
+        let name = dependency.service.as_str();
+        let is_waiting = matches!(verdicts.get(name), Some(Convergence::Waiting { .. }));
+        !rollout.pending.contains(name)
+            && (!is_waiting || dependency.started_is_enough && has_started(state, name))
+    };
+    let is_due = |service: &&StackService| {
+        rollout.pending.contains(&service.spec.name) && service.depends_on.iter().all(is_met)
+    };
+    let due: Vec<_> = content.services.iter().filter(is_due).collect();
+    if !due.is_empty() {
+        return Some(Next::Apply(due));
+    }
+    let waiting = verdicts.iter().filter_map(|(name, verdict)| match verdict {
+        Convergence::Waiting { message, .. } if message.is_empty() => Some((*name).to_owned()),
+        Convergence::Waiting { message, .. } => Some(format!("{name}: {message}")),
+        _ => None,
+    });
+    let waiting: Vec<String> = waiting.collect();
+    if !waiting.is_empty() {
+        return Some(Next::Wait(waiting.join("; ")));
+    }
+    if !removals.is_empty() {
+        return Some(Next::Remove(removals));
+    }
+    if now.since(rollout.stepped_at) < STOP_TIMEOUT && is_stopping(state, &stack.name) {
+        return Some(Next::Wait("tasks of removed services are stopping".to_owned()));
+    }
+    Some(Next::Finish { cleanup: cleanup(state, stack, content), problems })
+}
+
+/// Commands that remove the stack's services that are not in `content`.
+#[must_use]
+pub fn removals(state: &State, stack: &str, content: &StackContent, at: Timestamp) -> Vec<Command> {
+    let obsolete = state.services_of_stack(stack).filter(|live| content.service(&live.spec.name).is_none());
+    obsolete.map(|service| Command::RemoveService { id: service.id, at }).collect()
+}
+
+/// How far each service is that was changed. One that neither converges nor fails by itself, for example because no node
+/// fits, fails once nothing has moved for its progress timeout.
+fn verdicts<'a>(state: &State, rollout: &'a Rollout, now: Timestamp) -> BTreeMap<&'a str, Convergence> {
+    let services = || rollout.applied.keys().filter_map(|name| state.service_by_name(name));
+    let moved_at =
+        services().map(|service| last_progress(state, service, now)).fold(rollout.stepped_at, Ord::max);
+    let failed = |reason: String| Convergence::Failed { reason, ends: false };
+    let judge = |name: &str, since: Timestamp| {
+        let Some(service) = state.service_by_name(name) else {
+            return failed("it was removed during the deploy".to_owned());
+        };
+        let timeout = service.spec.update.progress();
+        match convergence(state, service, since, now) {
+            Convergence::Waiting { message, .. } if now.since(moved_at) > timeout => {
+                let why = if message.is_empty() { message } else { format!(": {message}") };
+                failed(format!("it was not ready within {} s{why}", timeout.as_secs()))
+            }
+            verdict => verdict,
+        }
+    };
+    rollout.applied.iter().map(|(name, since)| (name.as_str(), judge(name, *since))).collect()
+}
+
+/// A rolling update has timeouts of its own, and a job may run for as long as it takes.
+fn last_progress(state: &State, service: &Service, now: Timestamp) -> Timestamp {
+    let tasks = || state.tasks_of_service(&service.id);
+    let is_job = service.spec.mode.is_job();
+    if service.update.state.is_active() || is_job && tasks().any(|task| task.state == TaskState::Running) {
+        return now;
+    }
+    let completed = tasks().filter(|task| is_job && task.state == TaskState::Complete);
+    completed.map(|task| task.since).chain(service.update.completed_at).max().unwrap_or_default()
+}
+
+fn has_started(state: &State, name: &str) -> bool {
+    state.service_by_name(name).is_some_and(|service| {
+        let mut current =
+            state.tasks_of_service(&service.id).filter(|task| task.spec_version == service.spec_version);
+        current.any(|task| (TaskState::Starting..=TaskState::Complete).contains(&task.state))
+    })
+}
+
+fn is_stopping(state: &State, stack: &str) -> bool {
+    state
+        .tasks()
+        .any(|task| is_of_stack(&task.spec.container.labels, stack) && state.service(&task.service).is_none())
+}
+
+/// Removes the stack's networks that are not in `content`, and its files that no revision can return to. What something
+/// outside of the stack uses stays.
+fn cleanup(state: &State, stack: &Stack, content: &StackContent) -> Vec<Command> {
+    let is_removal = stack.revisions.last().is_some_and(|last| last.state == StackState::Removing);
+    let networks = state.networks().filter(|network| {
+        is_of_stack(&network.spec.labels, &stack.name)
+            && !content.networks.iter().any(|wanted| wanted.spec.name == network.spec.name)
+    });
+    let revisions = stack.revisions.iter().map(|revision| revision.content.as_ref()).filter(|_| !is_removal);
+    let kept: Vec<_> =
+        revisions.chain([content]).flat_map(|content| &content.files).map(|has| has.file).collect();
+    let files =
+        state.files().filter(|file| is_of_stack(&file.labels, &stack.name) && !kept.contains(&file.id));
+    let networks = networks.map(|network| Command::RemoveNetwork { id: network.id });
+    let files = files.map(|file| Command::RemoveFile { id: file.id });
+    let mut trial = state.clone();
+    networks.chain(files).filter(|command| try_apply(&mut trial, command).is_ok()).collect()
+}

@@ -1,0 +1,139 @@
+//! The cluster's routes as routers serve them: which nodes are routers, how services share an address, which tasks get
+//! requests, and where each host's certificate is to come from.
+
+use core::net::SocketAddr;
+use std::{collections::BTreeMap, sync::Arc};
+
+use container_spec::route::{Route, Tls, covers};
+
+use crate::{
+    ids::NodeId,
+    object::{
+        Service, Task, User,
+        routing::{Issuer, Routing},
+    },
+    spec::{FileKind, ServiceSpec},
+    state::State,
+};
+
+/// One service's part in an address.
+#[derive(Clone, Copy, Debug)]
+pub struct Share<'a> {
+    /// The service.
+    pub service: &'a Service,
+    /// Its route.
+    pub route: &'a Route,
+    /// Relative to the other shares of the address.
+    pub weight: u32,
+}
+
+impl State {
+    /// Settings and certificates of routes.
+    #[must_use]
+    pub fn routing(&self) -> &Routing {
+        &self.routing
+    }
+
+    /// Changes whenever routes, their tasks, their certificates or any secret may have changed.
+    #[must_use]
+    pub fn routing_version(&self) -> u64 {
+        self.index.routing
+    }
+
+    /// Every route, with its service.
+    pub fn routes(&self) -> impl Iterator<Item = (&Service, &Route)> {
+        let services = self.index.routed.iter().filter_map(|id| self.service(id)).map(Arc::as_ref);
+        services.flat_map(|service| service.spec.routes.iter().map(move |route| (service, route)))
+    }
+
+    /// Whether a node serves routes.
+    #[must_use]
+    pub fn is_router(&self, node: &NodeId) -> bool {
+        let label = self.routing.settings.router_label.as_str();
+        let (key, value) = label.split_once('=').map_or((label, None), |(key, value)| (key, Some(value)));
+        let node = self.node(node);
+        let has = node.and_then(|node| node.labels.get(key).or_else(|| node.description.labels.get(key)));
+        label.is_empty() || has.is_some_and(|has| value.is_none_or(|value| has == value))
+    }
+
+    /// Refuses to a user who may change only some services a host that overlaps with one of any other service. A route
+    /// that the service has already may stay.
+    ///
+    /// # Errors
+    /// The first such host.
+    pub fn check_hosts(&self, user: &User, spec: &ServiceSpec) -> Result<(), crate::Refusal> {
+        let before = self.service_by_name(&spec.name).map_or(&[][..], |service| &service.spec.routes);
+        for route in spec.routes.iter().filter(|route| !before.contains(route)) {
+            let taken = self.routes().find(|(service, other)| {
+                !user.may_change(&service.spec.name)
+                    && (covers(&other.host, &route.host) || covers(&route.host, &other.host))
+            });
+            if let Some((service, other)) = taken {
+                let object = format!("the routes of {}, a host of service {}", other.host, service.spec.name);
+                return Err(crate::Refusal::NotAllowed { user: user.name.clone(), object });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The shares of each address. The first share's options apply: it is the one without a weight, or else the oldest.
+#[must_use]
+pub fn addresses(state: &State) -> Vec<Vec<Share<'_>>> {
+    let mut addresses: BTreeMap<(&str, &str), Vec<Share<'_>>> = BTreeMap::new();
+    for (service, route) in state.routes() {
+        let share = Share { service, route, weight: route.weight.unwrap_or(0) };
+        addresses.entry((&route.host, &route.path)).or_default().push(share);
+    }
+    for shares in addresses.values_mut() {
+        shares.sort_by_key(|share| (share.route.weight.is_some(), share.service.created_at));
+        let given: u32 = shares.iter().map(|share| share.weight).sum();
+        if let Some(rest) = shares.first_mut().filter(|share| share.route.weight.is_none()) {
+            rest.weight = 100_u32.saturating_sub(given);
+        }
+    }
+    addresses.into_values().collect()
+}
+
+impl Share<'_> {
+    /// Where its tasks that take connections listen: on their first network, like published ports.
+    #[must_use]
+    pub fn targets(&self, state: &State) -> Vec<SocketAddr> {
+        let target = |task: &Arc<Task>| {
+            let first = task.addresses.first()?.network;
+            let on_first = task.addresses.iter().filter(|held| held.network == first);
+            let address = on_first.map(|held| held.address).min_by_key(core::net::IpAddr::is_ipv6)?;
+            Some(SocketAddr::new(address, self.route.port?))
+        };
+        let tasks = state.tasks_of_service(&self.service.id);
+        tasks.filter(|task| task.takes_connections()).filter_map(target).collect()
+    }
+}
+
+/// The hosts that need a certificate, each with the source that wins among its routes.
+#[must_use]
+pub fn secure_hosts(state: &State) -> BTreeMap<&str, &Tls> {
+    let mut hosts: BTreeMap<&str, &Tls> = BTreeMap::new();
+    for (_, route) in state.routes().filter(|(_, route)| route.tls != Tls::Off) {
+        let tls = hosts.entry(&route.host).or_insert(&route.tls);
+        *tls = (*tls).max(&route.tls);
+    }
+    hosts
+}
+
+/// Where a certificate is to come from now.
+#[must_use]
+pub fn issuer(state: &State, tls: &Tls) -> Issuer {
+    let directory = &state.routing.settings.acme_directory;
+    let version = |name: &str| {
+        let file = state.file_by_name(FileKind::Secret, name);
+        file.map(|file| format!("{}.{}", file.id, file.newest())).unwrap_or_default()
+    };
+    match tls {
+        Tls::Secret { certificate, key } => {
+            Issuer::Secret(format!("{} {}", version(certificate), version(key)))
+        }
+        Tls::Acme if !directory.is_empty() => Issuer::Acme(directory.clone()),
+        Tls::Acme | Tls::Internal | Tls::Off => Issuer::Internal,
+    }
+}

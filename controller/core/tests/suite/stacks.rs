@@ -1,0 +1,132 @@
+//! Deploys of stacks, step by step as a leader takes them.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use controller_core::{
+    Command, Dependency, ImageSource, Refusal, STACK_LABEL, StackContent, StackRevision, StackService,
+    StackState, StackStep, State,
+    rollout::{self, Next},
+};
+
+use crate::cluster::{Cluster, spec};
+
+fn service(name: &str, after: &[&str]) -> StackService {
+    let mut spec = spec(name, 1, 0);
+    spec.labels.insert(STACK_LABEL.into(), "app".into());
+    let dependency = |name: &&str| Dependency { service: (*name).into(), ..Dependency::default() };
+    StackService { spec, depends_on: after.iter().map(dependency).collect(), ..StackService::default() }
+}
+
+fn change(cluster: &Cluster, step: StackStep, commands: Vec<Command>) -> Command {
+    let version = cluster.state.stack("app").map_or(0, |stack| stack.version);
+    Command::ChangeStack { name: "app".into(), version, step, commands, at: cluster.now }
+}
+
+fn begin(services: Vec<StackService>) -> StackStep {
+    let pending = services.iter().map(|service| service.spec.name.clone()).collect();
+    let content = Arc::new(StackContent { services, ..StackContent::default() });
+    let revision = Box::new(StackRevision { content, ..StackRevision::default() });
+    StackStep::Begin { revision, before: Arc::default(), pending }
+}
+
+fn create(cluster: &mut Cluster, service: &StackService) -> Command {
+    let (id, source) = (cluster.ids.service(), ImageSource::default());
+    Command::CreateService { id, spec: service.spec.clone(), source, trace: None, at: cluster.now }
+}
+
+/// Deploys new services, reading the State from a snapshot before each step. Answers the steps, with their seconds.
+fn deploy(cluster: &mut Cluster, services: Vec<StackService>) -> Vec<(u64, String)> {
+    cluster.must(&change(cluster, begin(services), Vec::new()));
+    let (start, mut steps) = (cluster.now, Vec::new());
+    loop {
+        let state: State = serde_json::from_str(&serde_json::to_string(&cluster.state).unwrap()).unwrap();
+        let stack = state.stack("app").unwrap();
+        assert_eq!(Some(stack), cluster.state.stack("app"));
+        let Some(next) = rollout::next(&state, stack, cluster.now) else { return steps };
+        let advance = |applied| StackStep::Advance { applied, skipped: BTreeMap::new() };
+        let (what, step, commands) = match next {
+            Next::Wait(_) => {
+                cluster.run(Duration::from_secs(1));
+                continue;
+            }
+            Next::Apply(services) => {
+                let names: Vec<_> = services.iter().map(|service| service.spec.name.clone()).collect();
+                let commands = services.iter().map(|service| create(cluster, service)).collect();
+                (names.join(" "), advance(names), commands)
+            }
+            Next::Remove(commands) => (format!("remove {}", commands.len()), advance(Vec::new()), commands),
+            Next::Undo(reason) => (reason.clone(), StackStep::Undo { reason }, Vec::new()),
+            Next::Finish { cleanup, problems } => ("finish".into(), StackStep::Finish { problems }, cleanup),
+        };
+        steps.push((cluster.now.since(start).as_secs(), what));
+        cluster.must(&change(cluster, step, commands));
+    }
+}
+
+fn outcome(cluster: &Cluster) -> StackState {
+    cluster.state.stack("app").unwrap().revisions.last().unwrap().state
+}
+
+#[test]
+fn services_come_once_those_that_they_depend_on_run() {
+    let mut cluster = Cluster::new(2);
+    let steps =
+        deploy(&mut cluster, vec![service("db", &[]), service("cache", &[]), service("web", &["db"])]);
+    assert_eq!(steps.iter().map(|(_, what)| what).collect::<Vec<_>>(), ["db cache", "web", "finish"]);
+    assert!(steps[0].0 < steps[1].0, "{steps:?}");
+    assert_eq!((outcome(&cluster), cluster.running("web")), (StackState::Deployed, 1));
+}
+
+#[test]
+fn a_service_that_no_node_takes_fails_the_deploy_after_its_progress_timeout() {
+    let mut cluster = Cluster::new(1);
+    let mut stuck = service("db", &[]);
+    stuck.spec.container.placement_constraints.push("node.labels.disk==ssd".into());
+    stuck.spec.update.progress_seconds = 20;
+    let steps = deploy(&mut cluster, vec![stuck, service("cache", &[]), service("web", &["db"])]);
+    let (seconds, reason) = &steps[1];
+    assert!(
+        *seconds > 20 && reason.starts_with("service db: it was not ready within 20 s: no suitable node"),
+        "{steps:?}"
+    );
+    assert_eq!(steps[2].1, "remove 2");
+    assert_eq!((outcome(&cluster), cluster.state.services().count()), (StackState::RolledBack, 0));
+}
+
+#[test]
+fn a_step_is_applied_whole_or_not_at_all() {
+    let mut cluster = Cluster::new(1);
+    let twice =
+        [service("web", &[]), service("web", &[])].iter().map(|one| create(&mut cluster, one)).collect();
+    let refusal = cluster.refused(&change(&cluster, begin(Vec::new()), twice));
+    assert_eq!(refusal, Refusal::NameTaken { name: "web".into() });
+    assert_eq!((cluster.state.services().count(), cluster.state.stacks().count()), (0, 0));
+}
+
+#[test]
+fn of_two_deploys_at_once_the_second_is_refused() {
+    let mut cluster = Cluster::new(1);
+    let first = change(&cluster, begin(Vec::new()), Vec::new());
+    cluster.must(&first);
+    assert!(matches!(cluster.refused(&first), Refusal::Stale { .. }));
+    let later = change(&cluster, begin(Vec::new()), Vec::new());
+    assert!(matches!(cluster.refused(&later), Refusal::StackBusy { .. }));
+}
+
+#[test]
+fn failed_deploys_never_push_out_the_revisions_that_worked() {
+    let mut cluster = Cluster::new(1);
+    for number in 1..=30 {
+        let undo = (number > 2).then(|| StackStep::Undo { reason: "broken".into() });
+        for step in [Some(begin(Vec::new())), undo, Some(StackStep::Finish { problems: Vec::new() })]
+            .into_iter()
+            .flatten()
+        {
+            cluster.must(&change(&cluster, step, Vec::new()));
+        }
+    }
+    let stack = cluster.state.stack("app").unwrap();
+    let numbers: Vec<u64> = stack.revisions.iter().map(|revision| revision.number).collect();
+    assert_eq!(numbers, [1, 2, 23, 24, 25, 26, 27, 28, 29, 30]);
+    assert_eq!(stack.rollback_target(None).map(|revision| revision.number), Some(1));
+}

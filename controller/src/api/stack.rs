@@ -1,0 +1,172 @@
+//! The Stacks service. A change is planned and checked as a whole here; `crate::stack` carries it out.
+
+mod content;
+mod describe;
+mod plan;
+
+use std::time::Duration;
+
+use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
+use proto::v1::{self, stacks_server::Stacks};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::Answers;
+use crate::caller::Caller;
+use crate::clock::clock;
+use crate::context::Context;
+use crate::convert;
+use crate::error::ApiError;
+use crate::store::ProposeError;
+
+/// The shortest time between two snapshots of a watched stack.
+const MERGE: Duration = Duration::from_millis(100);
+/// How often a cancellation is tried again because the deploy has moved on.
+const ATTEMPTS: usize = 5;
+
+/// Serves the Stacks service.
+#[derive(Clone, Debug)]
+pub(crate) struct StacksApi {
+    context: Context,
+}
+
+impl StacksApi {
+    /// Serves from these parts.
+    pub(crate) fn new(context: Context) -> Self {
+        Self { context }
+    }
+}
+
+#[tonic::async_trait]
+impl Stacks for StacksApi {
+    type WatchStackStream = Answers<v1::WatchStackResponse>;
+
+    async fn plan_stack(
+        &self,
+        request: Request<v1::PlanStackRequest>,
+    ) -> Result<Response<v1::PlanStackResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let plan =
+            plan::plan(&self.context, &caller, request.into_inner().change.unwrap_or_default()).await?;
+        let differences = plan.revision.differences.iter().map(convert::difference).collect();
+        Ok(Response::new(v1::PlanStackResponse {
+            version: plan.version,
+            differences,
+            warnings: plan.warnings,
+        }))
+    }
+
+    async fn change_stack(
+        &self,
+        request: Request<v1::ChangeStackRequest>,
+    ) -> Result<Response<v1::ChangeStackResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let request = request.into_inner();
+        let plan = plan::plan(&self.context, &caller, request.change.unwrap_or_default()).await?;
+        if request.version.is_some_and(|planned| planned != plan.version) {
+            let why =
+                format!("stack {} was changed by somebody else meanwhile; look at the new plan", plan.stack);
+            return Err(Status::aborted(why));
+        }
+        let (revision, warnings) = (plan.revision.number, plan.warnings.clone());
+        let Some(command) = plan.into_command() else {
+            return Ok(Response::new(v1::ChangeStackResponse { revision: 0, warnings }));
+        };
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        Ok(Response::new(v1::ChangeStackResponse { revision, warnings }))
+    }
+
+    async fn cancel_deploy(
+        &self,
+        request: Request<v1::CancelDeployRequest>,
+    ) -> Result<Response<v1::CancelDeployResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let revision = cancel(&self.context, &caller, &request.get_ref().stack).await?;
+        Ok(Response::new(v1::CancelDeployResponse { revision }))
+    }
+
+    async fn get_stack(
+        &self,
+        request: Request<v1::GetStackRequest>,
+    ) -> Result<Response<v1::GetStackResponse>, Status> {
+        let state = self.context.store.state();
+        let stack = convert::stack(&state, find(&state, &request.get_ref().stack)?, clock());
+        Ok(Response::new(v1::GetStackResponse { stack: Some(stack) }))
+    }
+
+    async fn list_stacks(
+        &self,
+        _: Request<v1::ListStacksRequest>,
+    ) -> Result<Response<v1::ListStacksResponse>, Status> {
+        let state = self.context.store.state();
+        let stacks = state.stacks().map(|stack| convert::stack(&state, stack, clock())).collect();
+        Ok(Response::new(v1::ListStacksResponse { stacks }))
+    }
+
+    async fn watch_stack(
+        &self,
+        request: Request<v1::WatchStackRequest>,
+    ) -> Result<Response<Self::WatchStackStream>, Status> {
+        let (context, name) = (self.context.clone(), request.into_inner().stack);
+        find(&context.store.state(), &name)?;
+        let (sender, answers) = mpsc::channel(1);
+        tokio::spawn(async move {
+            let end = tokio::select! {
+                end = watch(&context, &name, &sender) => end,
+                () = context.closing.closed() => ApiError::ShuttingDown,
+                () = sender.closed() => return,
+            };
+            // An error means that the reader is gone too.
+            let _ = sender.send(Err(end.into())).await;
+        });
+        Ok(Response::new(ReceiverStream::new(answers)))
+    }
+}
+
+fn find<'a>(state: &'a State, name: &str) -> Result<&'a Stack, ApiError> {
+    state.stack(name).map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, "stack", name))
+}
+
+/// Answers the number of the revision that is undone.
+async fn cancel(context: &Context, caller: &Caller, name: &str) -> Result<u64, Status> {
+    for _ in 0..ATTEMPTS {
+        let state = context.store.state();
+        let stack = find(&state, name)?;
+        let Some(revision) = stack.revisions.last().filter(|last| last.state == StackState::Deploying) else {
+            return Err(Status::failed_precondition(format!("stack {name} has no deploy in progress")));
+        };
+        let step = StackStep::Undo { reason: format!("cancelled by {}", plan::user_name(&state, caller)) };
+        let (name, version) = (name.to_owned(), stack.version);
+        let command = Command::ChangeStack { name, version, step, commands: Vec::new(), at: clock() };
+        match context.store.propose_as(caller, command).await {
+            Err(ProposeError::Refused(Refusal::Stale { .. })) => {}
+            outcome => return Ok(outcome.map(|_| revision.number).map_err(ApiError::from)?),
+        }
+    }
+    Err(Status::aborted(format!("the deploy of stack {name} keeps changing; try again")))
+}
+
+/// Sends the stack whenever it looks different, and returns why that ended.
+async fn watch(
+    context: &Context,
+    name: &str,
+    sender: &mpsc::Sender<Result<v1::WatchStackResponse, Status>>,
+) -> ApiError {
+    let (mut changes, mut sent) = (context.store.changes(), None);
+    loop {
+        changes.borrow_and_update();
+        let state = context.store.state();
+        let Some(stack) = state.stack(name) else { return ApiError::not_found("stack", name) };
+        let stack = Some(convert::stack(&state, stack, clock()));
+        if stack != sent {
+            sent.clone_from(&stack);
+            // A reader that is gone ends this from outside.
+            let _ = sender.send(Ok(v1::WatchStackResponse { stack })).await;
+        }
+        tokio::time::sleep(MERGE).await;
+        if changes.changed().await.is_err() {
+            return ApiError::ShuttingDown;
+        }
+    }
+}

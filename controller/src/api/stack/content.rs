@@ -1,0 +1,257 @@
+//! What a stack consists of: as a request describes it, and as it runs now.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use controller_core::spec::registry;
+use controller_core::{
+    Command, Dependency, File, FileKind, STACK_LABEL, Service, StackContent, StackNetwork, StackService,
+    State, TaskFile, is_of_stack,
+};
+use proto::v1::{self, stack_dependency::Condition};
+use tokio::task::JoinSet;
+use tonic::Status;
+
+use super::plan::{Trial, about, foreign};
+use crate::api::image::{self, Lookup};
+use crate::api::{access, file};
+use crate::context::Context;
+use crate::{convert, kept_file};
+
+/// The most services, networks, or secrets and configs of one stack.
+const MOST_OBJECTS: usize = 500;
+
+/// The stack as it runs, with whatever was changed by hand.
+pub(super) fn live(state: &State, stack: &str) -> StackContent {
+    let current = state.stack(stack).and_then(|stack| stack.current());
+    let is_own = |has: &TaskFile| state.file(&has.file).is_some_and(|file| is_of_stack(&file.labels, stack));
+    let service = |service: &Arc<Service>| {
+        let mut spec = service.spec.clone();
+        for (wanted, has) in spec.container.files.iter_mut().zip(&service.template.files) {
+            if is_own(has) {
+                wanted.version = Some(has.version);
+            }
+        }
+        let deployed = current.and_then(|current| current.content.service(&spec.name));
+        let depends_on = deployed.map(|deployed| deployed.depends_on.clone()).unwrap_or_default();
+        let login = service.login_for(&service.template).map(|sealed| (service.id, sealed.clone()));
+        StackService { spec, digest: service.template.digest.clone(), login, depends_on }
+    };
+    let networks = state.networks().filter(|network| is_of_stack(&network.spec.labels, stack));
+    let networks = networks.map(|network| {
+        let has = |is_ipv4| network.spec.pools.iter().any(|pool| pool.subnet.base().is_ipv4() == is_ipv4);
+        StackNetwork { spec: network.spec.as_ref().clone(), ipv4: has(true), ipv6: has(false) }
+    });
+    // Of a file, the version that a service has, else the deployed one, else the newest.
+    let mounted = state.services_of_stack(stack).flat_map(|service| &service.template.files);
+    let known: Vec<_> = mounted.chain(current.iter().flat_map(|current| &current.content.files)).collect();
+    let files = state.files().filter(|file| is_of_stack(&file.labels, stack)).map(|file| {
+        let version = known.iter().find(|has| has.file == file.id).map_or(file.newest(), |has| has.version);
+        TaskFile { file: file.id, version }
+    });
+    StackContent {
+        services: state.services_of_stack(stack).map(service).collect(),
+        networks: networks.collect(),
+        files: files.collect(),
+    }
+}
+
+/// The content that a request asks for. New secrets and configs, and new versions of them, become part of `trial`.
+pub(super) async fn asked(
+    trial: &mut Trial<'_>,
+    before: &StackContent,
+    spec: v1::StackSpec,
+) -> Result<StackContent, Status> {
+    let most = spec.services.len().max(spec.networks.len()).max(spec.files.len());
+    if most > MOST_OBJECTS {
+        let why = format!("a stack has at most {MOST_OBJECTS} objects of a kind, not {most}; split it");
+        return Err(Status::invalid_argument(why));
+    }
+    let mut content = StackContent::default();
+    let mut versions = BTreeMap::new();
+    for wanted in spec.files {
+        let kind = convert::file_kind("kind", wanted.kind).map_err(about("file", &wanted.name))?;
+        let key = (kind, wanted.name.clone());
+        if versions.contains_key(&key) {
+            return Err(Status::invalid_argument(format!("{kind} {} is in the stack twice", wanted.name)));
+        }
+        let has = file(trial, before, kind, wanted)?;
+        versions.insert(key, has.version);
+        content.files.push(has);
+    }
+    for mut wanted in spec.networks {
+        wanted.labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
+        let (ipv4, ipv6, name) = (!wanted.no_ipv4, wanted.ipv6, wanted.name.clone());
+        let spec = convert::network_spec(wanted).map_err(about("network", &name))?;
+        content.networks.push(StackNetwork { spec, ipv4, ipv6 });
+    }
+    let mut lookups = JoinSet::new();
+    for wanted in spec.services {
+        let service = service(trial, &versions, &wanted)?;
+        lookups.spawn(look_up(trial.context.clone(), service, wanted));
+    }
+    while let Some(found) = lookups.join_next().await {
+        let (service, warnings) = found.map_err(|error| Status::internal(error.to_string()))??;
+        trial.warnings.extend(warnings);
+        content.services.push(service);
+    }
+    trial.warnings.sort();
+    content.services = ordered(content.services)?;
+    Ok(content)
+}
+
+/// The version that has this value: the one in use or the newest, if they do, else a new one.
+fn file(
+    trial: &mut Trial<'_>,
+    before: &StackContent,
+    kind: FileKind,
+    wanted: v1::StackFile,
+) -> Result<TaskFile, Status> {
+    let (context, at, name) = (trial.context, trial.at, wanted.name);
+    let (noun, value) = (kind.to_string(), wanted.value.unwrap_or_default().data);
+    let mut labels: BTreeMap<_, _> = wanted.labels.into_iter().collect();
+    labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
+    let Some(live) = trial.state.file_by_name(kind, &name).cloned() else {
+        let id = context.ids.file();
+        let first = file::version(context, kind, (&id, 1), &value, wanted.is_template);
+        let versions = BTreeMap::from([(1, Arc::new(first.map_err(about(&noun, &name))?))]);
+        let (created_at, updated_at) = (at, at);
+        let file =
+            File { id, version: 0, kind, name: name.clone(), labels, versions, created_at, updated_at };
+        trial.set_up(Command::CreateFile { file: Box::new(file) }).map_err(about(&noun, &name))?;
+        return Ok(TaskFile { file: id, version: 1 });
+    };
+    if !is_of_stack(&live.labels, trial.stack) {
+        return Err(foreign(&noun, &name));
+    }
+    let in_use = before.files.iter().find(|has| has.file == live.id).map(|has| has.version);
+    let same = in_use.into_iter().chain([live.newest()]).find(|number| {
+        live.versions.get(number).is_some_and(|version| version.is_template == wanted.is_template)
+            && kept_file::open(&context.ca, &live, *number).is_some_and(|known| known == value)
+    });
+    let version = same.unwrap_or(live.newest() + 1);
+    let value = match same {
+        Some(_) => None,
+        None => {
+            access::check_file(&trial.state, trial.caller, &live)?;
+            let next = file::version(context, kind, (&live.id, version), &value, wanted.is_template);
+            Some(next.map_err(about(&noun, &name))?)
+        }
+    };
+    if value.is_some() || labels != live.labels {
+        let update = Command::UpdateFile { id: live.id, version: live.version, labels, value, at };
+        trial.set_up(update).map_err(about(&noun, &name))?;
+    }
+    Ok(TaskFile { file: live.id, version })
+}
+
+fn service(
+    trial: &Trial<'_>,
+    versions: &BTreeMap<(FileKind, String), u64>,
+    wanted: &v1::StackService,
+) -> Result<StackService, Status> {
+    let name = wanted.spec.as_ref().map_or("", |spec| spec.name.as_str());
+    let mut spec = convert::service_spec(wanted.spec.clone()).map_err(about("service", name))?;
+    let live = trial.state.service_by_name(name).filter(|live| live.spec.mode == spec.mode);
+    convert::check_options(&spec, live.map(|live| &live.spec)).map_err(about("service", name))?;
+    for labels in [&mut spec.labels, &mut spec.container.labels] {
+        labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
+    }
+    for file in &mut spec.container.files {
+        file.version = versions.get(&(file.kind, file.source.clone())).copied().or(file.version);
+    }
+    if let Some(live) = live.filter(|_| wanted.keep_replicas) {
+        spec.replicas = live.spec.replicas;
+    }
+    let dependency = |dependency: &v1::StackDependency| Dependency {
+        service: dependency.service.clone(),
+        started_is_enough: dependency.condition() == Condition::Started,
+        restart: dependency.restart,
+    };
+    let depends_on = wanted.depends_on.iter().map(dependency).collect();
+    Ok(StackService { spec, digest: None, login: None, depends_on })
+}
+
+/// Adds what the image's name stands for now, and credentials: new ones, else those that the service has.
+async fn look_up(
+    context: Context,
+    mut service: StackService,
+    wanted: v1::StackService,
+) -> Result<(StackService, Vec<String>), Status> {
+    let state = context.store.state();
+    let (name, image) = (&service.spec.name, &service.spec.container.image);
+    let before = state.service_by_name(name).map(AsRef::as_ref);
+    let before =
+        before.filter(|live| live.spec.labels.get(STACK_LABEL) == service.spec.labels.get(STACK_LABEL));
+    let id = before.map_or_else(|| context.ids.service(), |live| live.id);
+    let lookup = if wanted.no_resolve_image { Lookup::Never } else { Lookup::Again };
+    let asked = image::Asked { service: id, wanted: &service.spec, before, auth: wanted.auth, lookup };
+    let (source, warnings) = image::source(&context, asked).await.map_err(about("service", name))?;
+    let same = before.filter(|live| live.template.container.image == *image);
+    service.digest = source.digest.or_else(|| same?.template.digest.clone());
+    let kept = || before?.logins.get(registry(image)).cloned();
+    service.login = source.login.and_then(|login| login.secret).or_else(kept).map(|sealed| (id, sealed));
+    Ok((service, warnings))
+}
+
+/// Puts each service after those that it depends on, and otherwise by name.
+fn ordered(mut waiting: Vec<StackService>) -> Result<Vec<StackService>, Status> {
+    waiting.sort_by(|a, b| a.spec.name.cmp(&b.spec.name));
+    if let Some(pair) = waiting.windows(2).find(|pair| pair[0].spec.name == pair[1].spec.name) {
+        return Err(Status::invalid_argument(format!("service {} is in the stack twice", pair[0].spec.name)));
+    }
+    let all: BTreeSet<String> = waiting.iter().map(|service| service.spec.name.clone()).collect();
+    for service in &waiting {
+        if let Some(unknown) = service.depends_on.iter().find(|other| !all.contains(&other.service)) {
+            let (name, other) = (&service.spec.name, &unknown.service);
+            let why = format!("service {name} depends on {other:?}, which is not in the stack");
+            return Err(Status::invalid_argument(why));
+        }
+    }
+    let (mut ordered, mut done) = (Vec::new(), BTreeSet::new());
+    while !waiting.is_empty() {
+        let is_free =
+            |service: &mut StackService| service.depends_on.iter().all(|other| done.contains(&other.service));
+        let free: Vec<_> = waiting.extract_if(.., is_free).collect();
+        if free.is_empty() {
+            let names: Vec<_> = waiting.iter().map(|service| service.spec.name.as_str()).collect();
+            let why = format!("the dependencies of {} form a cycle; remove one of them", names.join(", "));
+            return Err(Status::invalid_argument(why));
+        }
+        done.extend(free.iter().map(|service| service.spec.name.clone()));
+        ordered.extend(free);
+    }
+    Ok(ordered)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn order(services: &[(&str, &[&str])]) -> Result<String, String> {
+        let service = |(name, others): &(&str, &[&str])| {
+            let mut service = StackService::default();
+            service.spec.name = (*name).to_owned();
+            let dependency =
+                |other: &&str| Dependency { service: (*other).to_owned(), ..Dependency::default() };
+            StackService { depends_on: others.iter().map(dependency).collect(), ..service }
+        };
+        let ordered =
+            ordered(services.iter().map(service).collect()).map_err(|error| error.message().to_owned())?;
+        Ok(ordered.iter().map(|service| service.spec.name.as_str()).collect::<Vec<_>>().join(" "))
+    }
+
+    #[test]
+    fn services_come_after_their_dependencies() {
+        assert_eq!(order(&[("a", &["c"]), ("c", &["d"]), ("b", &[]), ("d", &[])]).unwrap(), "b d c a");
+    }
+
+    #[test]
+    fn cycles_strangers_and_duplicates_are_refused() {
+        assert!(
+            order(&[("a", &["b"]), ("b", &["a"]), ("c", &[])]).unwrap_err().contains("of a, b form a cycle")
+        );
+        assert!(order(&[("a", &["x"])]).unwrap_err().contains("not in the stack"));
+        assert!(order(&[("a", &[]), ("a", &[])]).unwrap_err().contains("twice"));
+    }
+}

@@ -1,0 +1,259 @@
+//! Plans a change of a stack by carrying all of it out on a copy of the State. What would be refused half-way is refused
+//! here, before anything has changed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use controller_core::{
+    Action, Command, Difference, NetworkSpec, Refusal, StackContent, StackNetwork, StackRevision, StackState,
+    StackStep, State, Timestamp, is_of_stack, rollout, try_apply,
+};
+use proto::v1::{self, stack_change::To};
+use tonic::Status;
+
+use super::{content, describe};
+use crate::api::access;
+use crate::caller::Caller;
+use crate::clock::clock;
+use crate::context::Context;
+use crate::error::ApiError;
+use crate::store::ProposeError;
+use crate::{convert, near, stack};
+
+/// A change that is ready to be proposed.
+pub(super) struct Plan {
+    pub(super) stack: String,
+    /// Of the stack; 0: there is none yet.
+    pub(super) version: u64,
+    pub(super) revision: StackRevision,
+    pub(super) warnings: Vec<String>,
+    before: StackContent,
+    pending: BTreeSet<String>,
+    setup: Vec<Command>,
+}
+
+impl Plan {
+    /// `None` when the stack exists and is as wanted.
+    pub(super) fn into_command(self) -> Option<Command> {
+        let Self { stack, version, revision, before, pending, setup, .. } = self;
+        let is_idle = revision.differences.is_empty() && setup.is_empty();
+        if is_idle && version != 0 && revision.state != StackState::Removing {
+            return None;
+        }
+        let at = revision.started_at;
+        let step = StackStep::Begin { revision: Box::new(revision), before: Arc::new(before), pending };
+        Some(Command::ChangeStack { name: stack, version, step, commands: setup, at })
+    }
+}
+
+/// A copy of the State with what has been planned so far.
+pub(super) struct Trial<'a> {
+    pub(super) context: &'a Context,
+    pub(super) caller: &'a Caller,
+    pub(super) stack: &'a str,
+    pub(super) at: Timestamp,
+    pub(super) state: State,
+    pub(super) warnings: Vec<String>,
+    /// What is done when the revision begins, before any service changes.
+    setup: Vec<Command>,
+}
+
+impl Trial<'_> {
+    /// Adds a command to the beginning of the revision.
+    pub(super) fn set_up(&mut self, command: Command) -> Result<(), ApiError> {
+        try_apply(&mut self.state, &command).map_err(ProposeError::Refused)?;
+        self.setup.push(command);
+        Ok(())
+    }
+}
+
+/// Names the object that an error is about: a stack has many.
+pub(super) fn about<E: Into<ApiError>>(kind: &str, name: &str) -> impl Fn(E) -> Status + use<E> {
+    let object = format!("{kind} {}", name.chars().take(128).collect::<String>());
+    move |error| {
+        let status = Status::from(error.into());
+        let message = status.message();
+        Status::new(status.code(), format!("{object}: {}", message.strip_prefix("spec.").unwrap_or(message)))
+    }
+}
+
+/// The error for a name that an object outside of the stack has.
+pub(super) fn foreign(kind: &str, name: &str) -> Status {
+    let way = if kind == "service" { "choose another name" } else { "declare it as external" };
+    Status::already_exists(format!("{kind} {name} exists but is not part of this stack; remove it, or {way}"))
+}
+
+pub(super) fn user_name(state: &State, caller: &Caller) -> String {
+    caller.user(state).map_or(caller.id(), |user| &user.name).to_owned()
+}
+
+/// Works out what a change does.
+pub(super) async fn plan(
+    context: &Context,
+    caller: &Caller,
+    change: v1::StackChange,
+) -> Result<Plan, Status> {
+    let (state, name, at) = (context.store.state(), change.stack, clock());
+    let to = change.to.ok_or_else(|| Status::invalid_argument("change: must deploy, roll back or remove"))?;
+    admit(&state, caller, &name, &to)?;
+    let (stack, before) = (state.stack(&name), content::live(&state, &name));
+    let (warnings, setup) = (Vec::new(), Vec::new());
+    let mut trial = Trial { context, caller, stack: &name, at, state: state.clone(), warnings, setup };
+    let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
+    let mut revision =
+        StackRevision { number, user: user_name(&state, caller), started_at: at, ..StackRevision::default() };
+    let mut wanted = match to {
+        To::Deploy(spec) => content::asked(&mut trial, &before, spec).await?,
+        To::RollBack(number) => {
+            let earlier = earlier(&state, &name, number)?;
+            revision.restores = Some(earlier.number);
+            StackContent::clone(&earlier.content)
+        }
+        To::Remove(_) if stack.is_none() && before == StackContent::default() => {
+            return Err(ApiError::unknown(&state, "stack", &name).into());
+        }
+        To::Remove(_) => {
+            revision.state = StackState::Removing;
+            StackContent::default()
+        }
+    };
+    for network in &wanted.networks {
+        self::network(&mut trial, network)?;
+    }
+    let mut differences = services(&mut trial, &state, &mut wanted)?;
+    let pending = differences.iter().map(|difference| difference.name.clone()).collect();
+    let is_removal = revision.state == StackState::Removing;
+    differences.extend(describe::rest((&state, &before), (&trial.state, &wanted), &name, is_removal));
+    (revision.differences, revision.content) = (differences.into(), Arc::new(wanted));
+    let Trial { warnings, setup, .. } = trial;
+    let version = stack.map_or(0, |stack| stack.version);
+    Ok(Plan { stack: name, version, revision, warnings, before, pending, setup })
+}
+
+/// Refuses what can be refused without looking at the content.
+fn admit(state: &State, caller: &Caller, name: &str, to: &To) -> Result<(), Status> {
+    let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
+    if !(1..=60).contains(&name.len()) || !name.bytes().all(is_inner) || name.starts_with(['-', '_']) {
+        return Err(Status::invalid_argument(
+            "a stack's name must be 1 to 60 characters of a-z, 0-9, \"-\" and \"_\", beginning with a letter or digit",
+        ));
+    }
+    let refuse = |refusal| Err(ApiError::from(ProposeError::Refused(refusal)).into());
+    if let Some(user) = caller.user(state).filter(|user| !user.services.is_empty()) {
+        return refuse(Refusal::NotAllowed { user: user.name.clone(), object: format!("stack {name}") });
+    }
+    let busy = state.stack(name).filter(|stack| stack.rollout.is_some() && !matches!(to, To::Remove(_)));
+    match busy.and_then(|stack| stack.revisions.last()) {
+        Some(last) => refuse(Refusal::StackBusy { stack: name.to_owned(), user: last.user.clone() }),
+        None => Ok(()),
+    }
+}
+
+/// The revision to roll back to, if its secrets and configs are still there.
+fn earlier<'a>(state: &'a State, name: &str, number: u64) -> Result<&'a StackRevision, Status> {
+    let Some(revision) = super::find(state, name)?.rollback_target((number != 0).then_some(number)) else {
+        let which = if number == 0 { "earlier revision".to_owned() } else { format!("revision {number}") };
+        let why =
+            format!("stack {name} has no {which} that was deployed; list them: ctl stack revisions {name}");
+        return Err(Status::not_found(why));
+    };
+    if revision.content.files.iter().any(|has| state.file(&has.file).is_none()) {
+        let why =
+            format!("a secret or config of revision {} was removed; deploy its file again", revision.number);
+        return Err(Status::failed_precondition(why));
+    }
+    Ok(revision)
+}
+
+/// Creates a network that is missing. One that exists cannot change while tasks are on it.
+fn network(trial: &mut Trial<'_>, wanted: &StackNetwork) -> Result<(), Status> {
+    let name = &wanted.spec.name;
+    let Some(live) = trial.state.network_by_name(name) else {
+        let mut spec = wanted.spec.clone();
+        let chosen = trial.context.pools.complete(&trial.state, &mut spec, wanted.ipv4, wanted.ipv6);
+        chosen.map_err(ProposeError::Refused).map_err(about("network", name))?;
+        let create = Command::CreateNetwork { id: trial.context.ids.network(), spec, at: trial.at };
+        return trial.set_up(create).map_err(about("network", name));
+    };
+    if !is_of_stack(&live.spec.labels, trial.stack) {
+        return Err(foreign("network", name));
+    }
+    let has = |is_ipv4| live.spec.pools.iter().any(|pool| pool.subnet.base().is_ipv4() == is_ipv4);
+    let asks = |is_ipv4| wanted.spec.pools.iter().any(|pool| pool.subnet.base().is_ipv4() == is_ipv4);
+    let has_pools = wanted.spec.pools.iter().all(|pool| live.spec.pools.contains(pool))
+        && (has(true), has(false)) == (wanted.ipv4 || asks(true), wanted.ipv6 || asks(false));
+    let settings = |spec: &NetworkSpec| (spec.internal, spec.encrypted, spec.mtu);
+    if !has_pools
+        || settings(&live.spec) != settings(&wanted.spec)
+        || wanted.spec.attachable && !live.spec.attachable
+    {
+        return Err(Status::failed_precondition(format!(
+            "network {name} exists with other settings, and a network cannot be changed; give it a new name in \
+             the file, and the services will move to the new one"
+        )));
+    }
+    Ok(())
+}
+
+/// What happens to the services that stay or come. Those that go do so last, unless they hold a port or address that
+/// another one needs.
+fn services(
+    trial: &mut Trial<'_>,
+    live: &State,
+    wanted: &mut StackContent,
+) -> Result<Vec<Difference>, Status> {
+    let mut copy = wanted.clone();
+    let removals = rollout::removals(&trial.state, trial.stack, wanted, trial.at);
+    match try_services(trial, live, &mut copy) {
+        Err(_) if !removals.is_empty() => {
+            removals.into_iter().try_for_each(|removal| trial.set_up(removal))?;
+            try_services(trial, live, wanted)
+        }
+        outcome => {
+            *wanted = copy;
+            outcome
+        }
+    }
+}
+
+fn try_services(
+    trial: &Trial<'_>,
+    live: &State,
+    wanted: &mut StackContent,
+) -> Result<Vec<Difference>, Status> {
+    let (mut state, mut differences, mut restarted) = (trial.state.clone(), Vec::new(), BTreeSet::new());
+    for service in &mut wanted.services {
+        let name = service.spec.name.clone();
+        let old = live.service_by_name(&name);
+        if old.is_some_and(|old| !is_of_stack(&old.spec.labels, trial.stack)) {
+            return Err(foreign("service", &name));
+        }
+        // A restart by hand is no difference from the file.
+        let follows =
+            service.depends_on.iter().any(|other| other.restart && restarted.contains(&other.service));
+        service.spec.force = old.map_or(0, |old| old.spec.force.wrapping_add(follows.into()));
+        let made = stack::make(trial.context, &mut state, trial.stack, service, trial.at);
+        made.map_err(|error| match error {
+            ApiError::Propose(ProposeError::Refused(why)) => {
+                ProposeError::Refused(near::refused(&state, why)).into()
+            }
+            other => other,
+        })
+        .map_err(about::<ApiError>("service", &name))?;
+        let Some(new) = state.service_by_name(&name) else { continue };
+        let same_image = old.filter(|old| old.template.digest == new.template.digest);
+        let as_before = same_image.map(|old| convert::spec_to_wire(&old.spec));
+        access::check_spec(live, trial.caller, Some(&convert::spec_to_wire(&new.spec)), as_before)?;
+        if old.is_some_and(|old| old.template != new.template) {
+            restarted.insert(name);
+        }
+        let action = match old {
+            None => Action::Create,
+            Some(old) if old.id != new.id => Action::Replace,
+            Some(old) if describe::differs(&trial.context.ca, old, new) => Action::Update,
+            Some(_) => continue,
+        };
+        differences.push(describe::service(action, old.map(AsRef::as_ref), new));
+    }
+    Ok(differences)
+}

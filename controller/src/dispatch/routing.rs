@@ -1,0 +1,77 @@
+//! What a node's router is to serve, as its agent is told. Private keys are decrypted only into this message.
+
+use controller_core::object::routing::{Challenge, KeyPair};
+use controller_core::routes::{self, Share};
+use controller_core::{NodeId, State};
+use proto::v1;
+use sha2::{Digest as _, Sha256};
+
+use crate::ca::Ca;
+use crate::certificates::open_key;
+
+/// What one agent was told last.
+#[derive(Debug, Default)]
+pub(super) struct Told {
+    /// The State's routing version, if the node was a router.
+    version: Option<u64>,
+    /// Of the message; `None` while it had no routes.
+    digest: Option<[u8; 32]>,
+}
+
+impl Told {
+    /// All that the node is to serve, if that has changed.
+    pub(super) fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::Routing> {
+        let version = state.is_router(node).then(|| state.routing_version());
+        if std::mem::replace(&mut self.version, version) == version {
+            return None;
+        }
+        let message = version.map(|_| routing(ca, state)).unwrap_or_default();
+        let digest = (!message.routes.is_empty())
+            .then(|| Sha256::digest(prost::Message::encode_to_vec(&message)).into());
+        (std::mem::replace(&mut self.digest, digest) != digest).then_some(message)
+    }
+}
+
+fn routing(ca: &Ca, state: &State) -> v1::Routing {
+    let routes = routes::addresses(state).iter().map(|shares| route(state, shares)).collect();
+    let mut message = v1::Routing { routes, ..v1::Routing::default() };
+    for host in routes::secure_hosts(state).into_keys() {
+        let Some(kept) = state.routing().hosts.get(host) else { continue };
+        message
+            .certificates
+            .extend(kept.issued.as_ref().and_then(|issued| certificate(ca, host, &issued.pair)));
+        match &kept.challenge {
+            Some(Challenge::Http { token, answer }) => {
+                message.http_challenges.insert(token.clone(), answer.clone());
+            }
+            Some(Challenge::TlsAlpn(pair)) => message.tls_challenges.extend(certificate(ca, host, pair)),
+            None => {}
+        }
+    }
+    message
+}
+
+fn route(state: &State, shares: &[Share<'_>]) -> v1::ServedRoute {
+    let backend = |share: &Share<'_>| v1::RouteBackend {
+        service: share.service.spec.name.clone(),
+        weight: share.weight,
+        protocol: v1::Route::from(share.route.clone()).protocol,
+        addresses: share.targets(state).iter().map(ToString::to_string).collect(),
+    };
+    v1::ServedRoute {
+        route: shares.first().map(|first| first.route.clone().into()),
+        backends: shares.iter().filter(|share| share.route.redirect.is_none()).map(backend).collect(),
+    }
+}
+
+fn certificate(ca: &Ca, host: &str, pair: &KeyPair) -> Option<v1::ServedCertificate> {
+    let Some(data) = open_key(ca, host, pair) else {
+        tracing::error!(host, "cannot decrypt the key of a route's certificate");
+        return None;
+    };
+    Some(v1::ServedCertificate {
+        host: host.to_owned(),
+        chain: pair.chain.clone(),
+        key: Some(v1::FileValue { data }),
+    })
+}
