@@ -22,6 +22,7 @@ use crate::membership::Membership;
 use crate::peer::Neighbours;
 use crate::peer::share::Share;
 use crate::report::Reports;
+use crate::router::Router;
 use crate::server;
 use crate::session::backoff::Backoff;
 use crate::session::{Link, Node, Session};
@@ -73,7 +74,9 @@ impl Cluster {
             services = services.add_service(PeerServer::new(share));
         }
         let told = Arc::new(Notify::new());
-        let duties = Duties { tasks: self.tasks, fabric: Some(self.fabric) };
+        let duties = Duties { tasks: self.tasks, fabric: Some(self.fabric), router: Router::default() };
+        let router =
+            Box::pin(duties.router.clone().supervise(self.config.clone(), self.api.shutdown.clone()));
         let again =
             Again { token: self.config.token, name: self.node.name.clone(), duties: Some(duties.clone()) };
         let session = Session {
@@ -97,8 +100,14 @@ impl Cluster {
                 .map_err(|error| Failure::System("cannot listen for controllers", error))?;
             Ok(server::serve_tls(listener, services, current, self.stop.clone()).await?)
         };
-        let (served, (), (), (), _) =
-            tokio::join!(serving, session.run(), renewal, members.run(self.stop.clone()), controllers);
+        let (served, (), (), (), _, ()) = tokio::join!(
+            serving,
+            session.run(),
+            renewal,
+            members.run(self.stop.clone()),
+            controllers,
+            router
+        );
         served
     }
 

@@ -49,6 +49,9 @@ pub struct Config {
     /// UDP port for overlay network traffic; must be the same on all nodes
     #[arg(long, value_name = "PORT", default_value_t = DATA_PORT, value_parser = clap::value_parser!(u16).range(1..))]
     pub data_port: u16,
+    /// How routes are served.
+    #[command(flatten)]
+    pub router: crate::router::Options,
     /// Name of this node in the cluster [default: the hostname]
     #[arg(long, value_name = "NODE")]
     pub name: Option<String>,

@@ -11,6 +11,7 @@
 //! | [`task`] | the supervisor that runs `agent_task`'s machine, and tasks as containers |
 //! | [`peer`] | layers of images from and for other nodes |
 //! | [`fabric`] | the cluster's networks on this host |
+//! | [`router`] | the process that serves the cluster's routes on this host |
 //! | [`publish`], [`convert`], [`clock`] | published ports; wire and engine words; the time |
 //! | [`api`], [`server`], [`error`] | the Node API, where it is served, its errors |
 //! | [`halt`] | `agent shutdown`: ending all of it from outside |
@@ -38,6 +39,7 @@ pub mod peer;
 pub mod preflight;
 pub mod publish;
 pub mod report;
+pub mod router;
 pub mod server;
 pub mod session;
 pub mod shutdown;

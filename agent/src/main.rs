@@ -1,6 +1,7 @@
 //! The program `agent`: the daemon, with the first argument `keeper` the
-//! process that owns the containers of this host, with `files` the one that
-//! copies files of one container and ends, with `unpack` the one that unpacks a
+//! process that owns the containers of this host, with `router` the one that
+//! serves routes, with `files` the one that copies files of one container and
+//! ends, with `unpack` the one that unpacks a
 //! layer and ends, with `trial` the one that tries what the data directory can
 //! and ends, with `oci` (or by the name `agent-oci`) the command line of an OCI
 //! runtime.
@@ -48,6 +49,9 @@ fn main() -> ExitCode {
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "trial") {
         return agent_engine::trial_main();
     }
+    if std::env::args_os().nth(1).is_some_and(|argument| argument == "router") {
+        return agent::router::main();
+    }
     let arguments: Vec<_> = std::env::args_os().collect();
     if agent::oci::is_meant(&arguments) {
         return agent::oci::main(arguments);
@@ -74,7 +78,11 @@ fn run(config: Config) -> anyhow::Result<()> {
     let result = runtime.block_on(async {
         let telemetry = telemetry::start();
         let result = match config.command {
-            Some(Command::Shutdown) => halt::run(&config).await,
+            Some(Command::Shutdown) => {
+                let halted = halt::run(&config).await;
+                agent::router::stop(&config).await;
+                halted
+            }
             None => daemon::run(config).await,
         };
         telemetry.finish();

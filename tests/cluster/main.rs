@@ -8,6 +8,7 @@ mod dev;
 mod faults;
 mod net;
 mod registry_faults;
+mod routes;
 mod same_image;
 mod service_images;
 mod service_logs;

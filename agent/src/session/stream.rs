@@ -148,6 +148,8 @@ async fn converse(
                         let whole = assignments.complete;
                         fabric.tell(&welcome.node_id, assignments.fabric.take(), whole).await;
                     }
+                    // After the networks, by which the router reaches the tasks.
+                    session.duties.router.tell(assignments.routing.take(), assignments.complete);
                     session.duties.tasks.assign(set.apply(assignments)?).await;
                 }
                 Some(_) => return Err(SessionError::Protocol("expected an Assignments message")),

@@ -157,7 +157,7 @@ impl Bench {
             identity,
             renew,
             node,
-            duties: Duties { tasks, fabric },
+            duties: Duties { tasks, fabric, router: crate::router::Router::default() },
             neighbours,
             reports,
             link,

@@ -3,6 +3,7 @@
 mod backup;
 mod lock;
 mod rotation;
+mod routing;
 
 use std::process::ExitCode;
 
@@ -34,7 +35,7 @@ pub enum Command {
         ttl: u64,
     },
     /// Change the cluster's settings
-    Update(Changes),
+    Update(Box<Changes>),
     /// Show the unlock key that controllers need at startup when autolock is enabled
     UnlockKey {
         /// Replace the unlock key with a new one
@@ -43,6 +44,12 @@ pub enum Command {
     },
     /// Show the root certificate and the progress of its rotation
     Root,
+    /// Show the settings for routes: which nodes serve them, and where certificates come from
+    Routing {
+        /// Print the root certificate of the internal CA for routes instead, in PEM
+        #[arg(long)]
+        root_certificate: bool,
+    },
     /// Rotate the root certificate and wait until all reachable nodes use the new one
     RotateRoot {
         /// Do not wait for the rotation to finish
@@ -53,19 +60,24 @@ pub enum Command {
 
 /// What can be changed of a cluster.
 #[derive(Debug, clap::Args)]
-#[group(required = true, multiple = true)]
+#[group(skip)]
+#[command(group = clap::ArgGroup::new("changes").required(true).multiple(true))]
 pub struct Changes {
     /// Reschedule a node's tasks after this long without a heartbeat: 3s to 300s (initially 6s)
-    #[arg(long, value_name = "TIME", value_parser = crate::cmd::service::spec::seconds)]
+    #[arg(long, group = "changes", value_name = "TIME", value_parser = crate::cmd::service::spec::seconds)]
     lost_after: Option<u32>,
     /// How long a node may be offline and still rejoin without a new token: 1h to 10 years, such as 2160h or
     /// 90d (initially 90d)
-    #[arg(long, value_name = "TIME", value_parser = hours)]
+    #[arg(long, group = "changes", value_name = "TIME", value_parser = hours)]
     cert_expiry: Option<u32>,
     /// Encrypt the cluster's keys on the controllers' disks; each controller then needs the unlock key at
     /// startup
+    #[arg(group = "changes")]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     autolock: Option<bool>,
+    /// Settings for routes.
+    #[command(flatten)]
+    routing: routing::Settings,
 }
 
 /// Reads a time such as `2160h` or `90d` into whole hours.
@@ -157,7 +169,10 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Backup(args) => backup::run(global, args).await?,
         Command::Root => rotation::show(global).await?,
         Command::RotateRoot { detach } => rotation::run(global, detach).await?,
-        Command::Update(Changes { lost_after, cert_expiry, autolock }) => {
+        Command::Routing { root_certificate } => routing::show(global, root_certificate).await?,
+        Command::Update(changes) => {
+            let Changes { lost_after, cert_expiry, autolock, routing } = *changes;
+            routing::update(global, routing).await?;
             if let Some(seconds) = lost_after {
                 let mut steer = super::steer(global).await?;
                 steer.set_lost_after(SetLostAfterRequest { seconds }).await?;

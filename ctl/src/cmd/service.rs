@@ -6,11 +6,11 @@ mod create;
 mod explain;
 mod file;
 mod inspect;
-mod last_words;
+pub(super) mod last_words;
 mod lists;
-mod logs;
+pub(super) mod logs;
 mod network;
-mod patience;
+pub(super) mod patience;
 pub(super) mod plan;
 mod policy;
 pub(super) mod ps;
@@ -18,6 +18,7 @@ mod publish;
 mod rebalance;
 mod remove;
 mod rollback;
+mod route;
 mod scale;
 pub mod spec;
 mod update;
@@ -57,6 +58,8 @@ pub enum Command {
     Revisions(rollback::RevisionsArgs),
     /// Roll back a service to an earlier revision
     Rollback(rollback::Args),
+    /// List the routes of services, with the state of their certificates
+    Routes(route::Args),
     /// Remove services and wait until their tasks are removed
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
@@ -85,6 +88,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Rebalance(args) => rebalance::run(global, args).await,
         Command::Revisions(args) => rollback::revisions(global, args).await,
         Command::Rollback(args) => rollback::run(global, args).await,
+        Command::Routes(args) => route::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,
         Command::Scale(args) => scale::run(global, args).await,
         Command::Update(args) => update::run(global, *args).await,

@@ -14,6 +14,7 @@ mod host;
 mod named;
 mod network;
 mod port;
+mod route;
 mod space;
 mod spec;
 mod usage;
@@ -26,6 +27,7 @@ pub use named::event;
 pub use network::NetworkRow;
 use port::ports;
 pub use port::{PortRow, protocol};
+pub use route::RouteRow;
 pub use space::{ContainerSpaceRow, ImageSpaceRow, SpaceRow, VolumeSpaceRow};
 pub use spec::specification;
 pub use usage::UsageRow;
@@ -41,6 +43,14 @@ pub fn short(id: &str) -> String {
 pub(crate) fn short_image(image: &str) -> String {
     let image = image.strip_prefix("docker.io/").unwrap_or(image);
     image.strip_prefix("library/").unwrap_or(image).to_owned()
+}
+
+/// For a table: a distributed image with the short form of its digest, as `ctl image ls` shows it.
+fn image_cell(image: &str) -> String {
+    match image.split_once('@').filter(|_| image.starts_with("cluster.invalid/")) {
+        Some((name, digest)) => format!("{name}@{}", short_digest(digest)),
+        None => image.to_owned(),
+    }
 }
 
 /// The name of a task state, as tables and JSON show it.
@@ -155,7 +165,7 @@ impl Row for ServiceRow {
                 true => format!("{}/{} done", self.completed, self.replicas),
                 false => format!("{}/{}", self.running, self.replicas),
             },
-            self.image.clone(),
+            image_cell(&self.image),
             self.networks.join(", "),
             self.ports.clone(),
             match self.next_run_in.as_str() {
@@ -243,7 +253,7 @@ impl Row for TaskRow {
         vec![
             if self.whole { self.id.clone() } else { short(&self.id) },
             format!("{}.{}", self.service, self.slot),
-            self.image.clone(),
+            image_cell(&self.image),
             self.node.clone(),
             self.addresses.first().unwrap_or(&self.address).clone(),
             self.desired_state.to_owned(),

@@ -14,7 +14,7 @@ use super::container::Container;
 use super::converge::{self, Change};
 use super::lists::Lists;
 use super::waiting::Waiting;
-use super::{file, network, policy, publish, spec};
+use super::{file, network, policy, publish, route, spec};
 use crate::client::Control;
 use crate::cmd::logging::Logging;
 use crate::cmd::program;
@@ -39,6 +39,9 @@ pub struct Args {
     /// port, each for its own task
     #[arg(long, short = 'p', value_name = "PORTS", value_parser = publish::read)]
     publish: Vec<PublishedPort>,
+    /// Its addresses.
+    #[command(flatten)]
+    routes: route::Routes,
     /// Connect the tasks to a cluster network: NAME or name=NAME,alias=OTHER (default: ingress)
     #[arg(long, value_name = "NETWORK", value_parser = network::read)]
     network: Vec<ServiceNetwork>,
@@ -233,7 +236,7 @@ fn spec_of(args: Args) -> Result<ServiceSpec, CommandError> {
         replicas: args.replicas.unwrap_or(if is_global { 0 } else { 1 }),
         container: Some(container),
         ports: args.publish,
-        routes: Vec::new(),
+        routes: args.routes.asked(),
         networks: args.network,
         endpoint_mode: EndpointMode::from(args.endpoint_mode).into(),
         mode: args.mode.wire().into(),

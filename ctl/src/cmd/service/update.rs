@@ -61,6 +61,9 @@ pub(super) struct Changes {
     /// Stop publishing a port, given as its published port or its target port
     #[arg(long, value_name = "PORT", value_parser = publish::removal)]
     publish_rm: Vec<publish::Removal>,
+    /// Its addresses.
+    #[command(flatten)]
+    routes: super::route::RouteChanges,
     /// Connect the tasks to a network, or replace their aliases on it; same format as
     /// `service create --network`
     #[arg(long, value_name = "NETWORK", value_parser = network::read)]
@@ -178,6 +181,7 @@ impl Changes {
         spec.labels.extend(self.label_add.iter().cloned());
         spec.force += u64::from(self.force);
         self.container.change(spec)?;
+        self.routes.change(spec)?;
         self.removed.take(spec);
         self.added.add(spec);
         self.tasks.change(spec);

@@ -68,6 +68,7 @@ fn tasks(spec: &v1::ServiceSpec, container: &v1::ContainerSpec) -> Value {
     json!({
         "label": spec.labels,
         "publish": ports(&spec.ports),
+        "route": spec.routes.iter().map(v1::Route::notation).collect::<Vec<_>>(),
         "endpoint_mode": match spec.endpoint_mode() {
             v1::service_spec::EndpointMode::Vip => "vip",
             v1::service_spec::EndpointMode::Dnsrr => "dnsrr",

@@ -1,0 +1,173 @@
+//! This host's router: a process of its own (`agent router`), which runs while the cluster has routes for this node.
+//!
+//! Like the keeper it outlives the agent, and goes on with its last configuration. An agent of another version starts a
+//! new one, which takes over its sockets. Certificates' keys are only in the memory of the two processes.
+
+mod config;
+
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{ExitCode, Stdio};
+use std::time::Duration;
+
+use agent_router::Client;
+use tokio::sync::watch;
+use tracing::{info, warn};
+
+pub use self::config::Options;
+use crate::config::Config;
+use crate::error::describe;
+use crate::shutdown::Shutdown;
+
+/// The control socket, in the agent's run directory.
+const SOCKET: &str = "router.sock";
+/// The standard error of the last router that was started, in the agent's run directory.
+const LOG: &str = "router.log";
+/// How often a router is checked for, and what it could not apply is tried again.
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// How long a router may take to start.
+const START_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The program `agent router SOCKET`.
+pub fn main() -> ExitCode {
+    tracing_subscriber::fmt()
+        .with_writer(std::io::stderr)
+        .with_ansi(false)
+        .with_max_level(tracing::Level::WARN)
+        .init();
+    let ran = match std::env::args_os().nth(2) {
+        Some(socket) => agent_router::run(Path::new(&socket)).map_err(|error| describe(&error)),
+        None => Err("the agent starts this process itself".to_owned()),
+    };
+    let Err(error) = ran else { return ExitCode::SUCCESS };
+    // Standard error may be closed; the exit code says it too.
+    let _ = writeln!(std::io::stderr(), "agent router: {error}");
+    ExitCode::FAILURE
+}
+
+/// Stops the router of the agent with this configuration, if one runs.
+pub async fn stop(config: &Config) {
+    if let Err(error) = Client::new(config.run_dir.join(SOCKET)).stop().await {
+        warn!(error = describe(&error), "cannot stop the router");
+    }
+}
+
+/// Takes what the controller says that the router is to serve. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct Router(watch::Sender<Option<proto::v1::Routing>>);
+
+impl Router {
+    /// What the controller says. Nothing in a whole set means no routes.
+    pub fn tell(&self, routing: Option<proto::v1::Routing>, is_whole: bool) {
+        if routing.is_some() || is_whole {
+            self.0.send_replace(Some(routing.unwrap_or_default()));
+        }
+    }
+
+    /// Keeps the router as it was told, until the agent ends. It is stopped then only if the containers are.
+    pub async fn supervise(self, config: Config, shutdown: Shutdown) {
+        let supervisor = Supervisor {
+            client: Client::new(config.run_dir.join(SOCKET)),
+            // Now: once the file has been replaced, the kernel names it differently.
+            program: std::env::current_exe().unwrap_or_default(),
+            config: &config,
+            started: false,
+            configured: None,
+        };
+        shutdown.token().run_until_cancelled(supervisor.run(self.0.subscribe())).await;
+        if shutdown.stop_containers() {
+            stop(&config).await;
+        }
+    }
+}
+
+/// Why the router is not as it should be.
+#[derive(Debug, thiserror::Error)]
+enum Error {
+    #[error(transparent)]
+    Router(#[from] agent_router::Error),
+    #[error("cannot start the router")]
+    Start(#[from] std::io::Error),
+    #[error("the router did not start; see {}", .0.display())]
+    Exited(PathBuf),
+}
+
+struct Supervisor<'a> {
+    client: Client,
+    program: PathBuf,
+    config: &'a Config,
+    /// Whether this agent has started a router. That one is not replaced, even if the program's file has changed.
+    started: bool,
+    /// The process that has all of the wanted configuration.
+    configured: Option<u32>,
+}
+
+impl Supervisor<'_> {
+    async fn run(mut self, mut told: watch::Receiver<Option<proto::v1::Routing>>) {
+        let mut reported = None;
+        // Until a controller has spoken, a router goes on with what it has.
+        let mut wanted = None;
+        told.mark_changed();
+        loop {
+            let is_idle = reported.is_none() && self.configured.is_none();
+            tokio::select! {
+                _ = told.changed() => {
+                    let routing = told.borrow_and_update().clone();
+                    wanted = routing.map(|routing| self.config.router.config(routing));
+                    self.configured = None;
+                }
+                () = tokio::time::sleep(CHECK_EVERY), if !is_idle => {}
+            }
+            let problem = self.reconcile(wanted.as_ref()).await.err().map(|error| describe(&error));
+            match &problem {
+                Some(error) if problem != reported => warn!(error, "not all routes are served on this node"),
+                None if reported.is_some() => info!("the router has recovered"),
+                _ => {}
+            }
+            reported = problem;
+        }
+    }
+
+    async fn reconcile(&mut self, wanted: Option<&agent_router::Config>) -> Result<(), Error> {
+        if wanted.is_some_and(|wanted| wanted.routes.is_empty()) {
+            return Ok(self.client.stop().await?);
+        }
+        let pid = match self.client.status().await? {
+            Some(status) if self.started || status.is_current() => status.pid,
+            None if wanted.is_none() => return Ok(()),
+            _ => self.start().await?,
+        };
+        if let Some(wanted) = wanted.filter(|_| self.configured != Some(pid)) {
+            self.client.configure(wanted).await?;
+            self.configured = Some(pid);
+        }
+        Ok(())
+    }
+
+    /// Starts a router and waits until it answers. Returns its process ID.
+    async fn start(&mut self) -> Result<u32, Error> {
+        let log = self.config.run_dir.join(LOG);
+        let stderr =
+            std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(&log)?;
+        let mut command = tokio::process::Command::new(&self.program);
+        command.arg("router").arg(std::path::absolute(self.config.run_dir.join(SOCKET))?).current_dir("/");
+        // In a group of its own, Ctrl-C for the agent does not reach it. While the agent lives, tokio reaps it.
+        let mut child =
+            command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).spawn()?;
+        let (pid, begun) = (child.id(), tokio::time::Instant::now());
+        while child.try_wait()?.is_none() && begun.elapsed() < START_TIMEOUT {
+            if let Ok(Some(status)) = self.client.status().await
+                && Some(status.pid) == pid
+            {
+                info!(pid = status.pid, "started the router");
+                self.started = true;
+                return Ok(status.pid);
+            }
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        // An error means that it has exited already.
+        let _ = child.kill().await;
+        Err(Error::Exited(log))
+    }
+}
