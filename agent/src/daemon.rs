@@ -21,13 +21,12 @@ use tracing::{info, warn};
 use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::docker::{self, DockerSockets};
+use crate::docker::{self, DockerSockets, ThisNode};
 use crate::error::describe;
 use crate::fabric::Fabric;
 use crate::hello::{self, HelloError};
 use crate::identity::store::{Store, StoreError};
 use crate::identity::{Identity, JoinError};
-use crate::peer::Neighbours;
 use crate::preflight::{self, Obstacle};
 use crate::publish::Publisher;
 use crate::report::Reports;
@@ -183,7 +182,7 @@ async fn serve(
     let (link, link_seen) = watch::channel(Link { node_name: name.clone(), ..Link::default() });
     let fetcher = Fetcher::new(engine.clone());
     let publisher = Publisher::new(engine.clone());
-    let neighbours = Neighbours::default();
+    let neighbours = crate::peer::Neighbours::default();
     let world = Containers::new(
         engine.clone(),
         fetcher.clone(),
@@ -202,10 +201,12 @@ async fn serve(
     parts.spawn(done(publisher.follow(stop.clone())));
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
     let builder = agent_build::Builder::new(engine.clone());
+    let this_node = ThisNode { store: store.clone(), link: link_seen.clone() };
     let api = Api { engine: engine.clone(), builder, fetcher, link: link_seen, shutdown: shutdown.clone() };
     let socket = config.agent_socket();
     let listener = server::bind_unix(&socket)?;
-    parts.spawn(done(DockerSockets::open(config)?.serve(engine.clone(), api.builder.clone(), stop.clone())));
+    let docker = DockerSockets::open(config, this_node)?;
+    parts.spawn(done(docker.serve(engine.clone(), api.builder.clone(), stop.clone())));
     let unix_stop = stop.clone();
     let services = server::services(&api);
     parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });

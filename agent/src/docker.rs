@@ -1,6 +1,7 @@
 //! Where Docker's clients are answered: sockets of this host, each with all of the engine's power or only that to look, and
 //! addresses for clients with a certificate.
 
+mod controllers;
 mod remote;
 
 use std::convert::Infallible;
@@ -10,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::sync::Arc;
 
-use agent_docker::{Scope, Settings};
+use agent_docker::{Cluster, Scope, Settings};
 use agent_engine::Engine;
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, UnixListener};
@@ -18,6 +19,7 @@ use tokio_stream::wrappers::UnixListenerStream;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
+pub use self::controllers::ThisNode;
 use crate::config::Config;
 use crate::server::{self, ServerError};
 
@@ -146,7 +148,7 @@ impl DockerSockets {
     ///
     /// # Errors
     /// When one cannot be opened that must be.
-    pub fn open(config: &Config) -> Result<Self, ServerError> {
+    pub fn open(config: &Config, node: ThisNode) -> Result<Self, ServerError> {
         let group = group(&config.docker_group);
         let (mut open, mut paths) = (Vec::new(), Vec::new());
         for socket in wanted(config) {
@@ -177,6 +179,7 @@ impl DockerSockets {
                 log_driver: config.docker_log_driver.clone(),
                 no_new_privileges: config.docker_no_new_privileges,
                 scope: Scope::All,
+                cluster: Cluster::new(node),
             },
             paths,
         })

@@ -21,6 +21,7 @@ mod raw;
 mod references;
 mod registry;
 mod remote;
+mod swarm;
 mod wishes;
 
 use std::collections::BTreeMap;

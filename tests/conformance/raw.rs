@@ -67,7 +67,9 @@ fn pings(dev: &Dev<'_>) {
     assert_eq!((head.status, head.body.as_str()), (200, ""));
     assert!(head.head.contains("content-length: 0"), "{}", head.head);
     for answer in [get, head, ask(dev, "GET", "/v1.24/_ping")] {
-        for line in ["api-version: 1.51", "ostype: linux", "docker-experimental: false", "swarm: inactive"] {
+        for line in
+            ["api-version: 1.51", "ostype: linux", "docker-experimental: false", "swarm: active/manager"]
+        {
             assert!(answer.head.contains(line), "{line} is missing: {}", answer.head);
         }
         assert!(
@@ -108,10 +110,8 @@ fn unknown_paths(dev: &Dev<'_>) {
         assert!(answer.head.contains("api-version: 1.51"), "{}", answer.head);
     }
     let absent = ask(dev, "POST", "/v1.43/swarm/init");
-    assert_eq!(
-        (absent.status, message(&absent).as_str()),
-        (501, "POST /swarm/init is not supported by Roadstead")
-    );
+    assert_eq!(absent.status, 501);
+    assert!(message(&absent).starts_with("POST /swarm/init is not supported by Roadstead: "));
     assert_eq!(ask(dev, "OPTIONS", "/containers/json").status, 200);
     let missing = ask(dev, "GET", "/containers/nobody/json");
     assert_eq!((missing.status, message(&missing).as_str()), (404, "No such container: nobody"));

@@ -132,7 +132,7 @@ pub(crate) async fn logs(
         until_ns: moment(&params, "until")?,
     };
     let details = match flag(&params, "details") {
-        true => attributes(&engine, &container.id)?,
+        true => details(engine.log_attributes(&container.id)?),
         false => String::new(),
     };
     let (terminal, timestamps) = (container.config.terminal, flag(&params, "timestamps"));
@@ -172,7 +172,7 @@ pub(crate) fn rfc3339_nano(time_ns: u64) -> String {
 }
 
 /// 0 is no bound: Docker's client writes it for none.
-fn moment(params: &Params, name: &str) -> Result<Option<u64>, ApiError> {
+pub(crate) fn moment(params: &Params, name: &str) -> Result<Option<u64>, ApiError> {
     let Some(text) = text(params, name).filter(|text| !matches!(*text, "" | "0")) else { return Ok(None) };
     // Seconds and nanoseconds, which a floating point number would round.
     if let Some((seconds, fraction)) = text.split_once('.')
@@ -187,17 +187,16 @@ fn moment(params: &Params, name: &str) -> Result<Option<u64>, ApiError> {
 }
 
 /// `key=value,key=value `, as `docker logs --details` expects them.
-fn attributes(engine: &Engine, container: &str) -> Result<String, ApiError> {
+pub(crate) fn details(pairs: impl IntoIterator<Item = (String, String)>) -> String {
     let escape = |text: &str| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
         text.bytes()
             .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
             .collect::<String>()
     };
-    let pairs = engine.log_attributes(container)?;
     let pairs: Vec<String> =
-        pairs.iter().map(|(key, value)| format!("{}={}", escape(key), escape(value))).collect();
-    Ok(format!("{} ", pairs.join(",")))
+        pairs.into_iter().map(|(key, value)| format!("{}={}", escape(&key), escape(&value))).collect();
+    format!("{} ", pairs.join(","))
 }
 
 #[cfg(test)]

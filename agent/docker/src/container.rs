@@ -110,6 +110,13 @@ async fn images(engine: &Engine) -> Images {
 fn labels(container: &Container, image: Option<&Image>) -> BTreeMap<String, String> {
     let mut labels = image.map(|image| image.config.labels.clone()).unwrap_or_default();
     labels.extend(container.config.labels.clone());
+    // Scripts find the containers of a Swarm service by these.
+    if let Some(task) = &container.config.task {
+        let service = container.name.split('.').next().unwrap_or_default();
+        for (name, value) in [("service.name", service), ("task.id", task), ("task.name", &container.name)] {
+            labels.insert(format!("com.docker.swarm.{name}"), value.to_owned());
+        }
+    }
     labels
 }
 

@@ -7,6 +7,7 @@ use agent_engine::image::{Credentials, Reference};
 use axum::http::{HeaderMap, HeaderName};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
+use proto::v1::RegistryAuth;
 use serde::{Deserialize, Deserializer};
 
 use crate::error::ApiError;
@@ -39,6 +40,22 @@ fn or_null<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
 /// The credentials in a request, if it has any and they are for the image's registry. What is not readable is as good as
 /// none, as with Docker: what is public can be had all the same.
 pub(crate) fn of(headers: &HeaderMap, image: &Reference) -> Option<Credentials> {
+    sent(headers, image)?.credentials()
+}
+
+/// The same, for the cluster to keep. A registry's own token is too short-lived for that.
+pub(crate) fn for_cluster(headers: &HeaderMap, image: &Reference) -> Option<RegistryAuth> {
+    let sent = sent(headers, image)?;
+    let (username, password) = sent.login().unwrap_or_default();
+    let (registry, identity_token) = (image.domain().to_owned(), sent.identitytoken);
+    match (identity_token.is_empty(), username.is_empty()) {
+        (false, _) => Some(RegistryAuth { registry, identity_token, ..RegistryAuth::default() }),
+        (true, false) => Some(RegistryAuth { registry, username, password, identity_token }),
+        (true, true) => None,
+    }
+}
+
+fn sent(headers: &HeaderMap, image: &Reference) -> Option<Sent> {
     let text = headers.get(HEADER)?.to_str().ok()?.trim().trim_end_matches('=');
     if text.is_empty() {
         return None;
@@ -51,7 +68,7 @@ pub(crate) fn of(headers: &HeaderMap, image: &Reference) -> Option<Credentials> 
     };
     let sent = sent?;
     let is_meant = sent.serveraddress.is_empty() || host(&sent.serveraddress) == image.domain();
-    sent.credentials().filter(|_| is_meant)
+    is_meant.then_some(sent)
 }
 
 /// The credentials that a build comes with, by registry.
@@ -85,11 +102,15 @@ impl Sent {
         if !self.registrytoken.is_empty() {
             return Some(Credentials::registry_token(&self.registrytoken));
         }
+        self.login().map(|(user, password)| Credentials::password(&user, &password))
+    }
+
+    fn login(&self) -> Option<(String, String)> {
         if !self.username.is_empty() {
-            return Some(Credentials::password(&self.username, &self.password));
+            return Some((self.username.clone(), self.password.clone()));
         }
         let plain = String::from_utf8(STANDARD.decode(&self.auth).ok()?).ok()?;
-        plain.split_once(':').map(|(user, password)| Credentials::password(user, password))
+        plain.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
     }
 }
 

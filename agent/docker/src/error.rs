@@ -11,6 +11,7 @@ use axum::Json;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde_json::json;
+use tonic::{Code, Status};
 
 use crate::version::{MAXIMUM, MINIMUM, Version};
 
@@ -66,6 +67,15 @@ pub(crate) enum ApiError {
     /// The engine refused or failed, in its own words.
     #[error(transparent)]
     Engine(EngineError),
+    /// A controller refused or failed, in its own words.
+    #[error("{}{}", if .0.code() == Code::Aborted { "update out of sequence: " } else { "" }, .0.message())]
+    Cluster(Box<Status>),
+}
+
+impl From<Status> for ApiError {
+    fn from(status: Status) -> Self {
+        Self::Cluster(Box::new(status))
+    }
 }
 
 impl From<EngineError> for ApiError {
@@ -124,6 +134,7 @@ impl ApiError {
             | Self::NoSuchPlugin(_) => StatusCode::NOT_FOUND,
             Self::Conflict(_) => StatusCode::CONFLICT,
             Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::Cluster(status) => of_cluster(status.code()),
             Self::Engine(error) => match error {
                 EngineError::Ambiguous(..) | EngineError::Invalid { .. } => StatusCode::BAD_REQUEST,
                 EngineError::NoSuchContainer(_) | EngineError::NoSuchImage(_) => StatusCode::NOT_FOUND,
@@ -168,6 +179,18 @@ impl ApiError {
                 _ => StatusCode::INTERNAL_SERVER_ERROR,
             },
         }
+    }
+}
+
+fn of_cluster(code: Code) -> StatusCode {
+    match code {
+        Code::InvalidArgument | Code::FailedPrecondition => StatusCode::BAD_REQUEST,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists => StatusCode::CONFLICT,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable | Code::Unauthenticated => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }
 

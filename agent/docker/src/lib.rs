@@ -3,9 +3,10 @@
 //! What runs here: an HTTP server on a unix socket, opened by the agent. Each
 //! file is one resource of the API: paths in, engine calls, Docker's JSON out.
 //!
-//! Answered today: the host, containers and what runs in them, images, volumes, events, logins. The rest of Docker's calls
+//! Answered today: the host, containers and what runs in them, images, volumes, events, logins, and in `swarm` the
+//! cluster that the host is in. The rest of Docker's calls
 //! are refused as not supported, by name, and what Docker does not know either is a page that is not found.
-//! Deliberately absent: anything of the cluster, and state that outlives the agent.
+//! Deliberately absent: state that outlives the agent.
 #![forbid(unsafe_code)]
 
 mod archive;
@@ -29,6 +30,7 @@ mod registry;
 mod server;
 mod stats;
 mod stream;
+mod swarm;
 mod system;
 mod top;
 mod transfer;
@@ -36,3 +38,4 @@ mod version;
 mod volume;
 
 pub use server::{Scope, Settings, serve};
+pub use swarm::{Cluster, Controllers, Member};

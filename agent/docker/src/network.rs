@@ -1,4 +1,4 @@
-//! `/networks`: the networks of this host, and containers that join and leave them.
+//! `/networks`: the networks of this host and of its cluster, and containers that join and leave them.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,9 @@ use self::spec::Asked;
 use crate::create::endpoints::Endpoint;
 use crate::error::ApiError;
 use crate::lifecycle::prune_filter;
-use crate::query::{Filters, Params, matches};
+use crate::query::{Filters, Params, matches, text};
+use crate::swarm::Cluster;
+use crate::swarm::network as overlay;
 use crate::{body, container};
 
 mod spec;
@@ -23,7 +25,11 @@ mod spec;
 const KNOWN: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
 /// `GET /networks`.
-pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn list(
+    State(engine): State<Engine>,
+    State(cluster): State<Cluster>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
     let filters = Filters::of(&params, &KNOWN, &[])?;
     let dangling = filters.boolean("dangling")?;
     if let Some(kind) =
@@ -31,7 +37,16 @@ pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result
     {
         return Err(ApiError::BadRequest(format!("invalid filter: 'type'='{kind}'")));
     }
-    let networks = engine.networks();
+    let mut networks = engine.networks();
+    // This host's copies of the cluster's networks may be late, and do not say everything.
+    for network in overlay::all(&cluster).await.unwrap_or_default() {
+        match networks.iter_mut().find(|known| known.id == network.id) {
+            Some(known) => {
+                *known = NetworkInfo { endpoints: std::mem::take(&mut known.endpoints), ..network }
+            }
+            None => networks.push(network),
+        }
+    }
     let shown = networks.iter().filter(|network| admits(&filters, dangling, network));
     // As in Docker, the list does not say who is on them.
     Ok(Json(shown.map(|network| shown_with(network, &[])).collect()))
@@ -61,10 +76,31 @@ fn scope(network: &NetworkInfo) -> &'static str {
 /// `GET /networks/{name}`.
 pub(crate) async fn inspect(
     State(engine): State<Engine>,
+    State(cluster): State<Cluster>,
     Path(name): Path<String>,
+    params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let network = engine.network(&name)?;
+    let prefers_cluster = text(&params, "scope") == Some("swarm");
+    let network = find(&engine, &cluster, &name, prefers_cluster).await?;
     Ok(Json(shown_with(&network, &network.endpoints)))
+}
+
+/// A network of this host or of the cluster. Both may have one of that name.
+async fn find(
+    engine: &Engine,
+    cluster: &Cluster,
+    name: &str,
+    prefers_cluster: bool,
+) -> Result<NetworkInfo, ApiError> {
+    let here = engine.network(name);
+    let is_local = here.as_ref().is_ok_and(|network| network.spec.driver != Driver::Overlay);
+    if (prefers_cluster || !is_local)
+        && let Some(network) = overlay::one(cluster, name).await
+    {
+        let endpoints = engine.network(&network.id).map(|copy| copy.endpoints).unwrap_or_default();
+        return Ok(NetworkInfo { endpoints, ..network });
+    }
+    Ok(here?)
 }
 
 /// A network in Docker's words.
@@ -95,7 +131,7 @@ fn shown_with(network: &NetworkInfo, endpoints: &[EndpointInfo]) -> Value {
         "IPAM": { "Driver": "default", "Options": null, "Config": spec.pools.iter().map(pool).collect::<Vec<_>>() },
         "Internal": spec.internal,
         "Attachable": spec.attachable,
-        "Ingress": false,
+        "Ingress": spec.driver == Driver::Overlay && spec.name == overlay::INGRESS,
         "ConfigFrom": { "Network": "" },
         "ConfigOnly": false,
         "Containers": containers,
@@ -117,6 +153,7 @@ fn member(endpoint: &EndpointInfo) -> Value {
 /// `POST /networks/create`.
 pub(crate) async fn create(
     State(engine): State<Engine>,
+    State(cluster): State<Cluster>,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let mut spec = body::read::<Asked>(&bytes)?.spec()?;
@@ -124,6 +161,10 @@ pub(crate) async fn create(
     if ["bridge", "default", "host", "none"].contains(&spec.name.as_str()) {
         let rule = format!("operation is not permitted on predefined {} network", spec.name);
         return Err(ApiError::Forbidden(rule));
+    }
+    if spec.driver == Driver::Overlay && cluster.member().is_some() {
+        let id = overlay::create(&cluster, &engine, spec).await?;
+        return Ok((StatusCode::CREATED, Json(json!({ "Id": id, "Warning": warning }))));
     }
     let made = engine.create_network(spec).await.map_err(|error| match ApiError::from(error) {
         // Clients look for the words, and try the next range.
@@ -139,9 +180,15 @@ pub(crate) async fn create(
 /// `DELETE /networks/{name}`.
 pub(crate) async fn remove(
     State(engine): State<Engine>,
+    State(cluster): State<Cluster>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    engine.remove_network(&name).await?;
+    match find(&engine, &cluster, &name, false).await {
+        Ok(network) if network.spec.driver == Driver::Overlay => {
+            overlay::remove(&cluster, &engine, &network.id).await?;
+        }
+        _ => engine.remove_network(&name).await?,
+    }
     Ok(StatusCode::NO_CONTENT)
 }
 

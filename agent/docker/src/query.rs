@@ -103,7 +103,12 @@ impl Filters {
 
     /// Whether `labels` have every `key` and `key=value` that is asked for.
     pub(crate) fn admits_labels(&self, labels: &BTreeMap<String, String>) -> bool {
-        self.values("label").iter().all(|wanted| match wanted.split_once('=') {
+        self.admits_labels_by("label", labels)
+    }
+
+    /// The same for a filter of another name.
+    pub(crate) fn admits_labels_by(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
+        self.values(name).iter().all(|wanted| match wanted.split_once('=') {
             Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
             None => labels.contains_key(wanted),
         })

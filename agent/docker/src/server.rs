@@ -28,6 +28,7 @@ use crate::container::rows::Rows;
 use crate::error::ApiError;
 use crate::exec::{self, Execs};
 use crate::quotes::Unquoted;
+use crate::swarm::{self, Cluster};
 use crate::version::Version;
 use crate::{
     archive, attach, build, buildkit, commit, container, create, events, image, lifecycle, network, registry,
@@ -59,6 +60,8 @@ pub struct Settings {
     pub log_driver: String,
     /// Whether setuid programs are kept from gaining privileges in containers that do not say.
     pub no_new_privileges: bool,
+    /// What the Swarm API works on, once this host is in a cluster.
+    pub cluster: Cluster,
 }
 
 impl Scope {
@@ -131,6 +134,12 @@ impl FromRef<Parts> for Settings {
     }
 }
 
+impl FromRef<Parts> for Cluster {
+    fn from_ref(parts: &Parts) -> Self {
+        parts.settings.cluster.clone()
+    }
+}
+
 impl FromRef<Parts> for Rows {
     fn from_ref(parts: &Parts) -> Self {
         parts.rows.clone()
@@ -175,10 +184,23 @@ fn containers() -> Router<Parts> {
         .route("/exec/{id}/resize", post(exec::resize))
 }
 
-/// What answers, and what does on connections that are gRPC from the beginning.
-fn router(engine: Engine, builder: Builder, settings: Settings) -> (Router, Router) {
+/// What answers.
+#[derive(Clone)]
+struct Routers {
+    host: Router,
+    /// On connections that are gRPC from the beginning.
+    grpc: Router,
+    /// Only while this host is in the cluster.
+    swarm: Router,
+    cluster: Cluster,
+}
+
+fn router(engine: Engine, builder: Builder, settings: Settings) -> Routers {
+    let cluster = settings.cluster.clone();
+    let host_network = engine.network("host").map_or_else(|_| "host".to_owned(), |network| network.id);
+    let swarm = swarm::router(cluster.clone(), settings.scope, host_network);
     let grpc = builder.routes().into_axum_router();
-    let router = Router::new()
+    let host = Router::new()
         .route("/_ping", get(system::ping))
         .route("/version", get(system::version))
         .route("/info", get(system::info))
@@ -216,7 +238,7 @@ fn router(engine: Engine, builder: Builder, settings: Settings) -> (Router, Rout
         .fallback(unserved)
         .method_not_allowed_fallback(unknown)
         .with_state(Parts { builder, engine, execs: Execs::default(), rows: Rows::default(), settings });
-    (router, grpc)
+    Routers { host, grpc, swarm, cluster }
 }
 
 /// What calls begin with that Docker has and this engine has not. Its client takes "not found" for a missing container or image,
@@ -252,7 +274,7 @@ const NO_MANAGER: &str = "This node is not a swarm manager. Use \"docker swarm i
                           to swarm and try again.";
 
 /// Docker knows no "method not allowed", and lets anyone ask for options.
-async fn unknown(method: Method, body: Body) -> Response {
+pub(crate) async fn unknown(method: Method, body: Body) -> Response {
     discard(body.into_data_stream()).await;
     if method == Method::OPTIONS {
         StatusCode::OK.into_response()
@@ -270,7 +292,7 @@ pub(crate) async fn discard(mut pieces: BodyDataStream) {
     }
 }
 
-async fn connection(stream: Box<dyn Connection>, router: (Router, Router), scope: Scope) {
+async fn connection(stream: Box<dyn Connection>, router: Routers, scope: Scope) {
     let service = tower::service_fn(move |request: Request<Incoming>| {
         let router = router.clone();
         async move { Ok::<_, Infallible>(answer(router, scope, request.map(Body::new)).await) }
@@ -290,7 +312,7 @@ async fn connection(stream: Box<dyn Connection>, router: (Router, Router), scope
 }
 
 /// Answers one request, with what every answer carries.
-async fn answer((router, grpc): (Router, Router), scope: Scope, request: Request) -> Response {
+async fn answer(routers: Routers, scope: Scope, request: Request) -> Response {
     let (method, uri) = (request.method().clone(), request.uri().clone());
     let mut response = match unversioned(&uri) {
         Ok((_, target)) if !scope.admits(&method, target.path()) => {
@@ -299,10 +321,12 @@ async fn answer((router, grpc): (Router, Router), scope: Scope, request: Request
             ApiError::Forbidden(rule.to_owned()).into_response()
         }
         Ok(_) if is_grpc(&request) => {
-            let Ok(response) = grpc.oneshot(request).await;
+            let Ok(response) = routers.grpc.oneshot(request).await;
             return response;
         }
         Ok((version, target)) => {
+            let is_of_cluster = swarm::serves(target.path()) && routers.cluster.member().is_some();
+            let router = if is_of_cluster { routers.swarm } else { routers.host };
             let mut request = request;
             *request.uri_mut() = target;
             request.extensions_mut().insert(version);

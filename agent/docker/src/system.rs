@@ -10,6 +10,7 @@ use serde_json::{Map, Value, json};
 
 use crate::error::ApiError;
 use crate::server::Settings;
+use crate::swarm;
 use crate::version::{MAXIMUM, MINIMUM};
 
 mod host;
@@ -22,10 +23,10 @@ pub(crate) const STORAGE: &str = "overlayfs";
 pub(crate) const RUNTIME: &str = "roadstead";
 
 /// `HEAD` and `GET /_ping`: the headers are what clients negotiate by.
-pub(crate) async fn ping(method: Method) -> impl IntoResponse {
+pub(crate) async fn ping(State(settings): State<Settings>, method: Method) -> impl IntoResponse {
     let headers = [
         ("builder-version", "1"),
-        ("swarm", "inactive"),
+        ("swarm", swarm::status::header(&settings.cluster)),
         ("cache-control", "no-cache, no-store, must-revalidate"),
         ("pragma", "no-cache"),
     ];
@@ -88,6 +89,9 @@ pub(crate) async fn info(
                 object.extend(part);
             }
         }
+    }
+    if let Some(swarm) = swarm::status::info(&settings.cluster).await {
+        all["Swarm"] = swarm;
     }
     Ok(Json(all))
 }

@@ -2,6 +2,7 @@
 //! data directory. It is production with one node: nothing here but starting,
 //! waiting, and stopping.
 
+mod grant;
 mod layout;
 mod preflight;
 mod program;
@@ -162,6 +163,9 @@ async fn bring_up(
     if let Err(error) = wait_for_node(&context, &mut control, &mut agent, deadline).await {
         agent.stop().await;
         return Err(error);
+    }
+    if let Err(error) = grant::docker_socket(&context).await {
+        output::note(&format!("warning: Docker's Swarm commands will not work on this cluster: {error}"));
     }
     if let Err(error) = remember(&context) {
         output::note(&format!("warning: {error}"));

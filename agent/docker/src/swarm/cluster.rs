@@ -1,0 +1,158 @@
+//! The connection to a controller, and the calls that several resources need.
+
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use proto::v1::control_client::ControlClient;
+use proto::v1::secrets_client::SecretsClient;
+use proto::v1::steer_client::SteerClient;
+use proto::v1::{self, ErrorReason};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use crate::error::ApiError;
+
+/// The time for one call, including an election.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// The largest answer: all tasks of a large cluster.
+const LARGEST_ANSWER: usize = 64 << 20;
+
+/// This node's place in its cluster.
+#[derive(Debug, Clone)]
+pub struct Member {
+    /// Its id.
+    pub node_id: String,
+    /// Whether it has a session with a controller now.
+    pub connected: bool,
+    /// `host:port` of the controllers.
+    pub controllers: Vec<String>,
+}
+
+/// How the agent reaches its cluster.
+pub trait Controllers: fmt::Debug + Send + Sync {
+    /// `None` while this node is in no cluster.
+    fn member(&self) -> Option<Member>;
+    /// Opens a connection to any controller, with this node's certificate. The error says why that failed.
+    fn connect(&self) -> BoxFuture<'_, Result<Channel, String>>;
+}
+
+/// The cluster that this node is in, or may join later. Clones share one connection.
+#[derive(Debug, Clone)]
+pub struct Cluster(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    controllers: Box<dyn Controllers>,
+    channel: Mutex<Option<Channel>>,
+    /// Whether the last call was refused because this node has no grant.
+    lacks_grant: AtomicBool,
+}
+
+/// Clients of the controller's services, on one connection.
+pub(super) struct Clients(Channel);
+
+impl Clients {
+    pub(super) fn control(self) -> ControlClient<Channel> {
+        ControlClient::new(self.0).max_decoding_message_size(LARGEST_ANSWER)
+    }
+
+    pub(super) fn secrets(self) -> SecretsClient<Channel> {
+        SecretsClient::new(self.0).max_decoding_message_size(LARGEST_ANSWER)
+    }
+
+    pub(super) fn steer(self) -> SteerClient<Channel> {
+        SteerClient::new(self.0).max_decoding_message_size(LARGEST_ANSWER)
+    }
+}
+
+/// `call!(cluster, control.list_nodes(request))`: makes one call and evaluates to its result.
+macro_rules! call {
+    ($cluster:expr, $service:ident.$method:ident($request:expr)) => {
+        $cluster
+            .call($request, |clients, request| {
+                Box::pin(async move { clients.$service().$method(request).await })
+            })
+            .await
+    };
+}
+pub(super) use call;
+
+type Call<Q, A> = fn(Clients, Q) -> BoxFuture<'static, Result<Response<A>, Status>>;
+
+impl Cluster {
+    /// Connects when the first request needs it.
+    pub fn new(controllers: impl Controllers + 'static) -> Self {
+        let (channel, lacks_grant) = Default::default();
+        Self(Arc::new(Shared { controllers: Box::new(controllers), channel, lacks_grant }))
+    }
+
+    pub(crate) fn member(&self) -> Option<Member> {
+        self.0.controllers.member()
+    }
+
+    pub(super) fn lacks_grant(&self) -> bool {
+        self.0.lacks_grant.load(Ordering::Relaxed)
+    }
+
+    /// Makes a call. If an old connection turns out to be unusable, the call is repeated once on a new one.
+    pub(super) async fn call<Q: Clone, A>(&self, request: Q, call: Call<Q, A>) -> Result<A, ApiError> {
+        let attempts = async {
+            let known = self.channel().clone();
+            if let Some(channel) = known {
+                match call(Clients(channel), request.clone()).await {
+                    // Both promise that nothing was done. A connection can outlive its certificate.
+                    Err(status) if matches!(status.code(), Code::Unavailable | Code::Unauthenticated) => {}
+                    outcome => return outcome,
+                }
+            }
+            let unreachable = |why| Status::unavailable(format!("cannot reach a controller: {why}"));
+            let channel = self.0.controllers.connect().await.map_err(unreachable)?;
+            *self.channel() = Some(channel.clone());
+            call(Clients(channel), request).await
+        };
+        let late =
+            |_| Err(Status::unknown(format!("no controller answered within {} s", PATIENCE.as_secs())));
+        let outcome = tokio::time::timeout(PATIENCE, attempts).await.unwrap_or_else(late);
+        let failure = outcome.as_ref().err();
+        if failure.is_some_and(|status| matches!(status.code(), Code::Unknown | Code::Cancelled)) {
+            *self.channel() = None;
+        }
+        let lacks_grant = failure.is_some_and(|status| {
+            let reason = status.metadata().get("roadstead-reason");
+            reason.is_some_and(|reason| reason == ErrorReason::NodeNotGranted.as_str_name())
+        });
+        self.0.lacks_grant.store(lacks_grant, Ordering::Relaxed);
+        match outcome {
+            Ok(answer) => Ok(answer.into_inner()),
+            Err(status) if lacks_grant => Err(Status::unavailable(status.message()).into()),
+            Err(status) => Err(status.into()),
+        }
+    }
+
+    fn channel(&self) -> MutexGuard<'_, Option<Channel>> {
+        self.0.channel.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) async fn nodes(&self) -> Result<Vec<v1::Node>, ApiError> {
+        Ok(call!(self, control.list_nodes(v1::ListNodesRequest {}))?.nodes)
+    }
+
+    pub(super) async fn services(&self) -> Result<Vec<v1::Service>, ApiError> {
+        Ok(call!(self, control.list_services(v1::ListServicesRequest {}))?.services)
+    }
+
+    pub(super) async fn tasks(&self, request: v1::ListTasksRequest) -> Result<Vec<v1::Task>, ApiError> {
+        Ok(call!(self, control.list_tasks(request))?.tasks)
+    }
+
+    pub(super) async fn networks(&self) -> Result<Vec<v1::Network>, ApiError> {
+        Ok(call!(self, control.list_networks(v1::ListNetworksRequest::default()))?.networks)
+    }
+
+    pub(super) async fn files(&self, kind: v1::FileKind) -> Result<Vec<v1::KeptFile>, ApiError> {
+        Ok(call!(self, secrets.list_files(v1::ListFilesRequest { kind: kind.into() }))?.files)
+    }
+}

@@ -1,0 +1,122 @@
+//! The cluster's side of `/networks`: overlay networks are created, removed and described by the controllers.
+
+use std::time::Duration;
+
+use agent_engine::Engine;
+use agent_engine::network::spec::{AddressPool, Driver, NetworkInfo, NetworkSpec};
+use proto::v1;
+use tokio::time::{Instant, sleep};
+
+use super::cluster::{Cluster, call};
+use super::sorted;
+use super::status::briefly;
+use crate::error::ApiError;
+
+/// The network that every cluster has.
+pub(crate) const INGRESS: &str = "ingress";
+/// How long a removal waits for the tasks of removed services to stop.
+const STOPPING: Duration = Duration::from_secs(60);
+/// How long an answer waits for a change to get from this host to the cluster, or back.
+const SPREADING: Duration = Duration::from_secs(2);
+
+/// All networks of the cluster; `None` when it cannot be asked, and this host's copies have to do.
+pub(crate) async fn all(cluster: &Cluster) -> Option<Vec<NetworkInfo>> {
+    Some(briefly(cluster, cluster.networks()).await.ok()?.iter().map(info).collect())
+}
+
+/// One of them, by name, id or the beginning of an id.
+pub(crate) async fn one(cluster: &Cluster, name: &str) -> Option<NetworkInfo> {
+    let request = v1::GetNetworkRequest { network: name.to_owned() };
+    let found = briefly(cluster, async { call!(cluster, control.get_network(request)) }).await;
+    found.ok()?.network.as_ref().map(info)
+}
+
+/// As the engine describes its own.
+pub(super) fn info(network: &v1::Network) -> NetworkInfo {
+    let spec = network.spec.clone().unwrap_or_default();
+    let pool = |pool: &v1::AddressPool| {
+        let reserved = pool.reserved.iter().filter_map(|(name, ip)| Some((name.clone(), ip.parse().ok()?)));
+        Some(AddressPool {
+            subnet: pool.subnet.parse().ok()?,
+            gateway: pool.gateway.parse().ok(),
+            range: pool.range.parse().ok(),
+            reserved: reserved.collect(),
+        })
+    };
+    // The engine takes a network without a time for a built-in one.
+    let created_at_ms = if spec.name == INGRESS { 0 } else { network.created_at_ms };
+    let spec = NetworkSpec {
+        driver: Driver::Overlay,
+        no_ipv4: spec.no_ipv4,
+        ipv6: spec.ipv6,
+        pools: spec.pools.iter().filter_map(pool).collect(),
+        internal: spec.internal,
+        attachable: spec.attachable,
+        labels: sorted(&spec.labels),
+        options: sorted(&spec.options),
+        name: spec.name,
+    };
+    NetworkInfo { id: network.id.clone(), spec, created_at_ms, endpoints: Vec::new(), interface: None }
+}
+
+/// Creates an overlay network and answers its id.
+pub(crate) async fn create(
+    cluster: &Cluster,
+    engine: &Engine,
+    spec: NetworkSpec,
+) -> Result<String, ApiError> {
+    let pool = |pool: &AddressPool| v1::AddressPool {
+        subnet: pool.subnet.to_string(),
+        gateway: pool.gateway.map(|address| address.to_string()).unwrap_or_default(),
+        range: pool.range.map(|range| range.to_string()).unwrap_or_default(),
+        reserved: pool.reserved.iter().map(|(name, address)| (name.clone(), address.to_string())).collect(),
+    };
+    let spec = Some(v1::NetworkSpec {
+        name: spec.name,
+        driver: "overlay".to_owned(),
+        pools: spec.pools.iter().map(pool).collect(),
+        no_ipv4: spec.no_ipv4,
+        ipv6: spec.ipv6,
+        internal: spec.internal,
+        attachable: spec.attachable,
+        labels: spec.labels.into_iter().collect(),
+        options: spec.options.into_iter().collect(),
+    });
+    let made = call!(cluster, control.create_network(v1::CreateNetworkRequest { spec }))?;
+    let id = made.network.unwrap_or_default().id;
+    until(|| engine.network(&id).is_ok()).await;
+    Ok(id)
+}
+
+/// Removes one. `docker stack rm` asks for that right after it has removed the services, so their tasks are waited for.
+pub(crate) async fn remove(cluster: &Cluster, engine: &Engine, id: &str) -> Result<(), ApiError> {
+    let deadline = Instant::now() + STOPPING;
+    let is_leaving = |task: &v1::Task| {
+        task.desired_state() == v1::TaskState::Remove
+            && task.addresses.iter().any(|held| held.network_id == id)
+    };
+    while Instant::now() < deadline
+        && cluster.tasks(v1::ListTasksRequest::default()).await?.iter().any(is_leaving)
+    {
+        sleep(Duration::from_millis(250)).await;
+    }
+    let request = v1::RemoveNetworkRequest { network: id.to_owned() };
+    match call!(cluster, control.remove_network(request.clone())) {
+        // Nodes give back the addresses of removed containers a second later.
+        Err(ApiError::Cluster(status)) if status.code() == tonic::Code::FailedPrecondition => {
+            sleep(SPREADING).await;
+            call!(cluster, control.remove_network(request))?
+        }
+        outcome => outcome?,
+    };
+    until(|| engine.network(id).is_err()).await;
+    Ok(())
+}
+
+/// Lets the client's next request, such as `docker run --network`, find the change on this host.
+async fn until(is_known: impl Fn() -> bool) {
+    let deadline = Instant::now() + SPREADING;
+    while !is_known() && Instant::now() < deadline {
+        sleep(Duration::from_millis(10)).await;
+    }
+}

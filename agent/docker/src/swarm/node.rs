@@ -1,0 +1,151 @@
+//! `/nodes`. Every node is a worker: controllers are separate processes, and no nodes.
+
+use std::collections::BTreeMap;
+
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use proto::v1::{self, node::Availability};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::cluster::{Cluster, call};
+use super::{admits, check_version, object, sorted, spec, version};
+use crate::body;
+use crate::error::ApiError;
+use crate::query::{Filters, Params, flag};
+
+const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
+const AVAILABILITIES: [(&str, Availability); 3] =
+    [("active", Availability::Active), ("pause", Availability::Pause), ("drain", Availability::Drain)];
+
+/// `GET /nodes`.
+pub(super) async fn list(State(cluster): State<Cluster>, params: Params) -> Result<Json<Value>, ApiError> {
+    let filters = Filters::of(&params, &FILTERS, &[])?;
+    let fits = |node: &&v1::Node| {
+        admits(&filters, &node.id, &node.name, &node.agent_labels)
+            && filters.admits("role", |role| role == "worker")
+            && filters.admits("membership", |membership| membership == "accepted")
+            && filters.admits_labels_by("node.label", &sorted(&node.labels))
+    };
+    Ok(Json(cluster.nodes().await?.iter().filter(fits).map(shown).collect()))
+}
+
+pub(super) async fn find(cluster: &Cluster, name: &str) -> Result<v1::Node, ApiError> {
+    super::find("node", name, cluster.nodes().await?, |node| (&node.id, &node.name))
+}
+
+/// `GET /nodes/{name}`.
+pub(super) async fn inspect(
+    State(cluster): State<Cluster>,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, ApiError> {
+    Ok(Json(shown(&find(&cluster, &name).await?)))
+}
+
+/// Its IP address.
+pub(super) fn address(node: &v1::Node) -> &str {
+    node.address.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']))
+}
+
+/// The labels that people have set, without those of the agent's command line.
+fn own_labels(node: &v1::Node) -> BTreeMap<String, String> {
+    let mut labels = sorted(&node.labels);
+    labels.retain(|name, value| node.agent_labels.get(name) != Some(value));
+    labels
+}
+
+fn shown(node: &v1::Node) -> Value {
+    let capacity = node.capacity.unwrap_or_default();
+    let state = match node.status() {
+        v1::node::Status::Unknown => "unknown",
+        v1::node::Status::Ready => "ready",
+        v1::node::Status::Down => "down",
+    };
+    let availability = spec::word(&AVAILABILITIES, node.availability());
+    let fields = json!({
+        "Spec": { "Labels": own_labels(node), "Role": "worker", "Availability": availability },
+        "Description": {
+            "Hostname": node.name,
+            "Platform": { "Architecture": node.architecture, "OS": "linux" },
+            "Resources": {
+                "NanoCPUs": capacity.nano_cpus,
+                "MemoryBytes": capacity.memory_bytes,
+                "GenericResources": generic(&node.generic_resources),
+            },
+            "Engine": { "EngineVersion": node.agent_version, "Labels": node.agent_labels },
+            "TLSInfo": {},
+        },
+        "Status": { "State": state, "Message": node.status_message, "Addr": address(node) },
+    });
+    object(&node.id, node.version, (node.joined_at_ms, node.joined_at_ms), fields)
+}
+
+/// GPUs and their like, as Swarm lists them.
+pub(super) fn generic(resources: &[v1::GenericResource]) -> Vec<Value> {
+    let mut shown = Vec::new();
+    for v1::GenericResource { kind, count, names } in resources {
+        shown.extend(
+            (*count > 0).then(|| json!({ "DiscreteResourceSpec": { "Kind": kind, "Value": count } })),
+        );
+        shown
+            .extend(names.iter().map(|name| json!({ "NamedResourceSpec": { "Kind": kind, "Value": name } })));
+    }
+    shown
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(rename_all = "PascalCase", default)]
+struct Asked {
+    name: String,
+    labels: BTreeMap<String, String>,
+    role: String,
+    availability: String,
+}
+
+/// `POST /nodes/{name}/update`.
+pub(super) async fn update(
+    State(cluster): State<Cluster>,
+    Path(name): Path<String>,
+    params: Params,
+    bytes: Bytes,
+) -> Result<StatusCode, ApiError> {
+    let asked: Asked = body::read(&bytes)?;
+    let node = find(&cluster, &name).await?;
+    check_version(&format!("node {}", node.name), version(&params)?, node.version)?;
+    if !matches!(asked.role.as_str(), "" | "worker") {
+        let why = "a node cannot be promoted: controllers are separate processes; add one with `ctl cluster token \
+                   --role controller`";
+        return Err(ApiError::BadRequest(why.to_owned()));
+    }
+    if !asked.name.is_empty() && asked.name != node.name {
+        return Err(ApiError::NotSupported("renaming a node".to_owned()));
+    }
+    let availability = spec::choice("Availability", &AVAILABILITIES, &asked.availability)?;
+    let before = own_labels(&node);
+    let request = v1::UpdateNodeRequest {
+        node: node.id,
+        availability: (!asked.availability.is_empty()).then_some(availability.into()),
+        remove_labels: before.keys().filter(|name| !asked.labels.contains_key(*name)).cloned().collect(),
+        set_labels: asked
+            .labels
+            .into_iter()
+            .filter(|(name, value)| before.get(name) != Some(value))
+            .collect(),
+    };
+    call!(cluster, steer.update_node(request))?;
+    Ok(StatusCode::OK)
+}
+
+/// `DELETE /nodes/{name}`.
+pub(super) async fn remove(
+    State(cluster): State<Cluster>,
+    Path(name): Path<String>,
+    params: Params,
+) -> Result<StatusCode, ApiError> {
+    let request =
+        v1::RemoveNodeRequest { node: find(&cluster, &name).await?.id, force: flag(&params, "force") };
+    call!(cluster, steer.remove_node(request))?;
+    Ok(StatusCode::OK)
+}

@@ -1,0 +1,240 @@
+//! A service's specification, between Swarm's JSON and the cluster's message.
+//!
+//! Clients update a service by sending back all that they were shown, with their changes. So [`read`] changes only the
+//! parts that differ from what [`show`] says. The rest stays exactly as it is, including what Swarm's JSON cannot express,
+//! and scaling a service never replaces its tasks.
+
+mod container;
+mod model;
+mod mount;
+mod policy;
+mod port;
+#[cfg(test)]
+mod tests;
+
+use agent_engine::network::spec::NetworkInfo;
+use proto::v1::service_spec::{EndpointMode, Mode};
+use proto::v1::{self, FileKind};
+use serde_json::{Value, json};
+
+pub(super) use self::container::image;
+pub(super) use self::policy::placement_warnings;
+pub(super) use self::port::choose_ports;
+use super::{Parts, network, sorted};
+use crate::body;
+use crate::error::ApiError;
+
+const SECOND: u64 = 1_000_000_000;
+const MILLISECOND: u64 = 1_000_000;
+const HOST: &str = "host";
+/// The most fields that warnings name.
+const MOST_WARNINGS: usize = 32;
+const ENDPOINT_MODES: [(&str, EndpointMode); 2] =
+    [("vip", EndpointMode::Vip), ("dnsrr", EndpointMode::Dnsrr)];
+
+/// The objects that specifications refer to: the cluster stores names, and Docker's clients expect ids.
+#[derive(Debug, Default)]
+pub(super) struct Names {
+    pub(super) networks: Vec<NetworkInfo>,
+    files: Vec<v1::KeptFile>,
+    host_network: String,
+}
+
+impl Names {
+    /// What is needed to show these services.
+    pub(super) async fn of(parts: &Parts, services: &[v1::Service]) -> Result<Self, ApiError> {
+        let networks = parts.cluster.networks().await?.iter().map(network::info).collect();
+        let containers = services.iter().filter_map(|service| service.spec.as_ref()?.container.as_ref());
+        let used: Vec<FileKind> = containers.flat_map(|one| &one.files).map(v1::ServiceFile::kind).collect();
+        let mut files = Vec::new();
+        for kind in [FileKind::Secret, FileKind::Config] {
+            if used.contains(&kind) {
+                files.extend(parts.cluster.files(kind).await?);
+            }
+        }
+        Ok(Self { networks, files, host_network: parts.host_network.clone() })
+    }
+
+    fn network(&self, name_or_id: &str) -> Option<&NetworkInfo> {
+        let by_id = self.networks.iter().find(|network| network.id == name_or_id);
+        by_id.or_else(|| self.networks.iter().find(|network| network.spec.name == name_or_id))
+    }
+
+    /// `10.0.1.5/24`.
+    pub(super) fn with_prefix(&self, held: &v1::NetworkAddress) -> String {
+        let pools = self.network(&held.network_id).into_iter().flat_map(|network| &network.spec.pools);
+        let address = held.address.parse::<std::net::IpAddr>();
+        let mut subnets = pools.map(|pool| pool.subnet);
+        match subnets.find(|subnet| address.as_ref().is_ok_and(|address| subnet.contains(address))) {
+            Some(subnet) => format!("{}/{}", held.address, subnet.prefix_len()),
+            None => held.address.clone(),
+        }
+    }
+}
+
+/// Swarm's word for a value.
+pub(super) fn word<T: Copy + PartialEq>(words: &[(&'static str, T)], value: T) -> &'static str {
+    words.iter().find(|(_, known)| *known == value).map_or("", |(word, _)| word)
+}
+
+/// The value of a word. The first one is Swarm's default.
+pub(super) fn choice<T: Copy>(field: &str, words: &[(&str, T)], given: &str) -> Result<T, ApiError> {
+    let found = words.iter().find(|(word, _)| given.is_empty() || word.eq_ignore_ascii_case(given));
+    found.map(|(_, value)| *value).ok_or_else(|| {
+        let all: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
+        ApiError::BadRequest(format!("invalid {field} {given:?}: expected one of {}", all.join(", ")))
+    })
+}
+
+/// Nanoseconds in a larger unit, rounded up.
+fn whole(field: &str, nanoseconds: u64, unit: u64) -> Result<u32, ApiError> {
+    u32::try_from(nanoseconds.div_ceil(unit))
+        .map_err(|_| ApiError::BadRequest(format!("{field} is too long")))
+}
+
+pub(super) fn is_job(mode: Mode) -> bool {
+    matches!(mode, Mode::ReplicatedJob | Mode::GlobalJob)
+}
+
+/// Reads a request's body. Also answers a warning for each field that is set and has no meaning here.
+pub(super) fn parse(bytes: &[u8]) -> Result<(model::Service, Vec<String>), ApiError> {
+    let sent: Value = body::read(bytes)?;
+    let asked: model::Service = body::value_of(sent.clone())?;
+    let mut warnings = Vec::new();
+    ignored("", &sent, &json!(asked), &mut warnings);
+    Ok((asked, warnings))
+}
+
+fn ignored(path: &str, sent: &Value, understood: &Value, warnings: &mut Vec<String>) {
+    match (sent, understood) {
+        (Value::Object(fields), _) => {
+            for (name, value) in fields {
+                let similar = || {
+                    let mut known = understood.as_object()?.iter();
+                    known.find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
+                };
+                let known = understood.get(name).or_else(similar).unwrap_or(&Value::Null);
+                ignored(&format!("{path}.{name:.64}"), value, known, warnings);
+            }
+        }
+        (Value::Array(items), _) => {
+            for (index, item) in items.iter().enumerate() {
+                ignored(&format!("{path}[{index}]"), item, &understood[index], warnings);
+            }
+        }
+        (_, Value::Null) => {
+            let is_empty = sent.is_null() || sent == "" || sent == false || sent.as_f64() == Some(0.0);
+            if !is_empty && warnings.len() < MOST_WARNINGS {
+                let field = path.trim_start_matches('.').escape_debug();
+                warnings.push(format!("{field} is not supported by Roadstead and was ignored"));
+            }
+        }
+        _ => {}
+    }
+}
+
+/// In Swarm's terms. `digest` is what the image was resolved to, if anything.
+pub(super) fn show(spec: &v1::ServiceSpec, digest: &str, names: &Names) -> model::Service {
+    let (container, options) =
+        (spec.container.clone().unwrap_or_default(), spec.options.clone().unwrap_or_default());
+    let attachment = |on: &v1::ServiceNetwork| model::Attachment {
+        target: names.network(&on.network).map_or(&on.network, |network| &network.id).clone(),
+        aliases: on.aliases.clone(),
+    };
+    let networks = spec.networks.iter().map(attachment).collect();
+    let driver =
+        |log: &v1::Logging| model::Driver { name: log.driver.clone(), options: sorted(&log.options) };
+    model::Service {
+        name: spec.name.clone(),
+        labels: Some(sorted(&spec.labels)),
+        task_template: model::Template {
+            container_spec: container::show(&container, &options, digest, names),
+            resources: Some(policy::show_resources(&container)),
+            restart_policy: Some(policy::show_restart(spec.restart.unwrap_or_default())),
+            placement: Some(policy::show_placement(&container, &spec.placement.clone().unwrap_or_default())),
+            networks,
+            log_driver: container.logging.as_ref().map(driver),
+            force_update: Some(spec.force),
+            runtime: "container".to_owned(),
+        },
+        mode: policy::show_mode(spec),
+        update_config: Some(policy::show_update(spec.update.unwrap_or_default())),
+        rollback_config: Some(policy::show_update(spec.rollback.unwrap_or_default())),
+        networks: Vec::new(),
+        endpoint_spec: model::Endpoint {
+            mode: word(&ENDPOINT_MODES, spec.endpoint_mode()).to_owned(),
+            ports: spec.ports.iter().flat_map(port::show).collect(),
+        },
+    }
+}
+
+/// What a new service is to be, or what `before` is to become. Ports that the client left open are 0.
+pub(super) fn read(
+    asked: &model::Service,
+    before: Option<&v1::Service>,
+    names: &Names,
+) -> Result<v1::ServiceSpec, ApiError> {
+    let Some(v1::Service { spec: Some(old), image_digest, .. }) = before else {
+        return apply(asked, v1::ServiceSpec::default(), names);
+    };
+    let mut new = apply(asked, old.clone(), names)?;
+    // What a client that changes nothing would get.
+    let same = apply(&show(old, image_digest, names), old.clone(), names)?;
+    macro_rules! keep_unchanged {
+        ($new:ident, $same:ident, $old:ident: $($field:ident),*) => {$(
+            if $new.$field == $same.$field {
+                $new.$field.clone_from(&$old.$field);
+            }
+        )*};
+    }
+    keep_unchanged!(new, same, old: ports, networks, options, update, rollback, restart, placement);
+    keep_unchanged!(new, same, old: replicas, max_concurrent);
+    if let (Some(new), Some(same), Some(old)) = (&mut new.container, &same.container, &old.container) {
+        keep_unchanged!(new, same, old: image, files, stop_grace_seconds, logging);
+    }
+    Ok(new)
+}
+
+/// Overwrites all that Swarm's JSON can express.
+fn apply(
+    asked: &model::Service,
+    mut spec: v1::ServiceSpec,
+    names: &Names,
+) -> Result<v1::ServiceSpec, ApiError> {
+    let template = &asked.task_template;
+    if !matches!(template.runtime.as_str(), "" | "container") {
+        return Err(ApiError::NotSupported(format!("runtime {:?}", template.runtime)));
+    }
+    if !asked.name.is_empty() {
+        spec.name.clone_from(&asked.name);
+    }
+    spec.labels = asked.labels.clone().unwrap_or_default().into_iter().collect();
+    // Before API 1.25 they were outside the template.
+    let attachments = if template.networks.is_empty() { &asked.networks } else { &template.networks };
+    if attachments.iter().any(|on| on.target == HOST || on.target == names.host_network) {
+        let why = "a service cannot use the network host; publish its ports with mode=host instead";
+        return Err(ApiError::BadRequest(why.to_owned()));
+    }
+    let network = |on: &model::Attachment| v1::ServiceNetwork {
+        network: names.network(&on.target).map_or(&on.target, |network| &network.spec.name).clone(),
+        aliases: on.aliases.clone(),
+    };
+    spec.networks = attachments.iter().map(network).collect();
+    let container = spec.container.get_or_insert_default();
+    container::read(&template.container_spec, container)?;
+    policy::read_resources(template.resources.clone().unwrap_or_default(), container);
+    let logging =
+        |log: model::Driver| v1::Logging { driver: log.name, options: log.options.into_iter().collect() };
+    container.logging = template.log_driver.clone().map(logging);
+    let placement = template.placement.clone().unwrap_or_default();
+    policy::read_placement(placement, container, spec.placement.get_or_insert_default());
+    container::read_options(&template.container_spec, spec.options.get_or_insert_default())?;
+    spec.restart = Some(policy::read_restart(&template.restart_policy.clone().unwrap_or_default())?);
+    policy::read_update(asked.update_config.as_ref(), spec.update.get_or_insert_default())?;
+    policy::read_update(asked.rollback_config.as_ref(), spec.rollback.get_or_insert_default())?;
+    policy::read_mode(&asked.mode, &mut spec)?;
+    spec.force = template.force_update.unwrap_or(spec.force);
+    spec.set_endpoint_mode(choice("endpoint mode", &ENDPOINT_MODES, &asked.endpoint_spec.mode)?);
+    spec.ports = asked.endpoint_spec.ports.iter().map(port::read).collect::<Result<_, _>>()?;
+    Ok(spec)
+}

@@ -1,0 +1,188 @@
+//! How many tasks a service has, and how they are placed, restarted and updated, both ways.
+
+use std::collections::BTreeMap;
+
+use proto::v1;
+use proto::v1::restart_policy::Condition;
+use proto::v1::service_spec::Mode;
+use proto::v1::update_policy::{FailureAction, Order};
+
+use super::{MILLISECOND, SECOND, choice, model, whole, word};
+use crate::error::ApiError;
+
+const ACTIONS: [(&str, FailureAction); 3] = [
+    ("pause", FailureAction::Pause),
+    ("continue", FailureAction::Continue),
+    ("rollback", FailureAction::Rollback),
+];
+const ORDERS: [(&str, Order); 2] = [("stop-first", Order::StopFirst), ("start-first", Order::StartFirst)];
+const CONDITIONS: [(&str, Condition); 3] =
+    [("any", Condition::Any), ("on-failure", Condition::OnFailure), ("none", Condition::Never)];
+/// Swarm's parallelism 0: as many as a service can have.
+const ALL_AT_ONCE: u32 = 10_000;
+/// What the cluster takes 0 for.
+const MONITOR_SECONDS: u32 = 5;
+const SPREAD: &str = "spread=";
+
+pub(super) fn show_mode(spec: &v1::ServiceSpec) -> model::Mode {
+    let mut mode = model::Mode::default();
+    let (replicas, at_once) = (spec.replicas, spec.max_concurrent);
+    match spec.mode() {
+        Mode::Replicated => mode.replicated = Some(model::Replicated { replicas: Some(replicas) }),
+        Mode::Global => mode.global = Some(model::Nothing {}),
+        Mode::ReplicatedJob => {
+            let max_concurrent = Some(if at_once == 0 { replicas } else { at_once });
+            mode.replicated_job = Some(model::Job { max_concurrent, total_completions: Some(replicas) });
+        }
+        Mode::GlobalJob => mode.global_job = Some(model::Nothing {}),
+    }
+    mode
+}
+
+pub(super) fn read_mode(asked: &model::Mode, spec: &mut v1::ServiceSpec) -> Result<(), ApiError> {
+    let mode = match (&asked.replicated, &asked.global, &asked.replicated_job, &asked.global_job) {
+        (replicated, None, None, None) => {
+            spec.replicas = replicated.as_ref().and_then(|mode| mode.replicas).unwrap_or(1);
+            Mode::Replicated
+        }
+        (None, Some(_), None, None) => Mode::Global,
+        (None, None, Some(job), None) => {
+            spec.max_concurrent = job.max_concurrent.unwrap_or(1);
+            spec.replicas = job.total_completions.unwrap_or(spec.max_concurrent);
+            Mode::ReplicatedJob
+        }
+        (None, None, None, Some(_)) => Mode::GlobalJob,
+        _ => return Err(ApiError::BadRequest("a service can have only one mode".to_owned())),
+    };
+    spec.set_mode(mode);
+    Ok(())
+}
+
+pub(super) fn show_update(policy: v1::UpdatePolicy) -> model::Update {
+    let monitor = if policy.monitor_seconds == 0 { MONITOR_SECONDS } else { policy.monitor_seconds };
+    model::Update {
+        parallelism: Some(if policy.parallelism == ALL_AT_ONCE { 0 } else { policy.parallelism.max(1) }),
+        delay: u64::from(policy.delay_ms) * MILLISECOND,
+        failure_action: word(&ACTIONS, policy.failure_action()).to_owned(),
+        monitor: u64::from(monitor) * SECOND,
+        max_failure_ratio: Some(f64::from(policy.max_failure_permille) / 1000.0),
+        order: word(&ORDERS, policy.order()).to_owned(),
+    }
+}
+
+/// What is not given has Swarm's default, so a failed update pauses.
+pub(super) fn read_update(
+    asked: Option<&model::Update>,
+    policy: &mut v1::UpdatePolicy,
+) -> Result<(), ApiError> {
+    let asked = asked.cloned().unwrap_or_default();
+    policy.parallelism = match asked.parallelism {
+        Some(0) => ALL_AT_ONCE,
+        given => given.unwrap_or(1),
+    };
+    policy.delay_ms = whole("Delay", asked.delay, MILLISECOND)?;
+    policy.monitor_seconds = whole("Monitor", asked.monitor, SECOND)?;
+    policy.set_failure_action(choice("failure action", &ACTIONS, &asked.failure_action)?);
+    policy.set_order(choice("order", &ORDERS, &asked.order)?);
+    let ratio = asked.max_failure_ratio.unwrap_or_default();
+    let permille = (0..=1000_u32).find(|permille| (f64::from(*permille) - ratio * 1000.0).abs() <= 0.5);
+    let wrong = || ApiError::BadRequest(format!("MaxFailureRatio must be from 0 to 1, not {ratio}"));
+    policy.max_failure_permille = permille.ok_or_else(wrong)?;
+    Ok(())
+}
+
+pub(super) fn show_restart(policy: v1::RestartPolicy) -> model::Restart {
+    model::Restart {
+        condition: word(&CONDITIONS, policy.condition()).to_owned(),
+        delay: policy.delay_ms.map(|delay| u64::from(delay) * MILLISECOND),
+        max_attempts: Some(policy.max_attempts),
+        window: u64::from(policy.window_seconds) * SECOND,
+    }
+}
+
+pub(super) fn read_restart(asked: &model::Restart) -> Result<v1::RestartPolicy, ApiError> {
+    Ok(v1::RestartPolicy {
+        condition: choice("restart condition", &CONDITIONS, &asked.condition)?.into(),
+        delay_ms: asked.delay.map(|delay| whole("Delay", delay, MILLISECOND)).transpose()?,
+        max_attempts: asked.max_attempts.unwrap_or_default(),
+        window_seconds: whole("Window", asked.window, SECOND)?,
+    })
+}
+
+pub(super) fn show_resources(container: &v1::ContainerSpec) -> model::Resources {
+    let amounts = |given: Option<v1::Resources>, generic_resources| {
+        let v1::Resources { nano_cpus, memory_bytes, pids } = given.unwrap_or_default();
+        model::Amounts { nano_cpus, memory_bytes, pids, generic_resources }
+    };
+    let generic: BTreeMap<String, u32> = container.generic_resources.clone().into_iter().collect();
+    let discrete = |(kind, value)| model::Generic { discrete_resource_spec: model::Discrete { kind, value } };
+    model::Resources {
+        limits: amounts(container.limits, Vec::new()),
+        reservations: amounts(container.reservations, generic.into_iter().map(discrete).collect()),
+    }
+}
+
+pub(super) fn read_resources(asked: model::Resources, container: &mut v1::ContainerSpec) {
+    let amounts = |&model::Amounts { nano_cpus, memory_bytes, pids, .. }: &model::Amounts| {
+        Some(v1::Resources { nano_cpus, memory_bytes, pids })
+    };
+    (container.limits, container.reservations) = (amounts(&asked.limits), amounts(&asked.reservations));
+    let generic = asked.reservations.generic_resources.into_iter().map(|one| one.discrete_resource_spec);
+    container.generic_resources = generic.map(|one| (one.kind, one.value)).collect();
+}
+
+pub(super) fn show_placement(container: &v1::ContainerSpec, placement: &v1::Placement) -> model::Placement {
+    let preference = |text: &String| model::Preference {
+        spread: model::Spread { spread_descriptor: text.strip_prefix(SPREAD).unwrap_or(text).to_owned() },
+    };
+    model::Placement {
+        constraints: container.placement_constraints.clone(),
+        preferences: placement.preferences.iter().map(preference).collect(),
+        max_replicas: placement.max_per_node,
+        platforms: Vec::new(),
+    }
+}
+
+pub(super) fn read_placement(
+    asked: model::Placement,
+    container: &mut v1::ContainerSpec,
+    placement: &mut v1::Placement,
+) {
+    container.placement_constraints = asked.constraints;
+    let preference = |one: &model::Preference| format!("{SPREAD}{}", one.spread.spread_descriptor);
+    placement.preferences = asked.preferences.iter().map(preference).collect();
+    placement.max_per_node = asked.max_replicas;
+}
+
+fn is_constraint(text: &str, known: &str) -> bool {
+    text.replace(' ', "").eq_ignore_ascii_case(known)
+}
+
+/// Where tasks will not be placed as Swarm would place them.
+pub(in crate::swarm) fn placement_warnings(asked: &model::Service, nodes: &[v1::Node]) -> Vec<String> {
+    let Some(placement) = &asked.task_template.placement else { return Vec::new() };
+    let mut warnings = Vec::new();
+    if placement.constraints.iter().any(|text| is_constraint(text, "node.role==manager")) {
+        let why =
+            "no node matches node.role==manager: all Roadstead nodes are workers; use a node label instead";
+        warnings.push(why.to_owned());
+    }
+    // The client fills these in from the image's manifest, so they are only worth a word when they exclude a node.
+    let fits = |node: &v1::Node, platform: &model::Platform| {
+        let wanted = match platform.architecture.as_str() {
+            "amd64" => "x86_64",
+            "arm64" => "aarch64",
+            other => other,
+        };
+        wanted.is_empty() || node.architecture.is_empty() || wanted == node.architecture
+    };
+    let is_excluded = |node: &&v1::Node| !placement.platforms.iter().any(|platform| fits(node, platform));
+    if let Some(node) = nodes.iter().find(is_excluded).filter(|_| !placement.platforms.is_empty()) {
+        warnings.push(format!(
+            "the image is not built for node {} ({}), and Placement.Platforms is ignored; add a constraint on \
+             node.platform.arch",
+            node.name, node.architecture
+        ));
+    }
+    warnings
+}

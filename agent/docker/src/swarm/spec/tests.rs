@@ -1,0 +1,76 @@
+//! Specifications survive the way to a client and back, and no input breaks the translation.
+
+use super::*;
+
+const FULL: &str = r#"{"Name":"web","Labels":{"a":""},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1","Args":["x"],
+    "Hosts":["10.0.0.1 db"],"StopGracePeriod":0,"Mounts":[{"Type":"tmpfs","Target":"/t","TmpfsOptions":{"SizeBytes":7}}],
+    "Secrets":[{"File":{"Name":"key","UID":"1","GID":"2","Mode":256},"SecretName":"key"}],
+    "Healthcheck":{"Test":["CMD","true"],"Interval":1000000000}},"RestartPolicy":{"Condition":"none","Delay":5},
+    "Placement":{"Preferences":[{"Spread":{"SpreadDescriptor":"node.labels.zone"}}]}},"Mode":{"Replicated":{"Replicas":0}},
+    "UpdateConfig":{"Parallelism":0,"MaxFailureRatio":0.25},"EndpointSpec":{"Ports":[{"TargetPort":80,"PublishedPort":81}]}}"#;
+
+fn created(text: &str) -> v1::ServiceSpec {
+    read(&parse(text.as_bytes()).unwrap().0, None, &Names::default()).unwrap()
+}
+
+#[test]
+fn scaling_changes_nothing_else() {
+    let mut spec = created(FULL);
+    spec.ports[0].count = 3;
+    spec.schedule = Some(v1::Schedule { cron: "0 3 * * *".into(), time_zone: String::new() });
+    let container = spec.container.as_mut().unwrap();
+    (container.image, container.files[0].version) = ("docker.io/library/nginx".into(), 4);
+    let isolation =
+        v1::Isolation { extra_hosts: vec!["db=::1".into()], stop_seconds: Some(3), ..Default::default() };
+    spec.options.as_mut().unwrap().isolation = Some(Box::new(isolation));
+    let before =
+        v1::Service { spec: Some(spec.clone()), image_digest: "sha256:1".into(), ..Default::default() };
+    let mut shown = json!(show(&spec, "sha256:1", &Names::default()));
+    assert_eq!(shown["TaskTemplate"]["ContainerSpec"]["Image"], "nginx:latest@sha256:1");
+    shown["Mode"]["Replicated"]["Replicas"] = 9.into();
+    let (asked, warnings) = parse(shown.to_string().as_bytes()).unwrap();
+    assert_eq!(warnings, [""; 0]);
+    assert_eq!(
+        read(&asked, Some(&before), &Names::default()).unwrap(),
+        v1::ServiceSpec { replicas: 9, ..spec }
+    );
+}
+
+#[test]
+fn fields_without_a_meaning_here_are_named() {
+    let sent = r#"{"name":"a","TaskTemplate":{"ContainerSpec":{"Privileges":{"CredentialSpec":null,
+        "SELinuxContext":{"Disable":false,"User":"u"}}}},"EndpointSpec":{"Ports":[{"Name":"http"}]}}"#;
+    let mut warnings = parse(sent.as_bytes()).unwrap().1;
+    warnings.sort();
+    let fields: Vec<_> = warnings.iter().filter_map(|warning| warning.split(' ').next()).collect();
+    assert_eq!(
+        fields,
+        ["EndpointSpec.Ports[0].Name", "TaskTemplate.ContainerSpec.Privileges.SELinuxContext.User"]
+    );
+}
+
+#[test]
+fn no_value_in_any_field_causes_a_panic() {
+    fn pointers(at: &str, value: &Value, all: &mut Vec<String>) {
+        all.push(at.to_owned());
+        for (name, value) in value.as_object().into_iter().flatten() {
+            pointers(&format!("{at}/{name}"), value, all);
+        }
+        for (index, value) in value.as_array().into_iter().flatten().enumerate() {
+            pointers(&format!("{at}/{index}"), value, all);
+        }
+    }
+    let (full, names, mut all) =
+        (json!(show(&created(FULL), "", &Names::default())), Names::default(), Vec::new());
+    pointers("", &full, &mut all);
+    let odd = json!([null, "", "é:@/", -1, u64::MAX, u32::MAX, 1e300, [], [[]], {}, { "": {} }]);
+    for (pointer, value) in all.iter().flat_map(|at| odd.as_array().unwrap().iter().map(move |odd| (at, odd)))
+    {
+        let mut sent = full.clone();
+        *sent.pointer_mut(pointer).unwrap() = value.clone();
+        if let Ok(spec) = parse(sent.to_string().as_bytes()).and_then(|(asked, _)| read(&asked, None, &names))
+        {
+            show(&spec, "", &names);
+        }
+    }
+}

@@ -1,0 +1,182 @@
+//! `/tasks`.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{Path, State};
+use proto::v1::service_spec::Mode;
+use proto::v1::{self, TaskState};
+use serde_json::{Value, json};
+
+use super::cluster::Cluster;
+use super::spec::{self, Names};
+use super::{Parts, node, object, service, sorted};
+use crate::container::rfc3339;
+use crate::error::ApiError;
+use crate::query::{Filters, Params};
+
+const FILTERS: [&str; 8] =
+    ["_up-to-date", "desired-state", "id", "label", "name", "node", "runtime", "service"];
+/// `docker stack rm --detach=false` lists a stack's tasks in a loop without a pause. This is its pause.
+const PAUSE: Duration = Duration::from_millis(100);
+const STACK: &str = "com.docker.stack.namespace=";
+
+/// `GET /tasks`.
+pub(super) async fn list(State(parts): State<Parts>, params: Params) -> Result<Json<Value>, ApiError> {
+    let (cluster, filters) = (&parts.cluster, Filters::of(&params, &FILTERS, &[])?);
+    let (mut services, mut nodes) = (Vec::new(), Vec::new());
+    for name in filters.values("service") {
+        services.push(service::find(cluster, name).await?);
+    }
+    for name in filters.values("node") {
+        nodes.push(node::find(cluster, name).await?.id);
+    }
+    let request = v1::ListTasksRequest {
+        service: if let [only] = &services[..] { only.id.clone() } else { String::new() },
+        node: if let [only] = &nodes[..] { only.clone() } else { String::new() },
+        ..v1::ListTasksRequest::default()
+    };
+    let mut tasks = cluster.tasks(request).await?;
+    let of_all = services.is_empty();
+    if of_all {
+        services = cluster.services().await?;
+    }
+    let by_id: HashMap<&str, &v1::Service> = services.iter().map(|one| (one.id.as_str(), one)).collect();
+    let owner = |task: &v1::Task| by_id.get(task.service_id.as_str()).copied();
+    tasks.retain(|task| {
+        (of_all || owner(task).is_some())
+            && (nodes.is_empty() || nodes.contains(&task.node_id))
+            && admits(&filters, task, owner(task))
+    });
+    if !filters.values("label").is_empty() && tasks.iter().any(|task| owner(task).is_none()) {
+        tokio::time::sleep(PAUSE).await;
+    }
+    let names = Names::of(&parts, &services).await?;
+    Ok(Json(tasks.iter().map(|task| shown(task, owner(task), &names)).collect()))
+}
+
+fn admits(filters: &Filters, task: &v1::Task, service: Option<&v1::Service>) -> bool {
+    let has_labels = match service.and_then(|service| service.spec.as_ref()) {
+        Some(spec) => filters.admits_labels(&sorted(&spec.labels)),
+        // The labels went with the service, so its name says which stack the task is of. Tasks that have ended are left
+        // out: `docker stack rm` counts them wrongly, and would never return.
+        None => filters.values("label").iter().all(|label| {
+            let rest = label.strip_prefix(STACK).and_then(|stack| task.service_name.strip_prefix(stack));
+            rest.is_some_and(|rest| rest.starts_with('_')) && task.state() <= TaskState::Running
+        }),
+    };
+    let is_current = service.is_some_and(|service| service.spec_version == task.spec_version);
+    let name = match slot(task, mode(service)) {
+        Some(slot) => format!("{}.{slot}.{}", task.service_name, task.id),
+        None => format!("{}.{}.{}", task.service_name, task.node_id, task.id),
+    };
+    has_labels
+        && (is_current || filters.values("_up-to-date").is_empty())
+        && filters.admits("id", |wanted| task.id.starts_with(wanted))
+        && filters.admits("name", |wanted| name.starts_with(wanted))
+        && filters.admits("runtime", |wanted| matches!(wanted, "" | "container"))
+        && filters
+            .admits("desired-state", |wanted| wanted.eq_ignore_ascii_case(&desired(task, mode(service))))
+}
+
+/// A task by its id or the beginning of it.
+pub(super) async fn find(cluster: &Cluster, id: &str) -> Result<v1::Task, ApiError> {
+    let tasks = match cluster.tasks(v1::ListTasksRequest { id: id.to_owned(), ..Default::default() }).await {
+        Err(error) if error.is_missing() => cluster.tasks(v1::ListTasksRequest::default()).await?,
+        found => found?,
+    };
+    super::find("task", id, tasks, |task| (&task.id, &task.id))
+}
+
+/// `GET /tasks/{name}`.
+pub(super) async fn inspect(
+    State(parts): State<Parts>,
+    Path(id): Path<String>,
+) -> Result<Json<Value>, ApiError> {
+    let task = find(&parts.cluster, &id).await?;
+    let service = match service::find(&parts.cluster, &task.service_id).await {
+        Err(error) if error.is_missing() => None,
+        found => Some(found?),
+    };
+    let names = Names::of(&parts, service.as_slice()).await?;
+    Ok(Json(shown(&task, service.as_ref(), &names)))
+}
+
+fn mode(service: Option<&v1::Service>) -> Mode {
+    service.and_then(|service| service.spec.as_ref()).map_or(Mode::Replicated, v1::ServiceSpec::mode)
+}
+
+/// Swarm counts the slots of jobs from 0, and global services have none.
+fn slot(task: &v1::Task, mode: Mode) -> Option<u32> {
+    match mode {
+        Mode::Replicated => Some(task.slot),
+        Mode::ReplicatedJob => Some(task.slot.saturating_sub(1)),
+        Mode::Global | Mode::GlobalJob => None,
+    }
+}
+
+/// The states have Swarm's names.
+fn word(state: TaskState) -> String {
+    state.as_str_name().trim_start_matches("TASK_STATE_").to_ascii_lowercase()
+}
+
+fn desired(task: &v1::Task, mode: Mode) -> String {
+    let is_to_complete = task.desired_state() == TaskState::Running || task.state() == TaskState::Complete;
+    word(if spec::is_job(mode) && is_to_complete { TaskState::Complete } else { task.desired_state() })
+}
+
+fn shown(task: &v1::Task, service: Option<&v1::Service>, names: &Names) -> Value {
+    let current = service.filter(|service| service.spec_version == task.spec_version);
+    let template = match current.and_then(|service| service.spec.as_ref()) {
+        Some(current) => json!(spec::show(current, &task.image_digest, names).task_template),
+        None => json!({ "ContainerSpec": { "Image": spec::image(&task.image, &task.image_digest) } }),
+    };
+    let state = word(task.state());
+    let mut status = json!({
+        "Timestamp": rfc3339(task.state_since_ms),
+        "State": state,
+        "Message": if task.message.is_empty() { &state } else { &task.message },
+        "PortStatus": {},
+    });
+    // Clients show only `Err`, so that is where Swarm says why a task has no node.
+    let error = if task.state() == TaskState::Pending { &task.message } else { &task.error };
+    if !error.is_empty() {
+        status["Err"] = error.as_str().into();
+    }
+    if task.state() >= TaskState::Starting {
+        let exit_code = task.exit_code.unwrap_or_default();
+        status["ContainerStatus"] = json!({ "ContainerID": task.id, "PID": task.pid, "ExitCode": exit_code });
+    }
+    let mode = mode(service);
+    let fields = json!({
+        "Labels": {},
+        "Spec": template,
+        "ServiceID": task.service_id,
+        "Slot": slot(task, mode),
+        "NodeID": (!task.node_id.is_empty()).then_some(&task.node_id),
+        "Status": status,
+        "DesiredState": desired(task, mode),
+        "NetworksAttachments": attachments(task, names),
+        "GenericResources": node::generic(&task.generic_resources),
+        "JobIteration": spec::is_job(mode).then(|| json!({ "Index": task.spec_version })),
+    });
+    object(&task.id, task.version, (task.created_at_ms, task.state_since_ms), fields)
+}
+
+fn attachments(task: &v1::Task, names: &Names) -> Vec<Value> {
+    let attachment = |network: &agent_engine::network::spec::NetworkInfo| {
+        let held = task.addresses.iter().filter(|held| held.network_id == network.id);
+        let addresses: Vec<String> = held.map(|held| names.with_prefix(held)).collect();
+        let spec = json!({
+            "Name": network.spec.name,
+            "Labels": network.spec.labels,
+            "DriverConfiguration": { "Name": "overlay" },
+            "Ingress": network.spec.name == super::network::INGRESS,
+            "Scope": "swarm",
+        });
+        (!addresses.is_empty())
+            .then(|| json!({ "Network": { "ID": network.id, "Spec": spec }, "Addresses": addresses }))
+    };
+    names.networks.iter().filter_map(attachment).collect()
+}

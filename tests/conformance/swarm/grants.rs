@@ -1,0 +1,93 @@
+//! A node's Docker socket has no rights in the cluster until an administrator grants them, and then those of one user.
+
+use std::process::Child;
+
+use itest::controllers::Controllers;
+use itest::host::Lan;
+use itest::{node, programs};
+
+use super::{client, words};
+use crate::scratch;
+
+const CREATE: &str = "service create -d --no-resolve-image --replicas 0";
+
+/// An agent that ends with the test.
+struct Agent(Child);
+
+impl Drop for Agent {
+    fn drop(&mut self) {
+        drop(self.0.stdin.take());
+        let _ = self.0.wait();
+    }
+}
+
+#[test]
+fn a_socket_acts_as_the_user_that_lists_its_node() {
+    let (lan, dir) = (Lan::new(), scratch());
+    let hosts = [lan.host("swa"), lan.host("swb")];
+    let group = Controllers::start(&hosts, dir.path());
+    let ctl = |line: &str| group.ctl(&words(line));
+    // The node asks the controller that does not lead, so its calls are forwarded.
+    let place = 1 - group.leader();
+    let (all, read) = (dir.path().join("all.sock"), dir.path().join("read.sock"));
+    let start = || {
+        let sockets =
+            format!("--docker-socket {} --docker-socket {},scope=read", all.display(), read.display());
+        let _ = std::fs::remove_dir_all(dir.path().join("n1/data/identity"));
+        let listen = format!("{}:7444", hosts[place].address());
+        let agent = node::agent_with(
+            &hosts[place],
+            dir.path(),
+            "n1",
+            &group.address(place),
+            &listen,
+            &words(&sockets),
+        );
+        let agent = Agent(agent);
+        group.wait_for_nodes(1);
+        agent
+    };
+    let agent = start();
+    let (docker, reader) = (client(&all), client(&read));
+
+    let grant = "user create docker-n1 --role operator --docker-socket n1";
+    docker.refuses("service ls", &format!("ctl {grant}"));
+    docker.refuses("network create -d overlay wide", grant);
+    assert_eq!(crate::beside::http::ask(&all, "GET", "/nodes", "").status, 503);
+    assert!(docker.line("info").contains(grant));
+    docker.line("network create own");
+    docker.line("network rm own");
+
+    ctl(grant);
+    docker.line(&format!("{CREATE} --name web roadstead/hello"));
+    assert!(ctl("audit ls").lines().any(|line| line.contains("docker-n1") && line.contains("service web")));
+    docker
+        .refuses(&format!("{CREATE} --mount type=bind,src=/,dst=/h roadstead/hello"), "may not use mount=/");
+    docker.refuses("node rm --force n1", "needs the role admin");
+    let value = dir.path().join("value");
+    std::fs::write(&value, "hidden").expect("the test's directory is writable");
+    docker.line(&format!("config create page {}", value.display()));
+    let data =
+        |docker: &crate::Docker| docker.json(&["config", "inspect", "page"])[0]["Spec"]["Data"].clone();
+    assert_eq!(data(&docker), "aGlkZGVu");
+    assert!(data(&reader).is_null());
+    assert_eq!(reader.line("service ls --format {{.Name}}"), "web");
+    reader.refuses("service rm web", "read-only");
+
+    ctl("user role docker-n1 operator --service web*");
+    docker.refuses(&format!("{CREATE} --name db roadstead/hello"), "may not change service db");
+    let twice = programs::said(&group.try_ctl(&words("user create other --docker-socket n1")));
+    assert!(twice.contains("already granted to user docker-n1"), "{twice}");
+    ctl("user create everywhere --docker-socket *");
+    docker.line("service scale -d web=0");
+
+    // Another node under the same name has only what all nodes have.
+    drop(agent);
+    ctl("node rm --force n1");
+    let _agent = start();
+    assert_eq!(docker.line("node ls --format {{.Hostname}}"), "n1");
+    docker.refuses("service rm web", "user everywhere is viewer");
+    assert!(data(&docker).is_null());
+    ctl("user docker-socket everywhere");
+    docker.refuses("service ls", "ctl user docker-socket docker-n1 n1");
+}
