@@ -1,8 +1,9 @@
 //! gRPC channels: to a controller over TLS with the context's certificate, to
-//! this host's agent over its unix socket. Each request carries the trace
-//! context of the command.
+//! this host's agent over its unix socket, or to either through ssh. Each request
+//! carries the trace context of the command.
 
 mod patient;
+pub mod tunnel;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,8 +17,10 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 pub use self::patient::Patient;
+use self::tunnel::Peer;
 use crate::context::Context;
 use crate::error::{CommandError, Kind};
+use crate::ssh::Destination;
 use crate::telemetry::Propagate;
 
 /// Talks to the cluster.
@@ -73,12 +76,31 @@ pub async fn steer(context: &Context, stale: bool) -> Result<Steer, CommandError
 /// # Errors
 /// As there.
 pub async fn cluster(context: &Context, stale: bool) -> Result<Cluster, CommandError> {
-    let patient = Patient::connect(targets(context)?).await.map_err(|why| unreachable(context, &why))?;
+    let patient = match context.ssh()? {
+        Some(_) => Patient::over(controller(context).await?),
+        None => Patient::connect(targets(context)?).await.map_err(|why| unreachable(context, &why))?,
+    };
     Ok(InterceptedService::new(patient, Propagate { stale, ..Propagate::default() }))
 }
 
+/// As [`control`]; none for an ssh context whose host knows no cluster.
+///
+/// # Errors
+/// As there.
+pub async fn control_if_any(context: &Context, stale: bool) -> Result<Option<Control>, CommandError> {
+    let Some(host) = context.ssh()? else { return control(context, stale).await.map(Some) };
+    Ok(tunnel::channel(&host, Peer::Cluster).await?.map(|channel| {
+        let cluster =
+            InterceptedService::new(Patient::over(channel), Propagate { stale, ..Propagate::default() });
+        ControlClient::new(cluster).max_decoding_message_size(LARGEST_MESSAGE)
+    }))
+}
+
 /// One controller, for calls that are for a node and may not be repeated.
-async fn controller(context: &Context) -> Result<Channel, CommandError> {
+pub(crate) async fn controller(context: &Context) -> Result<Channel, CommandError> {
+    if let Some(host) = context.ssh()? {
+        return tunnel::channel(&host, Peer::Cluster).await?.ok_or_else(|| tunnel::no_cluster(&host));
+    }
     patient::first(&targets(context)?).await.map_err(|why| unreachable(context, &why))
 }
 
@@ -119,6 +141,15 @@ pub async fn agent(socket: &Path) -> Result<Host, CommandError> {
         )
         .hint("is it running?  `agent` starts it, `ctl dev` a whole cluster; the socket is for root only")
     })?;
+    Ok(InterceptedService::new(channel, Propagate::default()))
+}
+
+/// Connects to the agent of another host through ssh.
+///
+/// # Errors
+/// [`Kind::Unavailable`] with what ssh or the host said.
+pub async fn agent_over_ssh(host: &Destination) -> Result<Host, CommandError> {
+    let channel = tunnel::channel(host, Peer::Agent).await?.ok_or_else(|| tunnel::no_cluster(host))?;
     Ok(InterceptedService::new(channel, Propagate::default()))
 }
 

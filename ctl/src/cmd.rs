@@ -60,6 +60,11 @@ pub(crate) async fn host(global: &Global) -> Result<client::Host, CommandError> 
         let config = Config::known()?;
         return client::node(config.select(global.context.as_deref())?, node).await;
     }
+    if global.agent_socket.is_none()
+        && let Some(host) = Config::known()?.ssh(global.context.as_deref())?
+    {
+        return client::agent_over_ssh(&host).await;
+    }
     client::agent(&agent_socket(global)?).await
 }
 

@@ -8,14 +8,15 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{CommandError, Kind};
+use crate::ssh::{self, Destination};
 
 /// Where an agent answers that was started without any option.
-const AGENT_SOCKET: &str = "/run/roadstead/agent.sock";
+pub(crate) const AGENT_SOCKET: &str = "/run/roadstead/agent.sock";
 
 /// One cluster as this user reaches it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Context {
-    /// `host:port` of controllers, tried in order.
+    /// `host:port` of controllers, tried in order. Or one `ssh://` address and nothing else: see [`Context::ssh`].
     pub controllers: Vec<String>,
     /// PEM file of the cluster's root certificate.
     pub root: PathBuf,
@@ -26,6 +27,25 @@ pub struct Context {
     /// Unix socket of the agent on this host, if there is one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agent: Option<PathBuf>,
+}
+
+impl Context {
+    /// The host that all commands go to through ssh, where that host's own credentials apply.
+    ///
+    /// # Errors
+    /// When the address is malformed, or the context also has a certificate, which would not be used.
+    pub fn ssh(&self) -> Result<Option<Destination>, CommandError> {
+        let Some(address) = self.controllers.iter().find(|address| address.starts_with(ssh::SCHEME)) else {
+            return Ok(None);
+        };
+        if !self.cert.as_os_str().is_empty() {
+            let text = format!("a context with a certificate needs a controller's address, not {address}");
+            return Err(CommandError::new(Kind::Environment, text).hint(
+                "create one with:  ctl context create NAME --bundle DIRECTORY --controller HOST:PORT",
+            ));
+        }
+        address.parse().map(Some).map_err(|why| CommandError::new(Kind::Environment, why))
+    }
 }
 
 /// The file of contexts.
@@ -155,6 +175,14 @@ impl Config {
                 if known.is_empty() { "none".into() } else { known.join(", ") }
             ))
         })
+    }
+
+    /// The ssh host of the context `name` or of the current context, if there is such a context and it has one.
+    ///
+    /// # Errors
+    /// As [`Context::ssh`].
+    pub fn ssh(&self, name: Option<&str>) -> Result<Option<Destination>, CommandError> {
+        self.select(name).map_or(Ok(None), Context::ssh)
     }
 
     /// The socket of this host's agent: the one of the context `name` or of the current context; without any

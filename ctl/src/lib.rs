@@ -3,7 +3,7 @@
 //! - [`cli`] is the grammar; [`cmd`] has one file per command: its arguments,
 //!   its help text and the function that performs it.
 //! - [`global`] has the options that all commands share; `dispatch` calls the one that was named.
-//! - [`client`] opens gRPC channels; [`context`] knows to whom.
+//! - [`client`] opens gRPC channels; [`context`] knows to whom; [`ssh`] runs commands on other hosts.
 //! - [`output`] owns the terminal: data goes to stdout, all else to stderr.
 //! - `complete` answers shells that complete a line.
 //! - `archive` reads and writes files of this machine for `container cp`.
@@ -25,6 +25,7 @@ pub mod error;
 pub mod global;
 pub mod moment;
 pub mod output;
+pub mod ssh;
 pub mod telemetry;
 pub mod terminal;
 

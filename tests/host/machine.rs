@@ -85,6 +85,24 @@ impl Machine {
         children.split_whitespace().next().map(str::to_owned)
     }
 
+    /// Plugs a cable into both machines, which get these addresses in a /24.
+    pub(crate) fn connect(ends: [(&Self, &str); 2]) {
+        let [one, other] = ends.map(|(machine, _)| machine.first_process().expect("it runs"));
+        let link = format!("--target {one} --net ip link add eth0 type veth peer name eth0 netns {other}");
+        programs::succeed(Command::new("nsenter").args(link.split(' ')));
+        for (machine, address) in ends {
+            machine.run(&format!("ip address add {address}/24 dev eth0 && ip link set eth0 up"));
+        }
+    }
+
+    /// Installs OpenSSH's client and server, and sudo.
+    pub(crate) fn install_ssh(&self) {
+        let packages = programs::succeed(&mut Command::new(root().join("tests/host/ssh")));
+        let inside = format!("/proc/{}/root/srv", self.first_process().expect("it runs"));
+        programs::succeed(Command::new("cp").args(["-r", packages.trim(), &inside]));
+        self.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i /srv/ssh/*.deb");
+    }
+
     /// What a shell of root says to a line.
     pub(crate) fn try_run(&self, line: &str) -> Output {
         let path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

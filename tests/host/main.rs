@@ -1,11 +1,12 @@
 //! An ordinary server: Debian with systemd as process 1, on which people install our packages and run databases.
 //!
 //! Each test has a machine of its own: the packages of the programs that were built for the tests, on a fresh copy of a Debian that
-//! `tests/host/make` has made once. It has no way to any other machine, so images come from archives.
+//! `tests/host/make` has made once. It has no way to the outside, so images come from archives.
 
 mod guide;
 mod machine;
 mod node;
+mod remote;
 mod units;
 
 use std::fs;

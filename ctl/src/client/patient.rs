@@ -40,6 +40,11 @@ impl Patient {
         Ok(Self { targets: targets.into(), channel: Arc::new(Mutex::new(channel)) })
     }
 
+    /// Repeats calls on one channel, which finds a controller by itself.
+    pub(super) fn over(channel: Channel) -> Self {
+        Self { targets: Arc::new([]), channel: Arc::new(Mutex::new(channel)) }
+    }
+
     fn channel(&self) -> Channel {
         self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }

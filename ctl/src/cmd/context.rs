@@ -9,6 +9,7 @@ use crate::context::{Config, Context, path};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Row};
+use crate::ssh::{self, Destination};
 
 /// Manage contexts, which select the cluster that ctl connects to
 #[derive(Debug, clap::Subcommand)]
@@ -36,15 +37,26 @@ pub enum Command {
 pub struct CreateArgs {
     /// Name for the new context
     name: String,
+    /// Send all commands through ssh to this host, ssh://[USER@]HOST[:PORT], and use that user's credentials there
+    #[arg(value_name = "URL", value_parser = url, conflicts_with_all = ["bundle", "controllers", "agent"])]
+    host: Option<Destination>,
     /// Directory with the certificates: a controller's admin/ directory, or the output of `ctl user create`
-    #[arg(long, value_name = "DIRECTORY")]
-    bundle: PathBuf,
+    #[arg(long, value_name = "DIRECTORY", required_unless_present = "host")]
+    bundle: Option<PathBuf>,
     /// Controller address, HOST:PORT; repeat for each controller to allow failover
     #[arg(long = "controller", value_name = "ADDRESS")]
     controllers: Vec<String>,
     /// Unix socket of an agent on this host
     #[arg(long, value_name = "SOCKET")]
     agent: Option<PathBuf>,
+}
+
+fn url(text: &str) -> Result<Destination, String> {
+    if text.starts_with(ssh::SCHEME) {
+        text.parse()
+    } else {
+        Err("expected ssh://[USER@]HOST[:PORT]".to_owned())
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -73,8 +85,12 @@ pub fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> 
     let mut config = Config::load(&path)?;
     match command {
         Command::DockerEnv => {
-            let socket = super::system::docker::socket(global)?;
-            output::line(&format!("export DOCKER_HOST=unix://{}", socket.display()));
+            let host = match config.ssh(global.context.as_deref())?.filter(|_| global.agent_socket.is_none())
+            {
+                Some(host) => host.to_string(),
+                None => format!("unix://{}", super::system::docker::socket(global)?.display()),
+            };
+            output::line(&format!("export DOCKER_HOST={host}"));
             return Ok(ExitCode::SUCCESS);
         }
         Command::Ls => {
@@ -114,12 +130,18 @@ pub fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> 
     Ok(ExitCode::SUCCESS)
 }
 
-/// The context for a bundle; where its controllers are, the bundle of a user says itself.
+/// The context for an ssh host, or for a bundle; where its controllers are, the bundle of a user says itself.
 fn context(args: CreateArgs) -> Result<Context, CommandError> {
     let missing = |file: &Path, error: &dyn std::fmt::Display| {
         CommandError::new(Kind::Environment, format!("cannot read {}: {error}", file.display()))
     };
-    let directory = args.bundle.canonicalize().map_err(|error| missing(&args.bundle, &error))?;
+    let Some(bundle) = args.bundle else {
+        return Ok(Context {
+            controllers: args.host.iter().map(Destination::to_string).collect(),
+            ..Context::default()
+        });
+    };
+    let directory = bundle.canonicalize().map_err(|error| missing(&bundle, &error))?;
     let own = Config::load(&directory.join("config.json"))?;
     let known = own.select(None).map(|context| context.controllers.clone()).unwrap_or_default();
     let controllers = if args.controllers.is_empty() { known } else { args.controllers };
@@ -131,7 +153,9 @@ fn context(args: CreateArgs) -> Result<Context, CommandError> {
     for file in [&root, &cert, &key] {
         std::fs::File::open(file).map_err(|error| missing(file, &error))?;
     }
-    Ok(Context { controllers, root, cert, key, agent: args.agent })
+    let context = Context { controllers, root, cert, key, agent: args.agent };
+    context.ssh()?;
+    Ok(context)
 }
 
 #[cfg(test)]
@@ -140,7 +164,13 @@ mod tests {
 
     fn args(bundle: &Path, controllers: &[&str]) -> CreateArgs {
         let controllers = controllers.iter().map(|&text| text.to_owned()).collect();
-        CreateArgs { name: "prod".into(), bundle: bundle.to_owned(), controllers, agent: None }
+        CreateArgs {
+            name: "prod".into(),
+            host: None,
+            bundle: Some(bundle.to_owned()),
+            controllers,
+            agent: None,
+        }
     }
 
     #[test]

@@ -1,8 +1,11 @@
 //! `ctl node`: the hosts of the cluster, and what they may do.
 
+mod add;
 mod drain;
+mod host;
 mod inspect;
 mod remove;
+mod uninstall;
 mod update;
 
 use std::process::ExitCode;
@@ -17,6 +20,8 @@ use crate::global::Global;
 /// Manage the nodes of the cluster
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Install the agent on a host over ssh and join it to the cluster
+    Add(add::Args),
     /// List nodes
     #[command(visible_alias = "list")]
     Ls(Listing),
@@ -54,6 +59,7 @@ pub struct PsArgs {
 /// When the controller can't be asked, or refuses.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
+        Command::Add(args) => Box::pin(add::run(global, args)).await,
         Command::Ls(listing) => list(global, &listing).await,
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Update(args) => update::run(global, args).await,

@@ -1,6 +1,7 @@
 //! `ctl system`: what a host's disk holds, and making room on it.
 
 mod df;
+mod dial;
 pub(crate) mod docker;
 mod prune;
 
@@ -15,7 +16,7 @@ pub enum Command {
     /// Show the disk usage of images, containers and volumes
     Df(df::Args),
     /// Proxy standard input and output to the Docker API socket; used by `docker -H ssh://HOST`
-    DialStdio,
+    DialStdio(dial::Args),
     /// Remove stopped containers, unused networks and dangling images
     Prune(prune::Args),
 }
@@ -27,7 +28,7 @@ pub enum Command {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Df(args) => df::run(global, args).await,
-        Command::DialStdio => docker::dial(global).await,
+        Command::DialStdio(args) => dial::run(global, args).await,
         Command::Prune(args) => prune::run(global, args).await,
     }
 }

@@ -46,10 +46,11 @@ pub(super) async fn task(global: &Global, name: &mut String) -> Result<Global, C
         return Ok(global);
     };
     let config = Config::known()?;
-    if config.select(global.context.as_deref()).is_err() {
+    let Ok(context) = config.select(global.context.as_deref()) else { return Ok(global) };
+    let Some(mut control) = crate::client::control_if_any(context, global.stale).await? else {
         return Ok(global);
-    }
-    let mut control = crate::cmd::control(&global).await?;
+    };
+    let has_host = context.agent.is_some() || context.ssh()?.is_some();
     let request = match &meant {
         Meant::Slot(service, _) => {
             ListTasksRequest { service: service.clone(), ..ListTasksRequest::default() }
@@ -60,7 +61,7 @@ pub(super) async fn task(global: &Global, name: &mut String) -> Result<Global, C
     let tasks = match control.list_tasks(request).await {
         Ok(answer) => answer.into_inner().tasks,
         // Then it is a container of this host, if there are any.
-        Err(status) if status.code() == Code::NotFound && config.agent(global.context.as_deref()).is_ok() => {
+        Err(status) if status.code() == Code::NotFound && has_host => {
             return Ok(global);
         }
         Err(status) => return Err(status.into()),

@@ -22,7 +22,7 @@ pub(super) async fn cluster(global: &Global) -> Result<Option<Control>, CommandE
     }
     let config = Config::known()?;
     match config.select(global.context.as_deref()) {
-        Ok(context) => client::control(context, false).await.map(Some),
+        Ok(context) => client::control_if_any(context, false).await,
         Err(_) if global.context.is_none() => Ok(None),
         Err(error) => Err(error),
     }

@@ -37,24 +37,37 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     if args.dry_run {
         return crate::cmd::service::plan::show(global, Change::Drain(args.node)).await;
     }
-    let mut steer = crate::cmd::steer(global).await?;
-    let request = proto::v1::UpdateNodeRequest { node: args.node, ..update::make(Availability::Drain) };
-    let name = steer.update_node(request).await?.into_inner().node.unwrap_or_default().name;
+    let name = begin(global, args.node).await?;
     if !args.detach {
-        let waited = tokio::select! {
-            waited = tokio::time::timeout(Duration::from_secs(args.timeout), empty(global, &name)) => waited,
+        tokio::select! {
+            waited = wait(global, &name, args.timeout) => waited?,
             _ = tokio::signal::ctrl_c() => {
                 output::note("stopped waiting; the drain continues in the background");
                 return Ok(ExitCode::SUCCESS);
             }
-        };
-        waited.unwrap_or_else(|_| {
-            let text = format!("node {name} still has tasks after {}s", args.timeout);
-            Err(CommandError::new(Kind::NotConverged, text).hint("see why:  ctl service explain SERVICE"))
-        })?;
+        }
     }
     output::line(&name);
     Ok(ExitCode::SUCCESS)
+}
+
+/// Drains a node and waits that many seconds for it to be empty.
+pub(super) async fn drain(global: &Global, node: &str, timeout: u64) -> Result<(), CommandError> {
+    wait(global, &begin(global, node.to_owned()).await?, timeout).await
+}
+
+/// Returns the node's name.
+async fn begin(global: &Global, node: String) -> Result<String, CommandError> {
+    let mut steer = crate::cmd::steer(global).await?;
+    let request = proto::v1::UpdateNodeRequest { node, ..update::make(Availability::Drain) };
+    Ok(steer.update_node(request).await?.into_inner().node.unwrap_or_default().name)
+}
+
+async fn wait(global: &Global, name: &str, timeout: u64) -> Result<(), CommandError> {
+    tokio::time::timeout(Duration::from_secs(timeout), empty(global, name)).await.unwrap_or_else(|_| {
+        let text = format!("node {name} still has tasks after {timeout}s");
+        Err(CommandError::new(Kind::NotConverged, text).hint("see why:  ctl service explain SERVICE"))
+    })
 }
 
 /// Returns when nothing runs there any more.

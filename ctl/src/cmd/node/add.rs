@@ -1,0 +1,304 @@
+//! `ctl node add`: checks a host over ssh, installs the agent, and joins it.
+
+mod packages;
+mod plan;
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use proto::v1::{
+    CreateJoinTokenRequest, GetClusterRequest, ListControllersRequest, ListNodesRequest, Node,
+    RemoveNodeRequest, UpdateNodeRequest, node::Status,
+};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep, timeout};
+
+use self::plan::{Known, Plan};
+use super::host::{self, Facts, SSH_LABEL, Script};
+use crate::client::Control;
+use crate::cmd::service::spec;
+use crate::error::{CommandError, Kind};
+use crate::global::Global;
+use crate::output;
+use crate::ssh::{Destination, Session};
+
+/// Between two looks at the nodes.
+const PAUSE: Duration = Duration::from_millis(250);
+/// How long an agent may still join after its connection to this command has ended.
+const LATE_JOIN: Duration = Duration::from_secs(5);
+
+/// Install the agent on a host over ssh and join it to the cluster
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Host to add: [USER@]HOST or ssh://[USER@]HOST[:PORT]; a user other than root needs sudo without a password
+    #[arg(value_name = "DESTINATION")]
+    host: Destination,
+    /// Name of the node (default: the host's hostname)
+    #[arg(long, value_name = "NODE", value_parser = plan::name)]
+    name: Option<String>,
+    /// Set a node label: KEY=VALUE
+    #[arg(long, value_name = "LABEL", value_parser = spec::label)]
+    label: Vec<(String, String)>,
+    /// Install the packages in this directory, as built by `make deb` (default: from the host's apt sources)
+    #[arg(long, value_name = "DIRECTORY")]
+    packages: Option<PathBuf>,
+    /// Address at which the host reaches a controller (default: the addresses that the controllers advertise)
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
+    controller: Option<String>,
+    /// Check the host and show what would be done, without changing anything
+    #[arg(long)]
+    dry_run: bool,
+    /// Seconds to wait for the installed agent to join, and then to become ready
+    #[arg(long, default_value_t = 120, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=3600))]
+    timeout: u64,
+}
+
+/// It becomes a word in the agent's options.
+fn address(text: &str) -> Result<String, String> {
+    let is_plain = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:[]".contains(&byte));
+    let parts = text.rsplit_once(':').filter(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok());
+    match is_plain && parts.is_some() && !text.starts_with('-') {
+        true => Ok(text.to_owned()),
+        false => Err("expected HOST:PORT".to_owned()),
+    }
+}
+
+fn is_ready(node: &Node) -> bool {
+    node.status() == Status::Ready
+}
+
+async fn nodes(control: &mut Control) -> Result<Vec<Node>, CommandError> {
+    Ok(control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes)
+}
+
+async fn token(control: &mut Control, ttl_seconds: u64) -> Result<String, CommandError> {
+    let request = CreateJoinTokenRequest { role: "agent".into(), ttl_seconds };
+    Ok(control.create_join_token(request).await?.into_inner().token)
+}
+
+/// Adds the host, and prints the node's name.
+///
+/// # Errors
+/// With everything that the host lacks; or with the step that failed, after which host and cluster are as before.
+pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    let mut control = crate::cmd::control(global).await?;
+    let before = nodes(&mut control).await?;
+    let plan = check(global, &args, &mut control, &before).await?;
+    if args.dry_run {
+        plan.steps.iter().for_each(|step| output::line(&format!("would {step}")));
+        return Ok(ExitCode::SUCCESS);
+    }
+    plan.steps.iter().for_each(|step| output::note(&format!("  {step}")));
+    let name = match &plan.node {
+        Some(node) if plan.steps.is_empty() => label(global, &args, &node.id).await?,
+        _ => {
+            // Whoever may not add nodes is refused before the host is touched.
+            token(&mut control, 1).await?;
+            let attempt =
+                Attempt { global, args: &args, plan: &plan, before: &before, control, joining: Joining::No };
+            Box::pin(attempt.run()).await?
+        }
+    };
+    output::line(&name);
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn check(
+    global: &Global,
+    args: &Args,
+    control: &mut Control,
+    nodes: &[Node],
+) -> Result<Plan, CommandError> {
+    let packages = args.packages.as_deref().map(packages::list).transpose()?;
+    let cluster_id = control.get_cluster(GetClusterRequest {}).await?.into_inner().id;
+    let controllers: Vec<String> = match &args.controller {
+        Some(given) => vec![given.clone()],
+        None => {
+            let mut client = crate::cmd::controllers(global).await?;
+            let all = client.list_controllers(ListControllersRequest {}).await?.into_inner().controllers;
+            all.iter().filter_map(|controller| address(&controller.address).ok()).collect()
+        }
+    };
+    let variables =
+        [("controllers", &*controllers.join(" ")), ("from_apt", if packages.is_none() { "yes" } else { "" })];
+    let begun = jiff::Timestamp::now().as_second();
+    let facts = host::run(&args.host, Script::Probe, &variables, "check the host").await?;
+    let known = Known {
+        cluster_id: &cluster_id,
+        nodes,
+        controllers: &controllers,
+        name: args.name.as_deref(),
+        packages: packages.as_deref(),
+        asked: begun..=jiff::Timestamp::now().as_second(),
+    };
+    let (plan, host) = (plan::plan(&facts, &known), args.host.host());
+    output::warnings(&plan.warnings.iter().map(|text| format!("{host}: {text}")).collect::<Vec<_>>());
+    if !plan.problems.is_empty() {
+        let error = CommandError::new(Kind::Environment, format!("cannot add {host}; nothing was changed"));
+        return Err(plan.problems.iter().fold(error, |error, problem| error.hint(format!("- {problem}"))));
+    }
+    let [system, architecture, kernel] = ["system", "architecture", "kernel"].map(|key| facts.text(key));
+    output::note(&match &plan.node {
+        Some(node) => format!("{host} is already the node {}", node.name),
+        None => format!("{host}: {system}, {architecture}, Linux {kernel}"),
+    });
+    Ok(plan)
+}
+
+/// Sets the labels that were asked for and the one that says how to log in; returns the node's name.
+async fn label(global: &Global, args: &Args, id: &str) -> Result<String, CommandError> {
+    let set_labels =
+        args.label.iter().cloned().chain([(SSH_LABEL.to_owned(), args.host.to_string())]).collect();
+    let request = UpdateNodeRequest { node: id.to_owned(), set_labels, ..UpdateNodeRequest::default() };
+    Ok(crate::cmd::steer(global)
+        .await?
+        .update_node(request)
+        .await?
+        .into_inner()
+        .node
+        .unwrap_or_default()
+        .name)
+}
+
+/// Whether the cluster may have a new node that a failure must remove.
+enum Joining {
+    No,
+    /// The host has a token.
+    Perhaps,
+    /// The host says that it is this node.
+    As(String),
+}
+
+/// One run of the install script.
+struct Attempt<'a> {
+    global: &'a Global,
+    args: &'a Args,
+    plan: &'a Plan,
+    before: &'a [Node],
+    control: Control,
+    joining: Joining,
+}
+
+impl Attempt<'_> {
+    async fn run(mut self) -> Result<String, CommandError> {
+        let listen = |kind| {
+            signal(kind).map_err(|error| CommandError::internal(format!("cannot handle signals: {error}")))
+        };
+        let (mut interrupt, mut terminate) =
+            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let sizes: Vec<String> = self.plan.packages.iter().map(|package| package.size.to_string()).collect();
+        let variables = [
+            ("sizes", &*sizes.join(" ")),
+            ("controller", &self.plan.controller),
+            ("name", &self.plan.name),
+            ("patience", &self.args.timeout.to_string()),
+        ];
+        let mut session = host::start(&self.args.host, Script::Install, &variables).await?;
+        let interrupted = || Err(CommandError::internal("interrupted"));
+        let outcome = tokio::select! {
+            _ = interrupt.recv() => interrupted(),
+            _ = terminate.recv() => interrupted(),
+            outcome = self.steps(&mut session) => outcome,
+        };
+        if !matches!(outcome, Ok(Some(_))) {
+            output::note("undoing the changes");
+        }
+        let ending = host::end(session).await;
+        let error = match outcome {
+            Ok(Some(name)) => return Ok(name),
+            // Ctrl-C ends ssh too, and that may be noticed first.
+            Ok(None) if timeout(PAUSE, interrupt.recv()).await.is_ok() => {
+                CommandError::internal("interrupted")
+            }
+            Ok(None) => ending.error("set up the agent"),
+            Err(error) => ending.errors.into_iter().fold(error, CommandError::hint),
+        };
+        Err(match self.forget().await {
+            Ok(()) => error,
+            Err(why) => error.hint(format!(
+                "node {} may be left in the cluster ({why}); see `ctl node ls`",
+                self.plan.name
+            )),
+        })
+    }
+
+    /// The node's name; none if the script has ended early, which then says why.
+    async fn steps(&mut self, session: &mut Session) -> Result<Option<String>, CommandError> {
+        for package in &self.plan.packages {
+            let file = tokio::fs::File::open(&package.path).await.map_err(|error| {
+                CommandError::new(
+                    Kind::Environment,
+                    format!("cannot read {}: {error}", package.path.display()),
+                )
+            })?;
+            if tokio::io::copy(&mut file.take(package.size), &mut session.input).await.ok()
+                != Some(package.size)
+            {
+                return Ok(None);
+            }
+        }
+        if Facts::until(session, "installed").await.is_none() {
+            return Ok(None);
+        }
+        let mut line = String::new();
+        if self.plan.node.is_none() {
+            line = token(&mut self.control, self.args.timeout).await?;
+            self.joining = Joining::Perhaps;
+        }
+        // A script that has ended is noticed when its answer is read.
+        let _ = session.input.write_all(format!("{line}\n").as_bytes()).await;
+        let Some(identity) = Facts::until(session, "identity").await.and_then(|facts| facts.identity())
+        else {
+            return Ok(None);
+        };
+        let id = match &self.plan.node {
+            Some(node) => node.id.clone(),
+            None if self.before.iter().any(|node| node.id == identity.node_id) => {
+                return Err(CommandError::new(Kind::Conflict, "the host reports the ID of another node"));
+            }
+            None => {
+                self.joining = Joining::As(identity.node_id.clone());
+                identity.node_id
+            }
+        };
+        let name = label(self.global, self.args, &id).await?;
+        self.ready(&id).await?;
+        let _ = session.input.write_all(b"commit\n").await;
+        Ok(Facts::until(session, "done").await.map(|_| name))
+    }
+
+    async fn ready(&mut self, id: &str) -> Result<(), CommandError> {
+        let until = Instant::now() + Duration::from_secs(self.args.timeout);
+        while Instant::now() < until {
+            if nodes(&mut self.control).await?.iter().any(|node| node.id == id && is_ready(node)) {
+                return Ok(());
+            }
+            sleep(PAUSE).await;
+        }
+        let text = format!("node {} was not ready after {}s", self.plan.name, self.args.timeout);
+        Err(CommandError::new(Kind::NotConverged, text)
+            .hint("see why, on the host:  journalctl -u roadstead-agent"))
+    }
+
+    /// Removes the node that this attempt has made, if it made one.
+    async fn forget(&mut self) -> Result<(), CommandError> {
+        let until = Instant::now() + LATE_JOIN;
+        while !matches!(self.joining, Joining::No) && Instant::now() < until {
+            let all = nodes(&mut self.control).await?;
+            let is_ours = |node: &Node| match &self.joining {
+                Joining::As(id) => node.id == *id,
+                // The name was free, and a node that someone else has added since has its label.
+                _ => node.name == self.plan.name && !node.labels.contains_key(SSH_LABEL),
+            };
+            if let Some(node) = all.into_iter().find(is_ours) {
+                let request = RemoveNodeRequest { node: node.id, force: true };
+                crate::cmd::steer(self.global).await?.remove_node(request).await?;
+                break;
+            }
+            sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+}

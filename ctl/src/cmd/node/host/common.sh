@@ -1,0 +1,22 @@
+# What the scripts beside this one share. POSIX shell.
+export LC_ALL=C DEBIAN_FRONTEND=noninteractive PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
+unit=roadstead-agent.service
+sudo=
+# A login shell may have left an unfinished line.
+echo
+
+say() { printf '@%s\n' "$*"; }
+is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
+apt_get() { apt-get -qq -y -o DPkg::Lock::Timeout=120 -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confold "$@" </dev/null; }
+
+# Sets $options to the agent's configured options, and $data to its data directory.
+read_options() {
+    options=$($sudo sh -c '[ ! -r "$0" ] || . "$0"; printf %s "${AGENT_OPTIONS-}"' /etc/roadstead/agent.conf 2>/dev/null </dev/null) || true
+    data=$(printf '%s\n' "$options" | sed -n 's/.*--data-dir[= ] *\([^ ]*\).*/\1/p')
+    data=${data:-/var/lib/roadstead/agent}
+}
+
+# Which node of which cluster this host is, as one line of JSON; fails if it has joined none.
+identity() {
+    $sudo test -e "$data/identity/node.pem" </dev/null && $sudo cat "$data/identity/cluster.json" </dev/null | tr -d ' \n'
+}

@@ -1,0 +1,120 @@
+# Installs, starts and joins the agent. Bash, as root. Unless the last line of its input is "commit", it puts the host
+# back as it was: a failure, an interrupted ctl and a lost connection all end the input.
+# $sizes: of the packages that follow on standard input; without any they come from apt's sources.
+# $controller, $name: where to join and as what; empty for a host that is a node already. $patience: in seconds.
+# After the packages comes a line with the token, once "installed" has been reported.
+
+work=/run/roadstead-node-add
+dropin=/run/systemd/system/$unit.d/node-add.conf
+added=() packages='' touched='' committed=''
+
+fail() { echo "$*" >&2; exit 1; }
+# Shows the output of a command only if it fails.
+quietly() { "$@" >"$work/log" 2>&1 || { tail -n 15 "$work/log" >&2; return 1; }; }
+node_id() { identity | sed -n 's/.*"node_id":"\([^"]*\)".*/\1/p'; }
+
+remember() {
+    read_options
+    was_active=$(systemctl is-active $unit) was_enabled=$(systemctl is-enabled $unit 2>/dev/null)
+    # Purging would delete data or settings that were here before.
+    if [ -e "$data" ] || [ -e /etc/roadstead/agent.conf ]; then removal=remove; else removal=purge; fi
+    [ ! -d "$data/identity" ] || cp -a "$data/identity" "$work/identity" || exit
+}
+
+install_packages() {
+    local wanted=() count=0 size
+    packages=$(mktemp -d /var/tmp/roadstead-packages.XXXXXX) && chmod 755 "$packages" || exit
+    for size in $sizes; do
+        local file=$packages/$((++count)).deb
+        head -c "$size" >"$file" && [ "$(stat -c %s "$file")" = "$size" ] || fail "a package did not arrive completely"
+        local package
+        package=$(dpkg-deb --field "$file" Package) || exit
+        is_installed "$package" || wanted+=("$file")
+    done
+    ! is_installed roadstead-agent || return 0
+    added=(roadstead-agent)
+    is_installed roadstead-ctl || added+=(roadstead-ctl)
+    # One unreachable source need not matter; the installation says if it does.
+    apt_get -o Acquire::Retries=0 update >/dev/null 2>&1
+    [ -n "$sizes" ] || wanted=(roadstead-agent)
+    quietly apt_get install --no-remove --install-recommends "${wanted[@]}" || fail "apt could not install the agent"
+    # So that uninstalling knows that it came with the agent.
+    [ ${#added[@]} = 1 ] || apt-mark auto roadstead-ctl >/dev/null 2>&1 || true
+}
+
+# The token and the options for joining are needed once, so they stay in memory and out of agent.conf.
+prepare_join() {
+    local kept
+    kept=$(printf '%s\n' "$options" | sed -E 's/--(join|name|token)(=| +)[^ ]+//g; s/["\\]/\\&/g')
+    printf 'AGENT_OPTIONS="%s --join %s --name %s"\nROADSTEAD_JOIN_TOKEN=%s\n' "$kept" "$controller" "$name" "$1" >"$work/environment" &&
+        mkdir -p "${dropin%/*}" && printf '[Service]\nEnvironmentFile=%s\n' "$work/environment" >"$dropin" &&
+        systemctl daemon-reload
+}
+
+agent_failed() {
+    journalctl --quiet --no-pager --output cat --unit $unit --since "@$begun" --lines 10 >&2
+    fail "$*"
+}
+
+start_agent() {
+    local before token
+    before=$(node_id) begun=$(date +%s)
+    read -r token || exit
+    touched=yes
+    [ -z "$controller" ] || prepare_join "$token" || exit
+    quietly systemctl enable $unit || exit
+    timeout "$patience" systemctl restart $unit >/dev/null 2>&1 || agent_failed "the agent did not start"
+    SECONDS=0
+    while [ -n "$controller" ] && [ "$(node_id)" = "$before" ]; do
+        systemctl -q is-active $unit && [ $SECONDS -lt "$patience" ] || agent_failed "the agent did not join the cluster"
+        # The input has ended: nobody waits any more.
+        ! read -r -t 0 || exit 1
+        sleep 0.2
+    done
+}
+
+undo() {
+    if [ -n "$touched" ]; then
+        systemctl stop $unit
+        [ "$was_active" = active ] || systemctl stop roadstead-containers.service
+        if [ -n "$controller" ]; then
+            rm -rf "$data/identity"
+            [ ! -d "$work/identity" ] || cp -a "$work/identity" "$data/identity"
+        fi
+        [ "$was_enabled" = enabled ] || systemctl disable $unit
+        systemctl reset-failed $unit
+        [ "$was_active" != active ] || systemctl start $unit || return
+    fi
+    # apt refuses names that it does not know; dpkg ignores them.
+    [ ${#added[@]} = 0 ] || dpkg "--$removal" "${added[@]}"
+}
+
+finish() {
+    if [ -e "$dropin" ]; then
+        rm -f "$dropin"
+        rmdir "${dropin%/*}" 2>/dev/null
+        systemctl daemon-reload
+    fi
+    if [ -z "$committed" ] && ! undo >"$work/log" 2>&1 </dev/null; then
+        tail -n 5 "$work/log" >&2
+        echo "the host could not be put back as it was; check the package roadstead-agent and its service there" >&2
+    fi
+    rm -rf "$work" "$packages"
+    [ -z "$committed" ] || say done
+}
+
+main() {
+    trap '' HUP PIPE
+    # Locking a directory that exists anyway leaves no file behind.
+    exec 9</run/systemd/system
+    flock -n 9 || fail "another \`ctl node add\` is at work on this host"
+    rm -rf "$work" && mkdir -m 700 "$work" || exit
+    trap finish EXIT
+    remember
+    install_packages
+    say installed
+    start_agent
+    say identity "$(identity)"
+    read -r word && [ "$word" = commit ] && committed=yes
+}
+main; exit

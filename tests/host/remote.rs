@@ -1,0 +1,172 @@
+//! A second machine is added to a cluster, used and uninstalled over ssh, with Debian's `sshd` and `sudo`.
+
+use itest::programs;
+
+use crate::machine::Machine;
+
+const CONTROLLER: &str = r#"apt-get install -y ./roadstead-controller*.deb ./roadstead-ctl*.deb &&
+echo 'CONTROLLER_OPTIONS="--listen 0.0.0.0:7443 --advertise 192.0.2.1:7443"' > /etc/roadstead/controller.conf &&
+systemctl enable --now roadstead-controller &&
+ctl context create here --bundle /var/lib/roadstead/controller/admin --controller 192.0.2.1:7443 &&
+mkdir -p .ssh && ssh-keygen -q -t ed25519 -N '' -f .ssh/id_ed25519 && cp .ssh/id_ed25519.pub .ssh/authorized_keys &&
+printf 'StrictHostKeyChecking accept-new\nLogLevel error\nHost second\n HostName 192.0.2.2\n' > .ssh/config"#;
+
+/// The packages in /root as a source of apt, and the only one.
+const MIRROR: &str = r#"mkdir /srv/mirror && cp roadstead-agent*.deb roadstead-ctl*.deb /srv/mirror && cd /srv/mirror &&
+for file in *.deb; do
+    dpkg-deb --field $file | grep .; echo "Filename: ./$file"; echo "Size: $(stat -c %s $file)"
+    echo "SHA256: $(sha256sum < $file | cut -c -64)"; echo
+done > Packages && echo 'deb [trusted=yes] file:/srv/mirror ./' > /etc/apt/sources.list"#;
+
+/// What is on a host of ours.
+const TRACES: &str = "dpkg-query -W | grep roadstead; ip -o link | cut -d : -f 2; nft list tables; pgrep -x agent; \
+                      find /etc /run /var/tmp /var/lib/roadstead/ /usr/bin -maxdepth 4 -path '*roadstead?*' | sort";
+
+struct Pair {
+    /// Has the controller, and is where `ctl` runs.
+    first: Machine,
+    /// Has nothing of ours; root and `deploy` may log in.
+    second: Machine,
+}
+
+impl Pair {
+    fn new() -> Self {
+        let machine = || {
+            let machine = Machine::new();
+            machine.install_ssh();
+            machine
+        };
+        let (first, second) = std::thread::scope(|scope| {
+            let other = scope.spawn(machine);
+            (machine(), other.join().expect("it boots"))
+        });
+        Machine::connect([(&first, "192.0.2.1"), (&second, "192.0.2.2")]);
+        first.run(CONTROLLER);
+        let key = first.run("cat .ssh/id_ed25519.pub");
+        second.run(&format!(
+            "useradd -m deploy && for home in /root /home/deploy; do mkdir -p $home/.ssh; echo '{key}' > $home/.ssh/authorized_keys; done \
+             && echo '127.0.1.1' $(hostname) >> /etc/hosts && : > /etc/apt/sources.list"
+        ));
+        Self { first, second }
+    }
+
+    /// A line on the first machine must fail with this code, and say all of that.
+    #[track_caller]
+    fn refused(&self, line: &str, code: i32, words: &[&str]) {
+        let output = self.first.try_run(line);
+        let said = programs::said(&output);
+        assert_eq!(output.status.code(), Some(code), "{line}: {said}");
+        assert!(words.iter().all(|word| said.contains(word)), "{line}: {said}");
+    }
+
+    #[track_caller]
+    fn assert_unchanged(&self, traces: &str) {
+        assert_eq!(self.second.run(TRACES), traces);
+        assert_eq!(self.first.run("ctl node ls --quiet"), "");
+    }
+
+    fn a_host_that_does_not_fit_is_left_as_it_was(&self, traces: &str) {
+        let lacks = ["nothing was changed", "sudo", "apt sources have no", "cannot connect to a controller"];
+        self.refused("ctl node add deploy@second --controller 192.0.2.1:9", 9, &lacks);
+        self.refused("ctl node add ssh://second:9", 5, &["Connection refused"]);
+        let other = "mkdir arm && touch arm/roadstead-agent_0.1.0-1_riscv64.deb && ctl node add second --packages arm";
+        self.refused(other, 9, &["the packages are for riscv64"]);
+        let planned = self.first.run("ctl node add second --packages . --name n2 --dry-run");
+        assert!(planned.starts_with("would install roadstead-agent_"), "{planned}");
+        assert!(planned.ends_with("would join the cluster at 192.0.2.1:7443 as node n2"), "{planned}");
+        self.assert_unchanged(traces);
+        // Something answers there, so this is noticed only after the installation.
+        let wrong = "ctl node add second --packages . --controller 192.0.2.1:22 --timeout 5";
+        self.refused(wrong, 9, &["cannot set up the agent on second", "the agent did not"]);
+        self.assert_unchanged(traces);
+    }
+
+    fn a_host_is_added_through_sudo(&self) {
+        self.second.run("echo 'deploy ALL=(ALL) NOPASSWD: ALL' > /etc/sudoers.d/deploy");
+        let add = "ctl node add ssh://deploy@192.0.2.2:22 --packages . --name n2 --label disk=ssd";
+        assert_eq!(self.first.run(add), "n2");
+        let shown = self.first.run("ctl node inspect n2");
+        for part in
+            [r#""status": "ready""#, r#""disk": "ssd""#, r#""roadstead.ssh": "ssh://deploy@192.0.2.2:22""#]
+        {
+            assert!(shown.contains(part), "{part}: {shown}");
+        }
+        let token = "(journalctl; cat /proc/[0-9]*/cmdline /etc/roadstead/*; grep -rs -D skip -h JOIN_TOKEN /run/roadstead* /run/systemd/system) \
+                     | grep -ac 'RDST1-[0-9a-zA-Z]' || true";
+        assert_eq!(self.second.run(token), "0");
+
+        let state = || {
+            (
+                self.first.run("ctl node ls --quiet"),
+                self.second.run("systemctl show -p MainPID roadstead-agent"),
+            )
+        };
+        let before = state();
+        assert_eq!(self.first.run(add), "n2");
+        assert_eq!(state(), before);
+        self.second.run("systemctl stop roadstead-agent");
+        assert_eq!(self.first.run(add), "n2");
+        assert_eq!(state().0, before.0);
+        self.refused("ctl node add second --name n3", 9, &["already the node n2"]);
+    }
+
+    fn contexts_go_through_ssh(&self) {
+        self.first
+            .run("ctl context create boss ssh://root@192.0.2.1 && ctl context create n2 ssh://deploy@second");
+        self.first.run("ctl --context boss service create --name web roadstead/hello");
+        assert!(self.first.run("ctl --context boss container ls --node n2").contains("web.1"));
+        self.first.run("ctl --context n2 run -d --name mine.1 -v orders:/data roadstead/hello");
+        assert!(self.second.run("ctl ps").contains("mine.1"));
+        // Streams in both directions, and commands that would also ask a cluster if the host knew one.
+        let copied = "head -c 5000000 /dev/urandom > a && export ROADSTEAD_CONTEXT=n2 && \
+                      ctl cp a mine.1:/data/a && ctl cp mine.1:/data/a b && cmp a b && ctl logs mine.1 && ctl network ls";
+        self.first.run(copied);
+        self.refused("ctl --context n2 service ls", 9, &["no current context"]);
+        self.refused("ctl --context boss ps", 5, &["cannot reach the agent on 192.0.2.1", "agent.sock"]);
+        self.first.run("ctl service rm web");
+        self.refused("ctl import swarm --host ssh://second", 9, &["docker: command not found"]);
+        self.second.run("ln -s /usr/bin/ctl /usr/local/bin/docker");
+        self.refused("ctl import swarm --host ssh://second", 5, &["cannot read the Swarm", "manager"]);
+    }
+
+    fn ctrl_c_restores_an_agent_that_was_there(&self) {
+        let state = "cat /var/lib/roadstead/agent/identity/node.pem /etc/roadstead/agent.conf | sha256sum; \
+                     systemctl is-active roadstead-agent && test ! -e /run/roadstead-node-add && systemctl cat roadstead-agent";
+        let before = self.second.run(state);
+        // As a terminal does, to ssh as well.
+        let interrupted = "set -m; ctl node add second --controller 192.0.2.1:22 & \
+                           until ssh second pgrep -f 'join.192.0.2.1:2[2]'; do sleep 0.2; done; kill -INT -- -$!; wait $!";
+        self.refused(interrupted, 1, &["interrupted"]);
+        assert_eq!(self.second.until(state), before);
+    }
+
+    fn a_node_is_uninstalled(&self, traces: &str) {
+        self.refused("ctl node rm --uninstall n2", 2, &["these volumes: orders", "--keep-data"]);
+        self.refused("ctl node rm --uninstall --yes --ssh 192.0.2.1 n2", 4, &["is not the host of node n2"]);
+        assert_eq!(self.first.run("ctl node rm --uninstall --keep-data n2"), "n2");
+        self.second.run("test ! -e /usr/bin/agent -a ! -e /usr/bin/ctl");
+
+        // Back again, from a mirror and by way of an ssh context; then once more after a plain removal.
+        self.second.run(MIRROR);
+        assert_eq!(self.first.run("ctl --context boss node add second --name n2"), "n2");
+        assert_eq!(self.second.run("ctl volume ls --quiet"), "orders");
+        self.first.run("ctl node rm --force n2");
+        self.ctrl_c_restores_an_agent_that_was_there();
+        assert_eq!(self.first.run("ctl node add second --name n3"), "n3");
+
+        self.first.run("ctl service create --name all --mode global roadstead/hello");
+        assert_eq!(self.first.run("ctl node rm --uninstall --yes n3"), "n3");
+        self.assert_unchanged(traces);
+    }
+}
+
+/// One story, because booting the machines takes longer than any of its parts.
+#[test]
+fn a_host_is_added_used_and_uninstalled_over_ssh() {
+    let pair = Pair::new();
+    let traces = pair.second.run(TRACES);
+    pair.a_host_that_does_not_fit_is_left_as_it_was(&traces);
+    pair.a_host_is_added_through_sudo();
+    pair.contexts_go_through_ssh();
+    pair.a_node_is_uninstalled(&traces);
+}
