@@ -33,6 +33,9 @@ pub struct Cli {
 /// # Errors
 /// What is wrong with it, or the help text that was asked for.
 pub fn parse(line: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    if let Some(line) = with_image_import(line) {
+        return parse(&line);
+    }
     let plain = Cli::command().try_get_matches_from(line);
     match plain {
         Err(error)
@@ -67,6 +70,24 @@ pub fn parse(line: &[OsString]) -> Result<ArgMatches, clap::Error> {
         }
         other => other,
     }
+}
+
+/// The same command line with `image` before `import`, unless `swarm` follows: the rest is Docker's `import FILE`.
+fn with_image_import(line: &[OsString]) -> Option<Vec<OsString>> {
+    // The place of the next word that is no global option.
+    let next = |mut at: usize| loop {
+        match line.get(at).and_then(|word| word.to_str()) {
+            Some("--context" | "--agent-socket" | "--output" | "-o") => at += 2,
+            Some(word) if is_global(word) => at += 1,
+            word => return (at, word),
+        }
+    };
+    let (at, Some("import")) = next(1) else { return None };
+    (next(at + 1).1 != Some("swarm")).then(|| [&line[..at], &["image".into()], &line[at..]].concat())
+}
+
+fn is_global(word: &str) -> bool {
+    ["--stale", "--context=", "--agent-socket=", "--output=", "-o"].iter().any(|name| word.starts_with(name))
 }
 
 /// The same command line with `container` or `image` before its verb, if that is one of theirs.
@@ -216,6 +237,9 @@ pub enum Command {
     Login(Short<cmd::login::LoginArgs>),
     /// Log out of a registry and remove the saved credentials
     Logout(cmd::login::LogoutArgs),
+    /// Write stack files for a running Docker Swarm (import swarm), or create an image (import FILE)
+    #[command(subcommand)]
+    Import(cmd::import::Command),
     /// Print a shell completion script
     Completion(cmd::completion::Args),
 }
@@ -339,6 +363,21 @@ mod tests {
         }
         for line in ["ctl nonsense web", "ctl image stop web"] {
             assert_eq!(read(line), Err(clap::error::ErrorKind::InvalidSubcommand), "{line}");
+        }
+    }
+
+    #[test]
+    fn import_is_of_an_image_unless_it_is_of_a_swarm() {
+        let command = |line: &str| {
+            let line: Vec<_> = line.split(' ').map(Into::into).collect();
+            super::parse(&line).ok().and_then(|matches| matches.subcommand_name().map(str::to_owned))
+        };
+        for line in ["import -", "import ./swarm a", "--context import import -m swarm a", "-ojson import a"]
+        {
+            assert_eq!(command(&format!("ctl {line}")).as_deref(), Some("image"), "{line}");
+        }
+        for line in ["import swarm", "--stale import --context a swarm --dir b"] {
+            assert_eq!(command(&format!("ctl {line}")).as_deref(), Some("import"), "{line}");
         }
     }
 

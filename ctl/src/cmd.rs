@@ -9,6 +9,7 @@ pub mod context;
 pub mod controller;
 pub mod dev;
 pub mod image;
+pub mod import;
 pub mod info;
 pub mod inspect;
 mod lines;

@@ -6,8 +6,8 @@ use proto::v1::FileKind;
 
 use crate::cli::{Cli, Command};
 use crate::cmd::{
-    audit, builder, cluster, completion, container, context, controller, dev, image, info, inspect, login,
-    network, node, secret, service, system, user, version, volume,
+    audit, builder, cluster, completion, container, context, controller, dev, image, import, info, inspect,
+    login, network, node, secret, service, system, user, version, volume,
 };
 use crate::error::CommandError;
 use crate::global::Short;
@@ -59,6 +59,7 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Push(short) => image::run(short.scope(&mut global), image::Command::Push(short.args)).await,
         Command::Login(short) => login::login(short.scope(&mut global), short.args).await,
         Command::Logout(args) => login::logout(args).await,
+        Command::Import(command) => import::run(command).await,
         Command::Completion(args) => completion::run(&args),
     }
 }

@@ -14,6 +14,7 @@ mod containers;
 mod engines;
 mod fuzz;
 mod images;
+mod import;
 mod links;
 mod networks;
 mod oci;

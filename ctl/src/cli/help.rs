@@ -14,7 +14,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ),
     ("Networks and volumes", &["network", "volume"]),
     ("Run services", &["service", "secret", "config"]),
-    ("Operate the cluster", &["dev", "cluster", "node", "controller", "user", "audit"]),
+    ("Operate the cluster", &["dev", "cluster", "node", "controller", "user", "audit", "import"]),
     ("Inspect a host", &["info", "events", "system", "version"]),
     ("Set up ctl", &["context", "completion"]),
 ];
