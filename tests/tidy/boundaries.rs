@@ -5,7 +5,7 @@ use crate::manifests;
 use crate::tree::{File, Violation};
 
 /// Our own crates.
-const OURS: [&str; 22] = [
+const OURS: [&str; 23] = [
     "agent",
     "agent-base",
     "agent-build",
@@ -19,6 +19,7 @@ const OURS: [&str; 22] = [
     "agent-task",
     "buildkit",
     "cloudlog",
+    "compose",
     "container-spec",
     "controller",
     "controller-core",
@@ -44,7 +45,7 @@ enum Others {
     Never(&'static [&'static str]),
 }
 
-const BOUNDARIES: [Boundary; 23] = [
+const BOUNDARIES: [Boundary; 24] = [
     // The brain: no IO, no clock, no async, no wire format in its reach.
     Boundary {
         manifest: "controller/core",
@@ -142,8 +143,13 @@ const BOUNDARIES: [Boundary; 23] = [
     Boundary { manifest: "agent/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
-        ours: &["buildkit", "container-spec", "dockerignore", "proto", "template"],
+        ours: &["buildkit", "compose", "container-spec", "dockerignore", "proto", "template"],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
+    },
+    Boundary {
+        manifest: "ctl/compose",
+        ours: &["container-spec", "proto"],
+        others: Others::Never(&["tokio", "tonic", "nix", "libc"]),
     },
     Boundary {
         manifest: "proto",

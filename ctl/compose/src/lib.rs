@@ -1,0 +1,109 @@
+//! Compose files: [`load`] reads them as Docker Compose does, and [`translate`] makes a stack of the result.
+//!
+//! Each file is parsed into nodes that remember their line (`yaml`), its variables are replaced (`variables`), and it is
+//! checked and brought into the long syntax (`normalize`, `short`). Only then are files merged (`merge`), so merging
+//! knows one syntax. One table (`schema`) drives the checks, the merge and the JSON form (`json`).
+//!
+//! # Adding a key
+//!
+//! Add it to `schema.rs`. From then on [`translate`] reports it as unsupported until a file in `translate/` takes it.
+#![forbid(unsafe_code)]
+
+mod dotenv;
+mod error;
+mod json;
+mod load;
+mod merge;
+mod node;
+mod normalize;
+mod schema;
+mod session;
+mod short;
+mod translate;
+mod units;
+mod variables;
+mod yaml;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+pub use error::{Error, Position};
+pub use load::load;
+pub use translate::{Finding, Translated, translate};
+
+/// Which files to read, and with which variables.
+#[derive(Debug, Clone, Default)]
+pub struct Options {
+    /// What the other paths are relative to, and where the search for a file starts. Empty: the current directory.
+    pub working_dir: PathBuf,
+    /// Later files override earlier ones; `-` is standard input. None: `COMPOSE_FILE`, else the default names.
+    pub files: Vec<PathBuf>,
+    /// Overrides `COMPOSE_PROJECT_NAME`, the files' `name` and the directory's name.
+    pub project_name: Option<String>,
+    /// What paths in the files are relative to. Default: the directory of the first file.
+    pub project_dir: Option<PathBuf>,
+    /// Read instead of `.env`.
+    pub env_files: Vec<PathBuf>,
+    /// The active profiles. None: `COMPOSE_PROFILES`.
+    pub profiles: Vec<String>,
+    /// The caller's environment. The process's own is never read.
+    pub environment: BTreeMap<String, String>,
+}
+
+/// The merged files, with the services of the active profiles and what those use.
+#[derive(Clone)]
+pub struct Project {
+    name: String,
+    directory: PathBuf,
+    model: node::Node,
+    warnings: Vec<String>,
+}
+
+impl Project {
+    /// The project's name: a-z, 0-9, `-` and `_`.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// The absolute directory that paths in the files are relative to.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// What `docker compose config --format json` prints, except that `$` is not doubled and services keep their `x-` keys.
+    pub fn to_json(&self) -> serde_json::Value {
+        let mut shown = json::show(&self.model, &schema::PROJECT);
+        // Compose leaves the top-level models out of its JSON.
+        if let Some(top) = shown.as_object_mut() {
+            top.remove("models");
+        }
+        shown
+    }
+
+    /// The value of a secret that comes from a variable. The JSON model leaves it out.
+    pub fn secret_from_variable(&self, name: &str) -> Option<&str> {
+        self.model.get("secrets")?.get(name)?.get(load::VALUE)?.text()
+    }
+
+    /// What was odd in the files, each with its position.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Where the value at `path`, such as `["services", "web", "ports", "0"]`, was written.
+    pub fn position(&self, path: &[&str]) -> Option<Position> {
+        let mut node = &self.model;
+        for step in path {
+            node = node.get(step).or_else(|| node.items().get(step.parse::<usize>().ok()?))?;
+        }
+        Some(node.at.clone())
+    }
+}
+
+/// Leaves out the model, which holds the values of secrets.
+impl fmt::Debug for Project {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Project").field("name", &self.name).finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,132 @@
+//! Completes the merged model: defaults, implied dependencies, profiles, and the files that services name.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use super::SECTIONS;
+use crate::dotenv;
+use crate::error::Error;
+use crate::node::{Map, Node, Value};
+use crate::session::Session;
+use crate::variables::Variables;
+
+pub(super) fn defaults(model: &mut Node, project: &str) {
+    model.set("name", project);
+    let mut default_user = None;
+    for service in model.children_of("services") {
+        if !["networks", "network_mode", "provider"].iter().any(|key| service.has(key)) {
+            service.insert("networks", service.object([("default", Value::Null)]));
+        }
+        default_user = default_user.or(service.find(&["networks", "default"]).map(|at| at.with(Value::Null)));
+        if let Some(build) = service.get_mut("build").filter(|build| !build.is_null()) {
+            if !build.has("dockerfile_inline") {
+                build.set_default("dockerfile", "Dockerfile");
+            }
+            build.get_mut("args").into_iter().for_each(|args| args.retain(|_, value| !value.is_null()));
+        }
+        if let Some(scale) = service.get("scale").cloned()
+            && let Some(deploy) = service.get_mut("deploy").filter(|deploy| !deploy.is_null())
+        {
+            deploy.set_default("replicas", scale.value);
+        }
+        dependencies(service);
+    }
+    if let Some(network) = default_user.filter(|_| model.find(&["networks", "default"]).is_none()) {
+        model.insert_below("networks", "default", network);
+    }
+    for section in ["networks", "volumes", "secrets", "configs"] {
+        if let Some(Node { value: Value::Map(entries), .. }) = model.get_mut(section) {
+            for (key, entry) in entries.iter_mut().filter(|(_, entry)| !entry.has("name")) {
+                entry.set(
+                    "name",
+                    if entry.has("external") { key.clone() } else { format!("{project}_{key}") },
+                );
+            }
+        }
+    }
+}
+
+/// A service depends on those that it links to or shares something with.
+fn dependencies(service: &mut Node) {
+    let first =
+        |node: &Node| node.text().and_then(|text| text.split(':').next()).unwrap_or_default().to_owned();
+    let mut implied: Vec<_> =
+        service.items_of("links").iter().map(|link| (first(link), link.clone(), true)).collect();
+    for node in ["network_mode", "ipc", "pid", "uts"].iter().filter_map(|key| service.get(key)) {
+        let name = node.text().and_then(|mode| mode.strip_prefix("service:"));
+        implied.extend(name.map(|name| (name.to_owned(), node.clone(), true)));
+    }
+    let sources = service.items_of("volumes_from").iter().map(|node| (first(node), node.clone(), false));
+    implied.extend(sources.filter(|(name, ..)| name != "container"));
+    for (name, node, restart) in implied {
+        if service.find(&["depends_on", &name]).is_none() {
+            service.insert_below("depends_on", &name, node.object([("restart", restart.into())]));
+        }
+    }
+    for dependency in service.children_of("depends_on") {
+        dependency.set_default("condition", "service_started");
+        dependency.set_default("required", true);
+    }
+}
+
+/// Takes out the services whose profiles are not active, and returns them.
+pub(super) fn select(model: &mut Node, profiles: &[&str]) -> Map {
+    let is_active = |service: &Node| {
+        let mut own = service.items_of("profiles").iter().filter_map(Node::text);
+        !service.has("profiles") || profiles.contains(&"*") || own.any(|name| profiles.contains(&name))
+    };
+    match model.get_mut("services") {
+        Some(Node { value: Value::Map(services), .. }) => {
+            services.extract_if(.., |_, service| !is_active(service)).collect()
+        }
+        _ => Map::new(),
+    }
+}
+
+/// Adds `env_file` to `environment` and `label_file` to `labels`, where those do not set the same name.
+pub(super) fn read_files(model: &mut Node, variables: &Variables, session: &Session) -> Result<(), Error> {
+    for service in model.children_of("services") {
+        let env_files = service.remove("env_file");
+        let label_files = service.get("label_file").cloned();
+        for (key, files) in [("environment", env_files), ("labels", label_files)] {
+            let own = service.entries_of(key).filter_map(|(name, node)| Some((name.clone(), node.scalar()?)));
+            let own: Variables = own.collect();
+            let (mut found, mut positions) = (Variables::new(), Vec::new());
+            for file in files.iter().flat_map(Node::items) {
+                let path = Path::new(file.text().unwrap_or(file.text_of("path")));
+                if file.get("required").is_none_or(|required| !required.is_blank()) || path.exists() {
+                    let source =
+                        dotenv::Source { path, named_at: Some(&file.at), is_raw: file.has("format") };
+                    positions.extend(dotenv::read(&source, &[variables, &own], &mut found, session)?);
+                }
+            }
+            for (name, at) in positions.into_iter().rev() {
+                if let Some(value) = found.remove(&name).filter(|_| service.find(&[key, &name]).is_none()) {
+                    service.insert_below(key, &name, Node::new(at, value));
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The names in `section` that a service refers to, each with the value that does.
+pub(super) fn references<'a>(service: &'a Node, section: &str) -> Vec<(&'a str, &'a Node)> {
+    let of_build = service.find(&["build", section]).map(Node::items).unwrap_or_default();
+    let items = service.items_of(section).iter().chain(of_build);
+    let items =
+        items.filter(|item| section != "volumes" || (item.text_of("type") == "volume" && item.has("source")));
+    let named = service.entries_of(section).map(|(name, node)| (name.as_str(), node));
+    named.chain(items.map(|item| (item.text_of("source"), item))).collect()
+}
+
+/// Removes what no service uses.
+pub(super) fn prune(model: &mut Node) {
+    for section in SECTIONS {
+        let used = model.entries_of("services").flat_map(|(_, service)| references(service, section));
+        let used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
+        if let Some(entries) = model.get_mut(section) {
+            entries.retain(|name, _| used.contains(name));
+        }
+    }
+}

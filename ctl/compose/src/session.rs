@@ -1,0 +1,117 @@
+//! What all steps of one load share: reading files, warnings, and the limit on how far the input may expand.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, Read};
+use std::path::{Component, Path, PathBuf};
+
+use crate::error::{Error, Position, printable};
+
+/// The largest file that is read.
+const MOST_FILE_BYTES: u64 = 4 << 20;
+/// What files, aliases, `extends`, variables and port ranges may expand to, together.
+const MOST_BYTES: usize = 64 << 20;
+const MOST_WARNINGS: usize = 200;
+
+pub(crate) struct Session {
+    pub(crate) working_dir: PathBuf,
+    home: Option<PathBuf>,
+    spent: Cell<usize>,
+    warnings: RefCell<BTreeSet<(Position, String)>>,
+}
+
+impl Session {
+    pub(crate) fn new(working_dir: PathBuf, home: Option<PathBuf>) -> Self {
+        Self { working_dir, home, spent: Cell::new(0), warnings: RefCell::default() }
+    }
+
+    pub(crate) fn spend(&self, bytes: usize, at: &Position) -> Result<(), Error> {
+        self.spent.set(self.spent.get().saturating_add(bytes));
+        match self.spent.get() > MOST_BYTES {
+            true => Err(at.error(format!(
+                "the project expands to more than {} MiB; use fewer aliases, includes or port ranges",
+                MOST_BYTES >> 20
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    pub(crate) fn warn(&self, at: &Position, message: impl Into<String>) {
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() < MOST_WARNINGS {
+            warnings.insert((at.clone(), message.into()));
+        }
+    }
+
+    pub(crate) fn into_warnings(self) -> Vec<String> {
+        self.warnings.into_inner().iter().map(|(at, text)| printable(&format!("{at}: {text}"))).collect()
+    }
+
+    /// Reads a text file, and returns it with the position of its first line. `named_at` is what refers to it.
+    pub(crate) fn read(&self, path: &Path, named_at: Option<&Position>) -> Result<(String, Position), Error> {
+        let name = path.strip_prefix(&self.working_dir).unwrap_or(path).to_string_lossy();
+        let text = bytes(path).and_then(decode).map_err(|error| {
+            let message = format!("cannot read {}: {error}", path.display());
+            named_at.map_or_else(|| Error::new(&message), |at| at.error(&message))
+        })?;
+        let start = Position { file: name.into(), line: 1 };
+        // Even an empty file costs something, so that includes cannot multiply without end.
+        self.spend(text.len() + 4096, &start)?;
+        Ok((text, start))
+    }
+
+    /// Makes a path from a file absolute; `~` is the home directory.
+    pub(crate) fn resolve(&self, directory: &Path, path: &str) -> PathBuf {
+        match (path.strip_prefix('~'), &self.home) {
+            (Some(rest), Some(home)) => clean(&home.join(rest.trim_start_matches('/'))),
+            _ if path.starts_with('/') => path.into(),
+            _ => clean(&directory.join(path)),
+        }
+    }
+}
+
+/// Reads a file of bounded size.
+pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(MOST_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MOST_FILE_BYTES {
+        return Err(io::Error::other(format!("it is larger than {} MiB", MOST_FILE_BYTES >> 20)));
+    }
+    Ok(bytes)
+}
+
+/// UTF-8, or UTF-16 with a byte order mark as PowerShell writes it; lines end with `\n` afterwards.
+fn decode(bytes: Vec<u8>) -> io::Result<String> {
+    let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
+        String::from_utf16(&units).map_err(|_| io::Error::other("it is not valid UTF-16; save it as UTF-8"))
+    };
+    let text = match bytes.as_slice() {
+        [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
+        [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes)?,
+        _ => String::from_utf8(bytes).map_err(|error| {
+            let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+            let line = good.split(|byte| *byte == b'\n').count();
+            io::Error::other(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
+        })?,
+    };
+    if text.contains('\0') {
+        return Err(io::Error::other("it contains a zero byte; save it as UTF-8 text"));
+    }
+    Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// Removes `.` and `..` without looking at the file system.
+pub(crate) fn clean(path: &Path) -> PathBuf {
+    let mut cleaned = PathBuf::new();
+    for part in path.components() {
+        match part {
+            Component::CurDir => {}
+            Component::ParentDir if cleaned.file_name().is_some() => _ = cleaned.pop(),
+            Component::ParentDir if cleaned.has_root() => {}
+            part => cleaned.push(part),
+        }
+    }
+    if cleaned.as_os_str().is_empty() { ".".into() } else { cleaned }
+}

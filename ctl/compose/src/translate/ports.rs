@@ -1,0 +1,72 @@
+//! Published ports.
+
+use std::net::IpAddr;
+
+use proto::v1::published_port::Mode;
+use proto::v1::{Protocol, PublishedPort};
+
+use super::keys::Keys;
+use crate::short::port::range;
+
+/// Ports in a row become one range again.
+pub(super) fn ports(service: &Keys<'_>) -> Vec<PublishedPort> {
+    let mut ports: Vec<PublishedPort> = Vec::new();
+    for port in service.objects("ports").iter().filter_map(port) {
+        let offset = |earlier: &PublishedPort| {
+            let offset = port.published.checked_sub(earlier.published)?;
+            let is_alike = (earlier.protocol, earlier.mode, earlier.target + offset)
+                == (port.protocol, port.mode, port.target);
+            is_alike.then_some(offset)
+        };
+        // The same port for 0.0.0.0 and for :: is one.
+        if ports
+            .iter()
+            .take(256)
+            .any(|earlier| offset(earlier).is_some_and(|offset| offset < earlier.count.max(1)))
+        {
+            continue;
+        }
+        match ports.last_mut() {
+            Some(last) if offset(last) == Some(last.count.max(1)) => last.count = last.count.max(1) + 1,
+            _ => ports.push(port),
+        }
+    }
+    ports
+}
+
+fn port(keys: &Keys<'_>) -> Option<PublishedPort> {
+    // These two only describe the port.
+    keys.skip(&["name", "app_protocol"]);
+    let protocol =
+        keys.choice("protocol", &[("tcp", Protocol::Tcp), ("udp", Protocol::Udp), ("sctp", Protocol::Sctp)]);
+    let mode = keys.choice("mode", &[("ingress", Mode::Mesh), ("host", Mode::Host)]);
+    let (address, target) = (keys.text("host_ip"), keys.number::<u16>("target"));
+    let published =
+        keys.parsed("published", |text| range(text).ok_or_else(|| format!("{text:?} is not a port")));
+    if !address.is_empty() && !address.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
+        let why = format!(
+            "a cluster cannot publish on {address} alone; remove the address to publish on all addresses of every node"
+        );
+        keys.warning("", format!("not published, because {why}"));
+        return None;
+    }
+    let Some(published) = published.filter(|ports| *ports.start() != 0) else {
+        let why = "a cluster does not choose a free port; write PUBLISHED:TARGET (other services reach the port without that)";
+        keys.warning("", format!("not published, because {why}"));
+        return None;
+    };
+    if published.len() > 1 {
+        let first = published.start();
+        keys.warning(
+            "",
+            format!("published on {first} only, because all tasks share one port; name one port"),
+        );
+    }
+    Some(PublishedPort {
+        protocol: protocol.unwrap_or(Protocol::Tcp).into(),
+        published: (*published.start()).into(),
+        target: target?.into(),
+        mode: mode.unwrap_or_default().into(),
+        ..PublishedPort::default()
+    })
+}

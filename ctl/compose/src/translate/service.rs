@@ -1,0 +1,197 @@
+//! One service: its containers, its dependencies, and the keys that a cluster has no counterpart for.
+
+use proto::v1::stack_dependency::Condition;
+use proto::v1::{
+    ContainerSpec, HealthCheck, Logging, ServiceSpec, StackDependency, StackService, TaskOptions,
+};
+
+use super::keys::{Keys, MILLISECONDS, SECONDS, unless_empty};
+use super::{Stack, deploy, files, isolation, mounts, networks, ports, resources};
+
+const REFUSED: [(&str, &str); 9] = [
+    (
+        "volumes_from",
+        "tasks cannot use the mounts of other containers; mount the same named volume in both services",
+    ),
+    (
+        "pre_start",
+        "a cluster runs no hooks; make it a service, and wait for it with service_completed_successfully",
+    ),
+    (
+        "post_start",
+        "a cluster runs no hooks; run the command from the entrypoint, or as a job that depends on this service",
+    ),
+    ("pre_stop", "a cluster runs no hooks; handle the stop signal in the container"),
+    (
+        "provider",
+        "a cluster runs no provider plugins; create the resource yourself, and pass its address in environment",
+    ),
+    ("models", "a cluster has no model runner; run the model's server as a service"),
+    (
+        "use_api_socket",
+        "a cluster does not hand out its socket and credentials; mount the node's socket under volumes",
+    ),
+    ("credential_spec", "it is for Windows containers; remove it"),
+    ("mac_address", "tasks get their MAC addresses from the cluster; remove it"),
+];
+
+const IGNORED: [(&str, &str); 5] = [
+    (
+        "platform",
+        "each node runs the image for its own platform; choose nodes with deploy.placement.constraints",
+    ),
+    (
+        "external_links",
+        "a cluster has no links; join the other service's network with external: true, and use its name",
+    ),
+    ("cpu_count", "it is for Windows containers; use cpus"),
+    ("cpu_percent", "it is for Windows containers; use cpus"),
+    ("pull_refresh_after", "the image's tag is looked up at each deploy; remove it"),
+];
+
+pub(super) fn service(name: &str, keys: &Keys<'_>, stack: &Stack<'_>) -> StackService {
+    // Loading has applied `profiles` and `label_file`; `attach` only chooses what `docker compose up` prints.
+    keys.skip(&["build", "develop", "profiles", "label_file", "attach"]);
+    REFUSED.iter().for_each(|(key, message)| keys.refuse(key, message));
+    IGNORED.iter().for_each(|(key, why)| keys.ignore(key, why));
+    let deploy = keys.object("deploy");
+    let mut container = container(name, keys, stack);
+    let mut isolation = isolation::isolation(keys, stack);
+    resources::fill(keys, &deploy.object("resources"), &mut container, &mut isolation);
+    let mut spec = ServiceSpec {
+        name: stack.names.get(name).cloned().unwrap_or_default(),
+        labels: stack.labels(&deploy),
+        ports: ports::ports(keys),
+        networks: networks::endpoints(name, keys, stack),
+        ..ServiceSpec::default()
+    };
+    let keep_replicas = deploy::fill(keys, &deploy, is_awaited(name, stack), &mut spec, &mut container);
+    let options = TaskOptions {
+        health: health(&keys.object("healthcheck")),
+        mounts: mounts::mounts(keys, !container.placement_constraints.is_empty(), stack),
+        isolation: unless_empty(isolation).map(Box::new),
+        read_only: keys.flag("read_only"),
+        terminal: keys.flag("tty"),
+        stdin: keys.flag("stdin_open"),
+    };
+    validate(keys, &options, &container);
+    spec.options = unless_empty(options);
+    spec.container = Some(container);
+    let no_resolve_image = match keys.text("pull_policy").as_str() {
+        "never" => true,
+        "" | "always" | "missing" | "build" => false,
+        _ => {
+            keys.ignore("pull_policy", "the image's tag is looked up at each deploy; remove it");
+            false
+        }
+    };
+    StackService {
+        spec: Some(spec),
+        depends_on: dependencies(keys, stack),
+        keep_replicas,
+        no_resolve_image,
+        auth: None,
+    }
+}
+
+fn container(name: &str, keys: &Keys<'_>, stack: &Stack<'_>) -> ContainerSpec {
+    let image = unless_empty(keys.text("image"));
+    let variables: Vec<_> = keys.pairs("environment");
+    ContainerSpec {
+        image: image.unwrap_or_else(|| format!("{}-{}", stack.project.name, name.to_lowercase())),
+        // One empty word removes the image's entrypoint.
+        entrypoint: match keys.maybe_texts("entrypoint") {
+            Some(words) if words.is_empty() => vec![String::new()],
+            words => words.unwrap_or_default(),
+        },
+        command: keys.texts("command"),
+        env: variables.iter().map(|(name, value)| format!("{name}={value}")).collect(),
+        user: keys.text("user"),
+        working_dir: keys.text("working_dir"),
+        hostname: keys.text("hostname"),
+        labels: stack.labels(keys),
+        stop_grace_seconds: keys.time("stop_grace_period", SECONDS).unwrap_or(0),
+        logging: logging(&keys.object("logging")),
+        files: files::mounted(keys, stack),
+        ..ContainerSpec::default()
+    }
+}
+
+fn logging(keys: &Keys<'_>) -> Option<Logging> {
+    let logging = Logging { driver: keys.text("driver"), options: keys.pairs("options") };
+    if !["", "local", "json-file", "none"].contains(&logging.driver.as_str()) {
+        let why =
+            "services have only the drivers local, json-file and none; read the logs with ctl service logs";
+        keys.warning("driver", format!("ignored with its options, because {why}"));
+        return None;
+    }
+    unless_empty(logging)
+}
+
+fn health(keys: &Keys<'_>) -> Option<HealthCheck> {
+    let time = |key| keys.time(key, MILLISECONDS).filter(|time| *time != 0);
+    let mut check = HealthCheck {
+        test: keys.texts("test"),
+        interval_ms: time("interval"),
+        timeout_ms: time("timeout"),
+        retries: keys.nonzero("retries"),
+        start_period_ms: time("start_period"),
+        start_interval_ms: time("start_interval"),
+        restart_unhealthy: false,
+    };
+    if check.test.len() > 2 && check.test[0] == "CMD-SHELL" {
+        keys.warning(
+            "test",
+            "the shell runs only the first string after CMD-SHELL; write one string, or use CMD",
+        );
+        check.test.splice(..1, ["CMD", "/bin/sh", "-c"].map(str::to_owned));
+    }
+    match keys.flag("disable") || check.test.first().is_some_and(|word| word == "NONE") {
+        true => Some(HealthCheck { test: vec!["NONE".to_owned()], ..HealthCheck::default() }),
+        false => unless_empty(check),
+    }
+}
+
+/// Whether another service waits for this one to complete.
+fn is_awaited(name: &str, stack: &Stack<'_>) -> bool {
+    let mut waits =
+        stack.project.model.entries_of("services").filter_map(|(_, other)| other.find(&["depends_on", name]));
+    waits.any(|wait| wait.text_of("condition") == "service_completed_successfully")
+}
+
+fn dependencies(keys: &Keys<'_>, stack: &Stack<'_>) -> Vec<StackDependency> {
+    let dependency = |(name, keys): (&str, Keys<'_>)| {
+        // Loading has refused a required service that is missing.
+        keys.skip(&["required"]);
+        let condition =
+            if keys.text("condition") == "service_started" { Condition::Started } else { Condition::Ready };
+        let restart = keys.flag("restart");
+        Some(StackDependency {
+            service: stack.names.get(name)?.clone(),
+            condition: condition.into(),
+            restart,
+        })
+    };
+    keys.named("depends_on").into_iter().filter_map(dependency).collect()
+}
+
+/// Applies the controller's checks here, where the line is known.
+fn validate(keys: &Keys<'_>, options: &TaskOptions, container: &ContainerSpec) {
+    let limits = container.limits.unwrap_or_default().into();
+    let checked =
+        container_spec::task::TaskOptions::try_from(options.clone()).and_then(|task| task.validate(&limits));
+    if let Err(invalid) = checked {
+        let key = match invalid.field {
+            field if field.starts_with("mount") => "volumes".to_owned(),
+            "memory-swap" => "memswap_limit".to_owned(),
+            "add-host" => "extra_hosts".to_owned(),
+            "ulimit" | "sysctl" | "device" => format!("{}s", invalid.field),
+            field if field.starts_with("health") => "healthcheck".to_owned(),
+            field => field.replace('-', "_"),
+        };
+        match keys.has(&key) {
+            true => keys.error(&key, invalid.rule),
+            false => keys.error("", invalid.to_string()),
+        }
+    }
+}

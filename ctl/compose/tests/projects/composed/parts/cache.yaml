@@ -1,0 +1,4 @@
+services:
+  cache:
+    image: example/cache
+    volumes: ["./cache:/cache"]

@@ -1,0 +1,9 @@
+name: ignored
+services:
+  db:
+    image: example/db:${VERSION}-${FROM_SHELL}
+    build: {target: db}
+    environment: [VERSION]
+    volumes: ["data:/data", "./init:/init"]
+volumes:
+  data:
