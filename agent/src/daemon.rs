@@ -182,7 +182,7 @@ async fn serve(
     let (link, link_seen) = watch::channel(Link { node_name: name.clone(), ..Link::default() });
     let fetcher = Fetcher::new(engine.clone());
     let publisher = Publisher::new(engine.clone());
-    let neighbours = crate::peer::Neighbours::default();
+    let neighbours = fetcher.neighbours().clone();
     let world = Containers::new(
         engine.clone(),
         fetcher.clone(),

@@ -122,7 +122,7 @@ pub fn of_service_image(error: &PullError) -> String {
 
 fn pull_code(error: &PullError) -> Code {
     match error {
-        PullError::NotFound { .. } => Code::NotFound,
+        PullError::NotFound { .. } | PullError::NotInCluster { .. } => Code::NotFound,
         PullError::Denied { .. } | PullError::Realm { .. } | PullError::WrongLogin { .. } => {
             Code::PermissionDenied
         }

@@ -57,10 +57,15 @@ impl Neighbours {
 
     /// Whom to ask for the image of a service. Connections are made when somebody is asked, and last for one pull.
     pub fn of(&self, service_id: &str) -> Peers {
-        let Some(identity) = self.0.identity.get() else { return Peers::default() };
         let services = self.services();
         let nodes = services.iter().find(|service| service.service_id == service_id);
-        let nodes = nodes.map(|service| service.nodes.as_slice()).unwrap_or_default();
+        self.among(nodes.map(|service| service.nodes.as_slice()).unwrap_or_default())
+    }
+
+    /// These nodes, to be asked for an image.
+    pub fn among(&self, nodes: &[PeerNode]) -> Peers {
+        let Some(identity) = self.0.identity.get() else { return Peers::default() };
+        let nodes = nodes.get(..NODES).unwrap_or(nodes);
         let own = identity.borrow().node_id.clone();
         let is_own = |node: &&PeerNode| node.node_id == own;
         let others = nodes.iter().filter(|node| !is_own(node));

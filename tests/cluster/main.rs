@@ -6,6 +6,7 @@ mod bad_input;
 mod control;
 mod dev;
 mod faults;
+mod local_images;
 mod net;
 mod registry_faults;
 mod routes;

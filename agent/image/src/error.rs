@@ -24,6 +24,16 @@ pub enum PullError {
         /// The image as people write it.
         image: String,
     },
+    /// No node that could be asked has an image of the cluster.
+    #[error(
+        "no reachable node has image {image}{detail}; start a node that has it, or distribute it again (ctl image distribute, ctl deploy)"
+    )]
+    NotInCluster {
+        /// The image as people write it.
+        image: String,
+        /// What else is known, in parentheses after a space; or nothing.
+        detail: String,
+    },
     /// The registry wants credentials, or other ones.
     #[error(
         "registry {registry} denies access to {what}: it does not exist there, or needs a login (ctl login {registry})"
@@ -292,6 +302,7 @@ impl PullError {
                 | Self::Status { .. }
                 | Self::Denied { .. }
                 | Self::Helper { .. }
+                | Self::NotInCluster { .. }
                 | Self::Interrupted
         )
     }

@@ -43,6 +43,7 @@ use self::unpack::Unpacker;
 
 pub use self::build_cache::{CacheFilter, CachedStep};
 pub use self::catalogue::{ImageFilter, ImageSummary, VariantSummary};
+pub use self::cluster::{Blob, Receiving, Shipment};
 pub use self::collect::{InUse, Reclaimed};
 pub use self::commit::NewImage;
 pub use self::config::ImageConfig;
@@ -70,6 +71,7 @@ pub use self::variant::VariantKind;
 
 mod build_cache;
 mod catalogue;
+mod cluster;
 mod collect;
 mod commit;
 mod config;

@@ -27,6 +27,7 @@ use super::store::{ImageRecord, Origin};
 use super::{Image, Inner, PullError, Reference};
 
 mod attestation;
+mod from_nodes;
 mod layer;
 pub(super) mod progress;
 pub(super) mod share;
@@ -90,6 +91,11 @@ pub(super) async fn pull(
         return Ok(image);
     }
     listener(PullProgress::Resolving);
+    let located = match name.is_of_cluster() {
+        true => Some(from_nodes::locate(name, options).await?),
+        false => None,
+    };
+    let options = located.as_ref().unwrap_or(options);
     let tell = |reason: &str, wait| listener(PullProgress::Delayed { reason: reason.to_owned(), wait });
     let asked = Asked { name, options, listener, tell: &tell, since: Instant::now() };
     let outcome = bring(inner, asked, &lease).await;
@@ -238,7 +244,7 @@ async fn resolve(
         let fetched = match wanted.as_ref().filter(|_| !digests.is_empty()) {
             Some(named) => named_document(inner, asked, named, lease).await?,
             // That the registry has it under this name is for the registry to say.
-            None => inner.registry.manifest(asked.access(true), wanted.as_ref()).await?,
+            None => fetch_document(inner, asked, wanted.as_ref()).await?,
         };
         let called = fetched.content_type.as_deref();
         let document = Document::parse_for(&fetched.bytes, called, &asked.platform()).map_err(unusable)?;
@@ -271,7 +277,22 @@ async fn named_document(
     };
     match tokio::task::spawn_blocking(read).await?? {
         Some(bytes) => Ok(Fetched { bytes, content_type: None }),
-        None => inner.registry.manifest(asked.access(true), Some(digest)).await,
+        None => fetch_document(inner, asked, Some(digest)).await,
+    }
+}
+
+/// A manifest or an index, from where the image comes from.
+async fn fetch_document(
+    inner: &Inner,
+    asked: Asked<'_>,
+    digest: Option<&Digest>,
+) -> Result<Fetched, PullError> {
+    match digest.filter(|_| asked.name.is_of_cluster()) {
+        Some(digest) => {
+            let bytes = from_nodes::document(asked, digest, MAX_MANIFEST).await?;
+            Ok(Fetched { bytes, content_type: None })
+        }
+        None => inner.registry.manifest(asked.access(true), digest).await,
     }
 }
 

@@ -47,6 +47,11 @@ impl Reference {
         &self.domain
     }
 
+    /// Whether it names an image that was distributed to the cluster, which no registry has.
+    pub fn is_of_cluster(&self) -> bool {
+        self.domain == crate::cluster::DOMAIN
+    }
+
     /// The repository within the registry, such as `library/alpine`.
     pub fn path(&self) -> &str {
         &self.path

@@ -280,6 +280,9 @@ impl Registry {
 
     /// Sends a request with what credentials it needs.
     async fn send(&self, target: &Target, request: &Request<'_>) -> Result<Response, Failure> {
+        if target.origin.name == crate::cluster::DOMAIN {
+            return Err(Failure::Final(crate::cluster::no_registry()));
+        }
         let send =
             |header: Option<String>| async move { self.transport.send(request, header.as_deref()).await };
         self.with_login(target, request, send).await

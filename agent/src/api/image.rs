@@ -18,6 +18,7 @@ use crate::{error, hello};
 
 mod archive;
 mod build;
+mod distribute;
 mod service;
 mod usage;
 

@@ -6,16 +6,24 @@ use agent_engine::Engine;
 use agent_engine::image::{PullError, PullOptions, Reference};
 use tracing::{Instrument, info};
 
+use crate::peer::Neighbours;
+
 /// Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Fetcher {
     engine: Engine,
+    neighbours: Neighbours,
 }
 
 impl Fetcher {
     /// Pulls into the engine's store.
     pub fn new(engine: Engine) -> Self {
-        Self { engine }
+        Self { engine, neighbours: Neighbours::default() }
+    }
+
+    /// The other nodes that images can come from.
+    pub fn neighbours(&self) -> &Neighbours {
+        &self.neighbours
     }
 
     /// When this answers, the image is on this host.

@@ -2,6 +2,7 @@
 
 mod archive;
 mod build;
+mod distribute;
 mod history;
 mod import;
 mod inspect;
@@ -12,6 +13,7 @@ mod pull;
 mod push;
 mod remove;
 mod save;
+pub(crate) mod ship;
 mod tag;
 
 pub use self::pull::{Args as PullArgs, fetch};
@@ -40,6 +42,8 @@ pub enum Command {
     Pull(pull::Args),
     /// Push an image to a registry
     Push(push::Args),
+    /// Send an image to the cluster, so that services can use it without a registry
+    Distribute(distribute::Args),
     /// Show details of images as JSON
     Inspect(inspect::Args),
     /// Show the build history of an image
@@ -69,6 +73,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Ls(args) => list::run(global, args).await,
         Command::Pull(args) => pull::run(global, args).await,
         Command::Push(args) => push::run(global, args).await,
+        Command::Distribute(args) => distribute::run(global, args).await,
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::History(args) => history::run(global, args).await,
         Command::Tag(args) => tag::run(global, args).await,

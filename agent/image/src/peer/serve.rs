@@ -7,6 +7,9 @@
 //! image; the digest of the manifest itself, by which images are pinned, listed and logged, opens nothing here. So
 //! whoever can ask for a layer could have had it from the registry, and a host gets no more by asking others than its
 //! own tasks entitle it to.
+//!
+//! The exception is an image that was distributed to the cluster (`cluster.rs`): every blob of it may be read, since
+//! no registry has its manifest.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -89,8 +92,12 @@ async fn stored(
         Ok::<_, PullError>(content.file(&wanted)?.zip(size))
     });
     let Some(opened) = opened.await?? else { return Ok(None) };
-    let may_be_read =
-        is_layer || inner.store.records().await?.iter().any(|record| names_layer(record, digest));
+    if is_layer {
+        return Ok(Some(opened));
+    }
+    let records = inner.store.records().await?;
+    let may_be_read = records.iter().any(|record| names_layer(record, digest))
+        || crate::cluster::is_shared(inner, records, digest).await?;
     Ok(may_be_read.then_some(opened))
 }
 

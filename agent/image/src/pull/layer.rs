@@ -178,6 +178,11 @@ async fn fetch(
         if wanted.done == total && total > 0 {
             return Ok(());
         }
+        if asked.name.is_of_cluster() {
+            let from = super::from_nodes::rest(asked, wanted, &sources.doubted, &sink, &report).await?;
+            sources.peers.extend(from);
+            return Ok(());
+        }
         inner.registry.blob(asked.access(sources.mirrors), wanted, &sink, &report).await
     };
     let fetched = fetched.await;

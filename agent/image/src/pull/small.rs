@@ -29,6 +29,13 @@ pub(super) async fn ensure(
     if tokio::task::spawn_blocking(move || worker.content.size(&wanted)).await?? == Some(size) {
         return Ok(());
     }
+    if asked.name.is_of_cluster() {
+        let bytes = super::from_nodes::document(asked, digest, size).await?;
+        let (worker, expected) =
+            (Arc::clone(inner), Expected { digest: Some(digest.clone()), size: Some(size) });
+        let written = tokio::task::spawn_blocking(move || worker.content.write_all(&bytes, expected)).await?;
+        return written.map(drop).map_err(|fault| PullError::arriving(what, digest, fault));
+    }
     let wanted = Wanted { what, digest, size, done: 0 };
     match fetch(inner, asked.access(true), wanted).await {
         // A mirror may have sent it; the registry itself is asked before that is believed.

@@ -6,7 +6,7 @@ use proto::v1::images_server::Images;
 use serde_json::json;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{archive, filter, image, platform, reference, usage};
+use super::{archive, distribute, filter, image, platform, reference, usage};
 use crate::api::{Answers, Api, traced};
 use crate::error;
 
@@ -112,6 +112,31 @@ impl Images for Api {
         request: Request<v1::DiskUsageRequest>,
     ) -> Result<Response<v1::DiskUsageResponse>, Status> {
         traced("DiskUsage", request, async |_| usage::of(self).await).await
+    }
+
+    async fn list_image_blobs(
+        &self,
+        request: Request<v1::ListImageBlobsRequest>,
+    ) -> Result<Response<v1::ListImageBlobsResponse>, Status> {
+        traced("ListImageBlobs", request, async |request| distribute::list(self, &request).await).await
+    }
+
+    type ReadImageBlobStream = Answers<v1::ReadImageBlobResponse>;
+
+    async fn read_image_blob(
+        &self,
+        request: Request<v1::ReadImageBlobRequest>,
+    ) -> Result<Response<Self::ReadImageBlobStream>, Status> {
+        traced("ReadImageBlob", request, async |request| distribute::read(self, &request).await).await
+    }
+
+    type ReceiveImageStream = Answers<v1::ReceiveImageResponse>;
+
+    async fn receive_image(
+        &self,
+        request: Request<Streaming<v1::ReceiveImageRequest>>,
+    ) -> Result<Response<Self::ReceiveImageStream>, Status> {
+        traced("ReceiveImage", request, async |requests| distribute::receive(self, requests).await).await
     }
 }
 

@@ -2,6 +2,7 @@
 //! this machine offers; `session` serves that to the builder while `show` displays the progress.
 
 mod args;
+pub(super) mod compose;
 mod directory;
 mod layout;
 mod request;
@@ -80,7 +81,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             .try_for_each(|path| std::fs::write(path, text).map_err(|error| file_error(path, &error)))?;
     }
     match global.output {
-        _ if offers.uses_stdout() => {}
+        _ if offers.uses_stdout() || args.is_step => {}
         Format::Json => output::json(&json!({"id": id, "names": args.tag, "node": global.node})),
         Format::Table => id.into_iter().for_each(output::line),
     }

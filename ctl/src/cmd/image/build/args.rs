@@ -120,6 +120,9 @@ pub struct Args {
     /// Ignored: the containers of a build are always removed
     #[arg(long, alias = "force-rm", hide = true, overrides_with = "rm")]
     rm: bool,
+    /// The build is a step of another command, which standard output belongs to.
+    #[arg(skip)]
+    pub(super) is_step: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

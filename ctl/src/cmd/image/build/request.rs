@@ -33,7 +33,7 @@ fn fields(text: &str) -> Fields {
     parts.map(|part| pair(part.trim().trim_matches('"'))).collect()
 }
 
-fn is_url(text: &str) -> bool {
+pub(super) fn is_url(text: &str) -> bool {
     text.contains("://")
         || ["git@", "github.com/"].iter().any(|start| text.starts_with(start)) && !Path::new(text).exists()
 }
