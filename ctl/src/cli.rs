@@ -170,6 +170,11 @@ fn with_values(command: clap::Command) -> clap::Command {
 pub enum Command {
     /// Run a single-node development cluster on this machine until Ctrl-C
     Dev(cmd::dev::Args),
+    /// Build and deploy a Compose file to the cluster (stack deploy)
+    Deploy(cmd::stack::deploy::Args),
+    /// Manage stacks: applications deployed from Compose files
+    #[command(subcommand)]
+    Stack(cmd::stack::Command),
     /// Manage services: sets of containers that the cluster keeps running
     #[command(subcommand)]
     Service(cmd::service::Command),

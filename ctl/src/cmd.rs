@@ -21,6 +21,7 @@ pub mod node;
 mod program;
 pub mod secret;
 pub mod service;
+pub mod stack;
 pub mod system;
 pub mod user;
 pub mod version;

@@ -7,7 +7,7 @@ use proto::v1::FileKind;
 use crate::cli::{Cli, Command};
 use crate::cmd::{
     audit, builder, cluster, completion, container, context, controller, dev, image, import, info, inspect,
-    login, network, node, secret, service, system, user, version, volume,
+    login, network, node, secret, service, stack, system, user, version, volume,
 };
 use crate::error::CommandError;
 use crate::global::Short;
@@ -20,6 +20,8 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
     let mut global = cli.global;
     match cli.command {
         Command::Dev(args) => dev::run(args).await,
+        Command::Deploy(args) => Box::pin(stack::deploy::run(&global, args)).await,
+        Command::Stack(command) => Box::pin(stack::run(&global, command)).await,
         Command::Service(command) => service::run(&global, command).await,
         Command::Node(command) => node::run(&global, command).await,
         Command::Secret(command) => secret::run(&global, FileKind::Secret, command).await,

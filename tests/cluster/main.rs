@@ -4,6 +4,7 @@
 mod adoption;
 mod bad_input;
 mod control;
+mod deploy;
 mod dev;
 mod faults;
 mod local_images;

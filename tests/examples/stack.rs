@@ -7,9 +7,7 @@ use std::time::Duration;
 
 use itest::dev::Dev;
 use itest::host::{Host, Lan};
-use itest::{inventory, node, programs, wait};
-
-use crate::images;
+use itest::{inventory, node, programs, stand_ins, wait};
 
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -34,7 +32,7 @@ pub(crate) fn run(example: &str, images: &[&str], steps: impl FnOnce(&Stack<'_>)
     let (controller, agent) = (format!("{}:7443", host.address()), format!("{}:7444", host.address()));
     let dev = Dev::start(&host, dir.path(), &["--controller", &controller, "--agent", &agent]);
     for image in images {
-        images::provide(&dev, &[], image);
+        stand_ins::provide(&dev, &[], image);
     }
     let stack = Stack { dev, lan: &lan, host: &host, folder: examples().join(example) };
     let before = stack.everything();
@@ -106,7 +104,7 @@ impl Stack<'_> {
             }
         });
         for image in images {
-            images::provide(&self.dev, &["--node", name], image);
+            stand_ins::provide(&self.dev, &["--node", name], image);
         }
         node
     }

@@ -20,6 +20,7 @@ pub mod programs;
 pub mod registry;
 pub mod relay;
 pub mod solo;
+pub mod stand_ins;
 pub mod trace;
 pub mod trap;
 pub mod wait;

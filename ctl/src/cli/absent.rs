@@ -5,14 +5,13 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use crate::error::{CommandError, Kind};
 
 /// Words of Docker's command line, why they are no commands here, and what to do instead.
-const ABSENT: [(&[&str], &str, &str); 6] = [
+const ABSENT: [(&[&str], &str, &str); 5] = [
     (&["buildx", "bake"], "build images with `ctl build`, or with Docker's own client", "ctl build -t app ."),
     (
         &["compose"],
-        "Docker's own compose works on the agent's socket",
+        "`ctl deploy` runs a Compose file on the cluster, and Docker's own compose runs it on this host",
         "DOCKER_HOST=unix:///run/roadstead/docker.sock docker compose up",
     ),
-    (&["stack"], "stacks are not supported; create each service separately", "ctl service create --help"),
     (
         &["swarm"],
         "start a controller to create a cluster, then join hosts to it with a token",

@@ -13,7 +13,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
         &["build", "images", "pull", "push", "tag", "rmi", "login", "logout", "image", "builder"],
     ),
     ("Networks and volumes", &["network", "volume"]),
-    ("Run services", &["service", "secret", "config"]),
+    ("Run services", &["deploy", "stack", "service", "secret", "config"]),
     ("Operate the cluster", &["dev", "cluster", "node", "controller", "user", "audit", "import"]),
     ("Inspect a host", &["info", "events", "system", "version"]),
     ("Set up ctl", &["context", "completion"]),
@@ -96,7 +96,7 @@ mod tests {
     fn each_way_to_ask_for_help_shows_the_groups() {
         for line in ["ctl --help", "ctl -h", "ctl help", "ctl"] {
             let text = help(line);
-            assert!(text.contains("\nRun services:\n  service     Manage services"), "{line}: {text}");
+            assert!(text.contains("\nRun services:\n  deploy      Build and deploy"), "{line}: {text}");
             assert!(text.contains("--context <NAME>") && !text.contains("Commands:"), "{line}: {text}");
         }
         assert!(help("ctl service --help").contains("Commands:"));

@@ -15,6 +15,7 @@ mod remove;
 mod save;
 pub(crate) mod ship;
 mod tag;
+pub(crate) mod watch;
 
 pub use self::pull::{Args as PullArgs, fetch};
 pub use self::push::Args as PushArgs;

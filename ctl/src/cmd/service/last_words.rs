@@ -21,12 +21,17 @@ pub(super) async fn told(
     service: &str,
     since_ms: u64,
 ) -> CommandError {
+    lines(control, service, since_ms).await.into_iter().fold(error, CommandError::hint)
+}
+
+/// Those lines alone.
+pub(in crate::cmd) async fn lines(control: &mut Control, service: &str, since_ms: u64) -> Vec<String> {
     let mut lines = Vec::new();
     // What came until then is still worth showing.
     let _ = tokio::time::timeout(PATIENCE, read(control, service, since_ms, &mut lines)).await;
     lines.sort();
     let surplus = lines.len().saturating_sub(LINES);
-    lines.into_iter().skip(surplus).fold(error, |error, (_, line)| error.hint(line))
+    lines.into_iter().skip(surplus).map(|(_, line)| line).collect()
 }
 
 async fn read(

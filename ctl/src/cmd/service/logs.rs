@@ -75,6 +75,29 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(if done { ExitCode::SUCCESS } else { ExitCode::from(output::READER_GONE) })
 }
 
+/// The same for several services at once.
+///
+/// # Errors
+/// When one of them is not there.
+pub(in crate::cmd) async fn of_services(
+    global: &Global,
+    which: &Which,
+    services: Vec<String>,
+) -> Result<ExitCode, CommandError> {
+    let refused = Refused::default;
+    let args = |service| Args {
+        which: which.clone(),
+        raw: false,
+        no_task_ids: true,
+        no_trunc: false,
+        refused: refused(),
+        service,
+    };
+    let codes =
+        futures::future::try_join_all(services.into_iter().map(|service| run(global, args(service)))).await?;
+    Ok(codes.into_iter().find(|code| *code != ExitCode::SUCCESS).unwrap_or(ExitCode::SUCCESS))
+}
+
 /// What was printed, so that another controller goes on where one has ended.
 struct Told {
     request: ServiceLogsRequest,

@@ -17,7 +17,7 @@ const RETRY: Duration = Duration::from_millis(300);
 ///
 /// # Errors
 /// Those of `watch`; [`Kind::Unavailable`] only when the controller stays away.
-pub(super) async fn watch_again<T>(
+pub(in crate::cmd) async fn watch_again<T>(
     mut watch: impl AsyncFnMut(&mut Instant) -> Result<T, CommandError>,
 ) -> Result<T, CommandError> {
     let mut heard = Instant::now();
@@ -32,7 +32,7 @@ pub(super) async fn watch_again<T>(
 }
 
 /// What the failure of a watch means: a connection that breaks in the middle has no code of its own.
-pub(super) fn broken(status: Status) -> CommandError {
+pub(in crate::cmd) fn broken(status: Status) -> CommandError {
     match status.code() {
         Code::Unknown | Code::Internal | Code::Cancelled | Code::Unavailable => {
             let cause = std::error::Error::source(&status).map(client::root_cause);
@@ -44,6 +44,6 @@ pub(super) fn broken(status: Status) -> CommandError {
 }
 
 /// For a watch that ended without an error, as that of a controller that stops.
-pub(super) fn ended() -> CommandError {
+pub(in crate::cmd) fn ended() -> CommandError {
     CommandError::new(Kind::Unavailable, "the controller ended the watch")
 }

@@ -3,11 +3,11 @@
 use std::path::Path;
 use std::process::Command;
 
-use itest::dev::Dev;
-use itest::{image, programs};
+use crate::dev::Dev;
+use crate::{image, programs};
 
 /// Puts the image on a node: the cluster's first, or the one that `node` names (`--node NAME`).
-pub(crate) fn provide(dev: &Dev<'_>, node: &[&str], name: &str) {
+pub fn provide(dev: &Dev<'_>, node: &[&str], name: &str) {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let image = |arguments: &[&str]| dev.ctl(&[&["image"], arguments, node].concat());
     let software = name.split(':').next().unwrap_or(name);

@@ -1,0 +1,94 @@
+//! `ctl deploy` and `ctl stack`: a Compose file as one object of the cluster.
+
+mod change;
+pub mod deploy;
+mod follow;
+mod images;
+mod list;
+mod project;
+mod remove;
+mod rollback;
+mod routes;
+mod show;
+
+use std::process::ExitCode;
+
+use proto::v1::stacks_client::StacksClient;
+use proto::v1::{GetStackRequest, Stack};
+
+use crate::client::Cluster;
+use crate::error::CommandError;
+use crate::global::Global;
+
+/// A stack with 500 services and ten revisions is larger than tonic's 4 MB.
+const LARGEST_MESSAGE: usize = 64 << 20;
+
+type Stacks = StacksClient<Cluster>;
+
+/// Manage stacks: applications deployed from Compose files
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Stop the deploy that is in progress and roll it back
+    Cancel(rollback::CancelArgs),
+    /// Print the Compose model after merging and interpolation, as JSON
+    Config(project::Files),
+    /// Build and deploy a Compose file, or update the stack to match it
+    #[command(visible_alias = "up")]
+    Deploy(deploy::Args),
+    /// Show how the cluster differs from a Compose file; the exit code is 10 if it does
+    Diff(deploy::Source),
+    /// Show the logs of a stack's services
+    Logs(list::LogsArgs),
+    /// List stacks
+    #[command(visible_alias = "list")]
+    Ls,
+    /// Show what a deploy would do, without changing the cluster (dry run)
+    Plan(deploy::Source),
+    /// List the tasks of a stack
+    Ps(list::PsArgs),
+    /// List the revisions of a stack: what changed, when and by whom
+    #[command(visible_alias = "history")]
+    Revisions(list::Named),
+    /// Roll back a stack to an earlier revision, including its secrets and configs
+    Rollback(rollback::Args),
+    /// Remove stacks with their services, networks, secrets and configs
+    #[command(visible_aliases = ["remove", "down"])]
+    Rm(remove::Args),
+    /// List the services of a stack
+    Services(list::ServicesArgs),
+}
+
+/// Performs the command.
+///
+/// # Errors
+/// Whatever it says to the user.
+pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
+    match command {
+        Command::Cancel(args) => rollback::cancel(global, args).await,
+        Command::Config(files) => project::print(&files),
+        Command::Deploy(args) => deploy::run(global, args).await,
+        Command::Diff(source) => deploy::diff(global, source).await,
+        Command::Logs(args) => list::logs(global, args).await,
+        Command::Ls => list::stacks(global).await,
+        Command::Plan(source) => deploy::plan(global, source).await.map(|_| ExitCode::SUCCESS),
+        Command::Ps(args) => list::tasks(global, args).await,
+        Command::Revisions(args) => list::revisions(global, args).await,
+        Command::Rollback(args) => rollback::run(global, args).await,
+        Command::Rm(args) => remove::run(global, args).await,
+        Command::Services(args) => list::services(global, args).await,
+    }
+}
+
+async fn client(global: &Global) -> Result<Stacks, CommandError> {
+    Ok(StacksClient::new(super::controller(global).await?).max_decoding_message_size(LARGEST_MESSAGE))
+}
+
+async fn get(stacks: &mut Stacks, name: &str) -> Result<Stack, CommandError> {
+    let answer = stacks.get_stack(GetStackRequest { stack: name.to_owned() }).await?;
+    Ok(answer.into_inner().stack.unwrap_or_default())
+}
+
+/// The name of an object as the Compose file has it: `web` for `shop_web`.
+fn short<'a>(stack: &str, name: &'a str) -> &'a str {
+    name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_')).unwrap_or(name)
+}

@@ -1,0 +1,78 @@
+//! The steps that a deploy and a rollback have in common: plan, ask, start.
+
+use std::io::Write as _;
+
+use proto::v1::{ChangeStackRequest, PlanStackRequest, PlanStackResponse, StackChange};
+
+use super::{Stacks, show};
+use crate::error::{CommandError, Kind};
+use crate::global::Global;
+use crate::output::{self, Format};
+use crate::terminal;
+
+/// Whether to ask first, and to wait afterwards
+#[derive(Debug, Clone, clap::Args)]
+pub(super) struct Manner {
+    /// Do not ask for confirmation
+    #[arg(long, short = 'y')]
+    pub(super) yes: bool,
+    /// Return once the rollout has started; the cluster completes it or rolls it back
+    #[arg(long, short = 'd')]
+    pub(super) detach: bool,
+}
+
+impl Manner {
+    /// Fails before any work is done if there will be nobody to ask.
+    pub(super) fn check(&self) -> Result<(), CommandError> {
+        if self.yes || terminal::stdin_is_terminal() {
+            return Ok(());
+        }
+        Err(CommandError::new(Kind::Usage, "cannot ask for confirmation: standard input is not a terminal")
+            .hint("use --yes (-y) to go ahead without it"))
+    }
+}
+
+pub(super) async fn plan(
+    stacks: &mut Stacks,
+    change: &StackChange,
+) -> Result<PlanStackResponse, CommandError> {
+    let plan = stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
+    output::warnings(&plan.warnings);
+    Ok(plan)
+}
+
+/// Shows the plan, and asks unless there is nothing to do.
+pub(super) fn confirm(
+    global: &Global,
+    stack: &str,
+    plan: &PlanStackResponse,
+    manner: &Manner,
+) -> Result<(), CommandError> {
+    let text = show::plan(stack, &plan.differences);
+    match global.output {
+        Format::Table => output::line(&text),
+        Format::Json => output::note(&text),
+    }
+    if manner.yes || plan.differences.is_empty() {
+        return Ok(());
+    }
+    let (mut stderr, mut answer) = (std::io::stderr(), String::new());
+    // Without a question there is no answer either.
+    let _ = write!(stderr, "Continue? [Y/n] ").and_then(|()| stderr.flush());
+    // Ctrl-D is not Enter.
+    let is_answered = std::io::stdin().read_line(&mut answer).is_ok_and(|bytes| bytes > 0);
+    if is_answered && matches!(answer.trim().to_ascii_lowercase().as_str(), "" | "y" | "yes") {
+        return Ok(());
+    }
+    Err(CommandError::internal(format!("cancelled; stack {stack} was not changed")))
+}
+
+/// Starts the change if the stack is still as it was planned for. Answers its revision; 0 if nothing had to change.
+pub(super) async fn start(
+    stacks: &mut Stacks,
+    change: StackChange,
+    version: u64,
+) -> Result<u64, CommandError> {
+    let request = ChangeStackRequest { change: Some(change), version: Some(version) };
+    Ok(stacks.change_stack(request).await?.into_inner().revision)
+}

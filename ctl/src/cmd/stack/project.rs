@@ -1,0 +1,97 @@
+//! Reads the Compose files that the command line names.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+use compose::{Options, Project, Translated};
+
+use crate::error::{CommandError, Kind};
+use crate::output;
+
+/// Which Compose files to read
+#[derive(Debug, Clone, clap::Args)]
+pub struct Files {
+    /// Compose file; repeat to merge several (default: compose.yaml in this or a parent directory)
+    #[arg(long = "file", short = 'f', short_alias = 'c', alias = "compose-file", value_name = "FILE")]
+    files: Vec<PathBuf>,
+    /// Directory that relative paths start from (default: that of the first file)
+    #[arg(long, value_name = "DIR")]
+    project_directory: Option<PathBuf>,
+    /// Read variables for interpolation from this file instead of .env
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Also deploy the services of this profile
+    #[arg(long, value_name = "NAME")]
+    profile: Vec<String>,
+    /// Stack name, as in docker compose -p
+    #[arg(long, short = 'p', value_name = "STACK", conflicts_with = "stack")]
+    project_name: Option<String>,
+    /// Stack name (default: `name` in the file, else the name of its directory)
+    stack: Option<String>,
+}
+
+impl Files {
+    /// Merges and interpolates them.
+    ///
+    /// # Errors
+    /// What is wrong, with file and line.
+    pub(super) fn load(&self) -> Result<Project, CommandError> {
+        let working_dir = std::env::current_dir().map_err(|error| {
+            CommandError::new(Kind::Environment, format!("cannot read the current directory: {error}"))
+        })?;
+        let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
+            name.into_string().ok().zip(value.into_string().ok())
+        };
+        let options = Options {
+            working_dir,
+            files: self.files.clone(),
+            project_name: self.stack.clone().or_else(|| self.project_name.clone()),
+            project_dir: self.project_directory.clone(),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+            environment: std::env::vars_os().filter_map(text).collect(),
+        };
+        let project = compose::load(&options).map_err(|error| invalid(error.to_string()))?;
+        output::warnings(project.warnings());
+        Ok(project)
+    }
+}
+
+/// The project as a stack. Keys that a cluster cannot honour are printed with their lines.
+///
+/// # Errors
+/// When the application would not work as written without one of them.
+pub(super) fn translate(project: &Project) -> Result<Translated, CommandError> {
+    let translated = compose::translate(project).map_err(|error| invalid(error.to_string()))?;
+    let texts = |is_error: bool| -> Vec<String> {
+        let findings = translated.findings.iter().filter(|finding| finding.is_error == is_error);
+        findings.map(ToString::to_string).collect()
+    };
+    output::warnings(&texts(false));
+    let errors = texts(true);
+    if !errors.is_empty() {
+        let error = invalid(format!("{} cannot run on a cluster as it is written", project.name()));
+        return Err(errors.into_iter().fold(error, CommandError::hint));
+    }
+    Ok(translated)
+}
+
+/// An error about the value at `path`, with its file and line.
+pub(super) fn located(project: &Project, path: &[&str], mut error: CommandError) -> CommandError {
+    let place = project.position(path).map(|position| format!("{position}: ")).unwrap_or_default();
+    error.message = format!("{place}{}: {}", path.join("."), error.message);
+    error
+}
+
+fn invalid(message: String) -> CommandError {
+    CommandError::new(Kind::Invalid, message)
+}
+
+/// `ctl stack config`.
+///
+/// # Errors
+/// As [`Files::load`].
+pub(super) fn print(files: &Files) -> Result<ExitCode, CommandError> {
+    output::json(&files.load()?.to_json());
+    Ok(ExitCode::SUCCESS)
+}

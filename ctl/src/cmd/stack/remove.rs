@@ -1,0 +1,116 @@
+//! `ctl stack rm`.
+
+use std::collections::BTreeSet;
+use std::process::ExitCode;
+
+use proto::v1::stack_change::To;
+use proto::v1::volumes_client::VolumesClient;
+use proto::v1::{ChangeStackRequest, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest, StackChange};
+
+use super::follow;
+use crate::cmd::image::ship;
+use crate::error::{CommandError, Kind};
+use crate::global::Global;
+use crate::{output, terminal};
+
+/// The label that names the stack of a volume.
+const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// Remove stacks with their services, networks, secrets and configs
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Also remove the stack's named volumes on all nodes, with their data
+    #[arg(long, short = 'v', conflicts_with = "detach")]
+    volumes: bool,
+    /// Also remove the images that were sent to the nodes for it, unless other services use them
+    #[arg(long, conflicts_with = "detach")]
+    rmi: bool,
+    /// Do not ask before removing volumes
+    #[arg(long, short = 'f', short_alias = 'y', alias = "yes")]
+    force: bool,
+    /// Do not wait until everything is removed
+    #[arg(long, short = 'd')]
+    detach: bool,
+    /// Stack names
+    #[arg(required = true, value_name = "STACK")]
+    stacks: Vec<String>,
+}
+
+pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    let question =
+        || format!("This deletes the data in the volumes of {}. Continue?", args.stacks.join(", "));
+    if args.volumes && !args.force && !terminal::confirm(&question())? {
+        return Err(CommandError::internal("cancelled; nothing was removed"));
+    }
+    let mut stacks = super::client(global).await?;
+    for name in &args.stacks {
+        let images = if args.rmi { images(global).await? } else { BTreeSet::new() };
+        let change = Some(StackChange { stack: name.clone(), to: Some(To::Remove(true)) });
+        match stacks.change_stack(ChangeStackRequest { change, version: None }).await {
+            Ok(_) if args.detach => {}
+            Ok(started) => {
+                drop(follow::outcome(global, &mut stacks, name, started.get_ref().revision).await?);
+            }
+            // Its volumes outlive it.
+            Err(status) if args.volumes && status.code() == tonic::Code::NotFound => {
+                if remove_volumes(global, name).await? == 0 {
+                    return Err(status.into());
+                }
+            }
+            Err(status) => return Err(status.into()),
+        }
+        if args.volumes {
+            remove_volumes(global, name).await?;
+        }
+        if args.rmi {
+            let still = self::images(global).await?;
+            for (_, image) in
+                images.iter().filter(|(repository, _)| !still.iter().any(|(used, _)| used == repository))
+            {
+                ship::forget(global, image).await?;
+            }
+        }
+        output::line(name);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+/// The images by digest that services use, each after its repository.
+async fn images(global: &Global) -> Result<BTreeSet<(String, String)>, CommandError> {
+    let request = proto::v1::ListServicesRequest {};
+    let services = crate::cmd::control(global).await?.list_services(request).await?.into_inner().services;
+    let images = services.into_iter().filter_map(|service| Some(service.spec?.container?.image));
+    Ok(images.filter_map(|image| Some((image.split_once('@')?.0.to_owned(), image.clone()))).collect())
+}
+
+/// Goes on when a node cannot be reached, and names all that were left. Answers how many were removed.
+async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandError> {
+    let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let (mut removed, mut failures) = (0, Vec::new());
+    for node in nodes {
+        let there = Global { node: Some(node.id), ..global.clone() };
+        match remove_volumes_of_node(&there, stack).await {
+            Ok(count) => removed += count,
+            Err(error) => failures.push((node.name, error)),
+        }
+    }
+    let Some(kind) = failures.first().map(|(_, error)| error.kind) else { return Ok(removed) };
+    let error = CommandError::new(kind, format!("stack {stack} is removed, but not all of its volumes are"));
+    let error =
+        failures.iter().fold(error, |all, (node, one)| all.hint(format!("node {node}: {}", one.message)));
+    Err(if kind == Kind::Denied {
+        error
+    } else {
+        error.hint(format!("try again:  ctl stack rm --volumes {stack}"))
+    })
+}
+
+async fn remove_volumes_of_node(there: &Global, stack: &str) -> Result<usize, CommandError> {
+    let mut client = VolumesClient::new(crate::cmd::host(there).await?);
+    let mut volumes = client.list_volumes(ListVolumesRequest {}).await?.into_inner().volumes;
+    volumes.retain(|volume| volume.labels.get(STACK_LABEL).is_some_and(|name| name == stack));
+    for volume in &volumes {
+        client.remove_volume(RemoveVolumeRequest { name: volume.name.clone() }).await?;
+    }
+    Ok(volumes.len())
+}

@@ -1,0 +1,78 @@
+//! What is refused before anything has changed.
+
+use itest::dev::Dev;
+use itest::host::Host;
+
+use super::Project;
+
+const FIRST: &str = "services:\n  first:\n    image: roadstead/hello\n";
+
+#[test]
+fn a_stack_that_would_be_refused_half_way_changes_nothing() {
+    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let dev = Dev::start(&host, dir.path(), &[]);
+    let app = Project::new(&dev, &host, "app");
+    app.ctl("service create --name other --publish 8080:80 roadstead/hello");
+    app.ctl("service create --name app_taken roadstead/hello");
+    let before = (app.names("service"), app.names("network"));
+    app.refused("deploy -y", 6, "compose.yaml");
+    let second =
+        |rest: &str| format!("{FIRST}  second:\n    image: roadstead/hello\n    depends_on: [first]\n{rest}");
+    let cases = [
+        (
+            second("    ports: ['8080:80']\n"),
+            4,
+            "service app_second: port 8080/tcp is already published by service other",
+        ),
+        (second("    secrets: [key]\nsecrets:\n  key:\n    external: true\n"), 3, "there is no secret key"),
+        (second("    network_mode: service:first\n"), 6, "compose.yaml:7: services.second.network_mode"),
+        (
+            second("    deploy: { placement: { constraints: [node.role == manager] } }\n"),
+            6,
+            "no node is a manager",
+        ),
+        (second("    imagee: x\n"), 6, "compose.yaml:7"),
+        (FIRST.replace("first", "taken"), 4, "service app_taken exists but is not part of this stack"),
+    ];
+    for (file, code, text) in cases {
+        app.write("compose.yaml", &file);
+        app.refused("deploy -y", code, text);
+    }
+    app.write("compose.yaml", FIRST);
+    app.refused("deploy", 2, "use --yes");
+    app.refused("stack rm app", 3, "there is no stack \"app\"");
+    assert!(app.ctl("stack plan").contains("app: 1 service is new, 1 network is new"));
+    assert_eq!((app.names("service"), app.names("network")), before);
+    assert_eq!(app.names("stack"), [""; 0]);
+}
+
+#[test]
+fn a_stack_gives_a_user_no_more_than_services_do() {
+    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let dev = Dev::start(&host, dir.path(), &[]);
+    let app = Project::new(&dev, &host, "app");
+    for (user, rights) in
+        [("viewer", "viewer"), ("operator", "operator"), ("narrow", "operator --service app_*")]
+    {
+        app.ctl(&format!("user create {user} --role {rights} --out {user}"));
+    }
+    let [viewer, operator, narrow] = ["viewer", "operator", "narrow"].map(|user| Project {
+        contexts: app.folder.join(user),
+        folder: app.folder.clone(),
+        ..app
+    });
+    let mounts = format!(
+        "{FIRST}    volumes: ['/etc:/host:ro']\n    deploy: {{ update_config: {{ monitor: 1s }} }}\n"
+    );
+    app.write("compose.yaml", &mounts);
+    viewer.refused("stack plan", 8, "needs the role operator");
+    narrow.refused("stack plan", 8, "may not change stack app");
+    operator.refused("deploy -y", 8, "may not use mount=/etc");
+    app.ctl("deploy -y");
+    app.edit("compose.yaml", "    volumes: ['/etc:/host:ro']\n", "");
+    operator.ctl("deploy -y");
+    operator.refused("stack rollback -y app", 8, "may not use mount=/etc");
+    assert!(viewer.ctl("stack revisions app").contains("operator"));
+    assert!(app.ctl("audit ls").contains("stack app"));
+    operator.ctl("stack rm app");
+}
