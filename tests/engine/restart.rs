@@ -124,6 +124,11 @@ fn after_a_reboot_what_is_to_run_has_everything_made_anew() {
     run(&solo, "kept", "unless-stopped");
     run(&solo, "plain", "no");
     run(&solo, "once", "on-failure");
+    // So many that the first are due while the agent still looks for orphans.
+    let more: Vec<_> = (0..8).map(|number| format!("more{number}")).collect();
+    for name in &more {
+        run(&solo, name, "always");
+    }
     // A record that says "running", as every one does that ran for a while.
     std::thread::sleep(std::time::Duration::from_secs(1));
     cut_power(&mut solo, scratch.path());
@@ -134,12 +139,15 @@ fn after_a_reboot_what_is_to_run_has_everything_made_anew() {
     let plain = seen(&solo, "plain");
     assert_eq!((&plain["state"], &plain["exit_code"]), (&"exited".into(), &255.into()));
     assert!(plain["error"].as_str().unwrap_or_default().contains("the host was restarted"), "{plain}");
-    let address = seen(&solo, "kept")["address"].as_str().map(str::to_owned).unwrap_or_default();
-    wait::until("it is reached", SOON, || {
-        let url = format!("http://{address}/");
-        let output = programs::output(after.command("curl").args(["-sS", "--max-time", "2", &url]));
-        if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
-    });
+    for name in more.iter().map(String::as_str).chain(["kept", "once"]) {
+        until(&solo, name, "it runs", runs);
+        let address = seen(&solo, name)["address"].as_str().map(str::to_owned).unwrap_or_default();
+        wait::until("it is reached", SOON, || {
+            let url = format!("http://{address}/");
+            let output = programs::output(after.command("curl").args(["-sS", "--max-time", "2", &url]));
+            if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
+        });
+    }
 }
 
 /// What a killed keeper had just cloned has its socket and its lock a little longer than it lived itself.

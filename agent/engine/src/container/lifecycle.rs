@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use agent_base::now_ms;
 use futures::future::BoxFuture;
+use tokio::sync::SetOnce;
 
 use super::collectors::Collectors;
 use super::event::Announcer;
@@ -43,6 +44,8 @@ pub(crate) struct Lifecycle {
     launcher: Arc<Launcher>,
     signals: Arc<Signals>,
     teardown: Arc<Teardown>,
+    /// Set once the engine has swept its orphans. The sweep would take the network of a container that starts beside it.
+    recovered: Arc<SetOnce<()>>,
 }
 
 impl Lifecycle {
@@ -63,7 +66,13 @@ impl Lifecycle {
             launcher: Arc::clone(launcher),
             signals: Arc::clone(signals),
             teardown: Arc::clone(teardown),
+            recovered: Arc::default(),
         })
+    }
+
+    /// Lets restart policies act.
+    pub(crate) fn allow_restarts(&self) {
+        let _ = self.recovered.set(());
     }
 
     pub(crate) async fn start(
@@ -249,7 +258,9 @@ impl Lifecycle {
 
     fn schedule(self: &Arc<Self>, entry: &Arc<Entry>, due: u64) {
         let (lifecycle, entry) = (Arc::downgrade(self), Arc::downgrade(entry));
+        let recovered = Arc::clone(&self.recovered);
         tokio::spawn(async move {
+            recovered.wait().await;
             tokio::time::sleep(Duration::from_millis(due.saturating_sub(now_ms()))).await;
             if let (Some(lifecycle), Some(entry)) = (lifecycle.upgrade(), entry.upgrade())
                 && let Err(error) = lifecycle.handle_locked(&entry, Event::RestartDue(due)).await

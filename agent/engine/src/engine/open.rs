@@ -49,6 +49,7 @@ impl Engine {
         for entry in context.registry.all() {
             duties.lifecycle.handle(&entry, Event::Opened).await?;
         }
+        duties.lifecycle.allow_restarts();
         tokio::spawn(housekeeping::keep(
             Arc::downgrade(context),
             context.images.garbage(),
