@@ -41,7 +41,7 @@ use controller::server::{self, Services};
 use controller::store::{ProposeError, Store};
 use controller::tls::Limits;
 use controller::unlock::{self, UnlockError};
-use controller::{health, leader, shutdown, systemd, telemetry};
+use controller::{health, leader, shutdown, telemetry};
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -184,8 +184,6 @@ async fn control(
         tracing::info!(%address, advertised, number, started_ms = millis(begun), "controller is ready");
         keys::keep_tokens(config.keys.as_deref(), &store).await
     };
-    // Not only when there is a leader: the other controllers may be about to be started.
-    systemd::ready();
     let served = tokio::select! {
         served = server::serve(listener, services, stop) => served.map_err(anyhow::Error::from),
         // It cannot be stopped any more.

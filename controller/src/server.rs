@@ -124,6 +124,8 @@ pub async fn serve(
     if let Some(dir) = &admin_dir {
         ca.ensure_admin_bundle(dir, at)?;
     }
+    // Whoever started it reads that bundle next. It does not wait for a leader: the other controllers may be about to be started.
+    crate::systemd::ready();
     let nodes = NodeClients::new(tls::client_config(&ca, Arc::clone(&own))?, ca.cluster_id());
     let controllers = nodes.another();
     let server_config = tls::server_config(&ca, Arc::clone(&own))?;
