@@ -1,6 +1,6 @@
 //! One worker's connections to tasks.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,7 +28,7 @@ pub(crate) const WINDOW: u32 = 256 << 10;
 pub(crate) const BUFFER: usize = 64 << 10;
 
 #[derive(Default)]
-pub(crate) struct Pool(Mutex<HashMap<SocketAddr, Open>>);
+pub(crate) struct Pool(Mutex<BTreeMap<SocketAddr, Open>>);
 
 /// The connections to one task, each with when it was last used.
 #[derive(Default)]
@@ -56,7 +56,7 @@ enum Sender {
 pub(crate) type SendError = TrySendError<Request<Upload>>;
 
 impl Pool {
-    fn lock(&self) -> MutexGuard<'_, HashMap<SocketAddr, Open>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Open>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -93,7 +93,8 @@ impl Pool {
         let stream = TokioIo::new(stream);
         let sender = match protocol {
             Protocol::Http1 => {
-                let handshake = http1::Builder::new().max_buf_size(BUFFER).handshake(stream);
+                // Most requests are one piece, for which send(2) costs less than writev(2).
+                let handshake = http1::Builder::new().writev(false).max_buf_size(BUFFER).handshake(stream);
                 let (sender, connection) = handshake.await.map_err(io::Error::other)?;
                 tokio::spawn(connection.with_upgrades());
                 Sender::Http1(Some(sender))

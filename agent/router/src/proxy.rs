@@ -8,6 +8,7 @@ mod headers;
 mod page;
 mod target;
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -37,7 +38,10 @@ struct Routed<'a> {
     path: &'a str,
 }
 
-pub(crate) async fn handle(request: Request<Incoming>, connection: Arc<Connection>) -> Response<Download> {
+pub(crate) async fn handle(
+    request: Request<Incoming>,
+    connection: Arc<Connection>,
+) -> Result<Response<Download>, Infallible> {
     let table = connection.table.get();
     let origin = Origin::of(&connection.peer, request.headers(), &table);
     let mut exchange = Exchange::begin(connection, &request, origin, table.log.as_ref());
@@ -55,7 +59,7 @@ pub(crate) async fn handle(request: Request<Incoming>, connection: Arc<Connectio
         *response.body_mut() = Content::Text(Bytes::new());
     }
     exchange.note(|entry| entry.status = response.status().as_u16());
-    response.map(|content| Download::new(content, exchange))
+    Ok(response.map(|content| Download::new(content, exchange)))
 }
 
 async fn answer(

@@ -11,7 +11,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures::FutureExt;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
 use http::{Request, Response};
 use hyper::body::Incoming;
 use hyper::server::conn::{http1, http2};
@@ -74,22 +75,27 @@ async fn supervise<T>(
         let is_draining = connection.drain.is_cancelled();
         let verdict = watch.judge(&connection.activity, &connection.table.get().timeouts, is_draining);
         let Verdict::Wait(time) = verdict else { return Err(verdict) };
+        let alarm = async {
+            tokio::select! {
+                () = sleep(time) => {}
+                () = connection.drain.cancelled(), if !is_draining => {}
+            }
+        };
+        // This set polls the alarm only when it has gone off, not each time the connection has work.
+        let mut alarm = FuturesUnordered::from_iter([alarm]);
         tokio::select! {
             biased;
             result = &mut work => return Ok(result),
-            () = sleep(time) => {}
-            () = connection.drain.cancelled(), if !is_draining => {}
+            _ = alarm.next() => {}
         }
     }
 }
 
-type Answer = futures::future::BoxFuture<'static, Result<Response<Download>, Infallible>>;
-
 fn service(
     connection: Arc<Connection>,
-) -> impl Service<Request<Incoming>, Response = Response<Download>, Error = Infallible, Future = Answer> + Unpin
-{
-    service_fn(move |request| proxy::handle(request, connection.clone()).map(Ok).boxed())
+) -> impl Service<Request<Incoming>, Response = Response<Download>, Error = Infallible, Future: Send + 'static>
++ Unpin {
+    service_fn(move |request| proxy::handle(request, connection.clone()))
 }
 
 async fn speak_http2(stream: impl Io, watch: &mut Watch, connection: &Arc<Connection>) {

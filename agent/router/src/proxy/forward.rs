@@ -43,11 +43,11 @@ pub(super) async fn forward(
         let sending = pin!(send(request, &plan, exchange));
         watch(sending, began_at, progress.as_deref(), routed.table.timeouts.stall_ms).await?
     };
-    let is_accepted = headers::has_token(response.headers(), &header::UPGRADE, "websocket");
+    let upgrade = upgrade.filter(|_| headers::has_token(response.headers(), &header::UPGRADE, "websocket"));
     headers::strip(response.headers_mut(), |_| false);
     *response.version_mut() = Version::HTTP_11;
     if response.status() == StatusCode::SWITCHING_PROTOCOLS {
-        let client = upgrade.filter(|_| is_accepted).ok_or(Page::BackendFailed)?;
+        let client = upgrade.ok_or(Page::BackendFailed)?;
         headers::set_websocket(response.headers_mut());
         tokio::spawn(tunnel(client, hyper::upgrade::on(&mut response), exchange.connection.clone()));
     }
