@@ -8,6 +8,7 @@ mod layout;
 mod request;
 mod session;
 mod show;
+mod ssh;
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};

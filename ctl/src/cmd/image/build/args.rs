@@ -72,8 +72,8 @@ pub struct Args {
     /// Make a secret available to RUN --mount=type=secret
     #[arg(long, value_name = "id=ID[,src=FILE|,env=NAME]")]
     pub(super) secret: Vec<String>,
-    /// Make an SSH agent available to RUN --mount=type=ssh
-    #[arg(long, value_name = "default|ID=SOCKET")]
+    /// Make an SSH agent or key files available to RUN --mount=type=ssh
+    #[arg(long, value_name = "default|ID=SOCKET|ID=KEY")]
     pub(super) ssh: Vec<String>,
     /// Let RUN use security.insecure, network.host or device[=NAME]
     #[arg(long, value_name = "ENTITLEMENT", value_delimiter = ',')]

@@ -47,7 +47,8 @@ pub(super) fn prepare(args: &Args) -> Result<(SolveRequest, Offers)> {
         options.insert(format!("context:{name}"), named_context(name, source, &mut offers)?);
     }
     offers.secrets = args.secret.iter().map(|text| secret(text)).collect::<Result<_>>()?;
-    offers.agents = args.ssh.iter().map(|text| ssh_agent(text)).collect::<Result<_>>()?;
+    offers.agents =
+        args.ssh.iter().map(|text| super::ssh::agent(text, &mut offers.own_agents)).collect::<Result<_>>()?;
     if let Some(unknown) = args
         .allow
         .iter()
@@ -286,20 +287,6 @@ fn secret(text: &str) -> Result<(String, Vec<u8>)> {
         false => std::fs::read(&name).map_err(|error| usage("secret", text, &format!("{name}: {error}")))?,
     };
     Ok((id, value))
-}
-
-fn ssh_agent(text: &str) -> Result<(String, PathBuf)> {
-    let (id, path) = pair(text);
-    let path: PathBuf = if path.is_empty() {
-        std::env::var_os("SSH_AUTH_SOCK").unwrap_or_default().into()
-    } else {
-        path.into()
-    };
-    match path.metadata().is_ok_and(|found| std::os::unix::fs::FileTypeExt::is_socket(&found.file_type())) {
-        true => Ok((id, path)),
-        false => Err(usage("ssh", text, "no SSH agent listens there")
-            .hint("start one and add your key:  eval $(ssh-agent); ssh-add")),
-    }
 }
 
 #[cfg(test)]

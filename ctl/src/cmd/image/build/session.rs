@@ -40,6 +40,7 @@ pub(super) struct Offers {
     pub(super) has_stdin: bool,
     pub(super) secrets: HashMap<String, Vec<u8>>,
     pub(super) agents: HashMap<String, PathBuf>,
+    pub(super) own_agents: Vec<super::ssh::OwnAgent>,
     pub(super) destinations: HashMap<String, Destination>,
     pub(super) layouts: HashMap<String, Layout>,
     /// Layouts that get a tag at the end, for the descriptor under this key of the build's metadata.
