@@ -1,7 +1,9 @@
 //! `ctl deploy` and `ctl stack`, from a project directory as their users run them.
 
+mod builds;
 mod refusals;
 mod revisions;
+mod routes;
 mod shop;
 
 use std::path::{Path, PathBuf};

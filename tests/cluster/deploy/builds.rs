@@ -1,0 +1,57 @@
+//! The keys of `build` that reach outside the context: another service's image, a secret, an ssh key and a cache.
+
+use std::process::Command;
+
+use itest::dev::Dev;
+use itest::host::Host;
+use itest::{programs, stand_ins};
+
+use super::Project;
+
+const BUILDS: &str = "
+services:
+  app:
+    build:
+      additional_contexts: {base: 'service:base'}
+      secrets: [token]
+      ssh: [default=KEY]
+      cache_to: ['type=local,dest=CACHE,mode=max']
+      cache_from: ['type=local,src=CACHE']
+      dockerfile_inline: |
+        FROM base
+        RUN --mount=type=secret,id=token --mount=type=ssh \\
+            test -S $$SSH_AUTH_SOCK && cat /word /run/secrets/token /proc/sys/kernel/random/uuid > /made
+    command: [cat, /made]
+    deploy: {mode: replicated-job}
+  base:
+    build:
+      args: {WORD: hello}
+      cache_to: ['type=local,dest=CACHE-base,mode=max']
+      cache_from: ['type=local,src=CACHE-base']
+      dockerfile_inline: |
+        FROM busybox
+        ARG WORD
+        RUN printf '%s ' $$WORD > /word
+    scale: 0
+secrets:
+  token: {file: token}
+";
+
+#[test]
+fn a_build_uses_another_service_a_secret_a_key_and_a_cache() {
+    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let dev = Dev::start(&host, dir.path(), &[]);
+    stand_ins::provide(&dev, &[], "busybox");
+    let app = Project::new(&dev, &host, "app");
+    let [key, cache] = ["key", "cache"].map(|name| dev.root().join(name).display().to_string());
+    programs::succeed(Command::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-f", &key]));
+    app.write("compose.yaml", &BUILDS.replace("KEY", &key).replace("CACHE", &cache));
+    app.write("token", "world ");
+    app.ctl("deploy -y");
+    let made = app.ctl("service logs --raw app_app");
+    assert!(made.starts_with("hello world "), "{made}");
+
+    app.ctl("builder prune --all --force");
+    app.ctl("deploy -y");
+    assert_eq!(app.ctl("run --rm app-app cat /made"), made, "the step came from the cache's directory");
+}

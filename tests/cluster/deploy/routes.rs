@@ -1,0 +1,58 @@
+//! What a task sees of a request that came by an `x-route`: nginx says it back.
+
+use itest::dev::Dev;
+use itest::host::Host;
+use itest::{programs, stand_ins, wait};
+
+use super::Project;
+use crate::SOON;
+
+const MIRROR: &str = r#"
+services:
+  web:
+    image: nginx
+    configs: [{source: site, target: /etc/nginx/conf.d/mirror.conf}]
+    x-route:
+      - one.test/api=81,tls=off,strip-prefix,request-header=X-Shop:open
+      - two.test=82,tls=off,protocol=h2c
+configs:
+  site:
+    content: |
+      server {
+        listen 81;
+        listen 82 http2;
+        return 200 "$$server_protocol $$host$$request_uri $$http_x_shop $$http_x_forwarded_for $$http_forwarded";
+      }
+"#;
+
+#[test]
+fn a_task_gets_the_protocol_and_the_headers_of_its_route() {
+    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let dev = Dev::start(&host, dir.path(), &[]);
+    stand_ins::provide(&dev, &[], "nginx");
+    let app = Project::new(&dev, &host, "app");
+    app.write("compose.yaml", MIRROR);
+    app.ctl("deploy -y");
+    for (url, expected) in [
+        (
+            "one.test/api/a?b",
+            r#"HTTP/1.1 one.test/a?b open 127.0.0.1 for=127.0.0.1;host="one.test";proto=http"#,
+        ),
+        ("two.test/a", r#"HTTP/2.0 two.test/a shut 127.0.0.1 for=127.0.0.1;host="two.test";proto=http"#),
+    ] {
+        wait::until(&format!("{url} says {expected}"), SOON, || {
+            let mut curl = host.command("curl");
+            curl.args(["-sS", "--noproxy", "*", "--connect-to", "::127.0.0.1:", url]);
+            curl.args([
+                "-H",
+                "X-Shop: shut",
+                "-H",
+                "X-Forwarded-For: 192.0.2.1",
+                "-H",
+                "Forwarded: for=192.0.2.1",
+            ]);
+            let said = programs::said(&programs::output(&mut curl));
+            if said.trim() == expected { Ok(()) } else { Err(said) }
+        });
+    }
+}
