@@ -1,11 +1,13 @@
 //! Routes: host names that every node serves over HTTPS, asked for with curl from a host outside the cluster.
 
 mod acme;
+mod caddy;
 mod options;
 mod own;
 mod serving;
 
 use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 
 use itest::host::Host;
 use itest::{programs, wait};
@@ -16,6 +18,24 @@ use crate::net::hosts::Cluster;
 
 /// The image that every agent has; it says which task answers.
 const HELLO: &str = "roadstead/hello";
+
+/// A process that ends with the test.
+struct Server(Child);
+
+impl Server {
+    fn start(command: &mut Command, log: &Path) -> Self {
+        let log = std::fs::File::create(log).expect("the test's directory is writable");
+        let command = command.stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
+        Self(command.spawn().expect("it starts"))
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
 
 /// curl on a host, with the CAs that it trusts.
 struct Browser<'h> {
@@ -88,5 +108,5 @@ fn self_signed(dir: &Path, name: &str, alternative: &str) {
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN={name} -keyout {name}.key \
          -out {name}.crt -addext subjectAltName={alternative} -addext basicConstraints=CA:FALSE"
     );
-    programs::succeed(std::process::Command::new("openssl").args(line.split(' ')).current_dir(dir));
+    programs::succeed(Command::new("openssl").args(line.split(' ')).current_dir(dir));
 }

@@ -1,17 +1,16 @@
-//! ACME against pebble, on the loopback interface of the controller's host. Its DNS server points every name at another node.
+//! ACME against pebble, on the first host. Its DNS server points every name at another node.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
+use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
-use itest::{programs, wait};
+use itest::{dev, programs, wait};
 
-use super::{Browser, HELLO, certificate, ctl, refusal, self_signed};
+use super::{Browser, HELLO, Server, certificate, ctl, refusal, self_signed};
 use crate::SOON;
 use crate::net::hosts::{Cluster, text};
 
-const DIRECTORY: &str = "https://127.0.0.1:14000/dir";
 /// Sets and clears TXT records in pebble's DNS server, and notes its calls.
 const HOOK: &str = r#"#!/bin/sh
 echo "$1 $2" >> "$0.log"
@@ -19,30 +18,16 @@ echo "$1 $2" >> "$0.log"
 exec curl -fsS --noproxy '*' -d "{\"host\":\"$2\",\"value\":\"$3\"}" "http://127.0.0.1:8055/$verb-txt"
 "#;
 
-/// A process that ends with the test.
-struct Server(Child);
-
-impl Server {
-    fn start(command: &mut Command, log: &Path) -> Self {
-        let log = std::fs::File::create(log).expect("the test's directory is writable");
-        let command = command.stdin(Stdio::null()).stdout(log.try_clone().expect("a descriptor")).stderr(log);
-        Self(command.spawn().expect("it starts"))
-    }
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn directory(host: &Host) -> String {
+    format!("https://{}:14000/dir", host.address())
 }
 
 /// Starts pebble and its DNS server, and writes the root of what it issues to `acme.pem`.
 fn pebble(host: &Host, names_lead_to: &Host, dir: &Path, lifetime_seconds: u32) -> [Server; 2] {
     programs::need("pebble", "pebble");
-    self_signed(dir, "pebble", "IP:127.0.0.1");
+    self_signed(dir, "pebble", &format!("IP:127.0.0.1,IP:{}", host.address()));
     let config = serde_json::json!({ "pebble": {
-        "listenAddress": "127.0.0.1:14000", "managementListenAddress": "127.0.0.1:15000",
+        "listenAddress": format!("{}:14000", host.address()), "managementListenAddress": "127.0.0.1:15000",
         "certificate": dir.join("pebble.crt"), "privateKey": dir.join("pebble.key"),
         "httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": lifetime_seconds,
     } });
@@ -71,10 +56,10 @@ fn pebble(host: &Host, names_lead_to: &Host, dir: &Path, lifetime_seconds: u32) 
     servers
 }
 
-fn use_pebble(cluster: &Cluster<'_>, dir: &Path) {
+fn use_pebble(cluster: &Cluster<'_>, host: &Host, dir: &Path) {
     let ca = dir.join("pebble.crt");
     let options = format!("--acme-accept-terms --acme-email ops@shop.test --acme-ca {}", ca.display());
-    ctl(cluster, &format!("cluster update --acme-directory {DIRECTORY} {options}"));
+    ctl(cluster, &format!("cluster update --acme-directory {} {options}", directory(host)));
 }
 
 #[test]
@@ -88,8 +73,11 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     let everywhere = |url: &str| hosts.iter().for_each(|node| drop(browser.sees(node, url, "HTTP/2 200")));
     ctl(&cluster, &format!("service create --name web --route http.test=80 {HELLO}"));
     certificate(&cluster, "http.test", "valid", "internal");
-    assert!(refusal(&cluster, &format!("cluster update --acme-directory {DIRECTORY}")).contains("terms"));
-    use_pebble(&cluster, root);
+    assert!(
+        refusal(&cluster, &format!("cluster update --acme-directory {}", directory(&hosts[0])))
+            .contains("terms")
+    );
+    use_pebble(&cluster, &hosts[0], root);
     certificate(&cluster, "http.test", "valid", "acme");
     everywhere("https://http.test/");
 
@@ -131,7 +119,7 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
     let mut curl = hosts[0].command("curl");
     curl.args(["-fsS", "--noproxy", "*", "-d", r#"{"host":"lost.test."}"#]);
     programs::succeed(curl.arg("http://127.0.0.1:8055/set-servfail"));
-    use_pebble(&cluster, root);
+    use_pebble(&cluster, &hosts[0], root);
     ctl(&cluster, &format!("service create --name web --route shop.test=80 --route lost.test=80 {HELLO}"));
     let first = text(&certificate(&cluster, "shop.test", "valid", "acme"), "expires_at");
     wait::until("it is renewed", SOON, || {
@@ -146,4 +134,40 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
     let error = text(&certificate(&cluster, "lost.test", "failed", "internal"), "error");
     assert!(error.contains("-01: ") && error.contains("lost.test"), "{error}");
     cluster.end();
+}
+
+#[test]
+fn the_next_leader_takes_over_an_order() {
+    let (lan, dir) = (Lan::new(), crate::scratch());
+    let (hosts, root) = (["n0", "n1", "n2"].map(|name| lan.host(name)), dir.path());
+    let mut group = Controllers::start(&hosts, root);
+    let leader = group.leader();
+    let node = (leader + 1) % 3;
+    let listen = format!("{}:7444", hosts[node].address());
+    let mut agent = itest::node::agent(&hosts[node], root, "n", &group.address(node), &listen);
+    group.wait_for_nodes(1);
+    let [dns, _pebble] = pebble(&hosts[0], &hosts[node], root, 86_400);
+    let ctl = |line: &str| group.ctl(&line.split(' ').collect::<Vec<_>>());
+    let (directory, ca) = (directory(&hosts[0]), root.join("pebble.crt"));
+    ctl(&format!(
+        "cluster update --acme-directory {directory} --acme-accept-terms --acme-ca {}",
+        ca.display()
+    ));
+
+    // Without DNS, pebble cannot finish its validation.
+    dev::kill(dns.0.id(), "STOP");
+    ctl(&format!("service create --detach --name web --route shop.test=80 {HELLO}"));
+    wait::until("the order is being validated", SOON, || {
+        let log = std::fs::read_to_string(root.join("pebble.log")).unwrap_or_default();
+        if log.contains("Attempting to validate") { Ok(()) } else { Err(log) }
+    });
+    group.kill(leader, "KILL");
+    dev::kill(dns.0.id(), "CONT");
+    Browser { host: &hosts[0], roots: root.join("acme.pem") }.sees(
+        &hosts[node],
+        "https://shop.test/",
+        "HTTP/2 200",
+    );
+    drop(agent.stdin.take());
+    agent.wait().expect("it was our child");
 }
