@@ -4,9 +4,10 @@
 //! `beside/requests.txt` has the requests; a table of the guide (`docker-api.md`) says what may differ, and why.
 //! `ROADSTEAD_BESIDE=all` prints every difference, those that are allowed too.
 
+pub(crate) mod allowance;
 pub(crate) mod http;
 pub(crate) mod requests;
-mod shape;
+pub(crate) mod shape;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -19,6 +20,7 @@ use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 use itest::wait;
 
+use self::allowance::Allowance;
 use self::http::Answer;
 use self::requests::{Request, Step};
 use crate::scratch;
@@ -103,9 +105,7 @@ fn the_same_requests_have_the_same_answers() {
     let (docker, mut dockerd) = Dockerd::start(&theirs, dir.path());
     // Every agent brings this along.
     http::ask(&roadstead.socket, "DELETE", "/images/roadstead/hello", "");
-    let allowed = shape::allowed();
-    let (mut count, mut broken, mut used) = (0, Vec::new(), vec![false; allowed.len()]);
-    let tell = std::env::var("ROADSTEAD_BESIDE").is_ok_and(|what| what == "all");
+    let (mut count, mut allowance) = (0, Allowance::read("docker-api.md"));
     for step in requests::all() {
         let request = match step {
             Step::Wait(time) => {
@@ -116,26 +116,9 @@ fn the_same_requests_have_the_same_answers() {
         };
         count += 1;
         let (one, other) = (roadstead.ask(&request), dockerd.ask(&request));
-        for difference in shape::differences(&one, &other) {
-            let line = format!("{} {}\n    {difference}", request.method, request.path);
-            let is_allowed =
-                |(place, rule): (usize, &shape::Allowed)| rule.covers(&request, &difference).then_some(place);
-            match allowed.iter().enumerate().find_map(is_allowed) {
-                Some(place) => {
-                    used[place] = true;
-                    if tell {
-                        println!("allowed: {line}");
-                    }
-                }
-                None => broken.push(line),
-            }
-        }
+        allowance.judge(&format!("{} {}", request.method, request.path), &shape::differences(&one, &other));
     }
-    println!("{count} requests, {} differences that nobody explains", broken.len());
     drop((docker, registries));
-    let idle: Vec<_> =
-        allowed.iter().zip(used).filter(|(_, used)| !used).map(|(rule, _)| rule.to_string()).collect();
-    assert!(broken.is_empty(), "{}", broken.join("\n"));
-    assert!(idle.is_empty(), "these differences are no more:\n{}", idle.join("\n"));
+    allowance.settle();
     assert!(count >= 500, "{count} requests");
 }

@@ -1,10 +1,12 @@
 //! Docker's Swarm commands, by its real client, against a Roadstead cluster.
 
+mod beside;
 mod grants;
 mod services;
 mod stacks;
 
-use std::process::Stdio;
+use std::path::Path;
+use std::process::{Output, Stdio};
 
 use itest::dev::Dev;
 use itest::host::Host;
@@ -16,9 +18,11 @@ use crate::{Docker, clients, scratch};
 /// A program that says who it is, and ends at once when it is told to.
 const IDLE: &str = "trap exit TERM; echo out $WORD; echo err $WORD >&2; sleep 600 & wait";
 
-/// The newest client that is installed, at a socket.
-fn client(socket: &std::path::Path) -> Docker {
-    let program = clients().pop().expect("docker is installed");
+/// A client of version 28 or later, at a socket. `tests/install` fetches one if the host's is older.
+fn client(socket: &Path) -> Docker {
+    let home = std::env::home_dir().unwrap_or_else(|| "/root".into());
+    let fetched = Some(home.join(".cache/roadstead/client/usr/bin/docker")).filter(|path| path.exists());
+    let program = fetched.or_else(|| clients().pop()).expect("docker is installed");
     Docker { program, host: format!("unix://{}", socket.display()), config: socket.with_extension("config") }
 }
 
@@ -42,11 +46,16 @@ impl Docker {
         self.run(&words(line)).trim().to_owned()
     }
 
-    /// Runs a command that waits for the cluster, for two minutes at most. Answers whether it succeeded, and all it said.
-    fn follow(&self, arguments: &[&str]) -> (bool, String) {
+    /// Runs a command that may wait for the cluster, for two minutes at most.
+    fn patiently(&self, arguments: &[&str]) -> Output {
         let mut command = std::process::Command::new("timeout");
         command.arg("120").arg(&self.program).args(["-H", &self.host]).args(arguments);
-        let output = programs::output(command.env("DOCKER_CONFIG", &self.config).stdin(Stdio::null()));
+        programs::output(command.env("DOCKER_CONFIG", &self.config).stdin(Stdio::null()))
+    }
+
+    /// As [`Docker::patiently`]; answers whether it succeeded, and all it said.
+    fn follow(&self, arguments: &[&str]) -> (bool, String) {
+        let output = self.patiently(arguments);
         let said = [output.stdout, output.stderr].concat();
         (output.status.success(), String::from_utf8_lossy(&said).into_owned())
     }

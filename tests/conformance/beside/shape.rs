@@ -6,12 +6,15 @@ use std::fmt;
 use serde_json::Value;
 
 use super::http::Answer;
-use super::requests::Request;
 
 /// Fields whose value is of one run, of one engine or of the host.
 const OWN: &[&str] = &[
     "Created",
     "CreatedAt",
+    "Created at",
+    "UpdatedAt",
+    "Updated at",
+    "Index",
     "FinishedAt",
     "Gateway",
     "Id",
@@ -34,9 +37,9 @@ const OWN: &[&str] = &[
 ];
 
 /// One thing that is not the same.
-pub(super) struct Difference {
+pub(crate) struct Difference {
     /// Where in the answer, or `status` with both.
-    at: String,
+    pub(super) at: String,
     ours: String,
     theirs: String,
 }
@@ -47,8 +50,11 @@ impl fmt::Display for Difference {
     }
 }
 
+fn difference(at: &str, ours: String, theirs: String) -> Difference {
+    Difference { at: at.to_owned(), ours, theirs }
+}
+
 pub(super) fn differences(ours: &Answer, theirs: &Answer) -> Vec<Difference> {
-    let difference = |at: &str, ours: String, theirs: String| Difference { at: at.to_owned(), ours, theirs };
     if ours.status != theirs.status {
         let shown = |answer: &Answer| format!("{} {}", answer.status, answer.json["message"]);
         let at = format!("status {} {}", ours.status, theirs.status);
@@ -65,7 +71,12 @@ pub(super) fn differences(ours: &Answer, theirs: &Answer) -> Vec<Difference> {
     if ours.other != theirs.other {
         found.push(difference("body", ours.other.to_string(), theirs.other.to_string()));
     }
-    let (ours, theirs) = (flat(&ours.json), flat(&theirs.json));
+    found.extend(between(&ours.json, &theirs.json));
+    found
+}
+
+pub(crate) fn between(ours: &Value, theirs: &Value) -> Vec<Difference> {
+    let (ours, theirs, mut found) = (flat(ours), flat(theirs), Vec::new());
     let absent = || "absent".to_owned();
     for (at, value) in &ours {
         match theirs.get(at) {
@@ -111,7 +122,10 @@ fn add(all: &mut BTreeMap<String, String>, at: String, name: &str, value: &Value
 
 /// A text without ids, times and addresses.
 fn plain(text: &str) -> String {
-    let is_id = |word: &str| word.len() >= 12 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let is_id = |word: &str| {
+        let is_swarms = word.len() == 25 && !word.bytes().any(|byte| byte.is_ascii_uppercase());
+        is_swarms || (word.len() >= 12 && word.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    };
     if text.starts_with("/tmp/rt-") {
         return "PATH".to_owned();
     }
@@ -135,52 +149,4 @@ fn plain(text: &str) -> String {
         (_, true) => "TIME".to_owned(),
         _ => shown,
     }
-}
-
-/// A row of the guide's table: requests, places in their answers, and why. A star stands for anything.
-#[derive(Debug)]
-pub(super) struct Allowed {
-    requests: Vec<String>,
-    places: Vec<String>,
-}
-
-impl fmt::Display for Allowed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} | {}", self.requests.join(", "), self.places.join(", "))
-    }
-}
-
-impl Allowed {
-    pub(super) fn covers(&self, request: &Request, difference: &Difference) -> bool {
-        let asked = format!("{} {}", request.method, request.path);
-        self.requests.iter().any(|pattern| fits(pattern, &asked))
-            && self.places.iter().any(|pattern| fits(pattern, &difference.at))
-    }
-}
-
-/// What may differ: `docs/guide/docker-api.md`.
-pub(super) fn allowed() -> Vec<Allowed> {
-    let text = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/guide/docker-api.md"));
-    let text = text.expect("the guide's page is there");
-    let quoted = |cell: &str| cell.split('`').skip(1).step_by(2).map(str::to_owned).collect::<Vec<_>>();
-    let rule = |line: &str| {
-        let cells: Vec<&str> = line.trim_matches('|').split(" | ").collect();
-        let [requests, places, why] = cells[..] else { panic!("three cells are needed: {line}") };
-        assert!(!why.trim().is_empty(), "no reason: {line}");
-        Allowed { requests: quoted(requests), places: quoted(places) }
-    };
-    text.lines().filter(|line| line.starts_with("| `")).map(rule).collect()
-}
-
-fn fits(pattern: &str, text: &str) -> bool {
-    let mut parts = pattern.split('*');
-    let first = parts.next().unwrap_or_default();
-    let Some(mut rest) = text.strip_prefix(first) else { return false };
-    let parts: Vec<&str> = parts.collect();
-    let Some((last, middle)) = parts.split_last() else { return rest.is_empty() };
-    for part in middle {
-        let Some(at) = rest.find(part) else { return false };
-        rest = &rest[at + part.len()..];
-    }
-    rest.ends_with(last)
 }

@@ -1,9 +1,10 @@
 //! A node's Docker socket has no rights in the cluster until an administrator grants them, and then those of one user.
 
+use std::path::Path;
 use std::process::Child;
 
 use itest::controllers::Controllers;
-use itest::host::Lan;
+use itest::host::{Host, Lan};
 use itest::{node, programs};
 
 use super::{client, words};
@@ -90,4 +91,14 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
     assert!(data(&docker).is_null());
     ctl("user docker-socket everywhere");
     docker.refuses("service ls", "ctl user docker-socket docker-n1 n1");
+    an_admin_removes_a_node(&group, &docker, &hosts[1 - place], dir.path());
+}
+
+fn an_admin_removes_a_node(group: &Controllers<'_>, docker: &crate::Docker, host: &Host, root: &Path) {
+    group.ctl(&words("user create root --role admin --docker-socket n1"));
+    let listen = format!("{}:7444", host.address());
+    let _other = Agent(node::agent(host, root, "n2", &group.address(0), &listen));
+    group.wait_for_nodes(2);
+    assert_eq!(docker.line("node rm --force n2"), "n2");
+    assert_eq!(docker.line("node ls --format {{.Hostname}}"), "n1");
 }
