@@ -15,8 +15,8 @@ use crate::{SOON, scratch};
 
 /// Ceilings for one life, on a host with ten hierarchies of cgroups (version 2 alone is one): of the keeper with the
 /// child up to its program, and with the agent.
-const KEEPER: u64 = 455;
-const ALL: u64 = 725;
+const KEEPER: u64 = 450;
+const ALL: u64 = 715;
 /// Calls that wait for the disk.
 const SYNCS: [&str; 3] = ["fsync", "fdatasync", "syncfs"];
 /// Lives under strace.
@@ -26,10 +26,21 @@ const LIVES: u64 = 8;
 /// descriptor before it closes it: neither counts.
 const UNCOUNTED: [&str; 6] =
     ["futex", "epoll_wait", "epoll_pwait", "sched_yield", "restart_syscall", "fcntl"];
+/// Calls that start a thread. How many threads the agent needs depends on how busy the machine is.
+const OF_THREADS: [&str; 8] = [
+    "clone3",
+    "gettid",
+    "mprotect",
+    "rseq",
+    "rt_sigprocmask",
+    "sched_getaffinity",
+    "set_robust_list",
+    "sigaltstack",
+];
 
 /// How often was asked, per life.
 fn per_life(calls: &Calls) -> u64 {
-    (calls.all() - calls.of(&UNCOUNTED)) / LIVES
+    (calls.all() - calls.of(&UNCOUNTED) - calls.of(&OF_THREADS)) / LIVES
 }
 
 /// Calls of programs while `ctl` makes containers live and die, one after the other.
