@@ -29,6 +29,12 @@ pub struct PruneArgs {
     /// Keep up to this much of the most recent cache
     #[arg(long, value_name = "SIZE", value_parser = size)]
     keep: Option<u64>,
+    /// Accepted for Docker's sake: all steps that no build is using are removed anyway
+    #[arg(long, short, hide = true)]
+    all: bool,
+    /// Accepted for Docker's sake: there is no prompt
+    #[arg(long, short, hide = true)]
+    force: bool,
 }
 
 fn seconds(text: &str) -> Result<u64, String> {
