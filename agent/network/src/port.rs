@@ -1,6 +1,6 @@
 //! Published ports: what to publish, and holding the port on the host so that a conflict is found.
 //!
-//! A held port is a bound socket that never listens: translation happens in the kernel before any socket sees a
+//! A held port is a bound socket that does not listen: translation happens in the kernel before any socket sees a
 //! packet, so the socket carries no traffic; it only makes `bind` fail for everybody else, as a proxy would. The exception is
 //! `[::1]`, see `relay`.
 
@@ -14,7 +14,7 @@ pub use container_spec::port::{HostPorts, Protocol};
 use ipnet::IpNet;
 use rustix::{
     io::Errno,
-    net::{AddressFamily, SocketFlags, SocketType, bind, ipproto, socket_with, sockopt},
+    net::{AddressFamily, Shutdown, SocketFlags, SocketType, bind, ipproto, shutdown, socket_with, sockopt},
 };
 
 use self::sockets::{Socket, sockets};
@@ -170,10 +170,26 @@ fn hold_one(port: HostPorts) -> Result<(Option<OwnedFd>, Option<OwnedFd>), Errno
         sockopt::set_ipv6_v6only(&socket, port.address.is_some())?;
     }
     // No SO_REUSEADDR: with it a server that sets it too could bind beside a socket that does not listen.
-    bind(&socket, &SocketAddr::new(address, port.first))?;
+    let address = SocketAddr::new(address, port.first);
+    match bind(&socket, &address) {
+        Err(Errno::ADDRINUSE) if port.protocol == Protocol::Tcp => bind_like_a_server(&socket, address)?,
+        bound => bound?,
+    }
     // Datagrams can arrive here while there are no targets; nobody reads them, so keep next to none.
     sockopt::set_socket_recv_buffer_size(&socket, 1)?;
     Ok((Some(socket), loopback))
+}
+
+/// Takes a port on which only the connections of a stopped server remain, as they do for a minute in `TIME_WAIT`.
+///
+/// With `SO_REUSEADDR`, only `listen` compares the socket with all others, and it also makes the kernel compare later ones
+/// with this one. The socket stays bound when it stops listening.
+fn bind_like_a_server(socket: &OwnedFd, address: SocketAddr) -> Result<(), Errno> {
+    sockopt::set_socket_reuseaddr(socket, true)?;
+    bind(socket, &address)?;
+    rustix::net::listen(socket, 0)?;
+    sockopt::set_socket_reuseaddr(socket, false)?;
+    shutdown(socket, Shutdown::Read)
 }
 
 /// A socket that listens on `[::1]`, so that nobody can have the port of all addresses of IPv6 either.
@@ -190,7 +206,30 @@ fn listen(port: u16) -> Result<OwnedFd, Errno> {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{ErrorKind, Read};
+    use std::net::{TcpListener, TcpStream};
+
+    use nix::sched::{CloneFlags, unshare};
+
     use super::*;
+    use crate::inside::{Inside, up};
+
+    /// In a network namespace of its own, where no other test or program has a port.
+    fn on_an_empty_host(test: impl FnOnce() + Send + 'static) {
+        let thread = std::thread::spawn(|| {
+            unshare(CloneFlags::CLONE_NEWNET).unwrap();
+            Inside::open().unwrap().tell(vec![up("lo")]).unwrap();
+            test();
+        });
+        thread.join().unwrap();
+    }
+
+    /// A child that another test is spawning may keep the port for a moment.
+    fn stop(listener: TcpListener) {
+        let port = listener.local_addr().unwrap().port();
+        drop(listener);
+        released::note(ports(None, port, 1));
+    }
 
     fn ports(address: Option<&str>, first: u16, count: u16) -> HostPorts {
         let address = address.map(|address| address.parse().unwrap());
@@ -209,47 +248,66 @@ mod tests {
 
     #[test]
     fn a_held_port_is_in_use_for_everyone_until_it_is_dropped() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let error = hold(ports(None, port, 1), &[]).unwrap_err();
-        assert_eq!(
-            error.to_string(),
-            format!("port {port}/tcp is already in use on this host by another process")
-        );
-        drop(listener);
-        // Other tests spawn processes.
-        released::note(ports(None, port, 1));
-        let held = hold(ports(None, port, 1), &[]).unwrap();
-        assert!(std::net::TcpListener::bind(("0.0.0.0", port)).is_err());
-        assert!(std::net::TcpListener::bind(("::", port)).is_err());
-        drop(held);
-        let held = hold(ports(Some("127.0.0.1"), port, 1), &[]).unwrap();
-        assert!(std::net::TcpListener::bind(("127.0.0.2", port)).is_ok(), "another address is free");
-        drop(held);
+        on_an_empty_host(|| {
+            let listener = TcpListener::bind("127.0.0.1:80").unwrap();
+            let error = hold(ports(None, 80, 1), &[]).unwrap_err();
+            assert_eq!(error.to_string(), "port 80/tcp is already in use on this host by another process");
+            stop(listener);
+            let held = hold(ports(None, 80, 1), &[]).unwrap();
+            assert!(TcpListener::bind("0.0.0.0:80").is_err());
+            assert!(TcpListener::bind("[::]:80").is_err());
+            drop(held);
+            let _held = hold(ports(Some("127.0.0.1"), 80, 1), &[]).unwrap();
+            assert!(TcpListener::bind("127.0.0.2:80").is_ok(), "another address is free");
+        });
+    }
+
+    #[test]
+    fn the_port_of_a_server_that_has_just_stopped_is_held_like_any_other() {
+        let cases = [("0.0.0.0", None), ("::", None), ("0.0.0.0", Some("127.0.0.1")), ("::", Some("::"))];
+        for (server, wanted) in cases {
+            on_an_empty_host(move || {
+                let listener = TcpListener::bind((server, 81)).unwrap();
+                let mut client = TcpStream::connect((server, 81)).unwrap();
+                // The side that closes first stays in TIME_WAIT.
+                drop(listener.accept().unwrap());
+                assert_eq!(client.read(&mut [0]).unwrap(), 0);
+                drop(client);
+                stop(listener);
+
+                let _held = hold(ports(wanted, 81, 1), &[]).unwrap();
+                assert!(TcpListener::bind((server, 81)).is_err(), "the server cannot have it back");
+                assert!(matches!(hold(ports(wanted, 81, 1), &[]), Err(NetworkError::PortInUse { .. })));
+                let refused = TcpStream::connect("127.0.0.1:81").unwrap_err();
+                assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
+            });
+        }
     }
 
     #[test]
     fn a_released_port_is_held_again_although_a_new_child_still_has_its_socket() {
-        let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let port = ports(Some("127.0.0.3"), port, 1);
-        let held = hold(port, &[]).unwrap();
-        let inherited = held.sockets[0].try_clone().unwrap();
-        drop(held);
-        std::thread::spawn(move || {
-            std::thread::sleep(std::time::Duration::from_millis(20));
-            drop(inherited);
+        on_an_empty_host(|| {
+            let port = ports(Some("127.0.0.3"), 82, 1);
+            let held = hold(port, &[]).unwrap();
+            let inherited = held.sockets[0].try_clone().unwrap();
+            drop(held);
+            std::thread::spawn(move || {
+                std::thread::sleep(std::time::Duration::from_millis(20));
+                drop(inherited);
+            });
+            let _held = hold(port, &[]).unwrap();
+            assert!(matches!(hold(port, &[]), Err(NetworkError::PortInUse { .. })));
         });
-        let _held = hold(port, &[]).unwrap();
-        assert!(matches!(hold(port, &[]), Err(NetworkError::PortInUse { .. })));
     }
 
     #[test]
     fn a_long_row_conflicts_with_whoever_has_one_of_it() {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
-        let row = ports(None, port.saturating_sub(200), 400);
-        assert!(hold(row, &[]).unwrap_err().to_string().contains("is already in use"));
-        assert!(hold(HostPorts { address: Some([127, 0, 0, 2].into()), ..row }, &[]).is_ok());
+        on_an_empty_host(|| {
+            let _listener = TcpListener::bind("127.0.0.1:1200").unwrap();
+            let row = ports(None, 1000, 400);
+            assert!(hold(row, &[]).unwrap_err().to_string().contains("1200/tcp is already in use"));
+            assert!(hold(HostPorts { address: Some([127, 0, 0, 2].into()), ..row }, &[]).is_ok());
+        });
     }
 
     #[test]
