@@ -74,5 +74,7 @@ fn a_stack_gives_a_user_no_more_than_services_do() {
     operator.refused("stack rollback -y app", 8, "may not use mount=/etc");
     assert!(viewer.ctl("stack revisions app").contains("operator"));
     assert!(app.ctl("audit ls").contains("stack app"));
+    app.write("compose.yaml", "services: {web: {build: {dockerfile_inline: FROM scratch}}}");
+    operator.refused("deploy -y", 8, "services.web.build: building on node");
     operator.ctl("stack rm app");
 }

@@ -12,7 +12,7 @@ use proto::v1::{ListImageBlobsRequest, ListImagesRequest, ListNodesRequest, Node
 use serde_json::Value;
 use tonic::Code;
 
-use crate::error::{CommandError, Kind};
+use crate::error::{CommandError, Kind, Reason};
 use crate::global::Global;
 use crate::output;
 
@@ -35,10 +35,15 @@ pub(crate) async fn build(
 ) -> Result<(), CommandError> {
     let (args, _files) = super::build::compose::args(name, build, model)?;
     let (builder, node) = builder(global).await?.ok_or_else(no_node)?;
-    output::note(
-        &node.map_or_else(|| format!("building {name}"), |node| format!("building {name} on node {node}")),
-    );
-    Box::pin(super::build::run(&builder, args)).await.map(drop)
+    let place = node.map(|node| format!(" on node {node}")).unwrap_or_default();
+    output::note(&format!("building {name}{place}"));
+    match Box::pin(super::build::run(&builder, args)).await {
+        Err(error) if error.reason == Some(Reason::RoleTooLow) => {
+            Err(CommandError::new(error.kind, format!("building{place} needs the role admin"))
+                .hint("build on a machine whose agent you may use, or name an image from a registry"))
+        }
+        built => built.map(drop),
+    }
 }
 
 /// The reference that image `name` gets in the cluster; nothing is sent. `None` when the agent that builds has no such
