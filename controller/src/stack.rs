@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use controller_core::rollout::{self, Next};
+use controller_core::rollout::{self, Next, handover};
 use controller_core::{
-    Command, ImageSource, Stack, StackService, StackState, StackStep, State, Timestamp, is_of_stack,
-    try_apply,
+    Command, ImageSource, Stack, StackContent, StackService, StackState, StackStep, State, Timestamp,
+    is_of_stack, try_apply,
 };
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -44,8 +44,8 @@ pub(crate) async fn run(context: Context) {
 fn step(context: &Context, state: &State, stack: &Stack, at: Timestamp) -> Option<Command> {
     let (step, commands) = match rollout::next(state, stack, at)? {
         Next::Wait(_) => return None,
-        Next::Apply(services) => apply(context, state, stack, &services, at),
-        Next::Remove(commands) => {
+        Next::Apply(services) => apply(context, state, stack, stack.wanted()?, &services, at),
+        Next::Release(commands) | Next::Remove(commands) => {
             (StackStep::Advance { applied: Vec::new(), skipped: BTreeMap::new() }, commands)
         }
         Next::Undo(reason) => (StackStep::Undo { reason }, Vec::new()),
@@ -62,6 +62,7 @@ fn apply(
     context: &Context,
     state: &State,
     stack: &Stack,
+    content: &StackContent,
     services: &[&StackService],
     at: Timestamp,
 ) -> (StackStep, Vec<Command>) {
@@ -71,7 +72,7 @@ fn apply(
     for service in services {
         let name = service.spec.name.clone();
         let mut next = trial.clone();
-        match make(context, &mut next, &stack.name, service, at) {
+        match make(context, &mut next, &stack.name, content, service, at) {
             Ok(more) => {
                 trial = next;
                 commands.extend(more);
@@ -84,7 +85,8 @@ fn apply(
     (StackStep::Advance { applied, skipped }, commands)
 }
 
-/// The commands that create a service of a stack or bring it up to date. They are applied to `trial`.
+/// The commands that create a service of `content` or bring it up to date, with the routes that others give up for it.
+/// They are applied to `trial`.
 ///
 /// # Errors
 /// Why the State refuses them, or that a service outside of the stack has the name.
@@ -92,6 +94,7 @@ pub(crate) fn make(
     context: &Context,
     trial: &mut State,
     stack: &str,
+    content: &StackContent,
     wanted: &StackService,
     at: Timestamp,
 ) -> Result<Vec<Command>, ApiError> {
@@ -107,18 +110,13 @@ pub(crate) fn make(
         .and_then(|(owner, sealed)| registry_login::open(&context.ca, owner, &spec.container.image, sealed));
     let login = auth.map(|auth| registry_login::seal(&context.ca, &id, &spec, &auth)).transpose()?;
     let source = ImageSource { digest: wanted.digest.clone(), login };
-    let commands = match kept {
-        Some(live) => {
-            vec![Command::UpdateService { id, version: live.version, spec, source, trace: None, at }]
-        }
-        None => {
-            let removal = live.map(|live| Command::RemoveService { id: live.id, at });
-            removal
-                .into_iter()
-                .chain([Command::CreateService { id, spec, source, trace: None, at }])
-                .collect()
-        }
-    };
+    let mut commands = handover::release_routes(trial, content, &spec, at);
+    if let Some(live) = kept {
+        commands.push(Command::UpdateService { id, version: live.version, spec, source, trace: None, at });
+    } else {
+        commands.extend(live.map(|live| Command::RemoveService { id: live.id, at }));
+        commands.push(Command::CreateService { id, spec, source, trace: None, at });
+    }
     for command in &commands {
         try_apply(trial, command).map_err(ProposeError::Refused)?;
     }

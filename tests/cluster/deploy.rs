@@ -1,6 +1,7 @@
 //! `ctl deploy` and `ctl stack`, from a project directory as their users run them.
 
 mod builds;
+mod handover;
 mod refusals;
 mod revisions;
 mod routes;

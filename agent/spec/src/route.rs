@@ -111,6 +111,12 @@ impl Route {
         self.host == other.host && self.path == other.path
     }
 
+    /// Whether two services cannot have both: they can share an address only by weight.
+    #[must_use]
+    pub fn excludes(&self, other: &Self) -> bool {
+        self.same_address(other) && self.weight.is_none() && other.weight.is_none()
+    }
+
     /// The names of the secrets that it uses.
     pub fn secrets(&self) -> impl Iterator<Item = &String> {
         match &self.tls {

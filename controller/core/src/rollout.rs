@@ -7,6 +7,8 @@
 //! undo:       └► remove new services ► restore the changed ones ► remove new networks and files
 //! ```
 
+pub mod handover;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use crate::{
@@ -33,6 +35,8 @@ pub enum Next<'a> {
     Wait(String),
     /// Create or update these services.
     Apply(Vec<&'a StackService>),
+    /// Take ports from services whose own turn cannot come before that of the services that need the ports.
+    Release(Vec<Command>),
     /// Remove services that are no longer part of it.
     Remove(Vec<Command>),
     /// Turn back, for this reason.
@@ -51,7 +55,7 @@ pub enum Next<'a> {
 pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<'a>> {
     let (rollout, revision) = (stack.rollout.as_ref()?, stack.revisions.last()?);
     let is_undo = revision.state == StackState::RollingBack;
-    let content = if is_undo { &rollout.before } else { &revision.content };
+    let content = stack.wanted()?;
     let removals = removals(state, &stack.name, content, now);
     // New services go first: they may hold ports that the old ones need back.
     if is_undo && !removals.is_empty() {
@@ -76,7 +80,9 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     let is_due = |service: &&StackService| {
         rollout.pending.contains(&service.spec.name) && service.depends_on.iter().all(is_met)
     };
-    let due: Vec<_> = content.services.iter().filter(is_due).collect();
+    let holders = |service: &'a StackService| handover::port_holders(state, content, &service.spec);
+    let (due, blocked): (Vec<_>, Vec<_>) =
+        content.services.iter().filter(is_due).partition(|service| holders(service).next().is_none());
     if !due.is_empty() {
         return Some(Next::Apply(due));
     }
@@ -89,6 +95,9 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     if !waiting.is_empty() {
         return Some(Next::Wait(waiting.join("; ")));
     }
+    if !blocked.is_empty() {
+        return Some(unblock(state, content, blocked, rollout.stepped_at, now));
+    }
     if !removals.is_empty() {
         return Some(Next::Remove(removals));
     }
@@ -96,6 +105,27 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
         return Some(Next::Wait("tasks of removed services are stopping".to_owned()));
     }
     Some(Next::Finish { cleanup: cleanup(state, stack, content), problems })
+}
+
+/// Nothing else moves, and these services wait for ports: their holders depend on them, or want ports of theirs in return.
+fn unblock<'a>(
+    state: &State,
+    content: &StackContent,
+    blocked: Vec<&'a StackService>,
+    stepped_at: Timestamp,
+    now: Timestamp,
+) -> Next<'a> {
+    let takers: Vec<_> = blocked.iter().map(|service| &service.spec).collect();
+    let holders = takers.iter().flat_map(|taker| handover::port_holders(state, content, taker));
+    let holders: BTreeMap<_, _> = holders.map(|holder| (&holder.spec.name, holder)).collect();
+    if let Some(holder) = holders.values().find(|holder| holder.update.state.is_active()) {
+        return Next::Wait(format!("{}: releasing a port", holder.spec.name));
+    }
+    // One that has rolled back since the last step keeps its port, and the refusal of the taker says so.
+    let untried = holders.values().filter(|holder| holder.update.started_at <= stepped_at);
+    let releases: Vec<_> =
+        untried.filter_map(|holder| handover::release_ports(holder, &takers, now)).collect();
+    if releases.is_empty() { Next::Apply(blocked) } else { Next::Release(releases) }
 }
 
 /// Commands that remove the stack's services that are not in `content`.

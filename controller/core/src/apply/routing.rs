@@ -23,9 +23,7 @@ pub(super) fn admit(state: &State, id: ServiceId, spec: &ServiceSpec) -> Result<
         {
             return Err(Refusal::NotFound { object: format!("secret {name}") });
         }
-        let holder = state.routes().find(|(service, other)| {
-            service.id != id && other.same_address(route) && other.weight.is_none() && route.weight.is_none()
-        });
+        let holder = state.routes().find(|(service, other)| service.id != id && other.excludes(route));
         if let Some((service, _)) = holder {
             return Err(Refusal::RouteTaken { address: route.address(), service: service.spec.name.clone() });
         }

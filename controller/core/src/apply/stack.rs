@@ -1,12 +1,13 @@
 //! Stacks: one step of a revision, together with the commands that it consists of. All of them are applied, or none.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use crate::{
     command::Command,
     event::Event,
     object::{HISTORY, Rollout, Stack, StackRevision, StackState, StackStep},
     refusal::Refusal,
+    spec::ServiceSpec,
     state::State,
     time::Timestamp,
 };
@@ -66,10 +67,14 @@ fn take(state: &State, stack: &mut Stack, step: &StackStep, at: Timestamp) -> Re
             rollout.problems.extend(skipped.iter().map(|(name, why)| format!("service {name}: {why}")));
         }
         StackStep::Undo { reason } => {
-            let before = rollout.before.services.iter().map(|service| &service.spec.name);
-            let is_touched =
-                |name: &&String| rollout.applied.contains_key(*name) || state.service_by_name(name).is_none();
-            rollout.pending = before.filter(is_touched).cloned().collect::<BTreeSet<_>>();
+            // A service may have handed over a port or route before its own turn.
+            let is_touched = |before: &&ServiceSpec| {
+                let live = state.service_by_name(&before.name).map(|live| &live.spec);
+                rollout.applied.contains_key(&before.name)
+                    || live.is_none_or(|live| live.ports != before.ports || live.routes != before.routes)
+            };
+            let before = rollout.before.services.iter().map(|service| &service.spec);
+            rollout.pending = before.filter(is_touched).map(|spec| spec.name.clone()).collect();
             rollout.applied.clear();
             (revision.state, revision.message) = (StackState::RollingBack, reason.clone());
             // Nobody returns to it, so it need not hold on to its secrets and credentials.

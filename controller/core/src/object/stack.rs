@@ -208,6 +208,13 @@ impl Stack {
         self.deployed().next()
     }
 
+    /// What the revision in progress leads to, or undoing it.
+    #[must_use]
+    pub fn wanted(&self) -> Option<&StackContent> {
+        let (rollout, revision) = (self.rollout.as_ref()?, self.revisions.last()?);
+        Some(if revision.state == StackState::RollingBack { &rollout.before } else { &revision.content })
+    }
+
     /// The revisions that worked, the newest first.
     pub fn deployed(&self) -> impl Iterator<Item = &StackRevision> {
         self.revisions.iter().rev().filter(|revision| revision.state == StackState::Deployed)

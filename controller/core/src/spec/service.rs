@@ -78,6 +78,12 @@ impl PublishedPort {
         self.protocol == other.protocol && self.published <= other.last() && other.published <= self.last()
     }
 
+    /// Whether two services cannot have both: a port that every node serves is free on no node.
+    #[must_use]
+    pub fn excludes(&self, other: &Self) -> bool {
+        self.overlaps(other) && (self.is_mesh() || other.is_mesh())
+    }
+
     /// Whether every node serves it.
     #[must_use]
     pub fn is_mesh(&self) -> bool {

@@ -103,13 +103,11 @@ impl State {
         self.services.values()
     }
 
-    /// The service whose published ports leave no room for this one of service `id`: a port that every node serves is
-    /// free on no node.
+    /// The service whose published ports leave no room for this one of service `id`.
     #[must_use]
     pub fn port_conflict(&self, id: &ServiceId, port: &PublishedPort) -> Option<&Arc<Service>> {
-        let taken = |held: &PublishedPort| held.overlaps(port) && (held.is_mesh() || port.is_mesh());
         let mut others = self.index.ports.iter().filter(|(_, holder)| holder != id);
-        others.find(|(held, _)| taken(held)).and_then(|(_, holder)| self.services.get(holder))
+        others.find(|(held, _)| held.excludes(port)).and_then(|(_, holder)| self.services.get(holder))
     }
 
     /// A secret or config by id.

@@ -54,6 +54,7 @@ fn deploy(cluster: &mut Cluster, services: Vec<StackService>) -> Vec<(u64, Strin
                 let commands = services.iter().map(|service| create(cluster, service)).collect();
                 (names.join(" "), advance(names), commands)
             }
+            Next::Release(_) => unreachable!("new services hold no ports"),
             Next::Remove(commands) => (format!("remove {}", commands.len()), advance(Vec::new()), commands),
             Next::Undo(reason) => (reason.clone(), StackStep::Undo { reason }, Vec::new()),
             Next::Finish { cleanup, problems } => ("finish".into(), StackStep::Finish { problems }, cleanup),

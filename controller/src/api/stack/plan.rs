@@ -222,6 +222,7 @@ fn try_services(
     wanted: &mut StackContent,
 ) -> Result<Vec<Difference>, Status> {
     let (mut state, mut differences, mut restarted) = (trial.state.clone(), Vec::new(), BTreeSet::new());
+    let content = wanted.clone();
     for service in &mut wanted.services {
         let name = service.spec.name.clone();
         let old = live.service_by_name(&name);
@@ -232,7 +233,8 @@ fn try_services(
         let follows =
             service.depends_on.iter().any(|other| other.restart && restarted.contains(&other.service));
         service.spec.force = old.map_or(0, |old| old.spec.force.wrapping_add(follows.into()));
-        let made = stack::make(trial.context, &mut state, trial.stack, service, trial.at);
+        rollout::handover::assume_ports_released(&mut state, &content, &service.spec, trial.at);
+        let made = stack::make(trial.context, &mut state, trial.stack, &content, service, trial.at);
         made.map_err(|error| match error {
             ApiError::Propose(ProposeError::Refused(why)) => {
                 ProposeError::Refused(near::refused(&state, why)).into()
