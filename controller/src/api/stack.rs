@@ -4,6 +4,7 @@ mod content;
 mod describe;
 mod plan;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
@@ -91,7 +92,7 @@ impl Stacks for StacksApi {
         request: Request<v1::GetStackRequest>,
     ) -> Result<Response<v1::GetStackResponse>, Status> {
         let state = self.context.store.state();
-        let stack = convert::stack(&state, find(&state, &request.get_ref().stack)?, clock());
+        let stack = convert::stack(&state, &*find(&state, &request.get_ref().stack)?, clock());
         Ok(Response::new(v1::GetStackResponse { stack: Some(stack) }))
     }
 
@@ -100,7 +101,8 @@ impl Stacks for StacksApi {
         _: Request<v1::ListStacksRequest>,
     ) -> Result<Response<v1::ListStacksResponse>, Status> {
         let state = self.context.store.state();
-        let stacks = state.stacks().map(|stack| convert::stack(&state, stack, clock())).collect();
+        let stacks = state.stack_names().into_iter().flat_map(|name| find(&state, name));
+        let stacks = stacks.map(|stack| convert::stack(&state, &stack, clock())).collect();
         Ok(Response::new(v1::ListStacksResponse { stacks }))
     }
 
@@ -124,8 +126,11 @@ impl Stacks for StacksApi {
     }
 }
 
-fn find<'a>(state: &'a State, name: &str) -> Result<&'a Stack, ApiError> {
-    state.stack(name).map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, "stack", name))
+/// A stack that only `docker stack deploy` has deployed has no revisions.
+fn find(state: &State, name: &str) -> Result<Arc<Stack>, ApiError> {
+    let unrevised = |_| Arc::new(Stack { name: name.to_owned(), ..Stack::default() });
+    let stack = state.stack(name).cloned().or_else(|| state.services_of_stack(name).next().map(unrevised));
+    stack.ok_or_else(|| ApiError::unknown(state, "stack", name))
 }
 
 /// Answers the number of the revision that is undone.

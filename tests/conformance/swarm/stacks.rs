@@ -41,6 +41,9 @@ fn a_stack_is_deployed_changed_and_removed() {
             "swarm,true"
         );
         assert_eq!(docker.line("secret ls --format {{.Name}}"), "shop_key");
+        let listed = &dev.json(&["stack", "ls"])[0];
+        assert!(listed["name"] == "shop" && listed["running"] == 2 && listed["revision"] == 0, "{listed}");
+        assert!(dev.ctl(&["stack", "ps", "shop"]).contains("shop_web.2"));
         assert!(docker.line("config inspect --pretty shop_page").ends_with("Data:\npage"));
         assert!(docker.json(&["secret", "inspect", "shop_key"])[0]["Spec"]["Data"].is_null());
         assert_eq!(page(), "first page");

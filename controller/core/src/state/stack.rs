@@ -1,9 +1,9 @@
 //! Questions about stacks.
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
-    object::{Service, Stack, is_of_stack},
+    object::{STACK_LABEL, Service, Stack, is_of_stack},
     state::State,
 };
 
@@ -17,6 +17,13 @@ impl State {
     /// All stacks, by name.
     pub fn stacks(&self) -> impl Iterator<Item = &Arc<Stack>> {
         self.stacks.values()
+    }
+
+    /// The names of all stacks, with those that `docker stack deploy` made, which are only labels on services.
+    #[must_use]
+    pub fn stack_names(&self) -> BTreeSet<&str> {
+        let labels = self.services().filter_map(|service| service.spec.labels.get(STACK_LABEL));
+        self.stacks.keys().chain(labels).map(String::as_str).collect()
     }
 
     /// The services that carry the label of a stack.

@@ -150,8 +150,9 @@ fn admit(state: &State, caller: &Caller, name: &str, to: &To) -> Result<(), Stat
 }
 
 /// The revision to roll back to, if its secrets and configs are still there.
-fn earlier<'a>(state: &'a State, name: &str, number: u64) -> Result<&'a StackRevision, Status> {
-    let Some(revision) = super::find(state, name)?.rollback_target((number != 0).then_some(number)) else {
+fn earlier(state: &State, name: &str, number: u64) -> Result<StackRevision, Status> {
+    let stack = super::find(state, name)?;
+    let Some(revision) = stack.rollback_target((number != 0).then_some(number)) else {
         let which = if number == 0 { "earlier revision".to_owned() } else { format!("revision {number}") };
         let why =
             format!("stack {name} has no {which} that was deployed; list them: ctl stack revisions {name}");
@@ -162,7 +163,7 @@ fn earlier<'a>(state: &'a State, name: &str, number: u64) -> Result<&'a StackRev
             format!("a secret or config of revision {} was removed; deploy its file again", revision.number);
         return Err(Status::failed_precondition(why));
     }
-    Ok(revision)
+    Ok(revision.clone())
 }
 
 /// Creates a network that is missing. One that exists cannot change while tasks are on it.

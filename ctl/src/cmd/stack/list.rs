@@ -80,7 +80,8 @@ impl From<&Stack> for StackRow {
             running: stack.services.iter().map(|service| service.running + service.completed).sum(),
             wanted: stack.services.iter().map(|service| service.wanted).sum(),
             revision: current(stack),
-            status: status(last.state()),
+            // Docker's client deploys without revisions.
+            status: if stack.revisions.is_empty() { "deployed" } else { status(last.state()) },
             updated: time::rfc3339(last.started_at_ms),
             age: time::age(last.started_at_ms, time::now_ms()),
             user: last.user,
