@@ -12,7 +12,7 @@ use crate::{
         Service, Task, User,
         routing::{Issuer, Routing},
     },
-    spec::{FileKind, ServiceSpec},
+    spec::{FileKind, PublishedPort, ServiceSpec},
     state::State,
 };
 
@@ -75,6 +75,32 @@ impl State {
         }
         Ok(())
     }
+}
+
+/// A warning if one of the `changed` services has a route or port that competes with a port or route of any service.
+/// It is no refusal, because only agents know where their routers listen.
+#[must_use]
+pub fn port_warning<'a>(
+    changed: &[&'a ServiceSpec],
+    others: impl Iterator<Item = &'a ServiceSpec>,
+) -> Option<String> {
+    let port = |spec: &ServiceSpec| {
+        [80, 443].into_iter().find(|number| {
+            let routers = PublishedPort { published: *number, ..PublishedPort::default() };
+            spec.ports.iter().any(|port| port.is_mesh() && port.overlaps(&routers))
+        })
+    };
+    let has_routes = changed.iter().any(|spec| !spec.routes.is_empty());
+    if !has_routes && !changed.iter().any(|spec| port(spec).is_some()) {
+        return None;
+    }
+    let all: Vec<_> = changed.iter().copied().chain(others).collect();
+    let route = all.iter().find_map(|spec| spec.routes.first())?.address();
+    let (service, port) = all.iter().find_map(|spec| Some((&spec.name, port(spec)?)))?;
+    Some(format!(
+        "service {service} publishes port {port}, which routers need for routes such as {route}; only one of them will \
+         answer there. Give that service a route instead, or move the routers (agent --router-http, --router-https)"
+    ))
 }
 
 /// The shares of each address. The first share's options apply: it is the one without a weight, or else the oldest.

@@ -1,6 +1,6 @@
 //! Services: what a person writes is checked, proposed, and read back once it is committed.
 
-use controller_core::{Command, Service, ServiceId, State, has_worked};
+use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
 use proto::v1;
 
 use super::access;
@@ -23,7 +23,8 @@ pub(super) async fn create(
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
     let asked = image::Asked { service: id, wanted: &spec, before: None, auth: request.auth, lookup };
-    let (source, warnings) = image::source(context, asked).await?;
+    let (source, mut warnings) = image::source(context, asked).await?;
+    warnings.extend(port_warning(&context.store.state(), &spec));
     let command = Command::CreateService { id, spec, source, trace: current_traceparent(), at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
@@ -48,11 +49,19 @@ pub(super) async fn update(
         (false, false) => (request.auth, Lookup::New),
     };
     let asked = image::Asked { service: id, wanted: &spec, before: Some(&before), auth, lookup };
-    let (source, warnings) = image::source(context, asked).await?;
+    let (source, mut warnings) = image::source(context, asked).await?;
+    warnings.extend(port_warning(&state, &spec));
     let (version, trace) = (request.version, current_traceparent());
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
+}
+
+fn port_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+    routes::port_warning(
+        &[spec],
+        state.services().map(|other| &other.spec).filter(|other| other.name != spec.name),
+    )
 }
 
 pub(super) async fn remove(

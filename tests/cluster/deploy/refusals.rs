@@ -1,4 +1,4 @@
-//! What is refused before anything has changed.
+//! What is refused or warned of before anything has changed.
 
 use itest::dev::Dev;
 use itest::host::Host;
@@ -44,6 +44,27 @@ fn a_stack_that_would_be_refused_half_way_changes_nothing() {
     assert!(app.ctl("stack plan").contains("app: 1 service is new, 1 network is new"));
     assert_eq!((app.names("service"), app.names("network")), before);
     assert_eq!(app.names("stack"), [""; 0]);
+}
+
+#[test]
+fn a_route_that_would_not_be_served_gets_a_warning() {
+    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let dev = Dev::start(&host, dir.path(), &[]);
+    let app = Project::new(&dev, &host, "app");
+    let said = |line: &str| String::from_utf8_lossy(&app.attempt(line).stderr).into_owned();
+    let plan = |keys: &str| {
+        app.write("compose.yaml", &format!("{FIRST}    {keys}\n"));
+        said("stack plan")
+    };
+    assert!(!plan("x-route: a.test=80").contains("warning"));
+    assert!(plan("x-routes: [a.test=80]").contains("compose.yaml:4: services.first.x-routes: ignored"));
+    assert!(plan("deploy: {x-route: a.test=80}").contains("services.first.deploy.x-route: ignored"));
+
+    assert!(!said("service create -d --name proxy --publish 443:80 roadstead/hello").contains("warning"));
+    let warning = "service proxy publishes port 443, which routers need for routes such as a.test";
+    assert!(plan("x-route: a.test=80").contains(warning));
+    assert!(said("service create -d --name web --route a.test=80 roadstead/hello").contains(warning));
+    assert!(!plan("ports: ['8080:80']").contains("warning"), "this stack has no part in it");
 }
 
 #[test]

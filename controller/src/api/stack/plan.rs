@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use controller_core::{
     Action, Command, Difference, NetworkSpec, Refusal, StackContent, StackNetwork, StackRevision, StackState,
-    StackStep, State, Timestamp, is_of_stack, rollout, try_apply,
+    StackStep, State, Timestamp, is_of_stack, rollout, routes, try_apply,
 };
 use proto::v1::{self, stack_change::To};
 use tonic::Status;
@@ -121,6 +121,7 @@ pub(super) async fn plan(
         self::network(&mut trial, network)?;
     }
     let mut differences = services(&mut trial, &state, &mut wanted)?;
+    trial.warnings.extend(port_warning(&state, &name, &wanted));
     let pending = differences.iter().map(|difference| difference.name.clone()).collect();
     let is_removal = revision.state == StackState::Removing;
     differences.extend(describe::rest((&state, &before), (&trial.state, &wanted), &name, is_removal));
@@ -128,6 +129,12 @@ pub(super) async fn plan(
     let Trial { warnings, setup, .. } = trial;
     let version = stack.map_or(0, |stack| stack.version);
     Ok(Plan { stack: name, version, revision, warnings, before, pending, setup })
+}
+
+fn port_warning(state: &State, stack: &str, wanted: &StackContent) -> Option<String> {
+    let changed: Vec<_> = wanted.services.iter().map(|service| &service.spec).collect();
+    let others = state.services().map(|other| &other.spec).filter(|other| !is_of_stack(&other.labels, stack));
+    routes::port_warning(&changed, others)
 }
 
 /// Refuses what can be refused without looking at the content.
