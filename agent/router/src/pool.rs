@@ -94,7 +94,13 @@ impl Pool {
         let sender = match protocol {
             Protocol::Http1 => {
                 // Most requests are one piece, for which send(2) costs less than writev(2).
-                let handshake = http1::Builder::new().writev(false).max_buf_size(BUFFER).handshake(stream);
+                let handshake = http1::Builder::new()
+                    .writev(false)
+                    .max_buf_size(BUFFER)
+                    // Old servers write both, and a proxy is to pass them on corrected (RFC 9112, 5.1 and 5.2).
+                    .allow_spaces_after_header_name_in_responses(true)
+                    .allow_obsolete_multiline_headers_in_responses(true)
+                    .handshake(stream);
                 let (sender, connection) = handshake.await.map_err(io::Error::other)?;
                 tokio::spawn(connection.with_upgrades());
                 Sender::Http1(Some(sender))

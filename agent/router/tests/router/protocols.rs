@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use agent_router::Protocol;
 use futures::{SinkExt, StreamExt};
-use tokio::io::AsyncWriteExt;
-use tokio::net::TcpStream;
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::WebSocketStream;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
@@ -124,6 +124,21 @@ async fn headers_of_one_connection_stay_there() {
     let seen =
         router.seen(&["--http2", "https://shop.test/", "-H", "cookie: a=1", "-H", "cookie: b=2"]).await;
     assert_eq!(seen["headers"]["cookie"], "a=1; b=2");
+}
+
+#[tokio::test]
+async fn headers_of_an_old_server_arrive_corrected() {
+    let server = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let router = Router::start(vec![route(&[server.local_addr().unwrap()])]).await;
+    tokio::spawn(async move {
+        let mut lines = BufReader::new(server.accept().await.unwrap().0).lines();
+        while lines.next_line().await.unwrap().is_some_and(|line| !line.is_empty()) {}
+        let response = b"HTTP/1.0 200 OK\r\nX-Spaced : a\r\nX-Folded: b\r\n c\r\n\r\nhello";
+        lines.get_mut().write_all(response).await.unwrap();
+    });
+    let response = router.curl(&["-i", "http://shop.test/"]).await;
+    assert!(response.contains("x-spaced: a\r\n") && response.contains("x-folded: b c\r\n"), "{response}");
+    assert!(response.ends_with("hello"), "{response}");
 }
 
 #[tokio::test]
