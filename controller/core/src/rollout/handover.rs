@@ -22,6 +22,9 @@ pub fn release_routes(
     taker: &ServiceSpec,
     at: Timestamp,
 ) -> Vec<Command> {
+    if taker.routes.is_empty() {
+        return Vec::new();
+    }
     let is_taken = |route: &Route| taker.routes.iter().any(|wanted| wanted.excludes(route));
     let givers = siblings(state, content, taker).filter(|(live, wanted)| {
         live.spec.routes.iter().any(is_taken) && !wanted.routes.iter().any(is_taken)
@@ -35,7 +38,8 @@ pub(super) fn port_holders<'a>(
     content: &'a StackContent,
     taker: &'a ServiceSpec,
 ) -> impl Iterator<Item = &'a Service> {
-    let holders = siblings(state, content, taker).filter(|(live, wanted)| {
+    let others = (!taker.ports.is_empty()).then(|| siblings(state, content, taker));
+    let holders = others.into_iter().flatten().filter(|(live, wanted)| {
         ports_held(live).any(|port| needs(taker, &port))
             && !wanted.ports.iter().any(|port| needs(taker, port))
     });

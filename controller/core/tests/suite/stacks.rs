@@ -3,11 +3,12 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use controller_core::{
-    Command, Dependency, ImageSource, Refusal, STACK_LABEL, StackContent, StackRevision, StackService,
-    StackState, StackStep, State,
+    Command, Dependency, ImageSource, PublishedPort, Refusal, STACK_LABEL, StackContent, StackRevision,
+    StackService, StackState, StackStep, State,
     rollout::{self, Next},
 };
 
+use crate::agent::Behaviour;
 use crate::cluster::{Cluster, spec};
 
 fn service(name: &str, after: &[&str]) -> StackService {
@@ -92,6 +93,45 @@ fn a_service_that_no_node_takes_fails_the_deploy_after_its_progress_timeout() {
     );
     assert_eq!(steps[2].1, "remove 2");
     assert_eq!((outcome(&cluster), cluster.state.services().count()), (StackState::RolledBack, 0));
+}
+
+/// The first two steps of a deploy in which `proxy` takes the port of `web`, whose own turn comes after that of `proxy`.
+fn hand_over(new_tasks: Behaviour) -> (Cluster, Vec<&'static str>) {
+    let mut cluster = Cluster::new(1);
+    let (mut web, mut proxy) = (service("web", &["proxy"]), service("proxy", &[]));
+    web.spec.ports = vec![PublishedPort { published: 8080, target: 80, ..PublishedPort::default() }];
+    cluster.create(web.spec.clone());
+    cluster.settle();
+    cluster.images.insert("good".into(), new_tasks);
+    proxy.spec.ports = std::mem::take(&mut web.spec.ports);
+    cluster.must(&change(&cluster, begin(vec![proxy, web]), Vec::new()));
+    let mut steps = Vec::new();
+    for _ in 0..600 {
+        match rollout::next(&cluster.state, cluster.state.stack("app").unwrap(), cluster.now).unwrap() {
+            Next::Release(commands) => {
+                let advance = StackStep::Advance { applied: Vec::new(), skipped: BTreeMap::new() };
+                cluster.must(&change(&cluster, advance, commands));
+                steps.push("release");
+            }
+            Next::Wait(why) => assert_eq!(why, "web: releasing a port"),
+            Next::Apply(_) => {
+                steps.push("apply");
+                break;
+            }
+            other => panic!("{other:?}"),
+        }
+        cluster.run(Duration::from_secs(1));
+    }
+    (cluster, steps)
+}
+
+#[test]
+fn a_port_is_released_once_whether_or_not_that_works() {
+    for (new_tasks, ports_kept) in [(Behaviour::Run, 0), (Behaviour::Reject, 1)] {
+        let (cluster, steps) = hand_over(new_tasks);
+        assert_eq!(steps, ["release", "apply"]);
+        assert_eq!(cluster.service("web").spec.ports.len(), ports_kept);
+    }
 }
 
 #[test]
