@@ -102,7 +102,7 @@ fn certificate(cluster: &Cluster<'_>, host: &str, state: &str, issuer: &str) -> 
 
 /// Has OpenSSL make `NAME.crt` and `NAME.key`, self-signed for this subject alternative name.
 #[track_caller]
-fn self_signed(dir: &Path, name: &str, alternative: &str) {
+pub(crate) fn self_signed(dir: &Path, name: &str, alternative: &str) {
     programs::need("openssl", "openssl");
     let line = format!(
         "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 2 -subj /CN={name} -keyout {name}.key \

@@ -16,6 +16,7 @@ mod load;
 mod merge;
 mod node;
 mod normalize;
+mod route;
 mod schema;
 mod session;
 mod short;

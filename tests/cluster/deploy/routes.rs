@@ -1,4 +1,4 @@
-//! What a task sees of a request that came by an `x-route`: nginx says it back.
+//! `x-route`: its certificate, and what a task sees of a request, which nginx says back.
 
 use itest::dev::Dev;
 use itest::host::Host;
@@ -24,6 +24,38 @@ configs:
         return 200 "$$server_protocol $$host$$request_uri $$http_x_shop $$http_x_forwarded_for $$http_forwarded";
       }
 "#;
+
+const OWN_CERTIFICATE: &str = "
+services:
+  web:
+    image: roadstead/hello
+    x-route: www.shop.test=80,tls=secret:crt:key
+secrets:
+  crt: {file: site.crt}
+  key: {file: site.key}
+";
+
+#[test]
+fn a_certificate_from_the_stacks_secrets_is_served_renewed_and_removed() {
+    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let dev = Dev::start(&host, dir.path(), &[]);
+    let app = Project::new(&dev, &host, "app");
+    app.write("compose.yaml", OWN_CERTIFICATE);
+    for plan in ["2 secrets are new", "2 secrets change"] {
+        crate::routes::self_signed(&app.folder, "site", "DNS:www.shop.test");
+        let said = app.ctl("deploy -y");
+        assert!(said.contains(plan), "{said}");
+        wait::until("the certificate is served", SOON, || {
+            let mut curl = host.command("curl");
+            curl.args(["-sS", "--noproxy", "*", "--connect-to", "::127.0.0.1:", "https://www.shop.test"]);
+            let said =
+                programs::said(&programs::output(curl.arg("--cacert").arg(app.folder.join("site.crt"))));
+            if said.contains("hello from") { Ok(()) } else { Err(said) }
+        });
+    }
+    app.ctl("stack rm app");
+    assert_eq!(app.names("secret"), [""; 0]);
+}
 
 #[test]
 fn a_task_gets_the_protocol_and_the_headers_of_its_route() {

@@ -124,7 +124,10 @@ pub(super) fn references<'a>(service: &'a Node, section: &str) -> Vec<(&'a str, 
 pub(super) fn prune(model: &mut Node) {
     for section in SECTIONS {
         let used = model.entries_of("services").flat_map(|(_, service)| references(service, section));
-        let used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
+        let mut used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
+        if section == "secrets" {
+            used.extend(crate::route::secrets(model));
+        }
         if let Some(entries) = model.get_mut(section) {
             entries.retain(|name, _| used.contains(name));
         }

@@ -7,7 +7,7 @@ use proto::v1::{FileKind, FileValue, ServiceFile, StackFile};
 use super::Stack;
 use super::keys::Keys;
 use crate::load::VALUE;
-use crate::session;
+use crate::{route, session};
 
 fn section(kind: FileKind) -> &'static str {
     match kind {
@@ -20,7 +20,9 @@ fn section(kind: FileKind) -> &'static str {
 pub(super) fn owned(kind: FileKind, stack: &Stack<'_>) -> Vec<StackFile> {
     let uses =
         stack.project.model.entries_of("services").flat_map(|(_, service)| service.items_of(section(kind)));
-    let names: BTreeSet<&str> = uses.map(|item| item.text_of("source")).collect();
+    let of_routes = if kind == FileKind::Secret { route::secrets(&stack.project.model) } else { Vec::new() };
+    let names: BTreeSet<&str> =
+        uses.map(|item| item.text_of("source")).chain(of_routes.iter().map(String::as_str)).collect();
     names.into_iter().filter_map(|name| file(kind, &stack.entry(section(kind), name)?, stack)).collect()
 }
 
