@@ -31,6 +31,7 @@ fn a_stack_that_would_be_refused_half_way_changes_nothing() {
             6,
             "no node is a manager",
         ),
+        (format!("{FIRST}    profiles: [live]\n"), 6, "app has no service to deploy"),
         (second("    imagee: x\n"), 6, "compose.yaml:7"),
         (FIRST.replace("first", "taken"), 4, "service app_taken exists but is not part of this stack"),
     ];

@@ -73,6 +73,12 @@ pub(super) fn translate(project: &Project) -> Result<Translated, CommandError> {
         let error = invalid(format!("{} cannot run on a cluster as it is written", project.name()));
         return Err(errors.into_iter().fold(error, CommandError::hint));
     }
+    // A forgotten --profile would otherwise remove all that runs.
+    if translated.spec.services.is_empty() {
+        return Err(invalid(format!("{} has no service to deploy", project.name()))
+            .hint("services that have profiles need --profile NAME")
+            .hint(format!("to remove the stack:  ctl stack rm {}", project.name())));
+    }
     Ok(translated)
 }
 
