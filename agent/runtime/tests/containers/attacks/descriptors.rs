@@ -115,11 +115,10 @@ fn a_container_sees_no_process_and_no_socket_of_the_host() {
     let socket = socket.expect("a socket");
     rustix::net::bind(socket.as_fd(), &address).expect("bound");
     rustix::net::listen(socket.as_fd(), 1).expect("listening");
-    let script = format!(
-        "busybox grep -c {name} /proc/net/unix; ls -d /proc/[0-9]* | busybox wc -l; kill -9 -1; kill -9 2; echo $?"
-    );
+    let script =
+        format!("busybox grep -c {name} /proc/net/unix; echo /proc/[0-9]*; kill -9 -1; kill -9 2; echo $?");
     let ran = lab.sh(&script);
-    assert!(ran.out.starts_with("0\n3\n"), "{ran:?}");
+    assert!(ran.out.starts_with("0\n/proc/1\n"), "{ran:?}");
     let mut loosened = lab.spec(&["sh", "-c", &format!("busybox grep -c {name} /proc/net/unix")]);
     if let Some(linux) = loosened.oci.linux_mut() {
         linux.set_sysctl(None);
