@@ -80,6 +80,7 @@ fn files(ca: &Ca, task: &Assignment) -> Vec<v1::AssignedFile> {
             mode: wanted.mode.unwrap_or(0o444),
             value,
             template,
+            archive_id: String::new(),
         })
     };
     wanted.filter_map(file).collect()

@@ -2,6 +2,7 @@
 //! judged by `validate` of those types.
 
 mod isolation;
+mod isolation_to_wire;
 mod mount;
 mod port;
 mod route;
@@ -19,6 +20,11 @@ const DAMAGED: &str = "the stored container options of this service are damaged;
 
 fn invalid<T>(field: &'static str, rule: impl Into<String>) -> Result<T, Invalid> {
     Err(Invalid::new(field, rule))
+}
+
+/// A message that says nothing is left out.
+fn unless_default<T: Default + PartialEq>(message: T) -> Option<T> {
+    (message != T::default()).then_some(message)
 }
 
 impl v1::TaskOptions {
@@ -46,7 +52,46 @@ impl TryFrom<v1::TaskOptions> for TaskOptions {
             read_only: given.read_only,
             terminal: given.terminal,
             stdin: given.stdin,
+            allow_overlap: given.allow_overlap,
         })
+    }
+}
+
+impl From<TaskOptions> for v1::TaskOptions {
+    fn from(options: TaskOptions) -> Self {
+        let TaskOptions { health, mounts, isolation, stop_grace, read_only, terminal, stdin, allow_overlap } =
+            options;
+        let isolation = v1::Isolation {
+            stop_seconds: stop_grace.map(|grace| u32::try_from(grace.as_secs()).unwrap_or(u32::MAX)),
+            ..isolation.into()
+        };
+        Self {
+            health: health.map(Into::into),
+            mounts: mounts.into_iter().map(Into::into).collect(),
+            isolation: unless_default(isolation).map(Box::new),
+            read_only,
+            terminal,
+            stdin,
+            allow_overlap,
+        }
+    }
+}
+
+impl From<Healthcheck> for v1::HealthCheck {
+    fn from(check: Healthcheck) -> Self {
+        let Healthcheck { test, interval, timeout, retries, start_period, start_interval, restart_unhealthy } =
+            check;
+        let milliseconds =
+            |time: Option<Duration>| time.map(|time| u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        Self {
+            test,
+            interval_ms: milliseconds(interval),
+            timeout_ms: milliseconds(timeout),
+            retries,
+            start_period_ms: milliseconds(start_period),
+            start_interval_ms: milliseconds(start_interval),
+            restart_unhealthy,
+        }
     }
 }
 

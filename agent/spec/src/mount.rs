@@ -10,8 +10,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::Invalid;
 
+mod data;
 pub mod long;
 pub mod short;
+
+pub use data::Storage;
 
 /// The most mounts a container can be given.
 pub const MOST: usize = 100;
@@ -137,6 +140,12 @@ pub struct VolumeOptions {
     pub driver: String,
     /// Options of that driver.
     pub options: BTreeMap<String, String>,
+    /// Of a stack's volume: each node has its own, so tasks may run anywhere.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub per_node: bool,
+    /// The volume must exist, and is never created.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub external: bool,
 }
 
 /// What only a tmpfs has.

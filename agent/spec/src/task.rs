@@ -2,14 +2,20 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+
 use crate::health::Healthcheck;
 use crate::isolation::{Context, Isolation};
 use crate::limits::Limits;
 use crate::mount::{self, Mount};
 use crate::{Invalid, placeholder};
 
+/// The most bytes that the archives of one stack have together, compressed. The controllers' log carries them.
+pub const MAX_ARCHIVE_BYTES: usize = 8 << 20;
+
 /// What the containers of a service have beyond image, command and limits.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct TaskOptions {
     /// The health check; `None`: the image's.
     pub health: Option<Healthcheck>,
@@ -25,6 +31,8 @@ pub struct TaskOptions {
     pub terminal: bool,
     /// Keeps standard input open.
     pub stdin: bool,
+    /// A task may start on a writable volume while the one that it replaces still runs.
+    pub allow_overlap: bool,
 }
 
 impl TaskOptions {
@@ -41,6 +49,10 @@ impl TaskOptions {
         for mount in &mut mounts {
             for text in [&mut mount.source, &mut mount.target, &mut mount.subpath] {
                 placeholder::fill(text, &samples);
+            }
+            // One that is made from an archive has content to choose from; its agent gives it a name.
+            if mount.kind == mount::Kind::Volume && mount.source.is_empty() && mount.read_only {
+                mount.source = "archive".to_owned();
             }
         }
         mount::check(&mut mounts)?;

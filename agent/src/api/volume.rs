@@ -51,6 +51,13 @@ impl Volumes for Api {
         .await
     }
 
+    async fn find_data(
+        &self,
+        _: Request<v1::FindDataRequest>,
+    ) -> Result<Response<v1::FindDataResponse>, Status> {
+        Err(Status::unimplemented("FindData"))
+    }
+
     async fn prune_volumes(
         &self,
         request: Request<v1::PruneVolumesRequest>,

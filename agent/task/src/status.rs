@@ -46,6 +46,7 @@ impl Status {
             exit_code: self.exit_code,
             address: self.address.clone(),
             pid: self.pid,
+            slot_volumes: Vec::new(),
         }
     }
 }

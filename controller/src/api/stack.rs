@@ -55,6 +55,7 @@ impl Stacks for StacksApi {
             version: plan.version,
             differences,
             warnings: plan.warnings,
+            volumes: Vec::new(),
         }))
     }
 
@@ -104,6 +105,20 @@ impl Stacks for StacksApi {
         let stacks = state.stack_names().into_iter().flat_map(|name| find(&state, name));
         let stacks = stacks.map(|stack| convert::stack(&state, &stack, clock())).collect();
         Ok(Response::new(v1::ListStacksResponse { stacks }))
+    }
+
+    async fn list_stack_volumes(
+        &self,
+        _: Request<v1::ListStackVolumesRequest>,
+    ) -> Result<Response<v1::ListStackVolumesResponse>, Status> {
+        Err(Status::unimplemented("ListStackVolumes"))
+    }
+
+    async fn forget_stack_volume(
+        &self,
+        _: Request<v1::ForgetStackVolumeRequest>,
+    ) -> Result<Response<v1::ForgetStackVolumeResponse>, Status> {
+        Err(Status::unimplemented("ForgetStackVolume"))
     }
 
     async fn watch_stack(

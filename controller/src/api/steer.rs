@@ -118,6 +118,7 @@ impl Steer for SteerApi {
             running: told.running,
             slots: told.slots.into_iter().map(slot).collect(),
             nodes: told.nodes.into_iter().map(node).collect(),
+            volumes: Vec::new(),
         }))
     }
 
@@ -163,6 +164,13 @@ impl Steer for SteerApi {
         let command = Command::SetLostAfter { seconds: request.into_inner().seconds };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::SetLostAfterResponse {}))
+    }
+
+    async fn set_strict_defaults(
+        &self,
+        _: Request<v1::SetStrictDefaultsRequest>,
+    ) -> Result<Response<v1::SetStrictDefaultsResponse>, Status> {
+        Err(Status::unimplemented("SetStrictDefaults"))
     }
 
     async fn set_certificate_expiry(

@@ -59,5 +59,6 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         addresses: network::addresses(&assignment.addresses),
         options: options::to_wire(&spec.options),
         generic_resources: generic::to_wire(&assignment.generic),
+        stack: None,
     }
 }

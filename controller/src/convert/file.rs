@@ -67,6 +67,8 @@ pub(super) fn to_wire(file: &ServiceFile) -> v1::ServiceFile {
         kind: kind_to_wire(file.kind),
         source: file.source.clone(),
         version: file.version.unwrap_or_default(),
+        variable: String::new(),
+        is_archive: false,
         target: file.target.clone(),
         uid: file.uid,
         gid: file.gid,

@@ -115,7 +115,13 @@ pub(super) fn restart_to_wire(policy: &RestartPolicy) -> v1::RestartPolicy {
         RestartCondition::Never => Wire::Never,
     };
     let RestartPolicy { delay_ms, max_attempts, window_seconds, .. } = *policy;
-    v1::RestartPolicy { condition: condition.into(), delay_ms, max_attempts, window_seconds }
+    v1::RestartPolicy {
+        condition: condition.into(),
+        delay_ms,
+        max_attempts,
+        window_seconds,
+        may_complete: false,
+    }
 }
 
 pub(super) fn placement_from_wire(placement: v1::Placement) -> Result<Placement, SpecError> {

@@ -29,6 +29,8 @@ impl TryFrom<v1::Mount> for Mount {
             labels: asked.labels.into_iter().collect(),
             driver: asked.driver,
             options: asked.driver_options.into_iter().collect(),
+            per_node: asked.per_node,
+            external: asked.external,
         };
         let tmpfs = Tmpfs {
             size_bytes: (asked.tmpfs_size_bytes > 0).then_some(asked.tmpfs_size_bytes),
@@ -84,6 +86,8 @@ impl From<Mount> for v1::Mount {
             driver: mount.volume.driver,
             labels: mount.volume.labels,
             driver_options: mount.volume.options,
+            per_node: mount.volume.per_node,
+            external: mount.volume.external,
             tmpfs_size_bytes: mount.tmpfs.size_bytes.unwrap_or_default(),
             tmpfs_mode: mount.tmpfs.mode,
             tmpfs_options: mount.tmpfs.options,

@@ -82,6 +82,7 @@ impl Asked {
                 labels: volume.labels,
                 driver: volume.driver_config.name,
                 options: volume.driver_config.options,
+                ..VolumeOptions::default()
             },
             tmpfs: Tmpfs {
                 size_bytes: (tmpfs.size_bytes > 0).then_some(tmpfs.size_bytes),

@@ -103,6 +103,7 @@ fn restart(keys: &Keys<'_>) -> RestartPolicy {
         delay_ms: keys.time("delay", MILLISECONDS),
         max_attempts: keys.number("max_attempts").unwrap_or(0),
         window_seconds: keys.time("window", SECONDS).unwrap_or(0),
+        may_complete: false,
     }
 }
 

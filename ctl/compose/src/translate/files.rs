@@ -53,6 +53,7 @@ fn file(kind: FileKind, keys: &Keys<'_>, stack: &Stack<'_>) -> Option<StackFile>
         labels: stack.labels(keys),
         value: Some(FileValue { data }),
         is_template: keys.choice("template_driver", &[("golang", true)]).unwrap_or(false),
+        is_archive: false,
     })
 }
 
@@ -74,6 +75,7 @@ pub(super) fn mounted(service: &Keys<'_>, stack: &Stack<'_>) -> Vec<ServiceFile>
                 uid: keys.number("uid").unwrap_or(0),
                 gid: keys.number("gid").unwrap_or(0),
                 mode,
+                ..ServiceFile::default()
             });
         }
     }

@@ -73,6 +73,7 @@ pub(super) fn service(name: &str, keys: &Keys<'_>, stack: &Stack<'_>) -> StackSe
         read_only: keys.flag("read_only"),
         terminal: keys.flag("tty"),
         stdin: keys.flag("stdin_open"),
+        allow_overlap: false,
     };
     validate(keys, &options, &container);
     spec.options = unless_empty(options);

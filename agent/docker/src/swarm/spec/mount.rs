@@ -67,6 +67,8 @@ pub(super) fn read(mount: model::Mount) -> Result<v1::Mount, ApiError> {
         tmpfs_size_bytes: tmpfs.size_bytes,
         tmpfs_mode: (tmpfs.mode > 0).then_some(tmpfs.mode),
         tmpfs_options: tmpfs.options.iter().map(|option| option.join("=")).collect(),
+        per_node: false,
+        external: false,
     })
 }
 
@@ -126,6 +128,8 @@ pub(super) fn read_files(
             uid: number(&file.uid)?,
             gid: number(&file.gid)?,
             mode: file.mode,
+            variable: old.map(|old| old.variable.clone()).unwrap_or_default(),
+            is_archive: old.is_some_and(|old| old.is_archive),
         });
     }
     Ok(files)

@@ -106,6 +106,7 @@ pub(super) fn read_restart(asked: &model::Restart) -> Result<v1::RestartPolicy, 
         delay_ms: asked.delay.map(|delay| whole("Delay", delay, MILLISECOND)).transpose()?,
         max_attempts: asked.max_attempts.unwrap_or_default(),
         window_seconds: whole("Window", asked.window, SECOND)?,
+        may_complete: false,
     })
 }
 

@@ -1,0 +1,103 @@
+//! Which mounts hold data that a task must find again, and where that data is kept.
+
+use super::{Kind, Mount};
+
+/// Types of file systems that several hosts mount at once.
+const NETWORK_TYPES: [&str; 11] =
+    ["nfs", "nfs4", "cifs", "smb3", "smbfs", "ceph", "glusterfs", "lustre", "9p", "virtiofs", "davfs"];
+
+/// Directories in which every host has its own state. Containers mount them to see or manage the host that they are on.
+const SYSTEM_TREES: [&str; 11] = [
+    "/dev",
+    "/proc",
+    "/sys",
+    "/run",
+    "/var/run",
+    "/boot",
+    "/lib/modules",
+    "/usr/share/zoneinfo",
+    "/var/lib/docker",
+    "/var/log/journal",
+    "/tmp/.X11-unix",
+];
+
+/// As [`SYSTEM_TREES`], but what is below them may be an application's.
+const SYSTEM_PATHS: [&str; 12] = [
+    "/",
+    "/etc",
+    "/etc/group",
+    "/etc/hostname",
+    "/etc/hosts",
+    "/etc/localtime",
+    "/etc/machine-id",
+    "/etc/os-release",
+    "/etc/passwd",
+    "/etc/timezone",
+    "/tmp",
+    "/var/log",
+];
+
+/// Where the content of a mount is kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Storage {
+    /// On a disk of one host: a volume, or a path of that host.
+    Local,
+    /// On a network file system, which every host can mount.
+    Network,
+    /// It holds no data of the application: memory, an image, or a part of the host's system.
+    None,
+}
+
+impl Mount {
+    /// Where its content is kept, as far as the mount itself tells. A host path may still be on a network file system.
+    pub fn storage(&self) -> Storage {
+        match self.kind {
+            Kind::Tmpfs | Kind::Image => Storage::None,
+            Kind::Bind if is_system_path(&self.source) => Storage::None,
+            Kind::Bind => Storage::Local,
+            Kind::Volume => match self.volume.options.get("type").map(String::as_str) {
+                Some("tmpfs") => Storage::None,
+                Some(name) if NETWORK_TYPES.contains(&name) || name.starts_with("fuse.") => Storage::Network,
+                _ => Storage::Local,
+            },
+        }
+    }
+
+    /// Whether a container can change data through it that outlives the container.
+    pub fn writes_data(&self) -> bool {
+        !self.read_only && self.storage() != Storage::None
+    }
+}
+
+fn is_system_path(path: &str) -> bool {
+    let path = std::path::Path::new(path);
+    SYSTEM_PATHS.iter().any(|system| path == *system)
+        || SYSTEM_TREES.iter().any(|tree| path.starts_with(tree))
+        || path.extension().is_some_and(|extension| extension == "sock")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn volumes_and_the_paths_of_applications_hold_data() {
+        for (text, expected) in [
+            ("src=db,dst=/d", Storage::Local),
+            ("dst=/d", Storage::Local),
+            ("src=db,dst=/d,volume-opt=type=none,volume-opt=o=bind,volume-opt=device=/srv", Storage::Local),
+            ("src=db,dst=/d,volume-opt=type=nfs4,volume-opt=device=:/srv", Storage::Network),
+            ("src=db,dst=/d,volume-opt=type=tmpfs,volume-opt=device=tmpfs", Storage::None),
+            ("type=bind,src=/srv/db,dst=/d", Storage::Local),
+            ("type=bind,src=/etc/letsencrypt,dst=/d", Storage::Local),
+            ("type=bind,src=/devel,dst=/d", Storage::Local),
+            ("type=bind,src=/etc/localtime,dst=/d", Storage::None),
+            ("type=bind,src=/var/run/docker.sock,dst=/d", Storage::None),
+            ("type=bind,src=/var/log/,dst=/d", Storage::None),
+            ("type=tmpfs,dst=/d", Storage::None),
+        ] {
+            let mount = crate::mount::long::parse(text, "/".as_ref()).unwrap();
+            assert_eq!(mount.storage(), expected, "{text}");
+        }
+    }
+}
