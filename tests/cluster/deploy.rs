@@ -1,11 +1,15 @@
 //! `ctl deploy` and `ctl stack`, from a project directory as their users run them.
 
 mod builds;
+mod compose_keys;
+mod data;
 mod handover;
+mod project_files;
 mod refusals;
 mod revisions;
 mod routes;
 mod shop;
+mod task_rules;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};

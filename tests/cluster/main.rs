@@ -9,6 +9,7 @@ mod dev;
 mod faults;
 mod local_images;
 mod net;
+mod options;
 mod registry_faults;
 mod routes;
 mod same_image;

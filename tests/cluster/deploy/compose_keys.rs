@@ -1,0 +1,1 @@
+//! Keys of a Compose file that mean on a cluster what they mean under Compose.

@@ -1,0 +1,1 @@
+//! A stack's tasks stay with their data.

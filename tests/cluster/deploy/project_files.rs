@@ -1,0 +1,1 @@
+//! Files and folders of the project that services bind-mount.
