@@ -46,11 +46,11 @@ enum Others {
 }
 
 const BOUNDARIES: [Boundary; 24] = [
-    // The brain: no IO, no clock, no async, no wire format in its reach.
+    // The brain: no IO, no clock, no async, none of the API's messages. prost and hex only decode old logs.
     Boundary {
         manifest: "controller/core",
         ours: &["container-spec"],
-        others: Others::Only(&["serde", "thiserror", "rpds"]),
+        others: Others::Only(&["serde", "thiserror", "rpds", "prost", "hex"]),
     },
     Boundary {
         manifest: "controller",
