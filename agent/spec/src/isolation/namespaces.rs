@@ -178,9 +178,9 @@ pub(super) fn validate(isolation: &Isolation, context: &Context<'_>) -> Result<(
             "a privileged container needs the host's user namespace; leave out --userns or --privileged",
         ),
         (
-            !bridged && context.is_task,
+            matches!(modes.network, NetworkMode::Container(_)) && context.is_task,
             "network",
-            "a service's task cannot use the network modes host, none or container:NAME",
+            "a service's task cannot join the network namespace of another container",
         ),
         (
             !bridged && (context.has_ports || isolation.publish_all),
@@ -244,9 +244,18 @@ mod tests {
             "hostname"
         );
         assert_eq!(
-            refused(Modes { network: "host", ..d }, false, &Context { is_task: true, ..PLAIN }),
+            refused(Modes { network: "container:a", ..d }, false, &Context { is_task: true, ..PLAIN }),
             "network"
         );
+    }
+
+    #[test]
+    fn a_task_may_have_the_hosts_network_or_none() {
+        for network in ["host", "none"] {
+            let namespaces = Modes { network, ..Modes::default() }.parse().unwrap();
+            let isolation = Isolation { namespaces, ..Isolation::default() };
+            assert!(isolation.validate(&Context { is_task: true, ..PLAIN }).is_ok(), "{network}");
+        }
     }
 
     #[test]
