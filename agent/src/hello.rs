@@ -51,13 +51,8 @@ fn layer(binary: &[u8]) -> io::Result<Vec<u8>> {
 /// stop signal is SIGKILL because the server has no handler for any other, and
 /// process 1 of a container ignores signals without handler.
 fn config() -> serde_json::Value {
-    let architecture = match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    };
     serde_json::json!({
-        "architecture": architecture,
+        "architecture": container_spec::architecture::host(),
         "os": "linux",
         "created": "1970-01-01T00:00:00Z",
         "config": {

@@ -18,7 +18,7 @@ use crate::error::{CommandError, Kind};
 use crate::output;
 
 /// Docker Hub among registries, and its key in Docker's file.
-const HUB: &str = "docker.io";
+const HUB: &str = container_spec::image::DEFAULT_DOMAIN;
 const HUB_KEY: &str = "https://index.docker.io/v1/";
 
 /// Docker's configuration file.
@@ -79,10 +79,7 @@ fn place() -> Option<PathBuf> {
 
 /// The registry in an image's name, by Docker's rule: what stands before the first slash, if it can be a host.
 fn of_image(image: &str) -> String {
-    match image.split_once('/') {
-        Some((first, _)) if first.contains(['.', ':']) || first == "localhost" => host(first).to_owned(),
-        _ => HUB.to_owned(),
-    }
+    host(container_spec::image::registry(image)).to_owned()
 }
 
 /// A registry as people write it to log in: its host, perhaps as a URL.

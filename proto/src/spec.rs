@@ -120,3 +120,14 @@ impl From<v1::Resources> for Limits {
         }
     }
 }
+
+impl From<Limits> for v1::Resources {
+    fn from(limits: Limits) -> Self {
+        let Limits { nano_cpus, memory_bytes, pids } = limits;
+        Self {
+            nano_cpus: nano_cpus.unwrap_or(0),
+            memory_bytes: memory_bytes.unwrap_or(0),
+            pids: pids.unwrap_or(0),
+        }
+    }
+}

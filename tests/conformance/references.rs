@@ -1,4 +1,4 @@
-//! Names of images mean the same to controller and agent, which share no code: what one accepts the other does.
+//! Names of images mean the same to controller and agent: what one accepts the other does.
 
 use agent_engine::image::Reference;
 use controller_core::spec::{ContainerSpec, ServiceSpec};

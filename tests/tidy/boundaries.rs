@@ -112,7 +112,7 @@ const BOUNDARIES: [Boundary; 24] = [
     },
     Boundary {
         manifest: "agent/build",
-        ours: &["agent-engine", "buildkit", "dockerignore"],
+        ours: &["agent-engine", "buildkit", "container-spec", "dockerignore"],
         others: Others::Never(&["raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {

@@ -45,7 +45,8 @@ pub(crate) async fn plugin(Path(name): Path<String>) -> ApiError {
 
 /// `GET /version`. Docker's has a Go version, a commit and a time; this has none.
 pub(crate) async fn version() -> Json<Value> {
-    let (kernel, architecture) = (host::kernel(), host::architecture());
+    let kernel = host::kernel();
+    let architecture = container_spec::architecture::host();
     Json(json!({
         "Platform": { "Name": "Roadstead" },
         "Components": [{

@@ -3,6 +3,7 @@
 //! A document is read by its media type, never by guessing, and one that could be read as both a manifest and an
 //! index is refused (CVE-2021-41190): two programs would run two different images under one digest.
 
+pub(super) use container_spec::architecture::host as host_architecture;
 use serde::{Deserialize, Serialize};
 
 use super::platform::Platform;
@@ -104,15 +105,6 @@ struct Raw {
     layers: Option<Vec<Descriptor>>,
     manifests: Option<Vec<Descriptor>>,
     fs_layers: Option<serde::de::IgnoredAny>,
-}
-
-/// This machine in the words of image platforms.
-pub(super) fn host_architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
 }
 
 impl Document {

@@ -97,11 +97,10 @@ impl FromStr for Platform {
             return Err(wrong());
         }
         let (architecture, implied) = match architecture {
-            "x86_64" | "x86-64" => ("amd64", ""),
-            "aarch64" => ("arm64", ""),
+            "x86-64" => ("amd64", ""),
             "armhf" => ("arm", "v7"),
             "i386" | "i686" => ("386", ""),
-            other => (other, ""),
+            other => (container_spec::architecture::image_name(other), ""),
         };
         let variant = if variant.is_empty() { implied } else { variant };
         Ok(Self { os: os.to_lowercase(), architecture: architecture.to_lowercase(), variant: variant.into() })

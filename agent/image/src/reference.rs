@@ -1,4 +1,4 @@
-//! Image references: Docker's grammar and its defaults.
+//! Image references in their normal form. The grammar is [`container_spec::image`]'s.
 //!
 //! `[domain[:port]/]path[:tag][@digest]`. The first component is a domain when it holds a dot or a colon or is
 //! `localhost`; otherwise the domain is `docker.io`, and a single component gets `library/` before it. Without tag
@@ -8,20 +8,10 @@
 use std::fmt;
 use std::str::FromStr;
 
+use container_spec::image::{self, DEFAULT_TAG, Parts, TAG_RULE};
 use serde::{Deserialize, Serialize};
 
 use crate::content::Digest;
-
-/// The registry that is meant when none is named.
-const DEFAULT_DOMAIN: &str = "docker.io";
-/// What stands before names of one component on the default registry.
-const OFFICIAL: &str = "library/";
-const DEFAULT_TAG: &str = "latest";
-/// The longest name (domain and path), as everywhere.
-const MAX_NAME: usize = 255;
-const MAX_TAG: usize = 128;
-const BAD_TAG: &str =
-    "a tag is up to 128 letters, digits, underscores, dots and dashes, not starting with . or -";
 
 /// A parsed and normalised reference. It has a tag, a digest or both.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -103,10 +93,10 @@ impl Reference {
     /// # Errors
     /// When it is no tag.
     pub fn tagged(&self, tag: &str) -> Result<Self, ReferenceError> {
-        if is_tag(tag) {
+        if image::is_tag(tag) {
             return Ok(Self { tag: Some(tag.to_owned()), digest: None, ..self.clone() });
         }
-        Err(ReferenceError { text: tag.chars().take(300).collect(), reason: BAD_TAG })
+        Err(ReferenceError { text: tag.chars().take(300).collect(), reason: TAG_RULE })
     }
 
     /// Whether a reference names a repository only, so that the tag is the default one.
@@ -136,18 +126,7 @@ impl Reference {
 
 impl fmt::Display for Reference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut short = self.path.as_str();
-        if self.domain == DEFAULT_DOMAIN {
-            short = short.strip_prefix(OFFICIAL).filter(|rest| !rest.contains('/')).unwrap_or(short);
-        }
-        // Without its registry a path such as docker.io/localhost/x would mean something else.
-        let mut text = if self.domain == DEFAULT_DOMAIN && split_domain(short) == (DEFAULT_DOMAIN, short) {
-            short.to_owned()
-        } else {
-            format!("{}/{}", self.domain, self.path)
-        };
-        self.push_version(&mut text);
-        f.write_str(&text)
+        f.write_str(image::familiar(&self.full()))
     }
 }
 
@@ -174,110 +153,10 @@ impl From<Reference> for String {
 }
 
 fn parse(text: &str) -> Result<Reference, &'static str> {
-    if text.is_empty() {
-        return Err("it is empty");
-    }
-    let (rest, digest) = match text.split_once('@') {
-        Some((rest, digest)) => (
-            rest,
-            Some(digest.parse::<Digest>().map_err(|_| "what follows @ is not a sha256 or sha512 digest")?),
-        ),
-        None => (text, None),
-    };
-    // A colon after the last slash starts a tag; one before it belongs to the registry's port.
-    let name_end = rest.rfind('/').map_or(0, |slash| slash + 1);
-    let (name, tag) = match rest.get(name_end..).and_then(|last| last.find(':')) {
-        Some(colon) => {
-            let (name, tag) = rest.split_at(name_end + colon);
-            (name, Some(tag.trim_start_matches(':')).filter(|tag| rest.len() == name.len() + 1 + tag.len()))
-        }
-        None => (rest, None),
-    };
-    if name.len() != rest.len() && !tag.is_some_and(is_tag) {
-        return Err(BAD_TAG);
-    }
-    let (domain, path) = split_domain(name);
-    if !is_domain(domain) {
-        return Err("the registry is not a valid host name");
-    }
-    if !path.split('/').all(is_component) {
-        let upper = path.bytes().any(|byte| byte.is_ascii_uppercase());
-        return Err(if upper {
-            "the repository name must be lower case"
-        } else {
-            "the repository name is malformed"
-        });
-    }
-    let path = if domain == DEFAULT_DOMAIN && !path.contains('/') {
-        format!("{OFFICIAL}{path}")
-    } else {
-        path.to_owned()
-    };
-    if domain.len() + 1 + path.len() > MAX_NAME {
-        return Err("the name is longer than 255 characters");
-    }
-    let tag = tag.map(str::to_owned).or_else(|| digest.is_none().then(|| DEFAULT_TAG.to_owned()));
+    let Parts { domain, path, tag, digest } = image::parse(text)?;
+    let digest = digest.map(str::parse::<Digest>).transpose().map_err(|_| "its digest is not supported")?;
+    let tag = tag.or(digest.is_none().then_some(DEFAULT_TAG)).map(str::to_owned);
     Ok(Reference { domain: domain.to_owned(), path, tag, digest })
-}
-
-fn split_domain(name: &str) -> (&str, &str) {
-    match name.split_once('/') {
-        // As in Docker, upper case marks a host too: repositories never have it.
-        Some((first, path))
-            if first.contains(['.', ':'])
-                || first == "localhost"
-                || first.bytes().any(|byte| byte.is_ascii_uppercase()) =>
-        {
-            // Docker Hub's old name.
-            (if first == "index.docker.io" { DEFAULT_DOMAIN } else { first }, path)
-        }
-        _ => (DEFAULT_DOMAIN, name),
-    }
-}
-
-fn is_tag(tag: &str) -> bool {
-    let word = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'_';
-    tag.len() <= MAX_TAG
-        && tag.bytes().next().is_some_and(word)
-        && tag.bytes().all(|byte| word(byte) || byte == b'.' || byte == b'-')
-}
-
-fn is_domain(domain: &str) -> bool {
-    let (host, port) = match domain.strip_prefix('[') {
-        Some(rest) => match rest.split_once(']') {
-            Some((address, port)) => {
-                if address.parse::<std::net::Ipv6Addr>().is_err() {
-                    return false;
-                }
-                (None, port.strip_prefix(':').or(if port.is_empty() { None } else { Some("") }))
-            }
-            None => return false,
-        },
-        None => match domain.split_once(':') {
-            Some((host, port)) => (Some(host), Some(port)),
-            None => (Some(domain), None),
-        },
-    };
-    let label = |label: &str| {
-        !label.is_empty()
-            && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
-            && !label.starts_with('-')
-            && !label.ends_with('-')
-    };
-    let port_fits = port.is_none_or(|port| {
-        port.bytes().all(|b| b.is_ascii_digit()) && port.parse::<u16>().is_ok_and(|p| p > 0)
-    });
-    host.is_none_or(|host| host.split('.').all(label)) && port_fits
-}
-
-/// Lower-case letters and digits, separated by one dot, one or two underscores, or any number of dashes.
-fn is_component(component: &str) -> bool {
-    let alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
-    let ends = component.bytes().next().is_some_and(alphanumeric)
-        && component.bytes().last().is_some_and(alphanumeric);
-    ends && component.split(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit()).all(|separator| {
-        matches!(separator, "" | "." | "_" | "__") || separator.bytes().all(|byte| byte == b'-')
-    })
 }
 
 #[cfg(test)]

@@ -14,50 +14,8 @@ use rustix::thread::{CapabilitySet, CapabilitySets};
 use crate::plan::step::Capabilities;
 use serde::{Deserialize, Serialize};
 
-/// Names by number, as in `linux/capability.h`.
-const NAMES: [&str; 41] = [
-    "CHOWN",
-    "DAC_OVERRIDE",
-    "DAC_READ_SEARCH",
-    "FOWNER",
-    "FSETID",
-    "KILL",
-    "SETGID",
-    "SETUID",
-    "SETPCAP",
-    "LINUX_IMMUTABLE",
-    "NET_BIND_SERVICE",
-    "NET_BROADCAST",
-    "NET_ADMIN",
-    "NET_RAW",
-    "IPC_LOCK",
-    "IPC_OWNER",
-    "SYS_MODULE",
-    "SYS_RAWIO",
-    "SYS_CHROOT",
-    "SYS_PTRACE",
-    "SYS_PACCT",
-    "SYS_ADMIN",
-    "SYS_BOOT",
-    "SYS_NICE",
-    "SYS_RESOURCE",
-    "SYS_TIME",
-    "SYS_TTY_CONFIG",
-    "MKNOD",
-    "LEASE",
-    "AUDIT_WRITE",
-    "AUDIT_CONTROL",
-    "SETFCAP",
-    "MAC_OVERRIDE",
-    "MAC_ADMIN",
-    "SYSLOG",
-    "WAKE_ALARM",
-    "BLOCK_SUSPEND",
-    "AUDIT_READ",
-    "PERFMON",
-    "BPF",
-    "CHECKPOINT_RESTORE",
-];
+/// How many capabilities are known here. Their names are those of [`CapabilitySet`].
+const COUNT: usize = 41;
 
 /// A set of capabilities; bit n is capability number n.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -65,7 +23,7 @@ pub struct CapSet(pub u64);
 
 impl CapSet {
     /// All that are known.
-    pub const ALL: CapSet = CapSet((1 << NAMES.len()) - 1);
+    pub const ALL: CapSet = CapSet((1 << COUNT) - 1);
 
     /// The set of what an OCI specification lists.
     pub fn from_oci<'a>(listed: impl IntoIterator<Item = &'a Capability>) -> CapSet {
@@ -79,14 +37,18 @@ impl CapSet {
 
     /// The set as an OCI specification lists it.
     pub fn to_oci(self) -> HashSet<Capability> {
-        let members = NAMES.iter().enumerate().filter(|(number, _)| self.0 >> number & 1 == 1);
-        members.filter_map(|(_, name)| Capability::from_str(name).ok()).collect()
+        self.names().filter_map(|name| Capability::from_str(name).ok()).collect()
+    }
+
+    /// Without `CAP_`, in the order of their numbers.
+    fn names(self) -> impl Iterator<Item = &'static str> {
+        CapabilitySet::from_bits_retain(self.0).iter_names().map(|(name, _)| name)
     }
 
     /// The capability called `name`, with or without `CAP_`; empty when there is none.
     pub fn named(name: &str) -> CapSet {
         let name = name.strip_prefix("CAP_").unwrap_or(name);
-        NAMES.iter().position(|known| *known == name).map_or(CapSet(0), |number| CapSet(1 << number))
+        CapSet(CapabilitySet::from_name(name).map_or(0, |set| set.bits()))
     }
 
     /// Whether every capability of `other` is in this set; the empty set is in every other.
@@ -100,8 +62,7 @@ impl fmt::Display for CapSet {
         if self.0 == 0 {
             return f.write_str("none");
         }
-        let names = NAMES.iter().enumerate().filter(|(number, _)| self.0 >> number & 1 == 1);
-        f.write_str(&names.map(|(_, name)| *name).collect::<Vec<_>>().join(","))
+        f.write_str(&self.names().collect::<Vec<_>>().join(","))
     }
 }
 
@@ -116,7 +77,7 @@ pub(crate) fn limit_bounding(keep: CapSet) -> io::Result<()> {
             1 << number,
         )) {
             // The first number the kernel does not know: there are no more.
-            Err(rustix::io::Errno::INVAL) if number >= NAMES.len() => break,
+            Err(rustix::io::Errno::INVAL) if number >= COUNT => break,
             // A kernel older than this table.
             Err(rustix::io::Errno::INVAL) => {}
             other => other?,

@@ -7,16 +7,23 @@
 //!
 //! 1. Here, in the file of its subject: a documented field whose default means "as before", its rule in `validate`, and its
 //!    notation if it is more than a number or a word. The engine and the controller both call `validate`.
-//! 2. The wire: a field in `proto/roadstead/v1`, and a line in `proto/src/spec/`, which the compiler asks for. An older
-//!    controller drops a field that it does not know; see `controller/core/src/generation.rs`.
+//! 2. The wire: a field in `proto/roadstead/v1`, and both conversions in `proto/src/spec/`, which the compiler asks for. An
+//!    older controller drops a field that it does not know; see `controller/core/src/generation.rs`.
 //! 3. Its effect: `apply` in `agent/engine/src/container/isolation/`, and `check` there if it depends on the host.
-//! 4. Its flag in `ctl/src/cmd/container/options/`, and for services in `ctl/src/cmd/service/`. If Docker has it, its JSON
-//!    field in `agent/docker/src/create/` and `agent/docker/src/container/host_config.rs`.
-//! 5. If it gives access to the host: a rule in `controller/src/host_access.rs` and in `agent/src/api/reach.rs`.
+//! 4. Its entrances: a flag in `ctl/src/cmd/container/options/`, which `run` and `service` share; a key in
+//!    `ctl/compose/src/translate/`; if Docker has it, a field in `agent/docker/src/create/`; if Swarm has it, in
+//!    `agent/docker/src/swarm/spec/` and `ctl/src/cmd/import/service.rs`.
+//! 5. Its views, which the compiler asks for: `agent/docker/src/container/host_config.rs` for containers and
+//!    `ctl/src/output/rows/options.rs` for services. What Swarm's model lacks appears in a label by itself.
+//! 6. If it gives access to the host: a rule in `controller/src/host_access.rs` and in `agent/src/api/reach.rs`.
+//! 7. A row in `tests/cluster/options.rs`, which follows it from each entrance to each view and into the kernel.
 #![forbid(unsafe_code)]
 
+pub mod architecture;
+pub mod defaults;
 mod error;
 pub mod health;
+pub mod image;
 pub mod isolation;
 pub mod limits;
 pub mod mount;

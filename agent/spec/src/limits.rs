@@ -13,6 +13,6 @@ pub struct Limits {
     pub nano_cpus: Option<u64>,
     /// Bytes; at least [`MEMORY_MINIMUM`].
     pub memory_bytes: Option<u64>,
-    /// Processes and threads; 1024 when `None`.
+    /// Processes and threads; half of the host's maximum when `None`.
     pub pids: Option<u64>,
 }

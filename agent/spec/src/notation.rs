@@ -3,22 +3,36 @@
 
 use std::time::Duration;
 
-/// Reads a size such as `512m`, `1g`, `64MiB` or plain bytes. Units are powers of 1024.
+/// In nanoseconds.
+const SECOND: u64 = 1_000_000_000;
+
+/// Reads a size such as `512m`, `1.5g`, `64 MiB` or plain bytes. Units are powers of 1024.
 pub fn size(text: &str) -> Result<u64, String> {
-    let wrong = || format!("{text:?} is not a size; expected for example 64m or 2g");
+    size_in(text, 1024)
+}
+
+/// Reads a size whose `k`, `m` and `g` are powers of 1000, as Docker has it for log files. `MiB` is still binary.
+pub fn decimal_size(text: &str) -> Result<u64, String> {
+    size_in(text, 1000)
+}
+
+fn size_in(text: &str, kilo: u64) -> Result<u64, String> {
+    let wrong = || format!("{text:?} is not a size; expected for example 64m or 1.5g");
     let lower = text.to_ascii_lowercase();
-    let (number, unit) = lower.split_at(lower.find(|c: char| !c.is_ascii_digit()).unwrap_or(lower.len()));
-    let shift = match unit.strip_suffix('b').unwrap_or(unit) {
-        "" => 0,
-        "k" | "ki" => 10,
-        "m" | "mi" => 20,
-        "g" | "gi" => 30,
-        "t" | "ti" => 40,
-        "p" | "pi" => 50,
+    let (number, unit) = split_number(&lower).ok_or_else(wrong)?;
+    let unit = unit.strip_prefix(' ').unwrap_or(unit);
+    let unit = unit.strip_suffix('b').unwrap_or(unit);
+    let (prefix, base) = unit.strip_suffix('i').map_or((unit, kilo), |prefix| (prefix, 1024));
+    let power = match prefix {
+        "" if unit.is_empty() => 0,
+        "k" => 1,
+        "m" => 2,
+        "g" => 3,
+        "t" => 4,
+        "p" => 5,
         _ => return Err(wrong()),
     };
-    let count: u64 = number.parse().map_err(|_| wrong())?;
-    count.checked_mul(1 << shift).ok_or_else(|| format!("{text} is too large"))
+    scaled(number, base.pow(power)).ok_or_else(|| format!("{text} is too large"))
 }
 
 /// Reads a size, or -1 for no limit.
@@ -29,29 +43,55 @@ pub fn size_or_unlimited(text: &str) -> Result<i64, String> {
     i64::try_from(size(text)?).map_err(|_| format!("{text} is too large"))
 }
 
-/// Reads a time as Docker writes it: numbers with units, one after the other.
+/// Reads a duration such as `30s`, `1.5s`, `1m30s` or `2d`. Only `0` needs no unit.
 pub fn duration(text: &str) -> Result<Duration, String> {
+    if text == "0" {
+        return Ok(Duration::ZERO);
+    }
     let wrong = || format!("{text:?} is not a duration; expected for example 30s, 500ms or 1m30s");
-    let (mut rest, mut nanoseconds) = (text, 0_u64);
-    while !rest.is_empty() {
-        let digits = rest.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?;
-        let (number, tail) = rest.split_at(digits);
-        let unit = &tail[..tail.find(|c: char| c.is_ascii_digit()).unwrap_or(tail.len())];
-        let scale: u64 = match unit {
+    let mut rest = text;
+    let mut nanoseconds = 0_u64;
+    loop {
+        let (number, tail) = split_number(rest).ok_or_else(wrong)?;
+        let (unit, tail) = tail.split_at(tail.find(is_of_number).unwrap_or(tail.len()));
+        let scale = match unit {
             "ns" => 1,
-            "us" => 1_000,
+            // The micro sign, and the Greek letter that looks the same.
+            "us" | "\u{b5}s" | "\u{3bc}s" => 1_000,
             "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
+            "s" => SECOND,
+            "m" => 60 * SECOND,
+            "h" => 3_600 * SECOND,
+            "d" => 86_400 * SECOND,
+            "w" => 7 * 86_400 * SECOND,
             _ => return Err(wrong()),
         };
-        let number: u64 = number.parse().map_err(|_| wrong())?;
-        let part = number.checked_mul(scale).ok_or_else(wrong)?;
-        nanoseconds = nanoseconds.checked_add(part).ok_or_else(wrong)?;
-        rest = &tail[unit.len()..];
+        let sum = scaled(number, scale).and_then(|part| nanoseconds.checked_add(part));
+        nanoseconds = sum.ok_or_else(|| format!("{text} is too long"))?;
+        if tail.is_empty() {
+            return Ok(Duration::from_nanos(nanoseconds));
+        }
+        rest = tail;
     }
-    if text.is_empty() { Err(wrong()) } else { Ok(Duration::from_nanos(nanoseconds)) }
+}
+
+fn is_of_number(letter: char) -> bool {
+    letter.is_ascii_digit() || letter == '.'
+}
+
+/// The decimal number that a text starts with, and the rest.
+fn split_number(text: &str) -> Option<(&str, &str)> {
+    let (number, rest) = text.split_at(text.find(|letter| !is_of_number(letter)).unwrap_or(text.len()));
+    let points = number.matches('.').count();
+    (points <= 1 && number.len() > points).then_some((number, rest))
+}
+
+/// A decimal number times `unit`, rounded down; `None` if that overflows.
+fn scaled(number: &str, unit: u64) -> Option<u64> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let whole: u64 = if whole.is_empty() { 0 } else { whole.parse().ok()? };
+    let part = fraction.bytes().rev().fold(0, |part, digit| (u64::from(digit - b'0') * unit + part) / 10);
+    whole.checked_mul(unit)?.checked_add(part)
 }
 
 /// Reads a number of cores such as `0.5` into billionths of a core.
@@ -94,13 +134,30 @@ mod tests {
 
     #[test]
     fn sizes_have_binary_units() {
-        let cases = [("1024", 1024), ("64m", 64 << 20), ("2GiB", 2 << 30), ("1k", 1024)];
-        for (text, expected) in cases {
-            assert_eq!(size(text), Ok(expected));
+        for (text, expected) in [
+            ("1024", 1024),
+            ("64m", 64 << 20),
+            ("2GiB", 2 << 30),
+            ("1k", 1024),
+            ("1.5g", 3 << 29),
+            ("1.5 GB", 3 << 29),
+            (".5k", 512),
+            ("0.1k", 102),
+            ("0.99999999999999999999999999999999999999999p", (1 << 50) - 1),
+        ] {
+            assert_eq!(size(text), Ok(expected), "{text}");
         }
-        for text in ["", "m", "-1", "1x", "99999999999999999999", "99999999t"] {
+        for text in
+            ["", "m", ".", "-1", "1x", "1i", "1,5g", "1.2.3g", "1e3", "99999999999999999999", "99999999t"]
+        {
             assert!(size(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn log_files_have_decimal_units() {
+        assert_eq!(decimal_size("1.5m"), Ok(1_500_000));
+        assert_eq!(decimal_size("4KiB"), Ok(4096));
     }
 
     #[test]
@@ -117,7 +174,11 @@ mod tests {
         assert_eq!(time("30s"), Ok(30_000));
         assert_eq!(time("1m30s5ms"), Ok(90_005));
         assert_eq!(time("0s"), Ok(0));
-        for bad in ["", "5", "s", "5x", "-1s", "1.5s", "99999999999999h"] {
+        assert_eq!(time("0"), Ok(0));
+        assert_eq!(time("1.5s"), Ok(1_500));
+        assert_eq!(time(".5m1000\u{b5}s"), Ok(30_001));
+        assert_eq!(time("1w1d"), Ok(8 * 86_400_000));
+        for bad in ["", "5", "s", ".s", "5x", "-1s", "1,5s", "1m30", "1.2.3s", "99999999999999h"] {
             assert!(time(bad).is_err(), "{bad}");
         }
     }

@@ -13,6 +13,9 @@ use crate::{Invalid, placeholder};
 /// The most bytes that the archives of one stack have together, compressed. The controllers' log carries them.
 pub const MAX_ARCHIVE_BYTES: usize = 8 << 20;
 
+/// The container label that stands for [`TaskOptions::allow_overlap`] in Swarm's API, with the value `true`.
+pub const ALLOW_OVERLAP_LABEL: &str = "roadstead.allow-overlap";
+
 /// What the containers of a service have beyond image, command and limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

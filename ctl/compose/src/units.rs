@@ -1,54 +1,15 @@
-//! Sizes, durations and numbers as Compose reads and prints them. Unlike the flags of `ctl`, they may have fractions.
+//! Sizes, durations and numbers as Compose holds and prints them: signed integers, in Go's formats.
 
 use container_spec::notation;
 
 /// Bytes of `512m`, `1.5 GB` or `-1`.
 pub(crate) fn size(text: &str) -> Option<i64> {
-    if let Ok(bytes) = text.parse() {
-        return Some(bytes);
-    }
-    let (number, unit) = split_number(text);
-    let unit = notation::size(&format!("1{}", unit.strip_prefix(' ').unwrap_or(unit))).ok()?;
-    scaled(number, unit.into())
+    text.parse().ok().or_else(|| notation::size(text).ok()?.try_into().ok())
 }
 
 /// Nanoseconds of `1m30s`, `1.5s` or `2d`.
 pub(crate) fn duration(text: &str) -> Option<i64> {
-    if text == "0" {
-        return Some(0);
-    }
-    let (mut rest, mut total) = (text, 0_i64);
-    loop {
-        let (number, tail) = split_number(rest);
-        let (unit, tail) = tail.split_at(tail.find(is_of_number).unwrap_or(tail.len()));
-        let unit = match unit {
-            "w" => "168h".to_owned(),
-            "d" => "24h".to_owned(),
-            "µs" | "μs" => "1us".to_owned(),
-            unit => format!("1{unit}"),
-        };
-        total = total.checked_add(scaled(number, notation::duration(&unit).ok()?.as_nanos())?)?;
-        if tail.is_empty() {
-            return Some(total);
-        }
-        rest = tail;
-    }
-}
-
-fn is_of_number(letter: char) -> bool {
-    letter.is_ascii_digit() || letter == '.'
-}
-
-fn split_number(text: &str) -> (&str, &str) {
-    text.split_at(text.find(|letter| !is_of_number(letter)).unwrap_or(text.len()))
-}
-
-/// A decimal number times `unit`, rounded down.
-fn scaled(number: &str, unit: u128) -> Option<i64> {
-    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-    let digits: u128 = format!("{whole}{fraction}").parse().ok()?;
-    let divisor = 10_u128.checked_pow(fraction.len().try_into().ok()?)?;
-    (digits.checked_mul(unit)? / divisor).try_into().ok()
+    notation::duration(text).ok()?.as_nanos().try_into().ok()
 }
 
 /// `1h0m0s`, `1m30s`, `1.5s`, `500ms`.

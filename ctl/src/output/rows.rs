@@ -41,8 +41,7 @@ pub fn short(id: &str) -> String {
 /// `web` of `docker.io/roadstead/web:latest@sha256:...` is of no use; this cuts
 /// only what never tells anything.
 pub(crate) fn short_image(image: &str) -> String {
-    let image = image.strip_prefix("docker.io/").unwrap_or(image);
-    image.strip_prefix("library/").unwrap_or(image).to_owned()
+    container_spec::image::familiar(image).to_owned()
 }
 
 /// For a table: a distributed image with the short form of its digest, as `ctl image ls` shows it.

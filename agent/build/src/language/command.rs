@@ -339,47 +339,13 @@ fn health(instruction: &Instruction) -> Result<Value, String> {
                 continue;
             }
         };
-        let time = duration(value).ok_or_else(|| {
-            format!("--{name}: {value:?} is not a duration; write for example 30s or 1m30s")
-        })?;
+        let time = container_spec::notation::duration(value).map_err(|rule| format!("--{name}: {rule}"))?;
+        let time = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
         if time > 0 {
             health.insert(key, json!(time));
         }
     }
     Ok(json!(health))
-}
-
-/// Nanoseconds of `1m30s`.
-fn duration(text: &str) -> Option<u64> {
-    let (mut rest, mut total) = (text, 0_u64);
-    if text == "0" {
-        return Some(0);
-    }
-    while !rest.is_empty() {
-        let digits = rest.find(|letter: char| !letter.is_ascii_digit() && letter != '.')?;
-        let (number, behind) = rest.split_at(digits);
-        let unit = behind.find(|letter: char| letter.is_ascii_digit()).unwrap_or(behind.len());
-        let (unit, behind) = behind.split_at(unit);
-        let scale: u64 = match unit {
-            "ns" => 1,
-            "us" | "µs" => 1_000,
-            "ms" => 1_000_000,
-            "s" => 1_000_000_000,
-            "m" => 60_000_000_000,
-            "h" => 3_600_000_000_000,
-            _ => return None,
-        };
-        let (whole, part) = number.split_once('.').unwrap_or((number, ""));
-        let mut time = if whole.is_empty() { 0 } else { whole.parse::<u64>().ok()? }.checked_mul(scale)?;
-        let mut place = scale;
-        for digit in part.chars() {
-            place /= 10;
-            time = time.checked_add(u64::from(digit.to_digit(10)?) * place)?;
-        }
-        total = total.checked_add(time)?;
-        rest = behind;
-    }
-    (!text.is_empty()).then_some(total)
 }
 
 #[cfg(test)]

@@ -68,7 +68,8 @@ pub(super) fn mount(text: &str) -> Result<Mount, String> {
                 mount.mode = Some(mode & 0o7777);
             }
             "size" => {
-                mount.size = Some(bytes(value).ok_or_else(|| format!("invalid value for size: {value}"))?);
+                let size = container_spec::notation::size(value);
+                mount.size = Some(size.map_err(|_| format!("invalid value for size: {value}"))?);
             }
             "sharing" if matches!(value, "shared" | "private" | "locked") => {
                 mount.exclusive = value != "shared";
@@ -80,21 +81,6 @@ pub(super) fn mount(text: &str) -> Result<Mount, String> {
         return Err("invalid mount target \"\": set one with target=".to_owned());
     }
     Ok(mount)
-}
-
-/// `64m` and the like.
-fn bytes(text: &str) -> Option<u64> {
-    let lower = text.to_ascii_lowercase();
-    let digits = lower.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(lower.len());
-    let (number, unit) = lower.split_at(digits);
-    let shift = match unit.trim_end_matches('b').trim_end_matches('i') {
-        "" => 0,
-        "k" => 10,
-        "m" => 20,
-        "g" => 30,
-        _ => return None,
-    };
-    number.parse::<u64>().ok()?.checked_mul(1 << shift)
 }
 
 #[cfg(test)]

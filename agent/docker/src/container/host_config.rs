@@ -11,11 +11,6 @@ use serde_json::{Map, Value, json};
 use super::{networks, ports};
 use crate::system::RUNTIME;
 
-/// The limit on processes of a container that asks for none.
-const PIDS: u64 = 1024;
-/// The size of a container's `/dev/shm` when it asks for none, in bytes.
-const SHM_SIZE: u64 = 64 << 20;
-
 /// The part of `inspect` with this name.
 pub(super) fn host_config(container: &Container) -> Value {
     let isolation = &container.config.isolation;
@@ -61,7 +56,7 @@ fn files(container: &Container) -> Value {
         "Binds": given().filter(|mount| mount.kind != Kind::Tmpfs && is_short(mount)).map(bind).collect::<Vec<_>>(),
         "Mounts": given().filter(|mount| !is_short(mount)).map(long).collect::<Vec<_>>(),
         "ReadonlyRootfs": config.read_only_root,
-        "ShmSize": config.isolation.resources.shm_bytes.unwrap_or(SHM_SIZE),
+        "ShmSize": config.isolation.resources.shm_bytes.unwrap_or(container_spec::defaults::SHM_BYTES),
         "Tmpfs": tmpfs,
         "VolumeDriver": "",
         "VolumesFrom": config.volumes_from,
@@ -199,7 +194,11 @@ fn confinement(container: &Container) -> Value {
 fn limits(container: &Container) -> Value {
     let (limits, resources) = (&container.config.limits, &container.config.isolation.resources);
     let memory = limits.memory_bytes.unwrap_or(0);
-    let pids = if resources.pids_unlimited { json!(-1) } else { json!(limits.pids.unwrap_or(PIDS)) };
+    let pids = if resources.pids_unlimited {
+        json!(-1)
+    } else {
+        json!(limits.pids.unwrap_or_else(|| agent_engine::host::pids_limit().unsigned_abs()))
+    };
     json!({
         "CgroupParent": resources.cgroup_parent.as_deref().unwrap_or_default(),
         "CpuCount": 0,

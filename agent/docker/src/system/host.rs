@@ -39,15 +39,6 @@ pub(super) fn facts() -> Value {
     })
 }
 
-/// Go's name of this machine's architecture, which Docker uses for images.
-pub(super) fn architecture() -> &'static str {
-    match std::env::consts::ARCH {
-        "x86_64" => "amd64",
-        "aarch64" => "arm64",
-        other => other,
-    }
-}
-
 /// The kernel's release.
 pub(super) fn kernel() -> String {
     read("/proc/sys/kernel/osrelease").trim().to_owned()

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use agent_runtime::container::{LogDriver, LogPolicy};
 use agent_runtime::log::Layout;
+use container_spec::notation;
 use regex::Regex;
 use serde::{Deserialize, Serialize};
 
@@ -207,27 +208,9 @@ fn select<'a>(
     Ok(())
 }
 
-/// A number with a unit: `k`, `m` and `g` are powers of `kilo`, and `ki`, `mi` and `gi` of 1024.
-fn in_bytes(text: &str, kilo: u64) -> Option<u64> {
-    let lower = text.trim().to_ascii_lowercase();
-    let digits = lower.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(lower.len());
-    let (number, unit) = lower.split_at(digits);
-    let scale = match unit.trim().trim_end_matches('b') {
-        "" => Some(1_u64),
-        "k" => Some(kilo),
-        "m" => Some(kilo.pow(2)),
-        "g" => Some(kilo.pow(3)),
-        "ki" => Some(1 << 10),
-        "mi" => Some(1 << 20),
-        "gi" => Some(1 << 30),
-        _ => None,
-    };
-    number.parse::<u64>().ok().zip(scale).and_then(|(number, scale)| number.checked_mul(scale))
-}
-
 /// The size of a file; its units are of thousands, as in Docker.
 fn size(text: &str) -> Result<u64, EngineError> {
-    match in_bytes(text, 1000) {
+    match notation::decimal_size(text.trim()).ok() {
         Some(bytes) if bytes >= LEAST_BYTES => Ok(bytes),
         Some(bytes) => {
             refuse("max-size", format!("{bytes} bytes are too few, at least {LEAST_BYTES} are needed"))
@@ -245,7 +228,7 @@ fn files(text: &str) -> Result<u32, EngineError> {
 
 /// Unlike that of a file, its units are of 1024 in Docker.
 fn buffer_size(text: &str) -> Result<u64, EngineError> {
-    let bytes = in_bytes(text, 1024);
+    let bytes = notation::size(text.trim()).ok();
     match bytes.filter(|bytes| (1..=MOST_BUFFER).contains(bytes)) {
         Some(bytes) => Ok(bytes),
         None => refuse(
@@ -314,7 +297,7 @@ mod tests {
             logging("json-file", &[("max-size", "10m"), ("max-file", "5"), ("mode", "blocking")]).unwrap();
         assert_eq!((given.driver, given.max_bytes, given.max_files), (LogDriver::JsonFile, 10_000_000, 5));
         assert_eq!(logging("local", &[("max-size", "4KiB")]).unwrap().max_bytes, 4096);
-        for bad in ["", "m", "10x", "-1", "0", "999", "1.5m", "99999999999g"] {
+        for bad in ["", "m", "10x", "-1", "0", "999", "1,5m", "99999999999g"] {
             assert!(logging("local", &[("max-size", bad)]).unwrap_err().contains("max-size"), "{bad}");
         }
         for bad in ["0", "-1", "1001", "many"] {

@@ -19,7 +19,7 @@ use crate::keeper::Keeper;
 use crate::{EngineError, Exit};
 
 /// Between the stop signal and SIGKILL when nobody says how long.
-const DEFAULT_GRACE: Duration = Duration::from_secs(10);
+const DEFAULT_GRACE: Duration = container_spec::defaults::STOP_GRACE;
 
 /// After SIGKILL a container is gone at once, unless the kernel holds it.
 const AFTER_KILL: Duration = Duration::from_secs(30);

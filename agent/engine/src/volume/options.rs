@@ -56,7 +56,8 @@ pub(crate) fn parse(name: &str, given: &BTreeMap<String, String>) -> Result<Opti
     let get = |key: &str| given.get(key).map(String::as_str).filter(|value| !value.is_empty());
     let (fstype, device, flags) = (get("type"), get("device"), get("o"));
     let size = get("size").map(|text| {
-        bytes(text).ok_or_else(|| of(format!("size {text:?} is not a number of bytes, like 10g")))
+        container_spec::notation::size(text)
+            .map_err(|_| of(format!("size {text:?} is not a number of bytes, like 10g")))
     });
     let size = size.transpose()?;
     let words: Vec<&str> = flags.unwrap_or_default().split(',').filter(|word| !word.is_empty()).collect();
@@ -93,18 +94,6 @@ fn is_flag(word: &str) -> bool {
     let flags =
         ["ro", "rw", "nosuid", "suid", "nodev", "dev", "noexec", "exec", "noatime", "relatime", "defaults"];
     flags.contains(&word)
-}
-
-/// `10g`, `512m`, `1024`: powers of 1024, as Docker has them.
-fn bytes(text: &str) -> Option<u64> {
-    let lower = text.to_ascii_lowercase();
-    let plain = lower.strip_suffix("ib").or_else(|| lower.strip_suffix('b')).unwrap_or(&lower);
-    let (digits, power) = match plain.char_indices().last()? {
-        (end, unit) if unit.is_ascii_alphabetic() => (&plain[..end], "kmgtp".find(unit)? + 1),
-        _ => (plain, 0),
-    };
-    let number: u64 = digits.parse().ok()?;
-    number.checked_mul(1024_u64.checked_pow(u32::try_from(power).ok()?)?)
 }
 
 impl System {

@@ -164,7 +164,7 @@ impl Confinement {
         Ok(())
     }
 
-    /// Whether programs may gain privileges.
+    /// Whether programs are kept from gaining privileges.
     pub fn no_new_privileges(&self) -> bool {
         self.no_new_privileges.unwrap_or(!self.privileged)
     }

@@ -10,19 +10,16 @@ use crate::swarm::sorted;
 
 /// An image's name as Docker's client writes it, so that the client sends it back unchanged.
 pub(in crate::swarm) fn image(name: &str, digest: &str) -> String {
-    let short = match name.strip_prefix("docker.io/") {
-        Some(path) => path.strip_prefix("library/").filter(|rest| !rest.contains('/')).unwrap_or(path),
-        None => name,
-    };
-    if short.contains('@') {
+    let short = container_spec::image::familiar(name);
+    let (_, tag, pinned) = container_spec::image::split(short);
+    if pinned.is_some() {
         return short.to_owned();
     }
-    let has_tag = short.rsplit('/').next().is_some_and(|last| last.contains(':'));
-    format!(
-        "{short}{}{}{digest}",
-        if has_tag { "" } else { ":latest" },
-        if digest.is_empty() { "" } else { "@" }
-    )
+    let tagged = match tag {
+        Some(_) => short.to_owned(),
+        None => format!("{short}:{}", container_spec::image::DEFAULT_TAG),
+    };
+    if digest.is_empty() { tagged } else { format!("{tagged}@{digest}") }
 }
 
 pub(super) fn show(

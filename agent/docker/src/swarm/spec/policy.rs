@@ -170,11 +170,7 @@ pub(in crate::swarm) fn placement_warnings(asked: &model::Service, nodes: &[v1::
     }
     // The client fills these in from the image's manifest, so they are only worth a word when they exclude a node.
     let fits = |node: &v1::Node, platform: &model::Platform| {
-        let wanted = match platform.architecture.as_str() {
-            "amd64" => "x86_64",
-            "arm64" => "aarch64",
-            other => other,
-        };
+        let wanted = container_spec::architecture::kernel_name(&platform.architecture);
         wanted.is_empty() || node.architecture.is_empty() || wanted == node.architecture
     };
     let is_excluded = |node: &&v1::Node| !placement.platforms.iter().any(|platform| fits(node, platform));

@@ -138,8 +138,8 @@ impl Condition {
     /// Whether all that is required is there.
     fn holds(&self, capabilities: &HashSet<Capability>, here: (u32, u32)) -> Result<bool, String> {
         let arches = self.arches.iter().flatten();
-        let arch =
-            self.arches.as_ref().is_none_or(Vec::is_empty) || arches.into_iter().any(|arch| arch == "amd64");
+        let arch = self.arches.as_ref().is_none_or(Vec::is_empty)
+            || arches.into_iter().any(|arch| arch == container_spec::architecture::host());
         Ok(arch
             && self.caps.iter().flatten().all(|name| has(capabilities, name))
             && self.new_enough(here)?.unwrap_or(true))
@@ -147,7 +147,7 @@ impl Condition {
 
     /// Whether any of what rules it out is there.
     fn touches(&self, capabilities: &HashSet<Capability>, here: (u32, u32)) -> Result<bool, String> {
-        Ok(self.arches.iter().flatten().any(|arch| arch == "amd64")
+        Ok(self.arches.iter().flatten().any(|arch| arch == container_spec::architecture::host())
             || self.caps.iter().flatten().any(|name| has(capabilities, name))
             || self.new_enough(here)?.unwrap_or(false))
     }
