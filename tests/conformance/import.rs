@@ -162,7 +162,6 @@ fn printed_files_have_everything_or_name_it(docker: &Docker) {
         "ctl node update --label-add zone=a",
         "config shop_logo is not text",
         "volume legacy: its data is not copied",
-        "no node here matches the constraint \"node.role == manager\"",
         "secret spare is used by no service",
         "service batch: Mode.ReplicatedJob.MaxConcurrent (2) has no equivalent",
         "service batch: Mounts.BindOptions.NonRecursive (true) has no equivalent",

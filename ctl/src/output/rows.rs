@@ -13,6 +13,7 @@ mod file;
 mod host;
 mod named;
 mod network;
+mod options;
 mod port;
 mod route;
 mod space;

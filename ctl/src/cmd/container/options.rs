@@ -1,33 +1,35 @@
 //! What `run` and `create` have in common: everything that describes a new
-//! container, one group of options per file, each of which fills its part of the
-//! request. What to do with the container then is the verb's own.
+//! container, one group of options per file. Services take those of [`shared`]
+//! too. What to do with the container then is the verb's own.
 
-pub(in crate::cmd) mod devices;
+mod devices;
 mod endpoints;
 mod gpus;
-pub(in crate::cmd) mod health;
-pub(in crate::cmd) mod mounts;
+mod health;
+mod mounts;
+mod names;
 mod namespaces;
 mod network;
 pub(in crate::cmd) mod notation;
 mod process;
-mod publish;
 pub(in crate::cmd) mod refused;
 mod resources;
 mod restart;
-pub(in crate::cmd) mod security;
+mod security;
+pub(in crate::cmd) mod shared;
 
 use std::io::Write;
 use std::path::PathBuf;
 
+use container_spec::task::TaskOptions;
 pub(in crate::cmd) use process::variables_of;
-use proto::v1::{ContainerSpec, CreateContainerRequest, CreateContainerResponse, Isolation, PullPolicy};
+use proto::v1::{self, ContainerSpec, CreateContainerRequest, CreateContainerResponse, PullPolicy};
 
 use crate::client::Node;
 use crate::cmd::image::fetch;
 use crate::cmd::program;
 use crate::error::{CommandError, Kind, Reason};
-use crate::output;
+use crate::{output, terminal};
 
 /// What a new container is to be.
 #[derive(Debug, clap::Args)]
@@ -54,6 +56,9 @@ pub(super) struct Options {
     /// Write the container ID to this file, which must not exist
     #[arg(long, value_name = "FILE")]
     cidfile: Option<PathBuf>,
+    /// Mount the volumes of another container: CONTAINER[:ro]
+    #[arg(long, value_name = "CONTAINER", help_heading = "Mounts")]
+    volumes_from: Vec<String>,
     /// Print help
     #[arg(long, action = clap::ArgAction::Help)]
     help: Option<bool>,
@@ -69,24 +74,9 @@ pub(super) struct Options {
     /// The networks it is on.
     #[command(flatten)]
     endpoints: endpoints::Endpoints,
-    /// Its limits.
+    /// What services have too.
     #[command(flatten)]
-    resources: resources::Resources,
-    /// How it is confined.
-    #[command(flatten)]
-    security: security::Security,
-    /// What it shares with the host or with another container.
-    #[command(flatten)]
-    namespaces: namespaces::Namespaces,
-    /// The host's devices in it.
-    #[command(flatten)]
-    devices: devices::Devices,
-    /// What is mounted into it.
-    #[command(flatten)]
-    mounts: mounts::Mounts,
-    /// How its health is checked.
-    #[command(flatten)]
-    health: health::Health,
+    shared: shared::Shared,
     /// When it is started again.
     #[command(flatten)]
     restart: restart::Restart,
@@ -164,29 +154,46 @@ impl Options {
     }
 
     /// The request that these options make.
-    fn into_request(self) -> Result<CreateContainerRequest, CommandError> {
+    fn into_request(mut self) -> Result<CreateContainerRequest, CommandError> {
         let (image, command) = program::split(self.image);
-        let container = ContainerSpec { image, command, ..ContainerSpec::default() };
-        let mut request = CreateContainerRequest {
+        let mut container = ContainerSpec { image, command, ..ContainerSpec::default() };
+        let mut options = TaskOptions::default();
+        // As in Docker. For a service, 0 restores the default.
+        if self.shared.resources.pids_limit == Some(0) {
+            self.shared.resources.pids_limit = Some(-1);
+        }
+        self.shared.change(&mut container, &mut options)?;
+        let (rows, columns) = terminal::size().filter(|_| self.process.tty).unwrap_or((24, 80));
+        self.process.fill(&mut container, &mut options)?;
+        container.hostname = self.network.hostname;
+        options.isolation.publish_all = self.network.publish_all;
+        let networks = self.endpoints.read(&mut options.isolation.namespaces.network)?;
+        if self.restart.restart_unhealthy {
+            options.health.get_or_insert_default().restart_unhealthy = true;
+        }
+        let v1::TaskOptions { health, mounts, isolation, read_only, terminal, stdin, allow_overlap: _ } =
+            options.into();
+        Ok(CreateContainerRequest {
             name: self.name,
             spec: Some(container),
+            ports: self.network.publish.iter().map(Into::into).collect(),
+            terminal,
+            stdin,
             auto_remove: self.rm,
-            platform: self.platform.unwrap_or_default(),
+            rows: rows.into(),
+            columns: columns.into(),
             pull: PullPolicy::Never.into(),
-            ..CreateContainerRequest::default()
-        };
-        self.process.fill(&mut request)?;
-        self.network.fill(&mut request)?;
-        self.endpoints.fill(&mut request)?;
-        self.resources.fill(&mut request)?;
-        self.security.fill(&mut request)?;
-        self.namespaces.fill(&mut request)?;
-        self.devices.fill(&mut request)?;
-        self.mounts.fill(&mut request)?;
-        self.health.fill(&mut request)?;
-        self.restart.fill(&mut request)?;
-        request.logging = self.logging.asked();
-        Ok(request)
+            platform: self.platform.unwrap_or_default(),
+            health,
+            mounts,
+            volumes_from: self.volumes_from,
+            read_only,
+            start_follows: false,
+            restart: self.restart.restart,
+            isolation,
+            logging: self.logging.asked(),
+            networks,
+        })
     }
 }
 
@@ -213,16 +220,6 @@ async fn create(
 /// Only a new file: an id must never be taken for another's.
 fn write_id(path: &std::path::Path, id: &str) -> std::io::Result<()> {
     std::fs::OpenOptions::new().write(true).create_new(true).open(path)?.write_all(id.as_bytes())
-}
-
-/// How the container is confined, in the request.
-fn isolation(request: &mut CreateContainerRequest) -> &mut Isolation {
-    request.isolation.get_or_insert_default()
-}
-
-/// The part of the request that services have too.
-fn spec(request: &mut CreateContainerRequest) -> &mut ContainerSpec {
-    request.spec.get_or_insert_default()
 }
 
 #[cfg(test)]

@@ -165,10 +165,7 @@ impl Service<'_, '_> {
         let constraints = items(&self.out["deploy"]["placement"]["constraints"]).to_vec();
         for constraint in constraints.iter().map(text) {
             let compact = constraint.replace(' ', "").to_ascii_lowercase();
-            if ["node.id==", "node.role==manager", "node.role!=worker"]
-                .iter()
-                .any(|start| compact.starts_with(start))
-            {
+            if compact.starts_with("node.id==") {
                 self.note(&format!(
                     "no node here matches the constraint {constraint:?}; use a node label instead"
                 ));

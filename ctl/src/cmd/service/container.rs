@@ -1,63 +1,40 @@
-//! How the containers of a service are made: the flags that say one thing each, for `create` and `update` alike. Flags
-//! that add to lists are in `lists.rs`.
+//! How the containers of a service are made, for `create` and `update` alike: the flags of `ctl run`, and the few that
+//! only services have or that differ for them.
 
-use proto::v1::{Confinement, ServiceSpec, TaskOptions};
+use std::time::Duration;
+
+use container_spec::task::TaskOptions;
+use proto::v1::{self, ServiceSpec};
 
 use super::spec;
-use crate::cmd::container::options::{
-    health::Checks,
-    refused::{OfService, Refused},
-    security,
-};
-use crate::error::{CommandError, Kind};
+use crate::cmd::container::options::notation;
+use crate::cmd::container::options::refused::{OfService, Refused};
+use crate::cmd::container::options::shared::{Shared, set};
+use crate::error::CommandError;
 
 /// Containers.
 #[derive(Debug, Clone, Default, clap::Args)]
-#[command(next_help_heading = "Containers")]
+#[command(next_help_heading = "Process")]
 pub(super) struct Container {
     /// Override the image's entrypoint; may include arguments, quoted as in a shell
     #[arg(long, value_name = "PROGRAM", value_parser = spec::words)]
     entrypoint: Option<spec::Words>,
-    /// Run as this user: UID[:GID], or a user name defined in the image
-    #[arg(long, short = 'u')]
-    user: Option<String>,
-    /// Working directory inside the container
-    #[arg(long, short = 'w', value_name = "DIRECTORY")]
-    workdir: Option<String>,
     /// Hostname of each container, such as db-{{.Task.Slot}}
     #[arg(long, value_name = "NAME")]
     hostname: Option<String>,
-    /// Signal that stops the container (default: the image's stop signal, or SIGTERM)
-    #[arg(long, value_name = "SIGNAL")]
-    stop_signal: Option<String>,
     /// Time to wait after the stop signal before sending SIGKILL (default 10s)
     #[arg(long, value_name = "TIME", value_parser = spec::seconds)]
     stop_grace_period: Option<u32>,
-    /// Run an init process as PID 1 that reaps zombies and forwards signals
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
-    init: Option<bool>,
-    /// Make the container's root file system read-only
-    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
-    read_only: Option<bool>,
     /// Allocate a pseudo-terminal (TTY)
     #[arg(long, short = 't', num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL")]
     tty: Option<bool>,
-    /// Add a Linux capability, or ALL
-    #[arg(long, value_name = "CAPABILITY")]
-    cap_add: Vec<String>,
-    /// Drop a Linux capability, or ALL
-    #[arg(long, value_name = "CAPABILITY")]
-    cap_drop: Vec<String>,
-    /// Set a security option: no-new-privileges=false, seccomp=unconfined, seccomp=FILE or
-    /// systempaths=unconfined
-    #[arg(long, value_name = "OPTION")]
-    security_opt: Vec<String>,
-    /// Adjust the OOM score, -1000 to 1000; a higher score is killed first when the host is out of memory
-    #[arg(long, value_name = "NUMBER", allow_hyphen_values = true)]
-    oom_score_adj: Option<i32>,
-    /// How its health is checked.
+    /// Let a task start on a writable volume while the task that it replaces is still running
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
+    #[arg(help_heading = "Mounts")]
+    allow_overlap: Option<bool>,
+    /// What `ctl run` has too.
     #[command(flatten)]
-    health: Checks,
+    shared: Shared,
     /// What Docker knows beyond that.
     #[command(flatten)]
     refused: Refused<OfService>,
@@ -70,52 +47,45 @@ impl Container {
     /// When an option makes no sense.
     pub(super) fn change(&self, spec: &mut ServiceSpec) -> Result<(), CommandError> {
         self.refused.check()?;
-        let container = spec.container.get_or_insert_default();
-        if let Some(program) = &self.entrypoint {
-            container.entrypoint.clone_from(&program.0);
-        }
-        container.stop_grace_seconds = self.stop_grace_period.unwrap_or(container.stop_grace_seconds);
-        set(&mut container.user, self.user.as_ref());
-        set(&mut container.working_dir, self.workdir.as_ref());
-        set(&mut container.hostname, self.hostname.as_ref());
-        let mut options = spec.options.take().unwrap_or_default();
-        options.read_only = self.read_only.unwrap_or(options.read_only);
-        options.terminal = self.tty.unwrap_or(options.terminal);
-        self.health.change(&mut options.health);
-        let mut isolation = options.isolation.take().unwrap_or_default();
-        isolation.init = self.init.unwrap_or(isolation.init);
-        set(&mut isolation.stop_signal, self.stop_signal.as_ref());
-        if let Some(adjustment) = self.oom_score_adj {
-            isolation.resources.get_or_insert_default().oom_score_adj = Some(adjustment);
-        }
-        let mut confinement = isolation.confinement.take().unwrap_or_default();
-        self.confine(&mut confinement)?;
-        isolation.confinement = (confinement != Confinement::default()).then_some(confinement);
-        options.isolation = (*isolation != Default::default()).then_some(isolation);
-        spec.options = (options != TaskOptions::default()).then_some(options);
-        Ok(())
-    }
-
-    /// What is added is not dropped any more, and the other way round.
-    fn confine(&self, confinement: &mut Confinement) -> Result<(), CommandError> {
-        let Confinement { cap_add, cap_drop, .. } = confinement;
-        cap_add.retain(|name| !self.cap_drop.contains(name) && !self.cap_add.contains(name));
-        cap_drop.retain(|name| !self.cap_add.contains(name) && !self.cap_drop.contains(name));
-        cap_add.extend(self.cap_add.iter().cloned());
-        cap_drop.extend(self.cap_drop.iter().cloned());
-        for option in &self.security_opt {
-            security::read(option, confinement).map_err(|reason| {
-                CommandError::new(Kind::Usage, format!("--security-opt {option}: {reason}"))
-            })?;
-        }
-        Ok(())
+        change_options(spec, |container, options| {
+            set(&mut container.entrypoint, self.entrypoint.as_ref().map(|program| &program.0));
+            set(&mut container.hostname, self.hostname.as_ref());
+            if let Some(seconds) = self.stop_grace_period {
+                container.stop_grace_seconds = seconds;
+                // In that field, 0 stands for the default.
+                options.stop_grace = (seconds == 0).then_some(Duration::ZERO);
+            }
+            set(&mut options.terminal, self.tty.as_ref());
+            set(&mut options.allow_overlap, self.allow_overlap.as_ref());
+            self.shared.change(container, options)
+        })
     }
 }
 
-fn set(known: &mut String, new: Option<&String>) {
-    if let Some(new) = new {
-        known.clone_from(new);
+/// Lets `change` work on the typed options of a service. Options that it leaves alone stay exactly as they were sent.
+///
+/// # Errors
+/// Those of `change`, or when it changes options that cannot be read.
+pub(super) fn change_options(
+    spec: &mut ServiceSpec,
+    change: impl FnOnce(&mut v1::ContainerSpec, &mut TaskOptions) -> Result<(), CommandError>,
+) -> Result<(), CommandError> {
+    let stored = TaskOptions::try_from(spec.options.clone().unwrap_or_default());
+    let before = stored.clone().unwrap_or_default();
+    let mut options = before.clone();
+    let container = spec.container.get_or_insert_default();
+    change(container, &mut options)?;
+    if options == before {
+        return Ok(());
     }
+    stored.map_err(|error| notation::invalid(&error))?;
+    // An archive is the content of one mount, and goes with it.
+    let is_gone = |target: &str| {
+        before.mounts.iter().any(|mount| mount.target == target && !options.mounts.contains(mount))
+    };
+    container.files.retain(|file| !(file.is_archive && is_gone(&file.target)));
+    spec.options = (options != TaskOptions::default()).then(|| options.into());
+    Ok(())
 }
 
 #[cfg(test)]
@@ -153,5 +123,36 @@ mod tests {
         change("--read-only=false --no-healthcheck", &mut spec);
         assert_eq!(spec.options.unwrap().health.unwrap().test, ["NONE"]);
         assert_eq!(spec.container.unwrap().user, "5");
+    }
+
+    #[test]
+    fn an_update_can_restore_the_defaults() {
+        let mut spec = ServiceSpec::default();
+        change(
+            "--privileged --shm-size 1.5g --pid host --pids-limit -1 --allow-overlap --gpus all",
+            &mut spec,
+        );
+        change("--gpus device=1", &mut spec);
+        let options = TaskOptions::try_from(spec.options.clone().unwrap()).unwrap();
+        assert!(options.allow_overlap && options.isolation.confinement.privileged);
+        assert_eq!(options.isolation.resources.shm_bytes, Some(3 << 29));
+        change(
+            "--privileged=false --shm-size 0 --pid private --pids-limit 0 --allow-overlap=false",
+            &mut spec,
+        );
+        let mut expected = TaskOptions::default();
+        expected.isolation.devices.names = vec!["nvidia.com/gpu=1".into()];
+        assert_eq!(spec.options, Some(expected.into()));
+    }
+
+    #[test]
+    fn an_archive_goes_with_its_mount() {
+        let mut spec = ServiceSpec::default();
+        change("--mount dst=/a,ro --mount dst=/b,ro", &mut spec);
+        let archive =
+            |target: &str| v1::ServiceFile { target: target.into(), is_archive: true, ..Default::default() };
+        spec.container.as_mut().unwrap().files = vec![archive("/a"), archive("/b")];
+        change("--tmpfs /a", &mut spec);
+        assert_eq!(spec.container.unwrap().files, [archive("/b")]);
     }
 }

@@ -12,7 +12,7 @@ use tonic::Code;
 
 use super::container::Container;
 use super::converge::{self, Change};
-use super::lists::Lists;
+use super::lists::{self, Added};
 use super::waiting::Waiting;
 use super::{file, network, policy, publish, route, spec};
 use crate::client::Control;
@@ -24,8 +24,9 @@ use crate::{credentials, output};
 
 /// Create a service and wait until its tasks are running
 #[derive(Debug, clap::Args)]
+#[command(mut_args(lists::name_for_create))]
 pub struct Args {
-    /// Service name: lowercase letters, digits and "-" (default: derived from the image name)
+    /// Service name: lowercase letters, digits, "-" and "_" (default: derived from the image name)
     #[arg(long)]
     name: Option<String>,
     /// Service mode: replicated or global, as a long-running service or as a job
@@ -34,15 +35,16 @@ pub struct Args {
     /// Number of replicas (default 1)
     #[arg(long, allow_negative_numbers = true, value_parser = replicas)]
     replicas: Option<u32>,
-    /// Publish ports on every node: PUBLISHED:TARGET[/udp|/sctp] or
-    /// published=P,target=T[,protocol=P][,mode=host]; with mode=host, only nodes that run a task publish the
+    /// Publish ports on every node: [ADDRESS:]PUBLISHED:TARGET[/udp|/sctp] or
+    /// published=P,target=T[,address=A][,protocol=P][,mode=host]; with mode=host, only nodes that run a task publish the
     /// port, each for its own task
     #[arg(long, short = 'p', value_name = "PORTS", value_parser = publish::read)]
     publish: Vec<PublishedPort>,
     /// Its addresses.
     #[command(flatten)]
     routes: route::Routes,
-    /// Connect the tasks to a cluster network: NAME or name=NAME,alias=OTHER (default: ingress)
+    /// Connect the tasks to a cluster network: NAME or name=NAME,alias=OTHER (default: ingress); or host for
+    /// the node's own network, or none
     #[arg(long, value_name = "NETWORK", value_parser = network::read)]
     network: Vec<ServiceNetwork>,
     /// How the service's DNS name resolves
@@ -57,9 +59,6 @@ pub struct Args {
     /// Set a label on the service: KEY=VALUE
     #[arg(long, short = 'l', value_name = "LABEL", value_parser = spec::label)]
     label: Vec<(String, String)>,
-    /// Limits of each task.
-    #[command(flatten)]
-    limits: spec::Limits,
     /// Memory to reserve on a node for each task
     #[arg(long, value_name = "SIZE", value_parser = spec::size)]
     reserve_memory: Option<u64>,
@@ -86,7 +85,7 @@ pub struct Args {
     container: Container,
     /// What its lists begin with.
     #[command(flatten)]
-    lists: Lists,
+    lists: Added,
     /// Restarts and placement.
     #[command(flatten)]
     tasks: policy::Tasks,
@@ -169,9 +168,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 
 /// `web` of `registry.example/team/web:1`, or `web-2` and so on when that is taken.
 fn free_name(image: &str, known: &[String]) -> String {
-    let last = image.split('@').next().and_then(|name| name.rsplit('/').next()).unwrap_or_default();
+    let last = container_spec::image::split(image).0.rsplit('/').next().unwrap_or_default();
     let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter.to_ascii_lowercase() } else { '-' };
-    let name: String = last.split(':').next().unwrap_or_default().chars().map(plain).take(48).collect();
+    let name: String = last.chars().map(plain).take(48).collect();
     let name = name.trim_matches('-');
     let mut names = (2_u32..).map(|number| format!("{name}-{number}"));
     let is_free = |name: &String| !known.contains(name);
@@ -222,7 +221,6 @@ fn spec_of(args: Args) -> Result<ServiceSpec, CommandError> {
         image,
         command,
         env,
-        limits: Some(args.limits.to_resources()),
         reservations: Some(reservations),
         logging: args.logging.asked(),
         files: args.files.asked(),
@@ -237,11 +235,11 @@ fn spec_of(args: Args) -> Result<ServiceSpec, CommandError> {
         container: Some(container),
         ports: args.publish,
         routes: args.routes.asked(),
-        networks: args.network,
         endpoint_mode: EndpointMode::from(args.endpoint_mode).into(),
         mode: args.mode.wire().into(),
         ..ServiceSpec::default()
     };
+    network::join(&mut spec, &args.network)?;
     args.container.change(&mut spec)?;
     args.lists.add(&mut spec);
     args.tasks.change(&mut spec);

@@ -7,7 +7,7 @@ use proto::v1::{FileKind, ServiceFile};
 pub(super) struct Files {
     /// Mount a secret at /run/secrets/NAME: NAME[:VERSION] or
     /// source=NAME[,version=N][,target=PATH][,uid=U][,gid=G][,mode=0400]. Without a version, tasks always get
-    /// the latest one
+    /// the latest one. With source=NAME,env=VARIABLE it is an environment variable that inspect does not show
     #[arg(long, value_name = "SECRET", value_parser = secret)]
     secret: Vec<ServiceFile>,
     /// Mount a config at /NAME: NAME[:VERSION] or
@@ -74,6 +74,10 @@ fn read(kind: FileKind, text: &str) -> Result<ServiceFile, String> {
         match key {
             "source" | "src" => value.clone_into(&mut file.source),
             "target" | "dst" | "destination" => value.clone_into(&mut file.target),
+            "env" if kind == FileKind::Secret && value.is_empty() => {
+                return Err(format!("{field:?} names no variable; expected for example env=DB_PASSWORD"));
+            }
+            "env" if kind == FileKind::Secret => value.clone_into(&mut file.variable),
             "version" => file.version = number(key, value)?,
             "uid" => file.uid = number(key, value)?,
             "gid" => file.gid = number(key, value)?,
@@ -85,10 +89,14 @@ fn read(kind: FileKind, text: &str) -> Result<ServiceFile, String> {
             }
             _ => {
                 return Err(format!(
-                    "unknown field {field:?}; expected source, version, target, uid, gid, mode"
+                    "unknown field {field:?}; expected source, version, target, uid, gid, mode, or env for a secret"
                 ));
             }
         }
+    }
+    let describes_file = !file.target.is_empty() || file.uid != 0 || file.gid != 0 || file.mode.is_some();
+    if !file.variable.is_empty() && describes_file {
+        return Err(format!("{text:?} has env and fields of a file; give the secret twice to get both"));
     }
     if file.source.is_empty() { Err(format!("{text:?} has no source=NAME")) } else { Ok(file) }
 }
@@ -111,6 +119,13 @@ mod tests {
         for text in ["key:x", "target=/a", "source=a,mode=9", "source=a,color=red", "source=a,uid=root"] {
             assert!(secret(text).is_err(), "{text}");
         }
+    }
+
+    #[test]
+    fn a_secret_may_be_a_variable_instead_of_a_file() {
+        assert_eq!(secret("source=a,env=KEY").expect("a variable").variable, "KEY");
+        assert!(secret("source=a,env=").is_err() && secret("source=a,env=KEY,mode=0400").is_err());
+        assert!(config("source=a,env=KEY").is_err());
     }
 
     #[test]

@@ -1,6 +1,11 @@
 //! `--network` of services, in both of Docker's notations.
 
-use proto::v1::{ServiceNetwork, service_spec::EndpointMode};
+use container_spec::isolation::NetworkMode;
+use proto::v1::{ServiceNetwork, ServiceSpec, service_spec::EndpointMode};
+
+use super::container::change_options;
+use crate::cmd::container::options::shared::replace;
+use crate::error::{CommandError, Kind};
 
 /// Reads `NAME` or `name=NAME,alias=OTHER`.
 ///
@@ -22,6 +27,64 @@ pub(super) fn read(text: &str) -> Result<ServiceNetwork, String> {
         return Err(format!("{text:?} names no network; expected NAME or name=NAME[,alias=OTHER]"));
     }
     Ok(network)
+}
+
+/// The mode that a name stands for, if it is not that of a network.
+fn mode(name: &str) -> Option<NetworkMode> {
+    match name {
+        "host" => Some(NetworkMode::Host),
+        "none" => Some(NetworkMode::None),
+        _ => None,
+    }
+}
+
+/// Takes a service off some networks, then puts it on others.
+///
+/// # Errors
+/// As [`join`].
+pub(super) fn change(
+    spec: &mut ServiceSpec,
+    removed: &[String],
+    added: &[ServiceNetwork],
+) -> Result<(), CommandError> {
+    let mut is_on_ingress = spec.networks.is_empty();
+    change_options(spec, |_, options| {
+        let current = &mut options.isolation.namespaces.network;
+        is_on_ingress &= *current == NetworkMode::Bridge;
+        if removed.iter().any(|name| mode(name).as_ref() == Some(&*current)) {
+            *current = NetworkMode::Bridge;
+        }
+        Ok(())
+    })?;
+    if is_on_ingress && added.iter().any(|on| mode(&on.network).is_none()) {
+        spec.networks.push(ServiceNetwork { network: "ingress".to_owned(), aliases: Vec::new() });
+    }
+    spec.networks.retain(|on| !removed.contains(&on.network));
+    join(spec, added)
+}
+
+/// Puts a service on networks, or sets the mode `host` or `none`.
+///
+/// # Errors
+/// When it would have such a mode and anything else.
+pub(super) fn join(spec: &mut ServiceSpec, added: &[ServiceNetwork]) -> Result<(), CommandError> {
+    let (modes, networks): (Vec<_>, Vec<_>) =
+        added.iter().cloned().partition(|on| mode(&on.network).is_some());
+    replace(&mut spec.networks, &networks, |on| on.network.clone());
+    let has_more =
+        !spec.networks.is_empty() || modes.len() > 1 || modes.iter().any(|on| !on.aliases.is_empty());
+    change_options(spec, |_, options| {
+        let current = &mut options.isolation.namespaces.network;
+        if let Some(given) = modes.first().and_then(|on| mode(&on.network)) {
+            *current = given;
+        }
+        if !added.is_empty() && *current != NetworkMode::Bridge && has_more {
+            let text = "the networks host and none cannot be combined with other networks or with aliases";
+            let hint = "keep only one; in an update, leave the others with --network-rm";
+            return Err(CommandError::new(Kind::Usage, text).hint(hint));
+        }
+        Ok(())
+    })
 }
 
 /// Where the name of a service leads.

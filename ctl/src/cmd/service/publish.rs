@@ -1,10 +1,12 @@
 //! `--publish` of services, in both of Docker's notations.
 
+use std::net::IpAddr;
+
 use proto::v1::{Protocol, PublishedPort, published_port::Mode};
 
-const EXPECTED: &str = "expected PUBLISHED:TARGET[/udp|/sctp], or published=PORT,target=PORT[,protocol=tcp|udp|sctp][,mode=host|ingress]";
+const EXPECTED: &str = "expected PUBLISHED:TARGET[/udp|/sctp] with an optional ADDRESS: before it, or published=PORT,target=PORT[,address=ADDRESS][,protocol=tcp|udp|sctp][,mode=host|ingress]";
 
-/// Reads `8080:80`, `8000-8010:80-90/udp`, `80` (the same port on both sides), or
+/// Reads `8080:80`, `127.0.0.1:8080:80`, `8000-8010:80-90/udp`, `80` (the same port on both sides), or
 /// `published=8080,target=80,protocol=tcp,mode=host`.
 ///
 /// # Errors
@@ -15,16 +17,19 @@ pub(super) fn read(text: &str) -> Result<PublishedPort, String> {
 
 fn short(text: &str) -> Result<PublishedPort, String> {
     let (numbers, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-    let (published, target) = numbers.split_once(':').unwrap_or((numbers, numbers));
-    port(published, target, protocol, Mode::Mesh)
+    let (rest, target) = numbers.rsplit_once(':').unwrap_or((numbers, numbers));
+    let (host, published) = rest.rsplit_once(':').unwrap_or(("", rest));
+    Ok(PublishedPort { address: address(host)?, ..port(published, target, protocol, Mode::Mesh)? })
 }
 
 fn long(text: &str) -> Result<PublishedPort, String> {
     let (mut published, mut target, mut protocol, mut mode) = ("", "", "tcp", Mode::Mesh);
+    let mut host = "";
     for field in text.split(',') {
         match field.split_once('=') {
             Some(("published", value)) => published = value,
             Some(("target", value)) => target = value,
+            Some(("address", value)) => host = value,
             Some(("protocol", value)) => protocol = value,
             Some(("mode", "host")) => mode = Mode::Host,
             Some(("mode", "ingress")) => mode = Mode::Mesh,
@@ -35,7 +40,18 @@ fn long(text: &str) -> Result<PublishedPort, String> {
     if target.is_empty() {
         return Err(format!("{text:?} names no target; {EXPECTED}"));
     }
-    port(if published.is_empty() { target } else { published }, target, protocol, mode)
+    let published = if published.is_empty() { target } else { published };
+    Ok(PublishedPort { address: address(host)?, ..port(published, target, protocol, mode)? })
+}
+
+/// An address of the nodes in its usual form; empty stands for all.
+fn address(text: &str) -> Result<String, String> {
+    if text.is_empty() {
+        return Ok(String::new());
+    }
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let address: IpAddr = bare.parse().map_err(|_| format!("{text:?} is not an IP address; {EXPECTED}"))?;
+    Ok(address.to_string())
 }
 
 fn port(published: &str, target: &str, protocol: &str, mode: Mode) -> Result<PublishedPort, String> {
@@ -54,9 +70,11 @@ fn port(published: &str, target: &str, protocol: &str, mode: Mode) -> Result<Pub
     })
 }
 
-/// What `--publish-rm` names: `8080`, `80/udp` or `8080:80`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// What `--publish-rm` names: `8080`, `80/udp`, `8080:80` or `127.0.0.1:8080:80`.
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Removal {
+    /// Empty: on any address.
+    address: String,
     published: u32,
     /// `None` when one number says it all.
     target: Option<u32>,
@@ -74,15 +92,20 @@ pub(super) fn removal(text: &str) -> Result<Removal, String> {
         published: port.published,
         target: is_whole.then_some(port.target),
         protocol: text.contains(['/', '=']).then(|| port.protocol()),
+        address: port.address,
     })
 }
 
 /// Takes ports away, then publishes others. One number means the published port that is called so, and if there is none
 /// the port of the tasks, as with Docker. What is published anew under a number that the service has, changes that.
 pub(super) fn change(ports: &mut Vec<PublishedPort>, removed: &[Removal], added: &[PublishedPort]) {
-    for Removal { published, target, protocol } in removed {
+    for Removal { address, published, target, protocol } in removed {
         let of_protocol = |port: &PublishedPort| protocol.is_none_or(|wanted| wanted == port.protocol());
-        let is_published = |port: &PublishedPort| of_protocol(port) && port.published == *published;
+        let is_published = |port: &PublishedPort| {
+            of_protocol(port)
+                && port.published == *published
+                && (address.is_empty() || port.address == *address)
+        };
         let by_target = target.is_none() && !ports.iter().any(is_published);
         ports.retain(|port| match target {
             _ if by_target => !(of_protocol(port) && port.target == *published),
@@ -118,6 +141,12 @@ mod tests {
         assert_eq!(read("published=8080,target=80"), (8080, 80, 0, Protocol::Tcp, Mode::Mesh));
         assert_eq!(read("mode=host,target=53,protocol=udp"), (53, 53, 0, Protocol::Udp, Mode::Host));
         assert_eq!(read("published=8080,target=80,mode=ingress").4, Mode::Mesh);
+        assert_eq!(read("127.0.0.1:8080:80"), (8080, 80, 0, Protocol::Tcp, Mode::Mesh));
+        for (text, address) in
+            [("127.0.0.1:1:2", "127.0.0.1"), ("[::1]:1:2/udp", "::1"), ("target=2,address=::1", "::1")]
+        {
+            assert_eq!(super::read(text).expect(text).address, address);
+        }
     }
 
     #[test]
@@ -157,7 +186,7 @@ mod tests {
             "published=80",
             "target=80,mode=mesh",
             "target=80,colour=red",
-            "127.0.0.1:80:80",
+            "localhost:80:80",
         ] {
             assert!(read(text).is_err(), "{text}");
         }

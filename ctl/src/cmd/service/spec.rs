@@ -3,7 +3,6 @@
 
 use container_spec::notation;
 pub use container_spec::notation::{cpus, size};
-use proto::v1::Resources;
 
 /// Reads a time such as `1m30s`, or a number of seconds, into whole seconds.
 ///
@@ -73,31 +72,6 @@ pub fn env(text: &str) -> Result<String, String> {
 pub fn label(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').unwrap_or((text, ""));
     if key.is_empty() { Err(format!("{text:?} has no key")) } else { Ok((key.to_owned(), value.to_owned())) }
-}
-
-/// Limits of one container.
-#[derive(Debug, Default, Clone, clap::Args)]
-pub struct Limits {
-    /// Memory limit per container, such as 64m
-    #[arg(long = "memory", short = 'm', value_name = "SIZE", value_parser = size)]
-    pub memory: Option<u64>,
-    /// CPU limit per container, in cores, such as 0.5
-    #[arg(long, value_name = "CORES", value_parser = cpus)]
-    pub cpus: Option<u64>,
-    /// Maximum number of processes per container (default: half of the host's maximum)
-    #[arg(long, value_name = "COUNT")]
-    pub pids_limit: Option<u64>,
-}
-
-impl Limits {
-    /// As the wire wants it.
-    pub fn to_resources(&self) -> Resources {
-        Resources {
-            nano_cpus: self.cpus.unwrap_or(0),
-            memory_bytes: self.memory.unwrap_or(0),
-            pids: self.pids_limit.unwrap_or(0),
-        }
-    }
 }
 
 /// Reads `gpu=2`.

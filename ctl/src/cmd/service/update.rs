@@ -9,7 +9,7 @@ use proto::v1::{
 
 use super::container::Container;
 use super::converge::{self, Change};
-use super::lists::{Added, Removed};
+use super::lists::{self, Added, Removed};
 use super::waiting::Waiting;
 use super::{file, network, policy, publish, rollback, spec};
 use crate::cmd::logging::Logging;
@@ -41,6 +41,7 @@ pub struct Args {
 
 /// What can be changed of a service; what is not named stays as it is.
 #[derive(Debug, Default, clap::Args)]
+#[command(mut_args(lists::name_for_update))]
 pub(super) struct Changes {
     /// Set the image; its tag is resolved to a digest again even if the name is unchanged
     #[arg(long)]
@@ -77,9 +78,6 @@ pub(super) struct Changes {
     /// Set the command and its arguments, as one string quoted as in a shell: "sh -c 'sleep 5'"
     #[arg(long, value_name = "ARGUMENTS", value_parser = spec::words, allow_hyphen_values = true)]
     args: Option<spec::Words>,
-    /// New limits of each task.
-    #[command(flatten)]
-    limits: spec::Limits,
     /// Secrets and configs.
     #[command(flatten)]
     files: file::FileChanges,
@@ -180,9 +178,10 @@ impl Changes {
         spec.labels.retain(|key, _| !self.label_rm.contains(key));
         spec.labels.extend(self.label_add.iter().cloned());
         spec.force += u64::from(self.force);
+        self.removed.take(spec)?;
         self.container.change(spec)?;
         self.routes.change(spec)?;
-        self.removed.take(spec);
+        network::change(spec, &self.network_rm, &self.network_add)?;
         self.added.add(spec);
         self.tasks.change(spec);
         self.update.change(&mut spec.update);
@@ -197,13 +196,6 @@ fn change(spec: &mut ServiceSpec, args: &Changes) {
         spec.replicas = replicas;
     }
     publish::change(&mut spec.ports, &args.publish_rm, &args.publish_add);
-    if spec.networks.is_empty() && !args.network_add.is_empty() {
-        // What is on no named network is on this one.
-        spec.networks.push(ServiceNetwork { network: "ingress".to_owned(), aliases: Vec::new() });
-    }
-    let added = |name: &String| args.network_add.iter().any(|network| network.network == *name);
-    spec.networks.retain(|network| !args.network_rm.contains(&network.network) && !added(&network.network));
-    spec.networks.extend(args.network_add.iter().cloned());
     if let Some(mode) = args.endpoint_mode {
         spec.endpoint_mode = EndpointMode::from(mode).into();
     }
@@ -226,10 +218,6 @@ fn change(spec: &mut ServiceSpec, args: &Changes) {
     let reservations = container.reservations.get_or_insert_default();
     reservations.memory_bytes = args.reserve_memory.unwrap_or(reservations.memory_bytes);
     reservations.nano_cpus = args.reserve_cpu.unwrap_or(reservations.nano_cpus);
-    let limits = container.limits.get_or_insert_default();
-    limits.memory_bytes = args.limits.memory.unwrap_or(limits.memory_bytes);
-    limits.nano_cpus = args.limits.cpus.unwrap_or(limits.nano_cpus);
-    limits.pids = args.limits.pids_limit.unwrap_or(limits.pids);
 }
 
 #[cfg(test)]
@@ -285,6 +273,19 @@ mod tests {
         let after = changed(&["--network-add", "a"], ServiceSpec::default());
         let names: Vec<_> = after.networks.iter().map(|one| one.network.as_str()).collect();
         assert_eq!(names, ["ingress", "a"], "one more than it was on");
+    }
+
+    #[test]
+    fn the_nodes_network_excludes_all_others() {
+        let mode = |spec: &ServiceSpec| Some(spec.options.clone()?.isolation?.namespaces?.network);
+        let on_host = changed(&["--network-add", "host"], ServiceSpec::default());
+        assert_eq!(mode(&on_host).as_deref(), Some("host"));
+        assert!(on_host.networks.is_empty());
+        let both = Line::parse_from(["update", "--network-add", "a", "web"]).args.changes;
+        assert!(both.make(&mut on_host.clone()).unwrap_err().message.contains("cannot be combined"));
+        let back = changed(&["--network-rm", "host", "--network-add", "a"], on_host);
+        assert_eq!(mode(&back), None);
+        assert_eq!(back.networks.len(), 1);
     }
 
     #[test]

@@ -1,93 +1,124 @@
 //! All that was asked of a service, as JSON with the names of the options of `ctl service create`. What nobody asked for,
-//! and has no default worth telling, is left out.
+//! and has no default worth telling, is left out. Messages are taken apart without `..`, so that no new field is hidden.
 
+use container_spec::defaults::STOP_GRACE;
+use container_spec::task::TaskOptions;
 use proto::v1;
 use serde_json::{Map, Value, json};
 
-use super::{port::ports, short_image};
+use super::{options, port::ports, short_image};
+
+/// Maps that users write. An entry of theirs is shown even if its value is empty.
+const USER_MAPS: [&str; 7] =
+    ["annotation", "container_label", "label", "log_opt", "sysctl", "volume_label", "volume_opt"];
 
 /// The specification of a service.
 #[must_use]
 pub fn specification(spec: &v1::ServiceSpec) -> Value {
-    let container = spec.container.clone().unwrap_or_default();
-    let options = spec.options.clone().unwrap_or_default();
-    let isolation = options.isolation.as_deref().cloned().unwrap_or_default();
-    let parts = [program(&container, &options), surroundings(&isolation), tasks(spec, &container)];
-    let fields = parts.into_iter().filter_map(|part| match part {
-        Value::Object(fields) => Some(fields),
-        _ => None,
-    });
-    pruned(Value::Object(fields.flatten().collect()))
-}
-
-fn program(container: &v1::ContainerSpec, options: &v1::TaskOptions) -> Value {
-    let grace = if container.stop_grace_seconds == 0 { 10 } else { container.stop_grace_seconds };
-    json!({
-        "image": short_image(&container.image),
-        "entrypoint": container.entrypoint,
-        "command": container.command,
-        "env": container.env,
-        "container_label": container.labels,
-        "user": container.user,
-        "workdir": container.working_dir,
-        "hostname": container.hostname,
-        "read_only": options.read_only,
-        "tty": options.terminal,
-        "stop_grace_period_seconds": grace,
-        "limits": resources(container.limits),
-        "reservations": resources(container.reservations),
-        "health": options.health.as_ref().map(health),
-        "mount": options.mounts.iter().map(mount).map(pruned).collect::<Vec<_>>(),
-        "secret": files(&container.files, v1::FileKind::Secret),
-        "config": files(&container.files, v1::FileKind::Config),
-        "log_driver": container.logging.as_ref().map(|logging| &logging.driver),
-        "log_opt": container.logging.as_ref().map(|logging| &logging.options),
-    })
-}
-
-fn surroundings(isolation: &v1::Isolation) -> Value {
-    let limits = isolation.resources.clone().unwrap_or_default();
-    json!({
-        "group": isolation.groups,
-        "host": isolation.extra_hosts,
-        "dns": isolation.dns,
-        "dns_search": isolation.dns_search,
-        "dns_option": isolation.dns_options,
-        "init": isolation.init,
-        "stop_signal": isolation.stop_signal,
-        "sysctl": isolation.sysctls,
-        "confinement": isolation.confinement.as_ref().map(confinement),
-        "ulimit": limits.ulimits.iter().map(ulimit).collect::<Vec<_>>(),
-        "oom_score_adj": limits.oom_score_adj,
-        "device": isolation.devices.as_ref().map(devices),
-    })
-}
-
-fn tasks(spec: &v1::ServiceSpec, container: &v1::ContainerSpec) -> Value {
-    let placement = spec.placement.clone().unwrap_or_default();
-    json!({
-        "label": spec.labels,
-        "publish": ports(&spec.ports),
-        "route": spec.routes.iter().map(v1::Route::notation).collect::<Vec<_>>(),
+    let v1::ServiceSpec {
+        // These three are in the service's own row.
+        name: _,
+        replicas: _,
+        mode: _,
+        labels,
+        container,
+        ports: published,
+        update,
+        networks,
+        endpoint_mode: _,
+        max_concurrent,
+        options,
+        force,
+        rollback,
+        restart: restart_policy,
+        placement: where_to,
+        schedule,
+        routes,
+    } = spec;
+    let v1::Schedule { cron, time_zone } = schedule.clone().unwrap_or_default();
+    let tasks = json!({
+        "label": labels,
+        "publish": ports(published),
+        "route": routes.iter().map(v1::Route::notation).collect::<Vec<_>>(),
         "endpoint_mode": match spec.endpoint_mode() {
             v1::service_spec::EndpointMode::Vip => "vip",
             v1::service_spec::EndpointMode::Dnsrr => "dnsrr",
         },
-        "network": spec.networks.iter().map(network).map(pruned).collect::<Vec<_>>(),
-        "constraint": container.placement_constraints,
-        "generic_resource": container.generic_resources,
-        "placement_pref": placement.preferences,
+        "network": networks.iter().map(network).map(pruned).collect::<Vec<_>>(),
+        "max_concurrent": some(*max_concurrent),
+        "force": some(*force),
+        "schedule": cron,
+        "time_zone": time_zone,
+        "restart": restart(restart_policy.unwrap_or_default()),
+        "update": policy(update.unwrap_or_default()),
+        "rollback": policy(rollback.unwrap_or_default()),
+    });
+    let options = match TaskOptions::try_from(options.clone().unwrap_or_default()) {
+        Ok(options) => options::show(&options),
+        Err(error) => json!({ "options_error": error.to_string() }),
+    };
+    let container = program(container.clone().unwrap_or_default());
+    merged([container, options, placement(&where_to.clone().unwrap_or_default()), tasks])
+}
+
+/// One object with those fields of several that say something; a later field wins.
+pub(super) fn merged(parts: impl IntoIterator<Item = Value>) -> Value {
+    let fields = parts.into_iter().filter_map(|part| match pruned(part) {
+        Value::Object(fields) => Some(fields),
+        _ => None,
+    });
+    Value::Object(fields.flatten().collect())
+}
+
+fn program(container: v1::ContainerSpec) -> Value {
+    let v1::ContainerSpec {
+        image,
+        entrypoint,
+        command,
+        env,
+        user,
+        working_dir,
+        hostname,
+        labels,
+        stop_grace_seconds,
+        limits,
+        reservations,
+        placement_constraints,
+        logging,
+        generic_resources,
+        files: used,
+    } = container;
+    let v1::Logging { driver, options } = logging.unwrap_or_default();
+    json!({
+        "image": short_image(&image),
+        "entrypoint": entrypoint,
+        "command": command,
+        "env": env,
+        "container_label": labels,
+        "user": user,
+        "workdir": working_dir,
+        "hostname": hostname,
+        "stop_grace_period_seconds": some(stop_grace_seconds).unwrap_or(STOP_GRACE.as_secs()),
+        "limits": resources(limits),
+        "reservations": resources(reservations),
+        "secret": files(&used, v1::FileKind::Secret),
+        "config": files(&used, v1::FileKind::Config),
+        "log_driver": driver,
+        "log_opt": options,
+        "constraint": placement_constraints,
+        "generic_resource": generic_resources,
+    })
+}
+
+fn placement(placement: &v1::Placement) -> Value {
+    let v1::Placement { preferences, max_per_node, strategy: _ } = placement;
+    json!({
+        "placement_pref": preferences,
         "placement_strategy": match placement.strategy() {
             v1::placement::Strategy::Spread => "spread",
             v1::placement::Strategy::Binpack => "binpack",
         },
-        "replicas_max_per_node": some(placement.max_per_node),
-        "max_concurrent": some(spec.max_concurrent),
-        "schedule": spec.schedule.as_ref().map(|schedule| &schedule.cron),
-        "time_zone": spec.schedule.as_ref().map(|schedule| &schedule.time_zone),
-        "restart": restart(&spec.restart.unwrap_or_default()),
-        "update": policy(&spec.update.unwrap_or_default()),
-        "rollback": policy(&spec.rollback.unwrap_or_default()),
+        "replicas_max_per_node": some(*max_per_node),
     })
 }
 
@@ -97,7 +128,7 @@ fn some<N: PartialEq + Default + Into<u64>>(number: N) -> Option<u64> {
 }
 
 /// Without fields that say nothing.
-fn pruned(value: Value) -> Value {
+pub(super) fn pruned(value: Value) -> Value {
     let says = |value: &Value| match value {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),
@@ -107,105 +138,80 @@ fn pruned(value: Value) -> Value {
     };
     match value {
         Value::Object(fields) => {
-            let fields = fields.into_iter().map(|(name, value)| (name, pruned(value)));
+            let fields = fields.into_iter().map(|(name, value)| {
+                let value = if USER_MAPS.contains(&name.as_str()) { value } else { pruned(value) };
+                (name, value)
+            });
             Value::Object(fields.filter(|(_, value)| says(value)).collect::<Map<_, _>>())
         }
         other => other,
     }
 }
 
-fn network(network: &v1::ServiceNetwork) -> Value {
-    json!({ "name": network.network, "alias": network.aliases })
+fn network(v1::ServiceNetwork { network, aliases }: &v1::ServiceNetwork) -> Value {
+    json!({ "name": network, "alias": aliases })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a number of cores needs no 53 bits")]
 fn resources(resources: Option<v1::Resources>) -> Value {
-    let resources = resources.unwrap_or_default();
-    let cores = resources.nano_cpus as f64 / 1e9;
+    let v1::Resources { nano_cpus, memory_bytes, pids } = resources.unwrap_or_default();
+    let cores = nano_cpus as f64 / 1e9;
     json!({
         "cpus": (cores > 0.0).then_some(cores),
-        "memory_bytes": some(resources.memory_bytes),
-        "pids": some(resources.pids),
+        "memory_bytes": some(memory_bytes),
+        "pids": some(pids),
     })
-}
-
-fn health(check: &v1::HealthCheck) -> Value {
-    json!({
-        "test": check.test,
-        "interval_ms": check.interval_ms,
-        "timeout_ms": check.timeout_ms,
-        "retries": check.retries,
-        "start_period_ms": check.start_period_ms,
-        "start_interval_ms": check.start_interval_ms,
-    })
-}
-
-fn mount(mount: &v1::Mount) -> Value {
-    let kind = match mount.kind() {
-        v1::MountKind::Bind => "bind",
-        v1::MountKind::Volume => "volume",
-        v1::MountKind::Tmpfs => "tmpfs",
-        v1::MountKind::Image => "image",
-    };
-    json!({ "type": kind, "source": mount.source, "target": mount.target, "readonly": mount.read_only })
 }
 
 fn files(files: &[v1::ServiceFile], kind: v1::FileKind) -> Vec<Value> {
     let one = |file: &v1::ServiceFile| {
-        let mode = file.mode.map(|mode| format!("{mode:04o}"));
+        let v1::ServiceFile { kind: _, source, version, target, uid, gid, mode, variable, is_archive } = file;
         pruned(json!({
-            "source": file.source, "version": some(file.version), "target": file.target,
-            "uid": some(file.uid), "gid": some(file.gid), "mode": mode,
+            "source": source,
+            "version": some(*version),
+            "target": target,
+            "uid": some(*uid),
+            "gid": some(*gid),
+            "mode": mode.map(|mode| format!("{mode:04o}")),
+            "env": variable,
+            "archive": is_archive,
         }))
     };
     files.iter().filter(|file| file.kind() == kind).map(one).collect()
 }
 
-fn confinement(confinement: &v1::Confinement) -> Value {
+fn restart(policy: v1::RestartPolicy) -> Value {
+    let v1::RestartPolicy { condition: _, delay_ms, max_attempts, window_seconds, may_complete } = policy;
     json!({
-        "cap_add": confinement.cap_add,
-        "cap_drop": confinement.cap_drop,
-        "no_new_privileges": confinement.no_new_privileges.map(|is_so| is_so.to_string()),
-        "seccomp": if confinement.seccomp_unconfined { "unconfined" } else { confinement.seccomp_profile.as_str() },
-        "systempaths_unconfined": confinement.system_paths_unconfined,
+        "condition": match policy.condition() {
+            v1::restart_policy::Condition::Any => "any",
+            v1::restart_policy::Condition::OnFailure => "on-failure",
+            v1::restart_policy::Condition::Never => "none",
+        },
+        "delay_ms": delay_ms,
+        "max_attempts": some(max_attempts),
+        "window_seconds": some(window_seconds),
+        "may_complete": may_complete,
     })
 }
 
-fn ulimit(limit: &v1::Ulimit) -> String {
-    format!("{}={}:{}", limit.name, limit.soft, limit.hard)
-}
-
-fn devices(devices: &v1::Devices) -> Vec<String> {
-    let one = |device: &v1::Device| match device.container.as_str() {
-        "" => device.host.clone(),
-        inside => format!("{}:{inside}", device.host),
-    };
-    devices.devices.iter().map(one).chain(devices.names.iter().cloned()).collect()
-}
-
-fn restart(policy: &v1::RestartPolicy) -> Value {
-    let condition = match policy.condition() {
-        v1::restart_policy::Condition::Any => "any",
-        v1::restart_policy::Condition::OnFailure => "on-failure",
-        v1::restart_policy::Condition::Never => "none",
-    };
-    json!({
-        "condition": condition,
-        "delay_ms": policy.delay_ms,
-        "max_attempts": some(policy.max_attempts),
-        "window_seconds": some(policy.window_seconds),
-    })
-}
-
-fn policy(policy: &v1::UpdatePolicy) -> Value {
+fn policy(policy: v1::UpdatePolicy) -> Value {
     use v1::update_policy::{FailureAction, Order};
-    let or = |number: u32, default: u32| if number == 0 { default } else { number };
+    let v1::UpdatePolicy {
+        parallelism,
+        monitor_seconds,
+        failure_action: _,
+        delay_ms,
+        order: _,
+        max_failure_permille,
+        progress_seconds,
+    } = policy;
     json!({
-        "parallelism": if policy.parallelism == u32::MAX { 0 } else { or(policy.parallelism, 1) },
-        "delay_ms": policy.delay_ms,
-        "monitor_seconds": or(policy.monitor_seconds, 5),
-        "deadline_seconds": or(policy.progress_seconds, 600),
-        "max_failure_ratio": f64::from(policy.max_failure_permille) / 1000.0,
+        "parallelism": if parallelism == u32::MAX { 0 } else { parallelism.max(1) },
+        "delay_ms": delay_ms,
+        "monitor_seconds": some(monitor_seconds).unwrap_or(5),
+        "deadline_seconds": some(progress_seconds).unwrap_or(600),
+        "max_failure_ratio": f64::from(max_failure_permille) / 1000.0,
         "failure_action": match policy.failure_action() {
             FailureAction::Rollback => "rollback",
             FailureAction::Pause => "pause",

@@ -1,13 +1,13 @@
 //! The devices of the host that a container may use.
 
-use container_spec::isolation::Device;
-use proto::v1::{self, CreateContainerRequest};
+use container_spec::isolation::{self, Device};
 
 use super::gpus;
+use super::shared::replace;
 use crate::error::{CommandError, Kind};
 
 /// Devices.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Devices")]
 pub(super) struct Devices {
     /// Add a host device or a directory of devices: PATH[:PATH IN THE CONTAINER][:rwm], or a CDI device:
@@ -23,22 +23,19 @@ pub(super) struct Devices {
 }
 
 impl Devices {
-    pub(super) fn fill(self, request: &mut CreateContainerRequest) -> Result<(), CommandError> {
-        let mut devices = v1::Devices { rules: self.device_cgroup_rule, ..v1::Devices::default() };
-        if let Some(text) = self.gpus {
+    pub(super) fn change(&self, known: &mut isolation::Devices) -> Result<(), CommandError> {
+        if let Some(text) = &self.gpus {
             let wrong = |message| CommandError::new(Kind::Usage, format!("--gpus {message}"));
-            devices.names = gpus::names(&text).map_err(wrong)?;
+            let names = gpus::names(text).map_err(wrong)?;
+            known.names.retain(|name| !name.contains("/gpu=") && !names.contains(name));
+            known.names.extend(names);
         }
-        self.device.iter().for_each(|text| add(&mut devices, text));
-        super::isolation(request).devices = Some(devices);
+        let (paths, names): (Vec<String>, Vec<String>) =
+            self.device.iter().cloned().partition(|text| text.starts_with('/'));
+        let devices: Vec<Device> = paths.iter().map(|text| Device::parse(text)).collect();
+        replace(&mut known.devices, &devices, |device| (device.host.clone(), device.container.clone()));
+        replace(&mut known.names, &names, Clone::clone);
+        replace(&mut known.rules, &self.device_cgroup_rule, Clone::clone);
         Ok(())
-    }
-}
-
-/// Adds a device by its path, or by its CDI name.
-pub(in crate::cmd) fn add(devices: &mut v1::Devices, text: &str) {
-    match text.starts_with('/') {
-        true => devices.devices.push(Device::parse(text).into()),
-        false => devices.names.push(text.to_owned()),
     }
 }

@@ -2,7 +2,8 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-use proto::v1::{CreateContainerRequest, EndpointSpec};
+use container_spec::isolation::{Modes, NetworkMode};
+use proto::v1::EndpointSpec;
 
 use super::notation;
 use crate::error::{CommandError, Kind};
@@ -81,7 +82,8 @@ fn is_mode(network: &str) -> bool {
 }
 
 impl Endpoints {
-    pub(super) fn fill(mut self, request: &mut CreateContainerRequest) -> Result<(), CommandError> {
+    /// The networks that it joins; none if a mode is named instead, which is stored in `network_mode`.
+    pub(super) fn read(mut self, network_mode: &mut NetworkMode) -> Result<Vec<EndpointSpec>, CommandError> {
         let wrong = |text: String| CommandError::new(Kind::Usage, text);
         if self.network.len() > MOST {
             return Err(wrong(format!(
@@ -104,12 +106,11 @@ impl Endpoints {
                 );
                 return Err(wrong(text));
             }
-            let modes = super::isolation(request).namespaces.get_or_insert_default();
-            modes.network.clone_from(&mode.network);
-            return Ok(());
+            let modes = Modes { network: &mode.network, ..Modes::default() }.parse();
+            *network_mode = modes.map_err(|error| notation::invalid(&error))?.network;
+            return Ok(Vec::new());
         }
-        request.networks = self.network;
-        Ok(())
+        Ok(self.network)
     }
 
     /// What is said of no network in particular is meant for the first, as in Docker.

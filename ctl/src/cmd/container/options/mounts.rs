@@ -1,16 +1,17 @@
-//! What is mounted into a container: `--volume`, `--mount`, `--tmpfs`, `--volumes-from`, `--read-only`.
+//! What is mounted into a container: `--volume`, `--mount`, `--tmpfs`, `--read-only`.
 //!
 //! The notation is [`container_spec::mount`]'s; the agent judges the rest. Relative
 //! paths are those of this command, so they are made absolute before they leave.
 
 use container_spec::mount::{self, long, short};
-use proto::v1::{CreateContainerRequest, Mount};
+use container_spec::task::TaskOptions;
 
+use super::shared::{replace, set};
 use crate::error::{CommandError, Kind};
 use crate::output;
 
 /// Mounts and volumes.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Mounts")]
 pub(super) struct Mounts {
     /// Mount a volume or bind-mount a host path: [SOURCE:]TARGET[:OPTIONS]
@@ -22,19 +23,21 @@ pub(super) struct Mounts {
     /// Mount a tmpfs (in-memory file system): TARGET[:OPTIONS]
     #[arg(long, value_name = "TARGET")]
     tmpfs: Vec<String>,
-    /// Mount the volumes of another container: CONTAINER[:ro]
-    #[arg(long, value_name = "CONTAINER")]
-    volumes_from: Vec<String>,
     /// Driver for volumes created by --volume; only local is supported
     #[arg(long, value_name = "DRIVER", default_value = "", hide_default_value = true)]
     volume_driver: String,
     /// Make the container's root file system read-only
-    #[arg(long)]
-    read_only: bool,
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
+    read_only: Option<bool>,
 }
 
 impl Mounts {
-    pub(super) fn fill(self, request: &mut CreateContainerRequest) -> Result<(), CommandError> {
+    pub(super) fn change(&self, options: &mut TaskOptions) -> Result<(), CommandError> {
+        set(&mut options.read_only, self.read_only.as_ref());
+        if self.volume.is_empty() && self.mount.is_empty() && self.tmpfs.is_empty() {
+            return Ok(());
+        }
+        let mut mounts = Vec::new();
         let directory = std::env::current_dir().map_err(|error| {
             CommandError::new(Kind::Environment, format!("the current directory: {error}"))
         })?;
@@ -49,28 +52,18 @@ impl Mounts {
                     "{text}: z and Z do nothing, as this host has no SELinux labels to set"
                 ));
             }
-            request.mounts.push(mount.into());
+            mounts.push(mount);
         }
         for text in &self.mount {
-            request.mounts.push(long::parse(text, &directory).map_err(usage)?.into());
+            mounts.push(long::parse(text, &directory).map_err(usage)?);
         }
         for text in &self.tmpfs {
             let (target, options) = text.split_once(':').unwrap_or((text, ""));
-            request.mounts.push(short::tmpfs(target, options).into());
+            mounts.push(short::tmpfs(target, options));
         }
-        request.volumes_from = self.volumes_from;
-        request.read_only = self.read_only;
+        replace(&mut options.mounts, &mounts, |mount| mount.target.clone());
         Ok(())
     }
-}
-
-/// Reads what `--mount` takes.
-///
-/// # Errors
-/// With the notation that is expected.
-pub(in crate::cmd) fn mount(text: &str) -> Result<Mount, String> {
-    let directory = std::env::current_dir().map_err(|error| format!("the current directory: {error}"))?;
-    long::parse(text, &directory).map(Mount::from)
 }
 
 fn usage(message: String) -> CommandError {

@@ -1,20 +1,16 @@
-//! The values of options as the wire wants them. The notation is [`container_spec`]'s, but for what only a command line
-//! has: files of variables and labels, and this process's environment.
+//! The values of options. The notation is [`container_spec`]'s, but for what only a command line has: files of variables
+//! and labels, and this process's environment.
 
 use std::io::Read;
 
-use container_spec::isolation;
+use container_spec::Invalid;
 pub(in crate::cmd) use container_spec::notation::{duration, fields, size_or_unlimited};
-use proto::v1::{DeviceValue, Ulimit};
 
-/// Reads `PATH:NUMBER`.
-pub(super) fn device_number(text: &str) -> Result<DeviceValue, String> {
-    isolation::DeviceValue::parse_number(text).map(Into::into)
-}
+use crate::error::{CommandError, Kind};
 
-/// Reads `PATH:SIZE`, bytes per second.
-pub(super) fn device_rate(text: &str) -> Result<DeviceValue, String> {
-    isolation::DeviceValue::parse_rate(text).map(Into::into)
+/// The error that an agent or controller would answer for the same value.
+pub(in crate::cmd) fn invalid(error: &Invalid) -> CommandError {
+    CommandError::new(Kind::Invalid, error.to_string())
 }
 
 /// Reads a number of seconds; -1 is more than anybody waits for.
@@ -31,16 +27,6 @@ pub(super) fn storage(text: &str) -> Result<u64, String> {
         Some(("size", size)) => container_spec::notation::size(size),
         _ => Err(format!("{text:?} is not known; only size=SIZE is, for example size=2g")),
     }
-}
-
-/// Reads `NAME=SOFT[:HARD]`; one number is both, -1 or `unlimited` is no limit.
-pub(in crate::cmd) fn ulimit(text: &str) -> Result<Ulimit, String> {
-    text.parse::<isolation::Ulimit>().map(Into::into)
-}
-
-/// Reads `NAME:ADDRESS` or `NAME=ADDRESS`; an address of version 6 may stand in brackets.
-pub(in crate::cmd) fn extra_host(text: &str) -> Result<String, String> {
-    isolation::Names::parse_host(text).map(|(name, address)| format!("{name}:{address}"))
 }
 
 /// The lines of a file of variables or labels: blank ones and those that start with `#` are left out. Quotes and blanks at

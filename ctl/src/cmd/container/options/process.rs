@@ -2,13 +2,16 @@
 //! variables, how it is ended, and what its standard input is.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
-use proto::v1::CreateContainerRequest;
+use container_spec::isolation::Isolation;
+use container_spec::task::TaskOptions;
+use proto::v1::ContainerSpec;
 
 use super::notation;
+use super::shared::{replace, set};
 use crate::cmd::service::spec;
 use crate::error::{CommandError, Kind};
-use crate::terminal;
 
 /// What runs in the container.
 #[derive(Debug, clap::Args)]
@@ -26,44 +29,64 @@ pub(in crate::cmd::container) struct Process {
     /// Read environment variables from a file, one per line
     #[arg(long, value_name = "FILE")]
     env_file: Vec<PathBuf>,
-    /// Run as this user: UID[:GID], or a user name defined in the image
-    #[arg(long, short = 'u', default_value = "", hide_default_value = true)]
-    user: String,
-    /// Add a supplementary group: a GID, or a group name defined in the image
-    #[arg(long, value_name = "GROUP")]
-    group_add: Vec<String>,
-    /// Working directory inside the container
-    #[arg(long, short = 'w', default_value = "", hide_default_value = true)]
-    workdir: String,
     /// Override the image's entrypoint
     #[arg(long)]
     entrypoint: Option<String>,
-    /// Signal that stops the container (default: the image's stop signal, or SIGTERM)
-    #[arg(long, value_name = "SIGNAL", default_value = "", hide_default_value = true)]
-    stop_signal: String,
     /// Seconds to wait for the container to stop before killing it (default 10); -1 waits indefinitely
     #[arg(long, value_name = "SECONDS", value_parser = notation::grace, allow_hyphen_values = true)]
     stop_timeout: Option<u32>,
-    /// Run an init process as PID 1 that reaps zombies and forwards signals
-    #[arg(long)]
-    init: bool,
     /// Set a label: KEY=VALUE
     #[arg(long, short = 'l', value_parser = spec::label)]
     label: Vec<(String, String)>,
     /// Read labels from a file, one per line
     #[arg(long, value_name = "FILE")]
     label_file: Vec<PathBuf>,
+}
+
+/// How the program runs, in a container or in the tasks of a service.
+#[derive(Debug, Clone, Default, clap::Args)]
+#[command(next_help_heading = "Process")]
+pub(super) struct Program {
+    /// Run as this user: UID[:GID], or a user name defined in the image
+    #[arg(long, short = 'u')]
+    user: Option<String>,
+    /// Add a supplementary group: a GID, or a group name defined in the image
+    #[arg(long, value_name = "GROUP")]
+    group_add: Vec<String>,
+    /// Working directory inside the container
+    #[arg(long, short = 'w')]
+    workdir: Option<String>,
+    /// Signal that stops the container (default: the image's stop signal, or SIGTERM)
+    #[arg(long, value_name = "SIGNAL")]
+    stop_signal: Option<String>,
+    /// Run an init process as PID 1 that reaps zombies and forwards signals
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
+    init: Option<bool>,
     /// Set an annotation for other tools to read: KEY=VALUE
     #[arg(long, value_parser = spec::label)]
     annotation: Vec<(String, String)>,
 }
 
+impl Program {
+    pub(super) fn change(&self, container: &mut ContainerSpec, isolation: &mut Isolation) {
+        set(&mut container.user, self.user.as_ref());
+        set(&mut container.working_dir, self.workdir.as_ref());
+        set(&mut isolation.init, self.init.as_ref());
+        set(&mut isolation.stop_signal, self.stop_signal.as_ref());
+        replace(&mut isolation.groups, &self.group_add, Clone::clone);
+        isolation.annotations.extend(self.annotation.iter().cloned());
+    }
+}
+
 impl Process {
-    pub(super) fn fill(self, request: &mut CreateContainerRequest) -> Result<(), CommandError> {
-        let (rows, columns) = terminal::size().filter(|_| self.tty).unwrap_or((24, 80));
-        (request.rows, request.columns) = (rows.into(), columns.into());
-        (request.terminal, request.stdin) = (self.tty, self.interactive);
-        let container = super::spec(request);
+    pub(super) fn fill(
+        self,
+        container: &mut ContainerSpec,
+        options: &mut TaskOptions,
+    ) -> Result<(), CommandError> {
+        options.terminal = self.tty;
+        options.stdin = self.interactive;
+        options.stop_grace = self.stop_timeout.map(|seconds| Duration::from_secs(seconds.into()));
         container.entrypoint = self.entrypoint.into_iter().collect();
         // What is given by name goes over what comes from a file.
         container.env = variables_of(&self.env_file)?;
@@ -74,14 +97,6 @@ impl Process {
         .into_iter()
         .collect();
         container.labels.extend(self.label);
-        container.user = self.user;
-        container.working_dir = self.workdir;
-        let isolation = super::isolation(request);
-        isolation.groups = self.group_add;
-        isolation.init = self.init;
-        isolation.stop_signal = self.stop_signal;
-        isolation.stop_seconds = self.stop_timeout;
-        isolation.annotations = self.annotation.into_iter().collect();
         Ok(())
     }
 }

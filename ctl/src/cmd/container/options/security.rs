@@ -1,13 +1,13 @@
 //! How a container is confined.
 
-use container_spec::isolation::SecurityOption;
-use proto::v1::{Confinement, CreateContainerRequest};
+use container_spec::isolation::{Confinement, Isolation, Seccomp, SecurityOption};
 
+use super::shared::set;
 use crate::cmd::service::spec;
 use crate::error::{CommandError, Kind};
 
 /// Confinement.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Security")]
 pub(super) struct Security {
     /// Add a Linux capability, or ALL
@@ -17,8 +17,8 @@ pub(super) struct Security {
     #[arg(long, value_name = "CAPABILITY")]
     cap_drop: Vec<String>,
     /// Turn off isolation: all capabilities and devices, the host's user namespace, no seccomp filter
-    #[arg(long)]
-    privileged: bool,
+    #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true", value_name = "BOOL", hide_possible_values = true)]
+    privileged: Option<bool>,
     /// Set a security option: no-new-privileges=false, seccomp=unconfined, seccomp=FILE or
     /// systempaths=unconfined
     #[arg(long, value_name = "OPTION")]
@@ -29,33 +29,43 @@ pub(super) struct Security {
 }
 
 impl Security {
-    pub(super) fn fill(self, request: &mut CreateContainerRequest) -> Result<(), CommandError> {
-        let mut confinement = Confinement {
-            cap_add: self.cap_add,
-            cap_drop: self.cap_drop,
-            privileged: self.privileged,
-            ..Confinement::default()
-        };
+    pub(super) fn change(&self, isolation: &mut Isolation) -> Result<(), CommandError> {
+        isolation.sysctls.extend(self.sysctl.iter().cloned());
+        let confinement = &mut isolation.confinement;
+        set(&mut confinement.privileged, self.privileged.as_ref());
+        // What is added is no longer dropped, and the other way round.
+        let is_kept = |name: &String| !self.cap_add.contains(name) && !self.cap_drop.contains(name);
+        confinement.cap_add.retain(is_kept);
+        confinement.cap_drop.retain(is_kept);
+        confinement.cap_add.extend_from_slice(&self.cap_add);
+        confinement.cap_drop.extend_from_slice(&self.cap_drop);
+        let mut given = Confinement::default();
         for option in &self.security_opt {
-            read(option, &mut confinement).map_err(|reason| {
+            read(option, &mut given).map_err(|reason| {
                 CommandError::new(Kind::Usage, format!("--security-opt {option}: {reason}"))
             })?;
         }
-        let isolation = super::isolation(request);
-        isolation.confinement = Some(confinement);
-        isolation.sysctls = self.sysctl.into_iter().collect();
+        confinement.no_new_privileges = given.no_new_privileges.or(confinement.no_new_privileges);
+        confinement.system_paths_unconfined |= given.system_paths_unconfined;
+        if given.seccomp != Seccomp::Default {
+            confinement.seccomp = given.seccomp;
+        }
         Ok(())
     }
 }
 
 /// One option, with `=` or, as older scripts have it, `:`.
-pub(in crate::cmd) fn read(option: &str, confinement: &mut Confinement) -> Result<(), String> {
-    match option.parse()? {
-        SecurityOption::NoNewPrivileges(is_set) => confinement.no_new_privileges = Some(is_set),
-        SecurityOption::SeccompUnconfined => confinement.seccomp_unconfined = true,
-        SecurityOption::SeccompProfile(file) => confinement.seccomp_profile = profile(&file)?,
-        SecurityOption::SystemPathsUnconfined => confinement.system_paths_unconfined = true,
-        SecurityOption::NoChange => {}
+fn read(option: &str, confinement: &mut Confinement) -> Result<(), String> {
+    match (option.parse()?, &confinement.seccomp) {
+        (SecurityOption::SeccompUnconfined, Seccomp::Profile(_))
+        | (SecurityOption::SeccompProfile(_), Seccomp::Unconfined) => {
+            return Err("give seccomp=unconfined or a seccomp profile, not both".to_owned());
+        }
+        (SecurityOption::NoNewPrivileges(is_set), _) => confinement.no_new_privileges = Some(is_set),
+        (SecurityOption::SeccompUnconfined, _) => confinement.seccomp = Seccomp::Unconfined,
+        (SecurityOption::SeccompProfile(file), _) => confinement.seccomp = Seccomp::Profile(profile(&file)?),
+        (SecurityOption::SystemPathsUnconfined, _) => confinement.system_paths_unconfined = true,
+        (SecurityOption::NoChange, _) => {}
     }
     Ok(())
 }
@@ -91,7 +101,7 @@ mod tests {
         ] {
             assert_eq!(confined(option).map(|c| c.no_new_privileges), Ok(Some(expected)), "{option}");
         }
-        assert_eq!(confined("seccomp:unconfined").map(|c| c.seccomp_unconfined), Ok(true));
+        assert_eq!(confined("seccomp:unconfined").map(|c| c.seccomp), Ok(Seccomp::Unconfined));
         assert_eq!(confined("systempaths=unconfined").map(|c| c.system_paths_unconfined), Ok(true));
         assert_eq!(confined("apparmor=unconfined"), Ok(Confinement::default()));
     }
@@ -116,6 +126,9 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "{\n  \"defaultAction\": \"SCMP_ACT_ALLOW\"\n}\n").unwrap();
         let option = format!("seccomp={}", file.path().display());
-        assert_eq!(confined(&option).unwrap().seccomp_profile, "{\"defaultAction\":\"SCMP_ACT_ALLOW\"}");
+        assert_eq!(
+            confined(&option).unwrap().seccomp,
+            Seccomp::Profile("{\"defaultAction\":\"SCMP_ACT_ALLOW\"}".into())
+        );
     }
 }
