@@ -79,12 +79,13 @@ fn nodes_jobs_and_services_of_ctl() {
         });
         assert_eq!(docker.tasks("own")[..1], before);
 
-        let odd =
-            format!("service create -d --constraint node.role==manager --credential-spec file://x {image}");
+        let odd = format!("service create -d --credential-spec file://x {image}");
         docker.until("CredentialSpec.File is not supported", &words(&odd));
-        docker.until("all Roadstead nodes are workers", &words(&odd));
         docker.refuses(&format!("service create -d --isolation hyperv {image}"), "invalid isolation");
-        docker.refuses(&format!("service create -d --network host {image}"), "mode=host");
+        docker.refuses(
+            &format!("service create -d --network host --network ingress {image}"),
+            "cannot be combined",
+        );
         docker.refuses("swarm init", "controller init");
         docker.refuses("swarm leave", "ctl node drain");
     });

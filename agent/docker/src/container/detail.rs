@@ -1,7 +1,6 @@
 //! Everything about one container.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use agent_engine::container::health::Healthcheck;
 use agent_engine::container::mount::Kind;
@@ -141,22 +140,28 @@ fn volumes(container: &Container, image: Option<&ImageConfig>) -> Vec<String> {
 
 /// How its health is checked; what the container does not say is the image's. Clients wait for its result where there is one.
 fn healthcheck(own: Option<&Healthcheck>, image: Option<&Healthcheck>) -> Option<Value> {
-    let known = [own, image];
-    let check = |known: &&Healthcheck| !known.test.is_empty();
-    let test = &known.into_iter().flatten().find(check)?.test;
+    let Healthcheck { test, interval, timeout, retries, start_period, start_interval, restart_unhealthy } =
+        own.cloned().unwrap_or_default().over(image.unwrap_or(&Healthcheck::default()));
+    if test.is_empty() {
+        return None;
+    }
     let mut shown = json!({ "Test": test });
-    let mut add = |name: &str, time: fn(&Healthcheck) -> Option<Duration>| {
-        let time = known.into_iter().flatten().find_map(time).filter(|time| !time.is_zero());
-        if let Some(time) = time {
+    for (name, time) in [
+        ("Interval", interval),
+        ("Timeout", timeout),
+        ("StartPeriod", start_period),
+        ("StartInterval", start_interval),
+    ] {
+        if let Some(time) = time.filter(|time| !time.is_zero()) {
             shown[name] = json!(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX));
         }
-    };
-    add("Interval", |check| check.interval);
-    add("Timeout", |check| check.timeout);
-    add("StartPeriod", |check| check.start_period);
-    add("StartInterval", |check| check.start_interval);
-    if let Some(retries) = known.into_iter().flatten().find_map(|check| check.retries) {
+    }
+    if let Some(retries) = retries {
         shown["Retries"] = json!(retries);
+    }
+    // Docker has no field for it.
+    if restart_unhealthy {
+        shown["RestartUnhealthy"] = json!(true);
     }
     Some(shown)
 }

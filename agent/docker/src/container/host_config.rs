@@ -1,11 +1,15 @@
 //! What a container was allowed on its host. What was not asked for has the value that Docker has for it then.
+//! The types of [`container_spec`] are taken apart without `..`, so that a new option does not compile until it is shown.
 
 use agent_engine::Container;
-use agent_engine::container::mount::{Kind, Mount, Spread};
 use agent_engine::container::restart::RestartPolicy;
-use agent_engine::isolation::{
-    DeviceValue, IpcMode, Isolation, MASKED_PATHS, READ_ONLY_PATHS, Resources, Seccomp,
+use agent_engine::isolation::{MASKED_PATHS, READ_ONLY_PATHS};
+use container_spec::isolation::{
+    Confinement, Device, DeviceValue, Devices, IpcMode, Isolation, Names, NamespaceModes, Resources, Seccomp,
+    Ulimit,
 };
+use container_spec::limits::Limits;
+use container_spec::mount::{Bind, Kind, Mount, Spread, Tmpfs, VolumeOptions};
 use serde_json::{Map, Value, json};
 
 use super::{networks, ports};
@@ -13,15 +17,49 @@ use crate::system::RUNTIME;
 
 /// The part of `inspect` with this name.
 pub(super) fn host_config(container: &Container) -> Value {
-    let isolation = &container.config.isolation;
+    let config = &container.config;
+    let Isolation {
+        groups,
+        names: resolved,
+        annotations,
+        // These two are in `Config`.
+        stop_signal: _,
+        expose: _,
+        init,
+        publish_all,
+        resources,
+        confinement: trust,
+        namespaces: modes,
+        devices: given,
+        sysctls,
+    } = &*config.isolation;
+    let log = config.log.clone().unwrap_or_default();
+    let own = json!({
+        "Annotations": annotations,
+        "AutoRemove": config.auto_remove,
+        "Cgroup": "",
+        "ConsoleSize": config.window.map_or([0, 0], |window| [window.rows, window.columns]),
+        "ContainerIDFile": "",
+        "GroupAdd": groups,
+        "Init": init.then_some(true),
+        "Isolation": "",
+        "LogConfig": { "Type": log.name(), "Config": log.options },
+        "NetworkMode": networks::mode(container),
+        "PortBindings": ports::asked(container),
+        "PublishAllPorts": publish_all,
+        "RestartPolicy": restart_policy(config.restart),
+        "Runtime": RUNTIME,
+        "Sysctls": sysctls,
+    });
     let parts = [
-        names(&container.name, isolation),
+        own,
+        names(&container.name, resolved),
         files(container),
-        confinement(container),
-        limits(container),
-        throttles(&isolation.resources),
-        devices(isolation),
-        json!(container.config.verbatim),
+        confinement(trust),
+        namespaces(modes, trust.privileged),
+        limits(&config.limits, resources),
+        devices(given),
+        json!(config.verbatim),
     ];
     let fields = parts.into_iter().filter_map(|part| match part {
         Value::Object(fields) => Some(fields),
@@ -30,19 +68,16 @@ pub(super) fn host_config(container: &Container) -> Value {
     Value::Object(fields.flatten().collect::<Map<_, _>>())
 }
 
-fn names(own: &str, isolation: &Isolation) -> Value {
-    let names = &isolation.names;
-    let hosts: Vec<String> = names.hosts.iter().map(|(name, address)| format!("{name}:{address}")).collect();
+fn names(own: &str, names: &Names) -> Value {
+    // The domain name is in `Config`.
+    let Names { domainname: _, hosts, dns, dns_search, dns_options, links } = names;
     let link = |(other, alias): &(String, String)| format!("/{other}:/{own}/{alias}");
-    let links = (!names.links.is_empty()).then(|| names.links.iter().map(link).collect::<Vec<_>>());
     json!({
-        "Annotations": isolation.annotations,
-        "Dns": names.dns,
-        "DnsOptions": names.dns_options,
-        "DnsSearch": names.dns_search,
-        "ExtraHosts": hosts,
-        "GroupAdd": isolation.groups,
-        "Links": links,
+        "Dns": dns,
+        "DnsOptions": dns_options,
+        "DnsSearch": dns_search,
+        "ExtraHosts": hosts.iter().map(|(name, address)| format!("{name}:{address}")).collect::<Vec<_>>(),
+        "Links": (!links.is_empty()).then(|| links.iter().map(link).collect::<Vec<_>>()),
     })
 }
 
@@ -56,7 +91,6 @@ fn files(container: &Container) -> Value {
         "Binds": given().filter(|mount| mount.kind != Kind::Tmpfs && is_short(mount)).map(bind).collect::<Vec<_>>(),
         "Mounts": given().filter(|mount| !is_short(mount)).map(long).collect::<Vec<_>>(),
         "ReadonlyRootfs": config.read_only_root,
-        "ShmSize": config.isolation.resources.shm_bytes.unwrap_or(container_spec::defaults::SHM_BYTES),
         "Tmpfs": tmpfs,
         "VolumeDriver": "",
         "VolumesFrom": config.volumes_from,
@@ -88,171 +122,169 @@ fn bind(mount: &Mount) -> String {
 }
 
 fn propagation(mount: &Mount) -> Option<&'static str> {
-    match mount.bind.propagation.filter(|_| mount.kind == Kind::Bind)? {
-        Spread::Slave => Some("rslave"),
-        Spread::Shared => Some("rshared"),
-    }
+    mount.bind.propagation.filter(|_| mount.kind == Kind::Bind).map(Spread::name)
 }
 
 /// One of `Mounts`.
 fn long(mount: &Mount) -> Value {
-    let Mount { bind, volume, tmpfs, .. } = mount;
-    let mut shown = json!({
-        "Type": mount.kind.name(),
-        "Source": mount.source,
-        "Target": mount.target,
-        "ReadOnly": mount.read_only,
-    });
-    let (name, options) = match mount.kind {
-        Kind::Bind => (
-            "BindOptions",
-            json!({
-                "Propagation": propagation(mount).unwrap_or_default(),
-                "NonRecursive": bind.non_recursive,
-                "CreateMountpoint": bind.create_source,
-                "ReadOnlyNonRecursive": bind.read_only_non_recursive,
-            }),
-        ),
-        Kind::Volume => (
-            "VolumeOptions",
-            json!({
-                "NoCopy": volume.no_copy,
-                "Labels": volume.labels,
-                "Subpath": mount.subpath,
-                "DriverConfig": { "Name": volume.driver, "Options": volume.options },
-            }),
-        ),
+    // Anonymous volumes are in `Config.Volumes`. What Docker has no field for is in the container's own `Mounts`.
+    let Mount { kind, source, target, read_only, subpath, bind, volume, tmpfs, anonymous: _ } = mount;
+    let Bind { propagation, non_recursive, read_only_non_recursive, create_source, no_suid: _, no_exec: _ } =
+        bind;
+    let VolumeOptions { no_copy, labels, driver, options: driver_options, per_node: _, external: _ } = volume;
+    let Tmpfs { size_bytes, mode, options } = tmpfs;
+    let mut shown = json!({ "Type": kind.name(), "Source": source, "Target": target, "ReadOnly": read_only });
+    match kind {
+        Kind::Bind => {
+            shown["BindOptions"] = json!({
+                "Propagation": propagation.map_or("", Spread::name),
+                "NonRecursive": non_recursive,
+                "CreateMountpoint": create_source,
+                "ReadOnlyNonRecursive": read_only_non_recursive,
+            });
+        }
+        Kind::Volume => {
+            shown["VolumeOptions"] = json!({
+                "NoCopy": no_copy,
+                "Labels": labels,
+                "Subpath": subpath,
+                "DriverConfig": { "Name": driver, "Options": driver_options },
+            });
+        }
         Kind::Tmpfs => {
             let options: Vec<Vec<&str>> =
-                tmpfs.options.iter().map(|option| option.splitn(2, '=').collect()).collect();
-            let (size, mode) = (tmpfs.size_bytes.unwrap_or(0), tmpfs.mode.unwrap_or(0));
-            ("TmpfsOptions", json!({ "SizeBytes": size, "Mode": mode, "Options": options }))
+                options.iter().map(|option| option.splitn(2, '=').collect()).collect();
+            shown["TmpfsOptions"] = json!({ "SizeBytes": size_bytes.unwrap_or(0), "Mode": mode.unwrap_or(0), "Options": options });
         }
-        Kind::Image => ("ImageOptions", json!({ "Subpath": mount.subpath })),
-    };
-    shown[name] = options;
+        Kind::Image => shown["ImageOptions"] = json!({ "Subpath": subpath }),
+    }
     shown
 }
 
-fn confinement(container: &Container) -> Value {
-    let config = &container.config;
-    let (isolation, log) = (&config.isolation, config.log.clone().unwrap_or_default());
-    let (trust, modes) = (&isolation.confinement, &isolation.namespaces);
-    let host = |is_host: bool, own: &'static str| if is_host { "host" } else { own };
-    let window = config.window.map_or([0, 0], |window| [window.rows, window.columns]);
+fn confinement(trust: &Confinement) -> Value {
+    let Confinement { cap_add, cap_drop, privileged, no_new_privileges: _, seccomp, system_paths_unconfined } =
+        trust;
     let mut options = Vec::new();
-    if trust.no_new_privileges.unwrap_or(!trust.privileged) {
+    if trust.no_new_privileges() {
         options.push("no-new-privileges".to_owned());
     }
-    match &trust.seccomp {
+    match seccomp {
         Seccomp::Default => {}
         Seccomp::Unconfined => options.push("seccomp=unconfined".to_owned()),
         Seccomp::Profile(profile) => options.push(format!("seccomp={profile}")),
     }
-    let is_open = trust.privileged || trust.system_paths_unconfined;
+    let is_open = *privileged || *system_paths_unconfined;
     let paths = |usual: &'static [&'static str]| if is_open { &[] } else { usual };
     json!({
-        "AutoRemove": config.auto_remove,
-        "CapAdd": trust.cap_add,
-        "CapDrop": trust.cap_drop,
-        "Cgroup": "",
-        "CgroupnsMode": host(modes.cgroup_host, "private"),
-        "ConsoleSize": window,
-        "ContainerIDFile": "",
-        "Init": isolation.init.then_some(true),
-        "IpcMode": match &modes.ipc {
+        "CapAdd": cap_add,
+        "CapDrop": cap_drop,
+        "MaskedPaths": paths(&MASKED_PATHS),
+        "Privileged": privileged,
+        "ReadonlyPaths": paths(&READ_ONLY_PATHS),
+        "SecurityOpt": options,
+    })
+}
+
+fn namespaces(modes: &NamespaceModes, is_privileged: bool) -> Value {
+    // `NetworkMode` may also name a network.
+    let NamespaceModes { network: _, pid_host, pid_of, ipc, uts_host, cgroup_host, user_host, users_of } =
+        modes;
+    let host = |is_host: bool, own: &str| if is_host { "host" } else { own }.to_owned();
+    let joined = |other: &String| format!("container:{other}");
+    json!({
+        "CgroupnsMode": host(*cgroup_host, "private"),
+        "IpcMode": match ipc {
             IpcMode::Private => "private".to_owned(),
             IpcMode::None => "none".to_owned(),
             IpcMode::Shareable => "shareable".to_owned(),
             IpcMode::Host => "host".to_owned(),
-            IpcMode::Container(other) => format!("container:{other}"),
+            IpcMode::Container(other) => joined(other),
         },
-        "Isolation": "",
-        "LogConfig": { "Type": log.name(), "Config": log.options },
-        "MaskedPaths": paths(&MASKED_PATHS),
-        "ReadonlyPaths": paths(&READ_ONLY_PATHS),
-        "NetworkMode": networks::mode(container),
-        "PidMode": match &modes.pid_of {
-            Some(other) => format!("container:{other}"),
-            None => host(modes.pid_host, "").to_owned(),
-        },
-        "PortBindings": ports::asked(container),
-        "Privileged": trust.privileged,
-        "PublishAllPorts": isolation.publish_all,
-        "RestartPolicy": restart_policy(config.restart),
-        "Runtime": RUNTIME,
-        "SecurityOpt": options,
-        "Sysctls": isolation.sysctls,
-        "UTSMode": host(modes.uts_host, ""),
-        "UsernsMode": match &modes.users_of {
-            Some(other) => format!("container:{other}"),
-            None => host(modes.user_host.unwrap_or(trust.privileged), "").to_owned(),
-        },
+        "PidMode": pid_of.as_ref().map_or_else(|| host(*pid_host, ""), joined),
+        "UTSMode": host(*uts_host, ""),
+        "UsernsMode": users_of.as_ref().map_or_else(|| host(user_host.unwrap_or(is_privileged), ""), joined),
     })
 }
 
-fn limits(container: &Container) -> Value {
-    let (limits, resources) = (&container.config.limits, &container.config.isolation.resources);
-    let memory = limits.memory_bytes.unwrap_or(0);
-    let pids = if resources.pids_unlimited {
-        json!(-1)
-    } else {
-        json!(limits.pids.unwrap_or_else(|| agent_engine::host::pids_limit().unsigned_abs()))
-    };
+fn limits(limits: &Limits, resources: &Resources) -> Value {
+    let Limits { nano_cpus, memory_bytes, pids } = limits;
+    let Resources {
+        memory_swap,
+        memory_reservation,
+        memory_swappiness,
+        oom_kill_disable,
+        oom_score_adj,
+        cpu_shares,
+        cpu_period,
+        cpu_quota,
+        cpu_rt_runtime,
+        cpu_rt_period,
+        cpuset_cpus,
+        cpuset_mems,
+        pids_unlimited,
+        blkio_weight,
+        blkio_weight_device,
+        device_read_bps,
+        device_write_bps,
+        device_read_iops,
+        device_write_iops,
+        ulimits,
+        shm_bytes,
+        cgroup_parent,
+        root_bytes,
+    } = resources;
+    let memory = memory_bytes.unwrap_or(0);
+    let pids = pids.unwrap_or_else(|| agent_engine::host::pids_limit().unsigned_abs());
+    let ulimit = |Ulimit { name, soft, hard }: &Ulimit| json!({ "Name": name, "Soft": soft, "Hard": hard });
     json!({
-        "CgroupParent": resources.cgroup_parent.as_deref().unwrap_or_default(),
+        "BlkioDeviceReadBps": by_device(device_read_bps, "Rate"),
+        "BlkioDeviceReadIOps": by_device(device_read_iops, "Rate"),
+        "BlkioDeviceWriteBps": by_device(device_write_bps, "Rate"),
+        "BlkioDeviceWriteIOps": by_device(device_write_iops, "Rate"),
+        "BlkioWeight": blkio_weight.unwrap_or(0),
+        "BlkioWeightDevice": by_device(blkio_weight_device, "Weight"),
+        "CgroupParent": cgroup_parent.as_deref().unwrap_or_default(),
         "CpuCount": 0,
         "CpuPercent": 0,
-        "CpuPeriod": resources.cpu_period.unwrap_or(0),
-        "CpuQuota": resources.cpu_quota.unwrap_or(0),
-        "CpuRealtimePeriod": resources.cpu_rt_period.unwrap_or(0),
-        "CpuRealtimeRuntime": resources.cpu_rt_runtime.unwrap_or(0),
-        "CpuShares": resources.cpu_shares.unwrap_or(0),
-        "CpusetCpus": resources.cpuset_cpus,
-        "CpusetMems": resources.cpuset_mems,
-        "Memory": memory,
-        "MemoryReservation": resources.memory_reservation.unwrap_or(0),
-        // Memory and swap together: none but the memory, unless asked for.
-        "MemorySwap": resources.memory_swap.map_or(json!(memory), |bytes| json!(bytes)),
-        "MemorySwappiness": resources.memory_swappiness,
-        "NanoCpus": limits.nano_cpus.unwrap_or(0),
-        "OomKillDisable": resources.oom_kill_disable,
-        "OomScoreAdj": resources.oom_score_adj.unwrap_or(0),
-        "PidsLimit": pids,
-    })
-}
-
-fn throttles(resources: &Resources) -> Value {
-    let list = |devices: &[DeviceValue], name: &str| -> Vec<Value> {
-        devices.iter().map(|device| json!({ "Path": device.path, name: device.value })).collect()
-    };
-    let ulimits = resources.ulimits.iter();
-    let ulimits = ulimits.map(|one| json!({ "Name": one.name, "Soft": one.soft, "Hard": one.hard }));
-    json!({
-        "BlkioDeviceReadBps": list(&resources.device_read_bps, "Rate"),
-        "BlkioDeviceReadIOps": list(&resources.device_read_iops, "Rate"),
-        "BlkioDeviceWriteBps": list(&resources.device_write_bps, "Rate"),
-        "BlkioDeviceWriteIOps": list(&resources.device_write_iops, "Rate"),
-        "BlkioWeight": resources.blkio_weight.unwrap_or(0),
-        "BlkioWeightDevice": list(&resources.blkio_weight_device, "Weight"),
+        "CpuPeriod": cpu_period.unwrap_or(0),
+        "CpuQuota": cpu_quota.unwrap_or(0),
+        "CpuRealtimePeriod": cpu_rt_period.unwrap_or(0),
+        "CpuRealtimeRuntime": cpu_rt_runtime.unwrap_or(0),
+        "CpuShares": cpu_shares.unwrap_or(0),
+        "CpusetCpus": cpuset_cpus,
+        "CpusetMems": cpuset_mems,
         "IOMaximumBandwidth": 0,
         "IOMaximumIOps": 0,
-        "StorageOpt": resources.root_bytes.map(|bytes| json!({ "size": bytes.to_string() })),
-        "Ulimits": ulimits.collect::<Vec<_>>(),
+        "Memory": memory,
+        "MemoryReservation": memory_reservation.unwrap_or(0),
+        // Memory and swap together: none but the memory, unless asked for.
+        "MemorySwap": memory_swap.map_or(json!(memory), |bytes| json!(bytes)),
+        "MemorySwappiness": memory_swappiness,
+        "NanoCpus": nano_cpus.unwrap_or(0),
+        "OomKillDisable": oom_kill_disable,
+        "OomScoreAdj": oom_score_adj.unwrap_or(0),
+        "PidsLimit": if *pids_unlimited { json!(-1) } else { json!(pids) },
+        "ShmSize": shm_bytes.unwrap_or(container_spec::defaults::SHM_BYTES),
+        "StorageOpt": root_bytes.map(|bytes| json!({ "size": bytes.to_string() })),
+        "Ulimits": ulimits.iter().map(ulimit).collect::<Vec<_>>(),
     })
 }
 
-fn devices(isolation: &Isolation) -> Value {
-    let devices = isolation.devices.devices.iter().map(|device| {
-        let inside = if device.container.is_empty() { &device.host } else { &device.container };
-        let access = if device.access.is_empty() { "rwm" } else { &device.access };
-        json!({ "PathOnHost": device.host, "PathInContainer": inside, "CgroupPermissions": access })
+fn by_device(devices: &[DeviceValue], name: &str) -> Vec<Value> {
+    devices.iter().map(|DeviceValue { path, value }| json!({ "Path": path, name: value })).collect()
+}
+
+fn devices(given: &Devices) -> Value {
+    let Devices { devices, rules, names } = given;
+    let devices = devices.iter().map(|device| {
+        let Device { host, container, access: _ } = device;
+        let inside = if container.is_empty() { host } else { container };
+        json!({ "PathOnHost": host, "PathInContainer": inside, "CgroupPermissions": device.access() })
     });
-    let names = &isolation.devices.names;
     let request =
         json!({ "Driver": "cdi", "Count": 0, "DeviceIDs": names, "Capabilities": null, "Options": null });
     json!({
-        "DeviceCgroupRules": isolation.devices.rules,
+        "DeviceCgroupRules": rules,
         "DeviceRequests": if names.is_empty() { Value::Null } else { json!([request]) },
         "Devices": devices.collect::<Vec<_>>(),
     })

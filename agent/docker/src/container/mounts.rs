@@ -36,5 +36,16 @@ fn one(engine: &Engine, mount: &Mount) -> Value {
         shown["Source"] = json!(place);
         shown["Driver"] = json!("local");
     }
+    // Docker has no fields for these.
+    for (name, is_set) in [
+        ("NoSuid", mount.bind.no_suid),
+        ("NoExec", mount.bind.no_exec),
+        ("PerNode", mount.volume.per_node),
+        ("External", mount.volume.external),
+    ] {
+        if is_set {
+            shown[name] = json!(true);
+        }
+    }
     shown
 }

@@ -92,7 +92,8 @@ pub(super) async fn inspect(
 
 fn shown(service: &v1::Service, names: &Names) -> Value {
     let ours = service.spec.clone().unwrap_or_default();
-    let spec = spec::show(&ours, &service.image_digest, names);
+    let mut spec = spec::show(&ours, &service.image_digest, names);
+    spec::add_label(&mut spec, &ours, names);
     let address =
         |held: &v1::NetworkAddress| json!({ "NetworkID": held.network_id, "Addr": names.with_prefix(held) });
     let addresses: Vec<Value> = service.addresses.iter().map(address).collect();

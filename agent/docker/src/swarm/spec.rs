@@ -5,6 +5,7 @@
 //! and scaling a service never replaces its tasks.
 
 mod container;
+mod extra;
 mod model;
 mod mount;
 mod policy;
@@ -13,11 +14,15 @@ mod port;
 mod tests;
 
 use agent_engine::network::spec::NetworkInfo;
+use container_spec::Invalid;
+use container_spec::isolation::NetworkMode;
+use container_spec::task::TaskOptions;
 use proto::v1::service_spec::{EndpointMode, Mode};
 use proto::v1::{self, FileKind};
 use serde_json::{Value, json};
 
 pub(super) use self::container::image;
+pub(super) use self::extra::add_label;
 pub(super) use self::policy::placement_warnings;
 pub(super) use self::port::choose_ports;
 use super::{Parts, network, sorted};
@@ -92,6 +97,14 @@ fn whole(field: &str, nanoseconds: u64, unit: u64) -> Result<u32, ApiError> {
         .map_err(|_| ApiError::BadRequest(format!("{field} is too long")))
 }
 
+fn invalid(error: &Invalid) -> ApiError {
+    ApiError::BadRequest(error.to_string())
+}
+
+fn options_of(spec: &v1::ServiceSpec) -> Result<TaskOptions, Invalid> {
+    spec.options.clone().unwrap_or_default().try_into()
+}
+
 pub(super) fn is_job(mode: Mode) -> bool {
     matches!(mode, Mode::ReplicatedJob | Mode::GlobalJob)
 }
@@ -135,13 +148,16 @@ fn ignored(path: &str, sent: &Value, understood: &Value, warnings: &mut Vec<Stri
 
 /// In Swarm's terms. `digest` is what the image was resolved to, if anything.
 pub(super) fn show(spec: &v1::ServiceSpec, digest: &str, names: &Names) -> model::Service {
-    let (container, options) =
-        (spec.container.clone().unwrap_or_default(), spec.options.clone().unwrap_or_default());
+    let container = spec.container.clone().unwrap_or_default();
+    let options = options_of(spec).unwrap_or_default();
     let attachment = |on: &v1::ServiceNetwork| model::Attachment {
         target: names.network(&on.network).map_or(&on.network, |network| &network.id).clone(),
         aliases: on.aliases.clone(),
     };
-    let networks = spec.networks.iter().map(attachment).collect();
+    let mut networks: Vec<_> = spec.networks.iter().map(attachment).collect();
+    if options.isolation.namespaces.network == NetworkMode::Host {
+        networks.push(model::Attachment { target: names.host_network.clone(), aliases: Vec::new() });
+    }
     let driver =
         |log: &v1::Logging| model::Driver { name: log.driver.clone(), options: sorted(&log.options) };
     model::Service {
@@ -190,7 +206,7 @@ pub(super) fn read(
     keep_unchanged!(new, same, old: ports, networks, options, update, rollback, restart, placement);
     keep_unchanged!(new, same, old: replicas, max_concurrent);
     if let (Some(new), Some(same), Some(old)) = (&mut new.container, &same.container, &old.container) {
-        keep_unchanged!(new, same, old: image, files, stop_grace_seconds, logging);
+        keep_unchanged!(new, same, old: image, labels, files, stop_grace_seconds, logging);
     }
     Ok(new)
 }
@@ -209,32 +225,52 @@ fn apply(
         spec.name.clone_from(&asked.name);
     }
     spec.labels = asked.labels.clone().unwrap_or_default().into_iter().collect();
+    spec.labels.remove(extra::LABEL);
+    let mut options = options_of(&spec).map_err(|error| invalid(&error))?;
     // Before API 1.25 they were outside the template.
     let attachments = if template.networks.is_empty() { &asked.networks } else { &template.networks };
-    if attachments.iter().any(|on| on.target == HOST || on.target == names.host_network) {
-        let why = "a service cannot use the network host; publish its ports with mode=host instead";
-        return Err(ApiError::BadRequest(why.to_owned()));
-    }
-    let network = |on: &model::Attachment| v1::ServiceNetwork {
-        network: names.network(&on.target).map_or(&on.target, |network| &network.spec.name).clone(),
-        aliases: on.aliases.clone(),
-    };
-    spec.networks = attachments.iter().map(network).collect();
+    spec.networks = read_networks(attachments, &mut options.isolation.namespaces.network, names)?;
     let container = spec.container.get_or_insert_default();
-    container::read(&template.container_spec, container)?;
+    container::read(&template.container_spec, container, &mut options)?;
     policy::read_resources(template.resources.clone().unwrap_or_default(), container);
     let logging =
         |log: model::Driver| v1::Logging { driver: log.name, options: log.options.into_iter().collect() };
     container.logging = template.log_driver.clone().map(logging);
     let placement = template.placement.clone().unwrap_or_default();
     policy::read_placement(placement, container, spec.placement.get_or_insert_default());
-    container::read_options(&template.container_spec, spec.options.get_or_insert_default())?;
-    spec.restart = Some(policy::read_restart(&template.restart_policy.clone().unwrap_or_default())?);
+    spec.options = Some(options.into());
+    let restart = template.restart_policy.clone().unwrap_or_default();
+    policy::read_restart(&restart, spec.restart.get_or_insert_default())?;
     policy::read_update(asked.update_config.as_ref(), spec.update.get_or_insert_default())?;
     policy::read_update(asked.rollback_config.as_ref(), spec.rollback.get_or_insert_default())?;
     policy::read_mode(&asked.mode, &mut spec)?;
     spec.force = template.force_update.unwrap_or(spec.force);
     spec.set_endpoint_mode(choice("endpoint mode", &ENDPOINT_MODES, &asked.endpoint_spec.mode)?);
-    spec.ports = asked.endpoint_spec.ports.iter().map(port::read).collect::<Result<_, _>>()?;
+    spec.ports = port::read_all(&asked.endpoint_spec.ports, &spec.ports)?;
     Ok(spec)
+}
+
+/// The cluster's networks among the attachments. The network `host` is a mode instead.
+fn read_networks(
+    attachments: &[model::Attachment],
+    mode: &mut NetworkMode,
+    names: &Names,
+) -> Result<Vec<v1::ServiceNetwork>, ApiError> {
+    if attachments.iter().any(|on| on.target == HOST || on.target == names.host_network) {
+        if attachments.len() > 1 {
+            let why = "the network host cannot be combined with other networks; keep only one";
+            return Err(ApiError::BadRequest(why.to_owned()));
+        }
+        *mode = NetworkMode::Host;
+        return Ok(Vec::new());
+    }
+    // Swarm cannot express the mode none, so it stays until a network is named.
+    if *mode == NetworkMode::Host || !attachments.is_empty() {
+        *mode = NetworkMode::Bridge;
+    }
+    let network = |on: &model::Attachment| v1::ServiceNetwork {
+        network: names.network(&on.target).map_or(&on.target, |network| &network.spec.name).clone(),
+        aliases: on.aliases.clone(),
+    };
+    Ok(attachments.iter().map(network).collect())
 }

@@ -1,10 +1,15 @@
-//! Swarm's `ContainerSpec`, both ways.
+//! Swarm's `ContainerSpec`, both ways. What it lacks is shown by [`super::extra`].
+
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use container_spec::health::Healthcheck;
+use container_spec::isolation::{self, Confinement, Isolation, Seccomp, Ulimit};
+use container_spec::task::{ALLOW_OVERLAP_LABEL, TaskOptions};
 use proto::v1::{self, FileKind};
 
-use super::{MILLISECOND, Names, SECOND, choice, model, mount, whole};
+use super::{MILLISECOND, Names, SECOND, choice, invalid, model, mount, whole};
 use crate::error::ApiError;
 use crate::swarm::sorted;
 
@@ -24,20 +29,20 @@ pub(in crate::swarm) fn image(name: &str, digest: &str) -> String {
 
 pub(super) fn show(
     container: &v1::ContainerSpec,
-    options: &v1::TaskOptions,
+    options: &TaskOptions,
     digest: &str,
     names: &Names,
 ) -> model::Container {
-    let isolation = *options.isolation.clone().unwrap_or_default();
-    let (limits, confinement) =
-        (isolation.resources.unwrap_or_default(), isolation.confinement.unwrap_or_default());
-    let grace = isolation.stop_seconds.or(Some(container.stop_grace_seconds).filter(|seconds| *seconds > 0));
-    let host =
-        |entry: &String| entry.split_once(['=', ':']).map(|(name, address)| format!("{address} {name}"));
-    let ulimit = |v1::Ulimit { name, soft, hard }| model::Ulimit { name, soft, hard };
+    let TaskOptions { health, mounts, isolation, stop_grace, read_only, terminal, stdin, allow_overlap } =
+        options;
+    let isolation = isolation.clone();
+    let seconds = Some(u64::from(container.stop_grace_seconds)).filter(|seconds| *seconds > 0);
+    let ulimit = |Ulimit { name, soft, hard }| model::Ulimit { name, soft, hard };
+    let mut labels = sorted(&container.labels);
+    labels.extend(allow_overlap.then(|| (ALLOW_OVERLAP_LABEL.to_owned(), "true".to_owned())));
     model::Container {
         image: image(&container.image, digest),
-        labels: sorted(&container.labels),
+        labels,
         command: container.entrypoint.clone(),
         args: container.command.clone(),
         hostname: container.hostname.clone(),
@@ -45,64 +50,71 @@ pub(super) fn show(
         dir: container.working_dir.clone(),
         user: container.user.clone(),
         groups: isolation.groups,
-        privileges: show_privileges(&confinement),
+        privileges: show_privileges(&isolation.confinement),
         init: Some(isolation.init),
         stop_signal: isolation.stop_signal,
-        tty: options.terminal,
-        open_stdin: options.stdin,
-        read_only: options.read_only,
-        mounts: options.mounts.iter().cloned().map(mount::show).collect(),
-        stop_grace_period: grace.map(|seconds| u64::from(seconds) * SECOND),
-        healthcheck: options.health.as_ref().map(show_health),
-        hosts: isolation.extra_hosts.iter().filter_map(host).collect(),
+        tty: *terminal,
+        open_stdin: *stdin,
+        read_only: *read_only,
+        mounts: mounts.iter().cloned().map(mount::show).collect(),
+        stop_grace_period: stop_grace.or(seconds.map(Duration::from_secs)).map(nanoseconds),
+        healthcheck: health.as_ref().map(show_health),
+        hosts: isolation.names.hosts.iter().map(|(name, address)| format!("{address} {name}")).collect(),
         dns_config: model::Dns {
-            nameservers: isolation.dns,
-            search: isolation.dns_search,
-            options: isolation.dns_options,
+            nameservers: isolation.names.dns.iter().map(ToString::to_string).collect(),
+            search: isolation.names.dns_search,
+            options: isolation.names.dns_options,
         },
         secrets: mount::show_files(FileKind::Secret, &container.files, names),
         configs: mount::show_files(FileKind::Config, &container.files, names),
         isolation: "default".to_owned(),
         sysctls: isolation.sysctls,
-        capability_add: confinement.cap_add,
-        capability_drop: confinement.cap_drop,
-        ulimits: limits.ulimits.into_iter().map(ulimit).collect(),
-        oom_score_adj: limits.oom_score_adj.unwrap_or_default(),
+        capability_add: isolation.confinement.cap_add,
+        capability_drop: isolation.confinement.cap_drop,
+        ulimits: isolation.resources.ulimits.into_iter().map(ulimit).collect(),
+        oom_score_adj: isolation.resources.oom_score_adj.unwrap_or_default(),
     }
 }
 
-fn show_privileges(confinement: &v1::Confinement) -> model::Privileges {
-    let mode = match (confinement.seccomp_unconfined, confinement.seccomp_profile.is_empty()) {
-        (true, _) => "unconfined",
-        (false, false) => "custom",
-        (false, true) => "",
+fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
+}
+
+fn show_privileges(confinement: &Confinement) -> model::Privileges {
+    let (mode, profile) = match &confinement.seccomp {
+        Seccomp::Default => ("", ""),
+        Seccomp::Unconfined => ("unconfined", ""),
+        Seccomp::Profile(profile) => ("custom", profile.as_str()),
     };
     model::Privileges {
-        seccomp: model::Seccomp {
-            mode: mode.to_owned(),
-            profile: STANDARD.encode(&confinement.seccomp_profile),
-        },
+        seccomp: model::Seccomp { mode: mode.to_owned(), profile: STANDARD.encode(profile) },
         no_new_privileges: confinement.no_new_privileges == Some(true),
     }
 }
 
-fn show_health(check: &v1::HealthCheck) -> model::Health {
-    let time = |milliseconds: Option<u64>| milliseconds.unwrap_or_default().saturating_mul(MILLISECOND);
+fn show_health(check: &Healthcheck) -> model::Health {
+    let time = |time: Option<Duration>| time.map_or(0, nanoseconds);
     model::Health {
         test: check.test.clone(),
-        interval: time(check.interval_ms),
-        timeout: time(check.timeout_ms),
-        start_period: time(check.start_period_ms),
-        start_interval: time(check.start_interval_ms),
+        interval: time(check.interval),
+        timeout: time(check.timeout),
+        start_period: time(check.start_period),
+        start_interval: time(check.start_interval),
         retries: check.retries.unwrap_or_default(),
     }
 }
 
-/// The part that the controllers read.
-pub(super) fn read(asked: &model::Container, container: &mut v1::ContainerSpec) -> Result<(), ApiError> {
+/// Overwrites what Swarm's JSON can express, and keeps the rest.
+pub(super) fn read(
+    asked: &model::Container,
+    container: &mut v1::ContainerSpec,
+    options: &mut TaskOptions,
+) -> Result<(), ApiError> {
     choice("isolation", &[("default", ())], &asked.isolation)?;
     container.image = if asked.image.is_empty() { String::new() } else { image(&asked.image, "") };
     container.labels = asked.labels.clone().into_iter().collect();
+    let overlap = container.labels.remove(ALLOW_OVERLAP_LABEL).unwrap_or_default();
+    options.allow_overlap = choice(ALLOW_OVERLAP_LABEL, &[("false", false), ("true", true)], &overlap)?;
     container.entrypoint.clone_from(&asked.command);
     container.command.clone_from(&asked.args);
     container.hostname.clone_from(&asked.hostname);
@@ -111,56 +123,58 @@ pub(super) fn read(asked: &model::Container, container: &mut v1::ContainerSpec) 
     container.user.clone_from(&asked.user);
     container.stop_grace_seconds =
         whole("StopGracePeriod", asked.stop_grace_period.unwrap_or_default(), SECOND)?;
-    container.files = mount::read_files(asked, &container.files)?;
-    Ok(())
+    // In that field, 0 stands for the default.
+    options.stop_grace = (asked.stop_grace_period == Some(0)).then_some(Duration::ZERO);
+    options.terminal = asked.tty;
+    options.stdin = asked.open_stdin;
+    options.read_only = asked.read_only;
+    mount::read_all(asked, &mut options.mounts, &mut container.files)?;
+    let restarts = options.health.as_ref().is_some_and(|check| check.restart_unhealthy);
+    options.health = asked.healthcheck.clone().map(|check| read_health(check, restarts));
+    read_isolation(asked.clone(), &mut options.isolation)
 }
 
-/// The part that only agents read.
-pub(super) fn read_options(asked: &model::Container, options: &mut v1::TaskOptions) -> Result<(), ApiError> {
-    let asked = asked.clone();
-    (options.terminal, options.stdin, options.read_only) = (asked.tty, asked.open_stdin, asked.read_only);
-    options.mounts = asked.mounts.into_iter().map(mount::read).collect::<Result<_, _>>()?;
-    let restarts = options.health.as_ref().is_some_and(|check| check.restart_unhealthy);
-    options.health = asked.healthcheck.map(|check| read_health(check, restarts));
-    let isolation = options.isolation.get_or_insert_default();
+fn read_isolation(asked: model::Container, isolation: &mut Isolation) -> Result<(), ApiError> {
     isolation.groups = asked.groups;
     isolation.init = asked.init.unwrap_or_default();
     isolation.stop_signal = asked.stop_signal;
-    // The field of the controllers cannot say "no time at all".
-    isolation.stop_seconds = (asked.stop_grace_period == Some(0)).then_some(0);
-    isolation.extra_hosts = read_hosts(&asked.hosts)?;
-    let model::Dns { nameservers, search, options } = asked.dns_config;
-    (isolation.dns, isolation.dns_search, isolation.dns_options) = (nameservers, search, options);
     isolation.sysctls = asked.sysctls;
-    let limits = isolation.resources.get_or_insert_default();
-    let ulimit = |model::Ulimit { name, soft, hard }| v1::Ulimit { name, soft, hard };
-    limits.ulimits = asked.ulimits.into_iter().map(ulimit).collect();
-    limits.oom_score_adj = (asked.oom_score_adj != 0).then_some(asked.oom_score_adj);
-    let confinement = isolation.confinement.get_or_insert_default();
-    (confinement.cap_add, confinement.cap_drop) = (asked.capability_add, asked.capability_drop);
-    read_privileges(&asked.privileges, confinement)
+    let model::Dns { nameservers, search, options } = asked.dns_config;
+    let servers = nameservers.iter().map(|text| isolation::Names::parse_server(text));
+    isolation.names.dns = servers.collect::<Result<_, _>>().map_err(|error| invalid(&error))?;
+    isolation.names.dns_search = search;
+    isolation.names.dns_options = options;
+    isolation.names.hosts = read_hosts(&asked.hosts)?;
+    let ulimit = |model::Ulimit { name, soft, hard }| Ulimit { name, soft, hard };
+    isolation.resources.ulimits = asked.ulimits.into_iter().map(ulimit).collect();
+    isolation.resources.oom_score_adj = (asked.oom_score_adj != 0).then_some(asked.oom_score_adj);
+    isolation.confinement.cap_add = asked.capability_add;
+    isolation.confinement.cap_drop = asked.capability_drop;
+    read_privileges(&asked.privileges, &mut isolation.confinement)
 }
 
-fn read_health(check: model::Health, restart_unhealthy: bool) -> v1::HealthCheck {
-    let time = |nanoseconds: u64| (nanoseconds > 0).then(|| nanoseconds.div_ceil(MILLISECOND));
-    v1::HealthCheck {
+fn read_health(check: model::Health, restart_unhealthy: bool) -> Healthcheck {
+    let time = |nanoseconds: u64| {
+        (nanoseconds > 0).then(|| Duration::from_millis(nanoseconds.div_ceil(MILLISECOND)))
+    };
+    Healthcheck {
         test: check.test,
-        interval_ms: time(check.interval),
-        timeout_ms: time(check.timeout),
+        interval: time(check.interval),
+        timeout: time(check.timeout),
         retries: (check.retries > 0).then_some(check.retries),
-        start_period_ms: time(check.start_period),
-        start_interval_ms: time(check.start_interval),
+        start_period: time(check.start_period),
+        start_interval: time(check.start_interval),
         restart_unhealthy,
     }
 }
 
 /// Swarm has them as lines of `/etc/hosts`.
-fn read_hosts(lines: &[String]) -> Result<Vec<String>, ApiError> {
+fn read_hosts(lines: &[String]) -> Result<Vec<(String, String)>, ApiError> {
     let mut hosts = Vec::new();
     for line in lines {
         match line.split_whitespace().collect::<Vec<_>>().split_first() {
             Some((address, names)) if !names.is_empty() => {
-                hosts.extend(names.iter().map(|name| format!("{name}:{address}")));
+                hosts.extend(names.iter().map(|name| ((*name).to_owned(), (*address).to_owned())));
             }
             _ => {
                 return Err(ApiError::BadRequest(format!(
@@ -172,13 +186,21 @@ fn read_hosts(lines: &[String]) -> Result<Vec<String>, ApiError> {
     Ok(hosts)
 }
 
-fn read_privileges(asked: &model::Privileges, confinement: &mut v1::Confinement) -> Result<(), ApiError> {
+fn read_privileges(asked: &model::Privileges, confinement: &mut Confinement) -> Result<(), ApiError> {
     let modes = [("default", false), ("custom", false), ("unconfined", true)];
-    confinement.seccomp_unconfined = choice("seccomp mode", &modes, &asked.seccomp.mode)?;
+    let is_unconfined = choice("seccomp mode", &modes, &asked.seccomp.mode)?;
     let profile =
         STANDARD.decode(&asked.seccomp.profile).ok().and_then(|bytes| String::from_utf8(bytes).ok());
-    let wrong = || ApiError::BadRequest("the seccomp profile must be JSON in base64".to_owned());
-    confinement.seccomp_profile = profile.ok_or_else(wrong)?;
+    let wrong = |text: &str| ApiError::BadRequest(text.to_owned());
+    let profile = profile.ok_or_else(|| wrong("the seccomp profile must be JSON in base64"))?;
+    confinement.seccomp = match (is_unconfined, profile.is_empty()) {
+        (false, true) => Seccomp::Default,
+        (true, true) => Seccomp::Unconfined,
+        (false, false) => Seccomp::Profile(profile),
+        (true, false) => {
+            return Err(wrong("give the seccomp mode unconfined or a seccomp profile, not both"));
+        }
+    };
     // Go cannot tell false from absent, and absent means the node's default.
     confinement.no_new_privileges = match asked.no_new_privileges {
         true => Some(true),

@@ -1,8 +1,9 @@
 //! Mounts, secrets and configs of a service's containers, both ways.
 
+use container_spec::mount::Mount;
 use proto::v1::{self, FileKind, MountKind};
 
-use super::{Names, choice, model, word};
+use super::{Names, choice, invalid, model, word};
 use crate::error::ApiError;
 
 const KINDS: [(&str, MountKind); 4] = [
@@ -14,7 +15,8 @@ const KINDS: [(&str, MountKind); 4] = [
 /// Of a secret or config that names none.
 const FILE_MODE: u32 = 0o444;
 
-pub(super) fn show(mount: v1::Mount) -> model::Mount {
+pub(super) fn show(mount: Mount) -> model::Mount {
+    let mount = v1::Mount::from(mount);
     let kind = mount.kind();
     let (of_image, of_volume) = match kind {
         MountKind::Image => (mount.subpath, String::new()),
@@ -47,10 +49,41 @@ pub(super) fn show(mount: v1::Mount) -> model::Mount {
     }
 }
 
-pub(super) fn read(mount: model::Mount) -> Result<v1::Mount, ApiError> {
+/// Replaces mounts and files. A mount that stays keeps what Swarm cannot express, and its archive; secrets that are
+/// variables stay too.
+pub(super) fn read_all(
+    asked: &model::Container,
+    mounts: &mut Vec<Mount>,
+    files: &mut Vec<v1::ServiceFile>,
+) -> Result<(), ApiError> {
+    let before = std::mem::take(mounts);
+    let mut kept_targets = Vec::new();
+    for given in &asked.mounts {
+        let mut mount = read(given.clone())?;
+        let is_same =
+            |old: &&Mount| old.kind == mount.kind && old.source == mount.source && old.target == mount.target;
+        if let Some(old) = before.iter().find(is_same) {
+            mount.volume.per_node = old.volume.per_node;
+            mount.volume.external = old.volume.external;
+            kept_targets.push(&old.target);
+        }
+        mounts.push(mount);
+    }
+    let plain = read_files(asked, files)?;
+    files.retain(|file| !is_plain(file) && (!file.is_archive || kept_targets.contains(&&file.target)));
+    files.extend(plain);
+    Ok(())
+}
+
+/// Whether Swarm can express it: it is a file, and neither a variable nor an archive.
+pub(super) fn is_plain(file: &v1::ServiceFile) -> bool {
+    file.variable.is_empty() && !file.is_archive
+}
+
+fn read(mount: model::Mount) -> Result<Mount, ApiError> {
     let kind = choice("mount type", &KINDS, &mount.r#type)?;
     let (bind, volume, tmpfs) = (mount.bind_options, mount.volume_options, mount.tmpfs_options);
-    Ok(v1::Mount {
+    let mount = v1::Mount {
         kind: kind.into(),
         source: mount.source,
         target: mount.target,
@@ -69,7 +102,8 @@ pub(super) fn read(mount: model::Mount) -> Result<v1::Mount, ApiError> {
         tmpfs_options: tmpfs.options.iter().map(|option| option.join("=")).collect(),
         per_node: false,
         external: false,
-    })
+    };
+    mount.try_into().map_err(|error| invalid(&error))
 }
 
 /// The secrets, or the configs, among `files`.
@@ -93,11 +127,11 @@ pub(super) fn show_files(
             FileKind::Config => model::FileReference { file, config_id: id, config_name: name, ..empty },
         }
     };
-    files.iter().filter(|used| used.kind() == kind).map(reference).collect()
+    files.iter().filter(|used| used.kind() == kind && is_plain(used)).map(reference).collect()
 }
 
 /// A file that the service had `before` keeps the version that it is pinned to.
-pub(super) fn read_files(
+fn read_files(
     asked: &model::Container,
     before: &[v1::ServiceFile],
 ) -> Result<Vec<v1::ServiceFile>, ApiError> {
@@ -118,7 +152,7 @@ pub(super) fn read_files(
         };
         let old = before.iter().find(|old| {
             let target = if old.target.is_empty() { &old.source } else { &old.target };
-            old.kind() == kind && old.source == *source && *target == file.name
+            is_plain(old) && old.kind() == kind && old.source == *source && *target == file.name
         });
         files.push(v1::ServiceFile {
             kind: kind.into(),
@@ -128,8 +162,8 @@ pub(super) fn read_files(
             uid: number(&file.uid)?,
             gid: number(&file.gid)?,
             mode: file.mode,
-            variable: old.map(|old| old.variable.clone()).unwrap_or_default(),
-            is_archive: old.is_some_and(|old| old.is_archive),
+            variable: String::new(),
+            is_archive: false,
         });
     }
     Ok(files)

@@ -100,14 +100,12 @@ pub(super) fn show_restart(policy: v1::RestartPolicy) -> model::Restart {
     }
 }
 
-pub(super) fn read_restart(asked: &model::Restart) -> Result<v1::RestartPolicy, ApiError> {
-    Ok(v1::RestartPolicy {
-        condition: choice("restart condition", &CONDITIONS, &asked.condition)?.into(),
-        delay_ms: asked.delay.map(|delay| whole("Delay", delay, MILLISECOND)).transpose()?,
-        max_attempts: asked.max_attempts.unwrap_or_default(),
-        window_seconds: whole("Window", asked.window, SECOND)?,
-        may_complete: false,
-    })
+pub(super) fn read_restart(asked: &model::Restart, policy: &mut v1::RestartPolicy) -> Result<(), ApiError> {
+    policy.set_condition(choice("restart condition", &CONDITIONS, &asked.condition)?);
+    policy.delay_ms = asked.delay.map(|delay| whole("Delay", delay, MILLISECOND)).transpose()?;
+    policy.max_attempts = asked.max_attempts.unwrap_or_default();
+    policy.window_seconds = whole("Window", asked.window, SECOND)?;
+    Ok(())
 }
 
 pub(super) fn show_resources(container: &v1::ContainerSpec) -> model::Resources {
@@ -163,9 +161,9 @@ fn is_constraint(text: &str, known: &str) -> bool {
 pub(in crate::swarm) fn placement_warnings(asked: &model::Service, nodes: &[v1::Node]) -> Vec<String> {
     let Some(placement) = &asked.task_template.placement else { return Vec::new() };
     let mut warnings = Vec::new();
-    if placement.constraints.iter().any(|text| is_constraint(text, "node.role==manager")) {
-        let why =
-            "no node matches node.role==manager: all Roadstead nodes are workers; use a node label instead";
+    let needs_manager = placement.constraints.iter().any(|text| is_constraint(text, "node.role==manager"));
+    if needs_manager && !nodes.iter().any(|node| node.is_manager) {
+        let why = "no node matches node.role==manager, because no controller runs on a node; use a node label instead";
         warnings.push(why.to_owned());
     }
     // The client fills these in from the image's manifest, so they are only worth a word when they exclude a node.

@@ -25,7 +25,30 @@ pub(super) fn show(port: &v1::PublishedPort) -> impl Iterator<Item = model::Port
     })
 }
 
-pub(super) fn read(port: &model::Port) -> Result<v1::PublishedPort, ApiError> {
+/// Swarm's ports have no address, so each keeps the one that it had `before`.
+pub(super) fn read_all(
+    asked: &[model::Port],
+    before: &[v1::PublishedPort],
+) -> Result<Vec<v1::PublishedPort>, ApiError> {
+    let mut known: Vec<(&v1::PublishedPort, u32)> =
+        before.iter().flat_map(|old| show(old).map(move |port| (old, port.published_port))).collect();
+    let mut ports = Vec::new();
+    for port in asked {
+        let mut port = read(port)?;
+        let place = known.iter().position(|(old, number)| {
+            let protocol =
+                if old.protocol() == Protocol::Unspecified { Protocol::Tcp } else { old.protocol() };
+            *number == port.published && protocol == port.protocol()
+        });
+        if let Some(place) = place {
+            port.address.clone_from(&known.remove(place).0.address);
+        }
+        ports.push(port);
+    }
+    Ok(ports)
+}
+
+fn read(port: &model::Port) -> Result<v1::PublishedPort, ApiError> {
     Ok(v1::PublishedPort {
         protocol: choice("protocol", &PROTOCOLS, &port.protocol)?.into(),
         published: port.published_port,

@@ -37,6 +37,60 @@ fn scaling_changes_nothing_else() {
 }
 
 #[test]
+fn an_update_keeps_what_swarm_cannot_express_and_a_label_shows_it() {
+    let mut spec = created(FULL);
+    let mut options = options_of(&spec).unwrap();
+    options.allow_overlap = true;
+    options.isolation.confinement.privileged = true;
+    options.isolation.namespaces.network = NetworkMode::None;
+    let mut volume = container_spec::mount::long::parse("src=data,dst=/data", "/".as_ref()).unwrap();
+    volume.volume.per_node = true;
+    volume.volume.external = true;
+    options.mounts.push(volume);
+    spec.options = Some(options.clone().into());
+    spec.ports[0].address = "127.0.0.1".into();
+    spec.restart.as_mut().unwrap().may_complete = true;
+    let variable = v1::ServiceFile { source: "key".into(), variable: "KEY".into(), ..Default::default() };
+    let archive = v1::ServiceFile {
+        source: "seed".into(),
+        target: "/data".into(),
+        is_archive: true,
+        ..Default::default()
+    };
+    spec.container.as_mut().unwrap().files.extend([variable.clone(), archive.clone()]);
+
+    let names = Names::default();
+    let mut asked = show(&spec, "", &names);
+    add_label(&mut asked, &spec, &names);
+    let label: Value = serde_json::from_str(&asked.labels.as_ref().unwrap()[extra::LABEL]).unwrap();
+    let expected = json!({
+        "isolation": { "confinement": { "privileged": true }, "namespaces": { "network": "none" } },
+        "mounts": [{ "target": "/data", "volume": { "per_node": true, "external": true } }],
+        "ports": [{ "address": "127.0.0.1", "published": 81 }],
+        "files": [{ "secret": "key", "env": "KEY" }, { "archive": "seed", "target": "/data" }],
+        "may_complete": true,
+    });
+    assert_eq!(label, expected);
+
+    // A change in each part that has such a setting.
+    asked.task_template.container_spec.mounts.remove(0);
+    asked.task_template.container_spec.secrets.clear();
+    asked.task_template.restart_policy = None;
+    asked.endpoint_spec.ports[0].target_port = 90;
+    let before = v1::Service { spec: Some(spec.clone()), ..Default::default() };
+    let after = read(&asked, Some(&before), &names).unwrap();
+    options.mounts.remove(0);
+    assert_eq!(options_of(&after), Ok(options));
+    assert_eq!(after.labels, spec.labels);
+    assert_eq!(after.ports, [v1::PublishedPort { target: 90, ..spec.ports[0].clone() }]);
+    assert!(after.restart.unwrap().may_complete);
+    assert_eq!(after.container.unwrap().files, [variable.clone(), archive]);
+
+    asked.task_template.container_spec.mounts.clear();
+    assert_eq!(read(&asked, Some(&before), &names).unwrap().container.unwrap().files, [variable]);
+}
+
+#[test]
 fn fields_without_a_meaning_here_are_named() {
     let sent = r#"{"name":"a","TaskTemplate":{"ContainerSpec":{"Privileges":{"CredentialSpec":null,
         "SELinuxContext":{"Disable":false,"User":"u"}}}},"EndpointSpec":{"Ports":[{"Name":"http"}]}}"#;
