@@ -5,6 +5,7 @@
 mod access;
 mod cluster;
 mod controller;
+mod data;
 mod file;
 mod image;
 mod key_lock;

@@ -27,9 +27,8 @@ pub(crate) use self::{
     network::{addresses, network, network_spec},
     node::{clock_set, description},
     object::{convergence, node, revisions, service, task},
-    options::check as check_options,
     spec::{service_spec, to_wire as spec_to_wire},
-    stack::{difference, stack},
+    stack::{difference, stack, stack_volume},
     state::availability,
 };
 

@@ -37,6 +37,9 @@ pub enum ApiError {
     /// The caller may not do this.
     #[error("{0}")]
     Denied(String),
+    /// The cluster is not in a state to do this; says why, and what to do.
+    #[error("{0}")]
+    Precondition(String),
     /// The user's role does not allow the call.
     #[error("{method} needs the role {needed}, user {user} is {role}")]
     RoleTooLow {
@@ -96,7 +99,7 @@ impl From<ApiError> for Status {
             ApiError::Field(_) | ApiError::Protocol(_) => Code::InvalidArgument,
             ApiError::NotFound { .. } => Code::NotFound,
             ApiError::Denied(_) | ApiError::RoleTooLow { .. } => Code::PermissionDenied,
-            ApiError::HasRun => Code::FailedPrecondition,
+            ApiError::HasRun | ApiError::Precondition(_) => Code::FailedPrecondition,
             ApiError::Dial(_) | ApiError::NotLeading | ApiError::NoLeader | ApiError::ShuttingDown => {
                 Code::Unavailable
             }

@@ -1,6 +1,8 @@
 //! Values of secrets and configs on their way through the controller: encrypted before they are proposed, decrypted only
 //! into the message for a node whose task is about to start with them.
 
+use std::collections::BTreeSet;
+
 use controller_core::assign::{Assignment, AssignmentDiff};
 use controller_core::{File, FileId, FileKind, Sealed, SpecError};
 use proto::v1;
@@ -56,16 +58,32 @@ pub(crate) fn open(ca: &Ca, file: &File, number: u64) -> Option<Vec<u8>> {
 
 /// Adds to a message for a node what its tasks need to start.
 pub(crate) fn lend(ca: &Ca, diff: &AssignmentDiff, message: &mut v1::Assignments) {
+    let mut archives = BTreeSet::new();
     for (task, told) in diff.update.iter().zip(&mut message.update) {
-        told.files = files(ca, task);
+        told.files = files(ca, task, &mut archives);
     }
 }
 
-/// What is missing or cannot be decrypted is left out, and the agent refuses to start the task without it.
-fn files(ca: &Ca, task: &Assignment) -> Vec<v1::AssignedFile> {
+/// What is missing or cannot be decrypted is left out, and the agent refuses to start the task without it. An archive
+/// that is among the `sent` ones goes without its value.
+fn files(ca: &Ca, task: &Assignment, sent: &mut BTreeSet<String>) -> Vec<v1::AssignedFile> {
     let wanted = task.spec.container.files.iter().zip(&task.spec.files);
     let file = |(wanted, has): (&controller_core::ServiceFile, &controller_core::TaskFile)| {
         let (_, version) = task.files.iter().find(|(known, _)| known == has)?;
+        let archive_id =
+            if wanted.is_archive { format!("{}.{}", has.file, has.version) } else { String::new() };
+        let bare = v1::AssignedFile {
+            path: wanted.path(),
+            uid: wanted.uid,
+            gid: wanted.gid,
+            mode: wanted.mode.unwrap_or(0o444),
+            value: None,
+            template: None,
+            archive_id,
+        };
+        if sent.contains(&bare.archive_id) {
+            return Some(bare);
+        }
         let Sealed(sealed) = &version.value;
         let Some(data) = ca.unseal(&purpose(&has.file, has.version), sealed) else {
             tracing::error!(file = %has.file, version = has.version, "cannot decrypt the value of a secret or config: set it again");
@@ -73,15 +91,8 @@ fn files(ca: &Ca, task: &Assignment) -> Vec<v1::AssignedFile> {
         };
         let data = Some(v1::FileValue { data });
         let (value, template) = if version.is_template { (None, data) } else { (data, None) };
-        Some(v1::AssignedFile {
-            path: wanted.path(),
-            uid: wanted.uid,
-            gid: wanted.gid,
-            mode: wanted.mode.unwrap_or(0o444),
-            value,
-            template,
-            archive_id: String::new(),
-        })
+        sent.extend(wanted.is_archive.then(|| bare.archive_id.clone()));
+        Some(v1::AssignedFile { value, template, ..bare })
     };
     wanted.filter_map(file).collect()
 }

@@ -65,7 +65,7 @@ const STREAMS: u32 = 8192;
 /// The largest report of an agent, in bytes: 1,000 statuses with long errors.
 const REPORT_MAX: usize = 16 << 20;
 /// The largest stack with its secrets and configs, in bytes.
-const STACK_MAX: usize = 8 << 20;
+const STACK_MAX: usize = (8 << 20) + container_spec::task::MAX_ARCHIVE_BYTES;
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 /// Why the server ended, or never began.

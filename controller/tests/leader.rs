@@ -80,8 +80,7 @@ fn placed(state: &State) -> Vec<Task> {
 }
 
 fn status(task: &Task, state: TaskState) -> TaskStatus {
-    let (message, error, address) = (String::new(), String::new(), String::new());
-    TaskStatus { task: task.id, state, message, error, exit_code: None, address, pid: 0 }
+    TaskStatus::plain(task.id, state)
 }
 
 #[tokio::test]

@@ -123,8 +123,7 @@ impl Cluster {
 }
 
 fn running(task: controller_core::TaskId) -> TaskStatus {
-    let (message, error, address) = Default::default();
-    TaskStatus { task, state: TaskState::Running, message, error, exit_code: None, address, pid: 7 }
+    TaskStatus { pid: 7, ..TaskStatus::plain(task, TaskState::Running) }
 }
 
 /// Kilobytes of memory that this process holds.

@@ -18,6 +18,7 @@ mod routing;
 mod service;
 mod stack;
 mod user;
+mod volume;
 
 use crate::{command::Command, event::Event, refusal::Refusal, state::State};
 
@@ -56,6 +57,9 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::RemoveNode { id, force, at: _ } => node::remove(state, *id, *force),
         Command::SetLostAfter { seconds } => cluster::set_lost_after(state, *seconds),
         Command::SetAbsence { hours } => cluster::set_absence(state, *hours),
+        Command::SetStrictDefaults { strict } => cluster::set_strict_defaults(state, *strict),
+        Command::LocateVolumes { volumes } => volume::locate(state, volumes),
+        Command::ForgetVolume { stack, name } => volume::forget(state, stack, name),
         Command::Routing(change) => routing::change(state, change),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),
         Command::CreateService { id, spec, source, trace, at } => {

@@ -2,12 +2,16 @@
 //!
 //! The dispatcher sends a node its whole set first and differences afterwards; it decides nothing.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{Desired, FileVersion, NetworkAddress, Sealed, Task, TaskFile, TaskSpec, TaskState},
     resources::GenericResources,
+    spec::UpdatePolicy,
     state::State,
 };
 
@@ -36,6 +40,21 @@ pub struct Assignment {
     pub login: Option<Sealed>,
     /// Its secrets and configs in the order of its specification, while it may have to be started.
     pub files: Vec<(TaskFile, Arc<FileVersion>)>,
+    /// `None` unless the controllers deployed its service as part of a stack.
+    pub stack: Option<StackRules>,
+}
+
+/// How a task of a stack differs from others: it behaves as its container would under Compose.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StackRules {
+    /// It has the strict defaults of other containers all the same.
+    pub strict: bool,
+    /// Until it has been healthy once, failed checks do not end it.
+    pub waits_for_health: bool,
+    /// Its service has one slot.
+    pub is_only_replica: bool,
+    /// The names of its service, on all of its networks.
+    pub names: Vec<String>,
 }
 
 /// Everything one node is to do.
@@ -84,6 +103,29 @@ fn files(state: &State, task: &Task) -> Vec<(TaskFile, Arc<FileVersion>)> {
     task.spec.files.iter().filter_map(value).collect()
 }
 
+fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
+    let stack = state.stack_of(&task.spec.container)?;
+    let service = state.service(&task.service);
+    let name = &task.spec.service_name;
+    // Compose gives up on an unhealthy service that another one waits for. An update policy asks for Swarm's verdict.
+    let mut dependencies =
+        stack.wanted().into_iter().flat_map(|content| &content.services).flat_map(|other| &other.depends_on);
+    let is_awaited =
+        dependencies.any(|dependency| dependency.service == *name && !dependency.started_is_enough);
+    let is_monitored = service.is_some_and(|service| {
+        service.spec.update != UpdatePolicy::default()
+            && (stack.rollout.is_some() || service.update.state.is_active())
+    });
+    let aliases =
+        service.into_iter().flat_map(|service| &service.spec.networks).flat_map(|network| &network.aliases);
+    Some(StackRules {
+        strict: state.cluster().is_some_and(|cluster| cluster.strict_defaults),
+        waits_for_health: !is_awaited && !is_monitored,
+        is_only_replica: service.is_some_and(|service| service.spec.replicas == 1),
+        names: aliases.chain([name]).cloned().collect::<BTreeSet<_>>().into_iter().collect(),
+    })
+}
+
 /// The set of a node; empty for a node that does not exist.
 #[must_use]
 pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
@@ -99,16 +141,18 @@ pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
         generic: task.generic.clone(),
         login: login(state, task),
         files: files(state, task),
+        stack: stack_rules(state, task),
     };
     let tasks = state.tasks_on_node(node).filter(|task| belongs(task));
     AssignmentSet { tasks: tasks.map(|task| (task.id, assignment(task))).collect() }
 }
 
 /// What to send to an agent that has `old` so that it has `new`. A task of which only the observed state is
-/// another is not sent again: the agent said so itself.
+/// another is not sent again: the agent said so itself. One that has become part of a stack is, to keep its volumes.
 #[must_use]
 pub fn diff(old: &AssignmentSet, new: &AssignmentSet) -> AssignmentDiff {
-    let same = |a: &Assignment, b: &Assignment| a.desired == b.desired;
+    let same =
+        |a: &Assignment, b: &Assignment| a.desired == b.desired && a.stack.is_some() >= b.stack.is_some();
     let changed = |(id, new): (&TaskId, &Assignment)| {
         old.tasks.get(id).is_none_or(|old| !same(old, new)).then(|| new.clone())
     };

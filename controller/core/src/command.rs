@@ -16,7 +16,7 @@ use crate::{
     ids::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     object::{
         Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep, Standing,
-        User, routing::RoutingChange,
+        User, Volume, routing::RoutingChange,
     },
     spec::{NetworkSpec, ServiceSpec},
     time::Timestamp,
@@ -140,6 +140,23 @@ pub enum Command {
     SetAbsence {
         /// Hours.
         hours: u32,
+    },
+    /// Sets whether new tasks of stacks get the strict defaults of other containers, instead of Compose's.
+    SetStrictDefaults {
+        /// Whether they do.
+        strict: bool,
+    },
+    /// Records where volumes of a stack are. Refused as a whole when one does not have the epoch that comes next.
+    LocateVolumes {
+        /// Their records.
+        volumes: Vec<Volume>,
+    },
+    /// Forgets where a volume of a stack is. Refused while a task that may still run mounts it.
+    ForgetVolume {
+        /// The stack's name.
+        stack: String,
+        /// The volume's name, or a host path.
+        name: String,
     },
     /// Creates a service. Refused when its name or a published port is taken.
     CreateService {

@@ -185,7 +185,7 @@ impl<'a> Change<'a> {
     fn has_failed(&self, task: &Task) -> bool {
         match task.state {
             TaskState::Failed | TaskState::Rejected => true,
-            TaskState::Complete => !self.service.spec.mode.is_job(),
+            TaskState::Complete => !self.service.spec.mode.is_job() && !task.is_done,
             _ => false,
         }
     }

@@ -73,6 +73,8 @@ pub enum Event {
     FileRemoved(FileId),
     /// A stack, by its name, took a step or was removed.
     StackChanged(String),
+    /// The record of a stack's volume, by its name, was written or removed.
+    VolumeChanged(String),
     /// The roots whose certificates count are others.
     RootChanged,
     /// A user was made, or may do something else.

@@ -1,7 +1,11 @@
 //! Why a service is as it is, in words: what every node says to one more of its tasks, what each slot without a running
 //! task waits for, and why a task may not stay where it is.
 
-use std::{collections::BTreeMap, fmt};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use crate::{
     ids::{NodeId, ServiceId},
@@ -10,6 +14,7 @@ use crate::{
     schedule,
     state::State,
     time::Timestamp,
+    volume,
 };
 
 /// What one node says to one more task of the service.
@@ -47,11 +52,16 @@ pub struct Explanation {
     pub nodes: Vec<NodeVerdict>,
     /// The slots of which there is something to say.
     pub slots: Vec<SlotNote>,
+    /// Where the data is that decides about its nodes: "volume shop_db is on node n1".
+    pub volumes: Vec<String>,
 }
 
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} of {} running", self.running, self.wanted)?;
+        for volume in &self.volumes {
+            write!(f, "\n{volume}")?;
+        }
         for note in &self.slots {
             write!(f, "\nslot {}: {}", note.slot, note.text)?;
         }
@@ -92,7 +102,10 @@ pub fn explain(state: &State, id: &ServiceId, now: Timestamp) -> Option<Explanat
         wanted += 1;
         let tasks: Vec<&Task> = state.tasks_in_slot(id, number).map(AsRef::as_ref).collect();
         let awaited = tasks.iter().find(|task| task.is_wanted() && state.is_lost(task));
-        match awaited.map(|task| awaited_text(state, task)).or_else(|| slot_text(service, &tasks, now)) {
+        match awaited
+            .map(|task| awaited_text(state, service, task))
+            .or_else(|| slot_text(service, &tasks, now))
+        {
             Some(text) => slots.push(SlotNote { slot: number, text }),
             None => {
                 running += 1;
@@ -101,7 +114,10 @@ pub fn explain(state: &State, id: &ServiceId, now: Timestamp) -> Option<Explanat
             }
         }
     }
-    Some(Explanation { wanted, running, nodes, slots })
+    let volumes =
+        view.slot_numbers().flat_map(|slot| volume::pinning(state, service, &service.template, slot));
+    let volumes: BTreeSet<String> = volumes.map(|volume| volume::whereabouts(state, &volume)).collect();
+    Some(Explanation { wanted, running, nodes, slots, volumes: volumes.into_iter().collect() })
 }
 
 fn leaving_text(state: &State, task: &Task) -> String {
@@ -109,10 +125,21 @@ fn leaving_text(state: &State, task: &Task) -> String {
     format!("must move off {name}; it keeps running there until a replacement can take over")
 }
 
-/// All nodes were down, or they still are.
-fn awaited_text(state: &State, task: &Task) -> String {
-    let name = task.node.and_then(|id| state.node(&id)).map_or("its node", |node| &node.name);
-    format!("is on {name}, which is down; it is rescheduled once the other nodes have been up for a minute")
+/// Why a task on a node that is down is not replaced.
+fn awaited_text(state: &State, service: &Arc<Service>, task: &Task) -> String {
+    let node = task.node.and_then(|id| state.node(&id));
+    let name = node.map_or("its node", |node| &node.name);
+    let pinning = volume::pinning(state, service, &task.spec, task.slot);
+    let why = if volume::is_only_writer(state, service, task) {
+        format!("it may still be writing to shared storage, so it is replaced only after: ctl node rm {name}")
+    } else if let Some(volume) = pinning.iter().find(|volume| volume.nodes.len() == 1) {
+        format!("it stays there with {}", volume.title())
+    } else if node.is_some_and(|node| node.is_awaited(state.up_since())) {
+        "it is rescheduled once the other nodes have been up for a minute".to_owned()
+    } else {
+        "it stays there, since no other node can run it".to_owned()
+    };
+    format!("is on {name}, which is down; {why}")
 }
 
 /// What a slot waits for; `None` when it has what it is to have.
@@ -120,7 +147,7 @@ fn slot_text(service: &Service, tasks: &[&Task], now: Timestamp) -> Option<Strin
     let newest = |tasks: &[&Task]| tasks.iter().max_by_key(|task| task.made_in).map(|task| (*task).clone());
     let live: Vec<&Task> = tasks.iter().copied().filter(|task| task.is_wanted()).collect();
     let is_done = |task: &Task| {
-        service.spec.mode.is_job()
+        (service.spec.mode.is_job() || task.is_done)
             && task.state == TaskState::Complete
             && task.spec_version == service.spec_version
     };

@@ -180,6 +180,8 @@ fn compare(was: &Sight<'_>, is: &Sight<'_>, mut touched: Touched) -> FabricDiff 
             touched.tasks.extend(tasks.map(|task| task.id));
         }
     }
+    // Whether these are in service depends on the other tasks of their services.
+    touched.tasks.extend(is.state.wanted_lost_tasks().map(|task| task.id));
     let mut diff = FabricDiff::default();
     for id in touched.nodes {
         sort(was.node(&id).as_ref(), is.node(&id), id, &mut diff.nodes, &mut diff.removed_nodes);
@@ -265,7 +267,7 @@ impl<'a> Sight<'a> {
             return self.places.contains(&container.network).then(|| FabricTask::from(container.as_ref()));
         }
         // Who still talks to one that was replaced because its node is silent would wait for ever; so it is as one that has ended.
-        let is_there = |task: &&Arc<Task>| task.is_wanted() || !self.state.is_lost(task);
+        let is_there = |task: &&Arc<Task>| !self.state.is_out_of_service(task);
         let task = self.state.task(id).filter(|task| !task.held_addresses().is_empty()).filter(is_there)?;
         let served = task.spec.has_mesh_ports().then_some(EVERYWHERE);
         let mut places = task.addresses.iter().map(|held| held.network).chain(served);

@@ -148,10 +148,6 @@ impl Future {
 }
 
 fn report(node: NodeId, task: &Task, state: TaskState) -> NodeReport {
-    let (message, error, address) = (String::new(), String::new(), String::new());
     let exit_code = (state == TaskState::Complete).then_some(0);
-    NodeReport {
-        node,
-        statuses: vec![TaskStatus { task: task.id, state, message, error, exit_code, address, pid: 0 }],
-    }
+    NodeReport { node, statuses: vec![TaskStatus { exit_code, ..TaskStatus::plain(task.id, state) }] }
 }

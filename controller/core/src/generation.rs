@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::Command,
-    object::{Controller, NodeDescription},
+    object::{Controller, NodeDescription, StackStep},
     state::State,
 };
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 5;
+pub const GENERATION: u32 = 6;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,7 +44,10 @@ impl Command {
             Self::RegisterNode { description, .. } => description.generation(),
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.generation(),
             Self::CreateUser { user } | Self::UpdateUser { user } => user.generation(),
-            Self::ChangeStack { commands, .. } => commands.iter().map(Self::generation).fold(5, u32::max),
+            Self::ChangeStack { step, commands, .. } => {
+                commands.iter().map(Self::generation).fold(step.generation(), u32::max)
+            }
+            Self::SetStrictDefaults { .. } | Self::LocateVolumes { .. } | Self::ForgetVolume { .. } => 6,
             Self::Routing(_) => 5,
             Self::SetAbsence { .. } => 4,
             Self::CreateFile { file } if file.is_template() => 3,
@@ -54,11 +57,20 @@ impl Command {
     }
 }
 
+impl StackStep {
+    /// The first generation that keeps all of it.
+    fn generation(&self) -> u32 {
+        let Self::Begin { revision, .. } = self else { return 5 };
+        revision.content.services.iter().map(|service| service.spec.generation()).fold(5, u32::max)
+    }
+}
+
 impl NodeDescription {
     /// The first generation that keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
         match (self.disk_percent, self.clock_ahead_minutes, self.generic.is_empty()) {
+            _ if self.agent_generation != 0 => 6,
             (0, 0, true) => 0,
             (0, 0, false) => 2,
             _ => 4,
@@ -68,6 +80,9 @@ impl NodeDescription {
     /// Without what a controller of an earlier generation would lose.
     #[must_use]
     pub fn kept_since(mut self, generation: u32) -> Self {
+        if generation < 6 {
+            self.agent_generation = 0;
+        }
         if generation < 4 {
             (self.disk_percent, self.clock_ahead_minutes) = (0, 0);
         }
@@ -83,6 +98,13 @@ impl State {
     #[must_use]
     pub fn generation(&self) -> u32 {
         self.controllers().map(|controller| controller.release.generation).min().unwrap_or(GENERATION)
+    }
+
+    /// Whether the leader's plans and the agents' reports may speak of volumes. A controller that is joining and has not
+    /// said its generation yet does not stop that: what agents report meanwhile would be lost.
+    #[must_use]
+    pub fn records_volumes(&self) -> bool {
+        self.controllers().all(|controller| !(1..6).contains(&controller.release.generation))
     }
 
     /// A controller that does not know this generation, or has not said so yet.

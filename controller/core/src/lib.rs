@@ -15,7 +15,7 @@
 //! - restart history, update progress and rollback revisions are in the [`State`], so a new leader goes on
 //!   where the old one stopped. Only leases live in the leader's memory.
 //!
-//! Deliberately absent: files, sockets, clocks, threads, async, protobuf, and any other crate of the product.
+//! Deliberately absent: files, sockets, clocks, threads, async, and the gRPC interface.
 
 #![forbid(unsafe_code)]
 
@@ -43,6 +43,7 @@ pub mod schedule;
 pub mod spec;
 pub mod state;
 pub mod time;
+pub mod volume;
 
 pub use self::{
     apply::{apply, try_apply},
@@ -57,7 +58,7 @@ pub use self::{
         ADMIN, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, Desired, File,
         FileVersion, FormerRoot, INGRESS, ImageSource, Login, Network, NetworkAddress, Node, NodeDescription,
         NodeStatus, Role, Sealed, Service, Standing, Task, TaskFile, TaskSpec, TaskState, Token, UpdateState,
-        UpdateStatus, User, UserRole,
+        UpdateStatus, User, UserRole, Volume,
     },
     object::{
         Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
@@ -67,9 +68,9 @@ pub use self::{
     refusal::Refusal,
     resources::{GenericResources, Resources, Units},
     spec::{
-        AddressPool, ContainerSpec, EndpointMode, FailureAction, FileKind, Logging, Mode, NetworkSpec, Order,
-        Placement, PortMode, Protocol, PublishedPort, RestartCondition, RestartPolicy, Schedule, ServiceFile,
-        ServiceNetwork, ServiceSpec, SpecError, Strategy, Subnet, UpdatePolicy,
+        AddressPool, ContainerSpec, EndpointMode, FailureAction, FileKind, Logging, Mode, NetworkSpec,
+        Options, Order, Placement, PortMode, Protocol, PublishedPort, RestartCondition, RestartPolicy,
+        Schedule, ServiceFile, ServiceNetwork, ServiceSpec, SpecError, Strategy, Subnet, UpdatePolicy,
     },
     state::{State, Usage},
     time::{Clock, Timestamp},

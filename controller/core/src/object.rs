@@ -14,6 +14,7 @@ mod stack;
 mod task;
 mod token;
 mod user;
+mod volume;
 
 pub use self::{
     audit::AuditEntry,
@@ -32,4 +33,5 @@ pub use self::{
     task::{Attempts, Desired, Task, TaskSpec, TaskState},
     token::{Role, Token},
     user::{ADMIN, RoleError, User, UserRole},
+    volume::Volume,
 };

@@ -1,7 +1,8 @@
 //! The reconcilers: each compares what is wanted with what is, in one `plan` function.
 //!
 //! They run in a fixed order over the services that were touched, each seeing what the ones before it decided:
-//! `update`, `drain`, `replicated`, `restart`, `job`, `reaper`; `node_health` comes before all of them, the scheduler after.
+//! `volumes`, `update`, `drain`, `replicated`, `restart`, `job`, `reaper`; `node_health` comes before all of them, the
+//! scheduler after.
 
 pub mod drain;
 pub mod job;
@@ -12,6 +13,7 @@ pub mod replicated;
 pub mod restart;
 mod slot;
 pub mod update;
+pub mod volumes;
 
 pub use self::slot::View;
 use crate::{command::Change, ids::Ids, time::Timestamp};
@@ -35,5 +37,5 @@ impl Outcome {
 pub type Reconciler = fn(&View, Timestamp, &mut Ids) -> Outcome;
 
 /// In the order they run.
-pub const RECONCILERS: [Reconciler; 6] =
-    [update::plan, drain::plan, replicated::plan, restart::plan, job::plan, reaper::plan];
+pub const RECONCILERS: [Reconciler; 7] =
+    [volumes::plan, update::plan, drain::plan, replicated::plan, restart::plan, job::plan, reaper::plan];

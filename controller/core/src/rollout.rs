@@ -9,7 +9,10 @@
 
 pub mod handover;
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use crate::{
     apply::try_apply,
@@ -80,9 +83,11 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     let is_due = |service: &&StackService| {
         rollout.pending.contains(&service.spec.name) && service.depends_on.iter().all(is_met)
     };
-    let holders = |service: &'a StackService| handover::port_holders(state, content, &service.spec);
-    let (due, blocked): (Vec<_>, Vec<_>) =
-        content.services.iter().filter(is_due).partition(|service| holders(service).next().is_none());
+    let is_free = |service: &&StackService| {
+        handover::port_holders(state, content, &service.spec).next().is_none()
+            && handover::data_holders(state, content, &service.spec).is_empty()
+    };
+    let (due, blocked): (Vec<_>, Vec<_>) = content.services.iter().filter(is_due).partition(is_free);
     if !due.is_empty() {
         return Some(Next::Apply(due));
     }
@@ -107,7 +112,8 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     Some(Next::Finish { cleanup: cleanup(state, stack, content), problems })
 }
 
-/// Nothing else moves, and these services wait for ports: their holders depend on them, or want ports of theirs in return.
+/// Nothing else moves, and these services wait for ports or volumes: their holders are to be removed, depend on them, or want
+/// something of theirs in return.
 fn unblock<'a>(
     state: &State,
     content: &StackContent,
@@ -116,6 +122,12 @@ fn unblock<'a>(
     now: Timestamp,
 ) -> Next<'a> {
     let takers: Vec<_> = blocked.iter().map(|service| &service.spec).collect();
+    let writers = takers.iter().flat_map(|taker| handover::data_holders(state, content, taker));
+    let writers: BTreeSet<_> = writers.map(|writer| writer.id).collect();
+    if !writers.is_empty() {
+        // One that stays in the stack is created again when its turn comes.
+        return Next::Remove(writers.into_iter().map(|id| Command::RemoveService { id, at: now }).collect());
+    }
     let holders = takers.iter().flat_map(|taker| handover::port_holders(state, content, taker));
     let holders: BTreeMap<_, _> = holders.map(|holder| (&holder.spec.name, holder)).collect();
     if let Some(holder) = holders.values().find(|holder| holder.update.state.is_active()) {

@@ -132,7 +132,10 @@ impl Share<'_> {
             Some(SocketAddr::new(address, self.route.port?))
         };
         let tasks = state.tasks_of_service(&self.service.id);
-        tasks.filter(|task| task.takes_connections()).filter_map(target).collect()
+        tasks
+            .filter(|task| task.takes_connections() && !state.is_out_of_service(task))
+            .filter_map(target)
+            .collect()
     }
 }
 

@@ -6,12 +6,14 @@
 
 mod balance;
 mod choose;
+mod data;
 mod filter;
 mod problem;
 mod turn;
 
 use std::sync::Arc;
 
+pub(crate) use self::filter::unavailability;
 pub use self::{balance::misplaced, filter::Reason, turn::turns};
 use self::{
     choose::place_group,
@@ -44,6 +46,7 @@ pub fn plan(state: &State, budget: usize, now: Timestamp) -> Placements {
     }
     let mut problem = Problem::of(state);
     let mut changes = Vec::new();
+    let mut claimed = state.clone();
     while let Some(first) = waiting.next() {
         let is_like =
             |task: &&Arc<Task>| (task.service, task.spec_version) == (first.service, first.spec_version);
@@ -61,7 +64,17 @@ pub fn plan(state: &State, budget: usize, now: Timestamp) -> Placements {
             let decided = group.iter().filter_map(|task| on_its_node(state, &mut problem, &need, task));
             changes.extend(decided.take(budget - changes.len()));
         } else {
-            group_changes(state, &mut problem, &need, &group, budget, &mut changes);
+            let (with_data, alike): (Vec<_>, Vec<_>) =
+                group.into_iter().partition(|task| data::has_data(state, task));
+            for task in with_data {
+                match full_network(state, &task.spec, 1) {
+                    Some((_, message)) => changes.extend(say(task, &message)),
+                    None => changes.extend(data::place(&mut claimed, &mut problem, task, now)),
+                }
+            }
+            if changes.len() < budget {
+                group_changes(state, &mut problem, &need, &alike, budget, &mut changes);
+            }
         }
         if changes.len() >= budget {
             return Placements { changes, complete: false };
@@ -76,10 +89,7 @@ fn on_its_node(state: &State, problem: &mut Problem<'_>, need: &Need, task: &Tas
     let ordinal = problem.ordinal(&node.id)?;
     match first_reason(&problem.rows[ordinal], need) {
         None => Some(Change::Place { task: task.id, node: problem.take(ordinal, need) }),
-        Some(reason) => {
-            let message = format!("node {} {reason}", node.name);
-            (task.message != message).then_some(Change::Say { task: task.id, message })
-        }
+        Some(reason) => say(task, &format!("node {} {reason}", node.name)),
     }
 }
 
@@ -93,22 +103,31 @@ fn group_changes(
 ) {
     let [first, ..] = group else { return };
     let most = group.len().min(budget - changes.len());
-    let networks = state.networks_of(&first.spec);
-    let full = networks.iter().map(|id| (state.free_addresses(id, most), id)).min();
-    let room = full.map_or(most, |(free, _)| free);
-    let placed = place_group(problem, need, most.min(room));
+    let full = full_network(state, &first.spec, most);
+    let placed = place_group(problem, need, full.as_ref().map_or(most, |(room, _)| *room));
     let count = placed.len();
     changes.extend(group.iter().zip(placed).map(|(task, node)| Change::Place { task: task.id, node }));
     if count == group.len() || changes.len() >= budget {
         return;
     }
-    let message = match full.and_then(|(_, id)| state.network(id)) {
-        Some(network) if count == room => format!("network {} has no free address", network.spec.name),
+    let message = match full {
+        Some((room, message)) if count == room => message,
         _ => summary(problem, need),
     };
-    let untold = group[count..].iter().filter(|task| task.message != message);
-    let untold = untold.map(|task| Change::Say { task: task.id, message: message.clone() });
+    let untold = group[count..].iter().filter_map(|task| say(task, &message));
     changes.extend(untold.take(budget - changes.len()));
+}
+
+/// If a network of these tasks has fewer than `count` free addresses: how many, and what the other tasks are told.
+fn full_network(state: &State, spec: &TaskSpec, count: usize) -> Option<(usize, String)> {
+    let networks = state.networks_of(spec);
+    let (free, id) = networks.iter().map(|id| (state.free_addresses(id, count), id)).min()?;
+    let network = state.network(id).filter(|_| free < count)?;
+    Some((free, format!("network {} has no free address", network.spec.name)))
+}
+
+fn say(task: &Task, message: &str) -> Option<Change> {
+    (task.message != message).then(|| Change::Say { task: task.id, message: message.to_owned() })
 }
 
 /// The ready nodes that match the constraints of a revision without tasks: first the one that its first task would be
@@ -135,25 +154,35 @@ pub fn candidates(state: &State, spec: &TaskSpec) -> Vec<NodeId> {
 /// A node that is not there refuses as one that is down.
 #[must_use]
 pub fn refusal(state: &State, task: &Task, node: &NodeId, instead: Option<&Task>) -> Option<Reason> {
-    let service = state.service(&task.service);
-    refusal_of(state, (&task.spec, service), task.service, node, instead)
+    let need = match state.service(&task.service) {
+        Some(service) => Need::of_slot(state, &task.spec, service, task.slot),
+        None => Need::of(&task.spec, None),
+    };
+    refusal_of(state, &need, task.service, node, instead)
 }
 
 /// Why a node refuses one more task of a service; `None` when it does not.
 #[must_use]
 pub fn refusal_of_one_more(state: &State, service: &Arc<Service>, node: &NodeId) -> Option<Reason> {
-    refusal_of(state, (&service.template, Some(service)), service.id, node, None)
+    refusal_of(state, &Need::of_next(state, service), service.id, node, None)
+}
+
+/// Whether a node other than its own could run a task of this slot, now or once it has room.
+#[must_use]
+pub fn has_other_node(state: &State, service: &Arc<Service>, task: &Task) -> bool {
+    let need = Need::of_slot(state, &service.template, service, task.slot);
+    let mut others = state.nodes().filter(|node| node.takes_tasks() && Some(node.id) != task.node);
+    others.any(|node| filter::mismatch(node, &need).is_none())
 }
 
 fn refusal_of(
     state: &State,
-    (spec, service): (&TaskSpec, Option<&Arc<Service>>),
+    need: &Need,
     id: crate::ids::ServiceId,
     node: &NodeId,
     instead: Option<&Task>,
 ) -> Option<Reason> {
     let Some(node) = state.node(node) else { return Some(Reason::Down { message: "it is gone".into() }) };
-    let need = Need::of(spec, service);
     let mut row = problem::Row::of(state, node, instead);
     if need.max_per_node != 0 {
         let here = |task: &&Arc<Task>| task.service == id && task.is_wanted();
@@ -161,5 +190,5 @@ fn refusal_of(
         let others = others.filter(|task| instead.is_none_or(|instead| instead.id != task.id)).count();
         row.service_tasks = u32::try_from(others).unwrap_or(u32::MAX);
     }
-    first_reason(&row, &need)
+    first_reason(&row, need)
 }

@@ -7,6 +7,7 @@ mod image;
 mod logging;
 mod mode;
 mod network;
+mod options;
 pub mod placement;
 mod restart;
 mod schedule;
@@ -25,6 +26,7 @@ pub use self::{
     logging::Logging,
     mode::Mode,
     network::{AddressPool, NetworkSpec},
+    options::Options,
     placement::{Placement, Strategy},
     restart::{RestartCondition, RestartPolicy},
     schedule::Schedule,

@@ -12,6 +12,7 @@ mod index;
 mod query;
 mod stack;
 mod verify;
+mod volume;
 
 use std::{fmt, sync::Arc};
 
@@ -24,7 +25,7 @@ use crate::{
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
     object::{
         AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User,
-        routing::Routing,
+        Volume, routing::Routing,
     },
     time::Timestamp,
 };
@@ -50,6 +51,11 @@ pub struct State {
     pub(crate) tasks: Table<TaskId, Task>,
     pub(crate) containers: Table<TaskId, AttachedContainer>,
     pub(crate) stacks: Table<String, Stack>,
+    /// By stack and name.
+    pub(crate) volumes: Table<(String, String), Volume>,
+    /// Where the last task of a slot was prepared, if it had data there. Only the scheduler reads it, so it does no harm
+    /// that controllers before generation 6 lack it.
+    pub(crate) slot_nodes: RedBlackTreeMapSync<(ServiceId, u32), NodeId>,
     pub(crate) files: Table<FileId, File>,
     pub(crate) users: Table<UserId, User>,
     pub(crate) audit: audit::Audit,
@@ -75,8 +81,25 @@ impl State {
 
     pub(crate) fn put_node(&mut self, mut node: Node) {
         node.version += 1;
+        node.is_manager = self.is_manager(&node);
         self.index.node_changed(self.nodes.get(&node.id).map(Arc::as_ref), &node, self.version);
         self.nodes.insert_mut(node.id, Arc::new(node));
+    }
+
+    pub(crate) fn is_manager(&self, node: &Node) -> bool {
+        self.controllers().any(|controller| node.hosts(controller))
+    }
+
+    /// Other nodes may be managers now, and an upgrade may have completed: every service is looked at again.
+    pub(crate) fn controllers_changed(&mut self) {
+        let changed = self.nodes().filter(|node| node.is_manager != self.is_manager(node));
+        for node in changed.map(|node| Node::clone(node)).collect::<Vec<_>>() {
+            self.nodes.insert_mut(node.id, Arc::new(Node { is_manager: !node.is_manager, ..node }));
+        }
+        self.index.placement = self.version;
+        for service in self.services.keys() {
+            self.index.touch_service(*service, self.version);
+        }
     }
 
     pub(crate) fn remove_node(&mut self, id: &NodeId) {
@@ -142,6 +165,10 @@ impl State {
             self.index.service_removed(old, self.version);
             self.index.touch_service(*id, self.version);
             self.services.remove_mut(id);
+            let slots = self.slot_nodes.range((*id, 0)..=(*id, u32::MAX)).map(|(slot, _)| *slot);
+            for slot in slots.collect::<Vec<_>>() {
+                self.slot_nodes.remove_mut(&slot);
+            }
         }
     }
 

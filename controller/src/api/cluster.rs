@@ -23,6 +23,6 @@ pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
         services: count(state.services().count()),
         lost_after_seconds: u32::try_from(lease.as_secs()).unwrap_or(u32::MAX),
         certificate_expiry_hours: u32::try_from(absence.as_secs() / 3600).unwrap_or(u32::MAX),
-        strict_defaults: false,
+        strict_defaults: state.cluster().is_some_and(|cluster| cluster.strict_defaults),
     }
 }

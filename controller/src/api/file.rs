@@ -126,6 +126,18 @@ pub(super) fn version(
     Ok(FileVersion { value, size, created_at: clock(), is_template })
 }
 
+/// A version that is an archive of a stack, whose archives have a limit together.
+pub(super) fn archive_version(
+    context: &Context,
+    id: &controller_core::FileId,
+    number: u64,
+    value: &[u8],
+) -> Result<FileVersion, ApiError> {
+    let size = u32::try_from(value.len()).unwrap_or(u32::MAX);
+    let value = kept_file::seal(&context.ca, id, number, value)?;
+    Ok(FileVersion { value, size, created_at: clock(), is_template: false })
+}
+
 async fn update(
     context: &Context,
     caller: &Caller,

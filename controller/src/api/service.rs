@@ -3,8 +3,8 @@
 use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worked, routes};
 use proto::v1;
 
-use super::access;
 use super::image::{self, Lookup};
+use super::{access, data};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -18,13 +18,16 @@ pub(super) async fn create(
     request: v1::CreateServiceRequest,
 ) -> Result<v1::CreateServiceResponse, ApiError> {
     access::check_spec(&context.store.state(), caller, request.spec.as_ref(), None)?;
-    let spec = convert::service_spec(request.spec)?;
-    convert::check_options(&spec, None)?;
+    let state = context.store.state();
+    let spec = convert::service_spec(&state, request.spec, None)?;
+    data::check_agents(&state, &spec)?;
+    data::locate(context, &state, &spec).await?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
     let asked = image::Asked { service: id, wanted: &spec, before: None, auth: request.auth, lookup };
     let (source, mut warnings) = image::source(context, asked).await?;
     warnings.extend(port_warning(&context.store.state(), &spec));
+    warnings.extend(start_first_warning(&state, &spec));
     let command = Command::CreateService { id, spec, source, trace: current_traceparent(), at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
@@ -41,8 +44,9 @@ pub(super) async fn update(
     // An image that is looked up again may be another one under the same name.
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
     access::check_spec(&state, caller, request.spec.as_ref(), same)?;
-    let spec = convert::service_spec(request.spec)?;
-    convert::check_options(&spec, Some(&before.spec))?;
+    let spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
+    data::check_agents(&state, &spec)?;
+    data::locate(context, &state, &spec).await?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),
         (false, true) => (request.auth, Lookup::Again),
@@ -51,10 +55,18 @@ pub(super) async fn update(
     let asked = image::Asked { service: id, wanted: &spec, before: Some(&before), auth, lookup };
     let (source, mut warnings) = image::source(context, asked).await?;
     warnings.extend(port_warning(&state, &spec));
+    // Scaling replaces no task.
+    warnings.extend(start_first_warning(&state, &spec).filter(|_| spec.replicas == before.spec.replicas));
     let (version, trace) = (request.version, current_traceparent());
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
+}
+
+fn start_first_warning(state: &State, spec: &ServiceSpec) -> Option<String> {
+    let is_overridden = data::overrides_start_first(state, spec, state.stack_of(&spec.container).is_some());
+    let remedy = "--allow-overlap, or the container label roadstead.allow-overlap=true in Docker's commands";
+    data::start_first_warning(&[&spec.name], remedy).filter(|_| is_overridden)
 }
 
 fn port_warning(state: &State, spec: &ServiceSpec) -> Option<String> {

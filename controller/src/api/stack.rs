@@ -55,7 +55,7 @@ impl Stacks for StacksApi {
             version: plan.version,
             differences,
             warnings: plan.warnings,
-            volumes: Vec::new(),
+            volumes: plan.data.places,
         }))
     }
 
@@ -65,13 +65,15 @@ impl Stacks for StacksApi {
     ) -> Result<Response<v1::ChangeStackResponse>, Status> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let plan = plan::plan(&self.context, &caller, request.change.unwrap_or_default()).await?;
+        let mut plan = plan::plan(&self.context, &caller, request.change.unwrap_or_default()).await?;
         if request.version.is_some_and(|planned| planned != plan.version) {
             let why =
                 format!("stack {} was changed by somebody else meanwhile; look at the new plan", plan.stack);
             return Err(Status::aborted(why));
         }
         let (revision, warnings) = (plan.revision.number, plan.warnings.clone());
+        // Where data is stays true, whatever becomes of the deploy.
+        super::data::record(&self.context, std::mem::take(&mut plan.data)).await?;
         let Some(command) = plan.into_command() else {
             return Ok(Response::new(v1::ChangeStackResponse { revision: 0, warnings }));
         };
@@ -111,14 +113,20 @@ impl Stacks for StacksApi {
         &self,
         _: Request<v1::ListStackVolumesRequest>,
     ) -> Result<Response<v1::ListStackVolumesResponse>, Status> {
-        Err(Status::unimplemented("ListStackVolumes"))
+        let state = self.context.store.state();
+        let volumes = state.volumes().map(|volume| convert::stack_volume(&state, volume)).collect();
+        Ok(Response::new(v1::ListStackVolumesResponse { volumes }))
     }
 
     async fn forget_stack_volume(
         &self,
-        _: Request<v1::ForgetStackVolumeRequest>,
+        request: Request<v1::ForgetStackVolumeRequest>,
     ) -> Result<Response<v1::ForgetStackVolumeResponse>, Status> {
-        Err(Status::unimplemented("ForgetStackVolume"))
+        let caller = Caller::of(request.extensions())?;
+        let v1::ForgetStackVolumeRequest { stack, name } = request.into_inner();
+        let command = Command::ForgetVolume { stack, name };
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        Ok(Response::new(v1::ForgetStackVolumeResponse {}))
     }
 
     async fn watch_stack(

@@ -118,7 +118,7 @@ impl Steer for SteerApi {
             running: told.running,
             slots: told.slots.into_iter().map(slot).collect(),
             nodes: told.nodes.into_iter().map(node).collect(),
-            volumes: Vec::new(),
+            volumes: told.volumes,
         }))
     }
 
@@ -168,9 +168,12 @@ impl Steer for SteerApi {
 
     async fn set_strict_defaults(
         &self,
-        _: Request<v1::SetStrictDefaultsRequest>,
+        request: Request<v1::SetStrictDefaultsRequest>,
     ) -> Result<Response<v1::SetStrictDefaultsResponse>, Status> {
-        Err(Status::unimplemented("SetStrictDefaults"))
+        let caller = Caller::of(request.extensions())?;
+        let command = Command::SetStrictDefaults { strict: request.into_inner().strict };
+        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        Ok(Response::new(v1::SetStrictDefaultsResponse {}))
     }
 
     async fn set_certificate_expiry(
@@ -210,15 +213,14 @@ async fn planned(
     let (source, trace, at) = (controller_core::ImageSource::default(), None, clock());
     Ok(match request.change {
         Some(Change::Create(create)) => {
-            let spec = convert::service_spec(create.spec).map_err(ApiError::from)?;
-            convert::check_options(&spec, None).map_err(ApiError::from)?;
+            let spec = convert::service_spec(state, create.spec, None).map_err(ApiError::from)?;
             Command::CreateService { id: context.ids.service(), spec, source, trace, at }
         }
         Some(Change::Update(update)) => {
             let service = find_service(state, &update.service)?;
             let (id, version) = (service.id, service.version);
-            let spec = convert::service_spec(update.spec).map_err(ApiError::from)?;
-            convert::check_options(&spec, Some(&service.spec)).map_err(ApiError::from)?;
+            let spec =
+                convert::service_spec(state, update.spec, Some(&service.spec)).map_err(ApiError::from)?;
             Command::UpdateService { id, version, spec, source, trace, at }
         }
         Some(Change::RollBack(request)) => roll_back(state, &request)?.1,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use controller_core::ServiceId;
-use controller_core::assign::{Assignment, AssignmentDiff};
+use controller_core::assign::{Assignment, AssignmentDiff, StackRules};
 use controller_core::peers::ImagePeer;
 use proto::v1;
 
@@ -59,6 +59,13 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         addresses: network::addresses(&assignment.addresses),
         options: options::to_wire(&spec.options),
         generic_resources: generic::to_wire(&assignment.generic),
-        stack: None,
+        stack: assignment.stack.clone().map(
+            |StackRules { strict, waits_for_health, is_only_replica, names }| v1::StackRules {
+                strict,
+                waits_for_health,
+                is_only_replica,
+                names,
+            },
+        ),
     }
 }

@@ -59,6 +59,8 @@ pub(super) fn from_wire(index: usize, file: v1::ServiceFile) -> Result<ServiceFi
         uid: file.uid,
         gid: file.gid,
         mode: file.mode,
+        variable: file.variable,
+        is_archive: file.is_archive,
     })
 }
 
@@ -67,8 +69,8 @@ pub(super) fn to_wire(file: &ServiceFile) -> v1::ServiceFile {
         kind: kind_to_wire(file.kind),
         source: file.source.clone(),
         version: file.version.unwrap_or_default(),
-        variable: String::new(),
-        is_archive: false,
+        variable: file.variable.clone(),
+        is_archive: file.is_archive,
         target: file.target.clone(),
         uid: file.uid,
         gid: file.gid,

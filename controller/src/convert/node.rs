@@ -50,6 +50,7 @@ pub(crate) fn description(register: v1::Register, now: Timestamp) -> Result<Node
         roots: roots(register.roots)?,
         disk_percent: u8::try_from(register.disk_percent).unwrap_or(DISK_FULL).min(DISK_FULL),
         clock_ahead_minutes: minutes_ahead(register.clock_ms, now),
+        agent_generation: register.generation,
     })
 }
 
@@ -116,6 +117,7 @@ fn one_status(index: usize, status: v1::TaskStatus) -> Result<TaskStatus, SpecEr
         exit_code: status.exit_code,
         address: text(&field("address"), status.address)?,
         pid: status.pid,
+        slot_volumes: status.slot_volumes,
     })
 }
 

@@ -134,7 +134,7 @@ pub(crate) fn node(state: &State, node: &Node) -> v1::Node {
         number: node.number.into(),
         generic_resources: generic::to_wire(&description.generic),
         free_generic_resources: generic::to_wire(&state.free_generic(node, None)),
-        is_manager: false,
+        is_manager: node.is_manager,
     }
 }
 

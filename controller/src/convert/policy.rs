@@ -103,8 +103,8 @@ pub(super) fn restart_from_wire(policy: v1::RestartPolicy) -> Result<RestartPoli
         Ok(Wire::Never) => RestartCondition::Never,
         Err(_) => return Err(unknown("spec.restart.condition", policy.condition, "condition")),
     };
-    let v1::RestartPolicy { delay_ms, max_attempts, window_seconds, .. } = policy;
-    Ok(RestartPolicy { condition, delay_ms, max_attempts, window_seconds })
+    let v1::RestartPolicy { delay_ms, max_attempts, window_seconds, may_complete, condition: _ } = policy;
+    Ok(RestartPolicy { condition, delay_ms, max_attempts, window_seconds, may_complete })
 }
 
 pub(super) fn restart_to_wire(policy: &RestartPolicy) -> v1::RestartPolicy {
@@ -114,14 +114,8 @@ pub(super) fn restart_to_wire(policy: &RestartPolicy) -> v1::RestartPolicy {
         RestartCondition::OnFailure => Wire::OnFailure,
         RestartCondition::Never => Wire::Never,
     };
-    let RestartPolicy { delay_ms, max_attempts, window_seconds, .. } = *policy;
-    v1::RestartPolicy {
-        condition: condition.into(),
-        delay_ms,
-        max_attempts,
-        window_seconds,
-        may_complete: false,
-    }
+    let RestartPolicy { delay_ms, max_attempts, window_seconds, may_complete, condition: _ } = *policy;
+    v1::RestartPolicy { condition: condition.into(), delay_ms, max_attempts, window_seconds, may_complete }
 }
 
 pub(super) fn placement_from_wire(placement: v1::Placement) -> Result<Placement, SpecError> {

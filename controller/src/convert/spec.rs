@@ -1,27 +1,44 @@
 //! Specifications of services, both ways; what comes in is validated by the core.
 
+use std::net::IpAddr;
+
 use controller_core::{
-    ContainerSpec, EndpointMode, Logging, PortMode, Protocol, PublishedPort, Resources, ServiceNetwork,
-    ServiceSpec, SpecError, UpdatePolicy,
+    ContainerSpec, EndpointMode, Logging, Options, PortMode, Protocol, PublishedPort, Resources,
+    ServiceNetwork, ServiceSpec, SpecError, State, UpdatePolicy,
 };
 use proto::v1;
 
 use super::{broken, file, options, policy, unknown};
 use crate::calendar;
 
-/// Parses and validates what a person asks for.
+/// Parses and validates what a person asks for, of a service that is new or was as `before`.
 ///
 /// # Errors
 /// The first field that breaks a rule, as `spec.<path>`.
-pub(crate) fn service_spec(spec: Option<v1::ServiceSpec>) -> Result<ServiceSpec, SpecError> {
-    let spec = from_wire(spec.ok_or_else(|| broken("spec", "must be given"))?)?;
-    spec.validate().map_err(|error| broken(format!("spec.{}", error.field), error.rule))?;
+pub(crate) fn service_spec(
+    state: &State,
+    spec: Option<v1::ServiceSpec>,
+    before: Option<&ServiceSpec>,
+) -> Result<ServiceSpec, SpecError> {
+    let mut given = spec.ok_or_else(|| broken("spec", "must be given"))?;
+    let given_options = given.options.take();
+    let mut spec = from_wire(given)?;
+    let validate = |spec: &ServiceSpec| {
+        spec.validate().map_err(|error| broken(format!("spec.{}", error.field), error.rule))
+    };
+    // The rules of the options build on valid limits, and those of networks on the options.
+    validate(&spec)?;
+    spec.options = options::from_wire(given_options, spec.container.limits, before, state.generation())?;
+    validate(&spec)?;
+    // Every file without `restart` asks for it, and must be deployable during an upgrade.
+    spec.restart.may_complete &= state.generation() >= 6;
     if let Some(schedule) = &spec.schedule {
         calendar::check(schedule).map_err(|rule| broken("spec.schedule", rule))?;
     }
     Ok(spec)
 }
 
+/// All but the options.
 fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
     let container = spec.container.ok_or_else(|| broken("spec.container", "must be given"))?;
     let ports = spec.ports.into_iter().enumerate();
@@ -47,7 +64,7 @@ fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
         mode: policy::mode_from_wire(spec.mode)?,
         max_concurrent: spec.max_concurrent,
         schedule: spec.schedule.map(policy::schedule_from_wire),
-        options: options::from_wire(spec.options.as_ref()),
+        options: Options::default(),
         force: spec.force,
         rollback: update("rollback", spec.rollback)?,
         restart: spec.restart.map(policy::restart_from_wire).transpose()?.unwrap_or_default(),
@@ -106,10 +123,9 @@ fn port_from_wire(index: usize, port: &v1::PublishedPort) -> Result<PublishedPor
     let count = u16::try_from(port.count).map_err(|_| {
         broken(format!("spec.ports[{index}].count"), format!("must be at most 65535, not {}", port.count))
     })?;
-    if !port.address.is_empty() {
-        let rule = "a service's ports are on all addresses of its nodes";
-        return Err(broken(format!("spec.ports[{index}].address"), rule));
-    }
+    let address = (!port.address.is_empty()).then(|| port.address.parse::<IpAddr>()).transpose();
+    let address =
+        address.map_err(|_| broken(format!("spec.ports[{index}].address"), "must be an IP address"))?;
     Ok(PublishedPort {
         protocol,
         published: number("published", port.published)?,
@@ -117,6 +133,7 @@ fn port_from_wire(index: usize, port: &v1::PublishedPort) -> Result<PublishedPor
         // One way to say it, so that equal ports compare equal.
         count: if count == 1 { 0 } else { count },
         mode,
+        address: address.filter(|address| !address.is_unspecified()),
     })
 }
 
@@ -194,7 +211,7 @@ pub(super) fn port_to_wire(port: &PublishedPort) -> v1::PublishedPort {
         protocol: protocol.into(),
         published: port.published.into(),
         target: port.target.into(),
-        address: String::new(),
+        address: port.address.map(|address| address.to_string()).unwrap_or_default(),
         count: port.count.into(),
         mode: mode.into(),
     }
@@ -236,9 +253,9 @@ mod tests {
         fn restart_policy()(
             condition in
                 prop_oneof![Just(RestartCondition::Any), Just(RestartCondition::OnFailure), Just(RestartCondition::Never)],
-            delay_ms: Option<u32>, max_attempts: u32, window_seconds: u32,
+            delay_ms: Option<u32>, max_attempts: u32, window_seconds: u32, may_complete: bool,
         ) -> RestartPolicy {
-            RestartPolicy { condition, delay_ms, max_attempts, window_seconds }
+            RestartPolicy { condition, delay_ms, max_attempts, window_seconds, may_complete }
         }
     }
 
@@ -251,15 +268,6 @@ mod tests {
         }
     }
 
-    /// Options with maps, whose order must not matter.
-    fn options_of(number: u8) -> std::sync::Arc<str> {
-        let sysctls = (0..number).map(|key| (format!("net.{key}"), key.to_string())).collect();
-        let isolation = Some(Box::new(v1::Isolation { sysctls, ..v1::Isolation::default() }));
-        let options =
-            v1::TaskOptions { isolation, read_only: number.is_multiple_of(2), ..v1::TaskOptions::default() };
-        if number == 0 { "".into() } else { options::from_wire(Some(&options)) }
-    }
-
     prop_compose! {
         fn resources()(nano_cpus: u64, memory_bytes: u64, pids: u64) -> Resources {
             Resources { nano_cpus, memory_bytes, pids }
@@ -268,13 +276,13 @@ mod tests {
 
     prop_compose! {
         fn file()(
-            texts in vec(".{0,8}", 2),
+            texts in vec(".{0,8}", 2), variable in ".{0,4}", is_archive: bool,
             (config, version, uid, gid, mode) in any::<(bool, u64, u32, u32, Option<u32>)>(),
         ) -> ServiceFile {
             let kind = if config { FileKind::Config } else { FileKind::Secret };
             let version = Some(version).filter(|version| *version != 0);
             let [source, target] = [0, 1].map(|index: usize| texts[index].clone());
-            ServiceFile { kind, source, version, target, uid, gid, mode }
+            ServiceFile { kind, source, version, target, uid, gid, mode, variable, is_archive }
         }
     }
 
@@ -306,10 +314,10 @@ mod tests {
             protocol in prop_oneof![Just(Protocol::Tcp), Just(Protocol::Udp), Just(Protocol::Sctp)],
             published in 1..=u16::MAX, target in 1..=u16::MAX,
             count in prop_oneof![Just(0), 2..=u16::MAX],
-            host: bool,
+            host: bool, is_local: bool,
         ) -> PublishedPort {
             let mode = if host { PortMode::Host } else { PortMode::Mesh };
-            PublishedPort { protocol, published, target, count, mode }
+            PublishedPort { protocol, published, target, count, mode, address: is_local.then(|| [127, 0, 0, 1].into()) }
         }
     }
 
@@ -326,9 +334,9 @@ mod tests {
             mode in prop_oneof![
                 Just(Mode::Replicated), Just(Mode::Global), Just(Mode::ReplicatedJob), Just(Mode::GlobalJob)
             ],
-            (max_concurrent, force, dnsrr, options) in any::<(u32, u64, bool, u8)>(),
+            (max_concurrent, force, dnsrr) in any::<(u32, u64, bool)>(),
         ) -> ServiceSpec {
-            let options = options_of(options % 8);
+            let options = Options::default();
             let networks =
                 networks.into_iter().map(|(network, aliases)| ServiceNetwork { network, aliases }).collect();
             let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
@@ -404,6 +412,7 @@ mod tests {
 
     #[test]
     fn each_broken_rule_names_its_field() {
+        let service_spec = |spec| service_spec(&State::new(), spec, None);
         assert!(service_spec(Some(good())).is_ok());
         assert_eq!(service_spec(None).unwrap_err().field, "spec");
         let bare = v1::ServiceSpec { container: None, ..good() };

@@ -51,3 +51,16 @@ pub(crate) fn difference(difference: &Difference) -> v1::StackDifference {
     let Difference { kind, name, details, rollout, .. } = difference.clone();
     v1::StackDifference { kind, name, action: action.into(), details, rollout }
 }
+
+/// Where a volume or host path of a stack is, and who mounts it.
+pub(crate) fn stack_volume(state: &State, volume: &controller_core::Volume) -> v1::StackVolume {
+    let mut nodes: Vec<String> = volume.nodes.values().cloned().collect();
+    nodes.sort();
+    v1::StackVolume {
+        stack: volume.stack.clone(),
+        name: volume.name.clone(),
+        nodes,
+        services: controller_core::volume::services_with(state, volume),
+        is_anonymous: volume.slot.is_some(),
+    }
+}

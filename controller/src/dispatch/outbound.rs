@@ -99,6 +99,9 @@ impl Chain {
             message.routing = routing;
             message.peers = convert::peers(image_peers(&state, &self.node, &set));
             message.fabric = (message.complete || !fabric.is_empty()).then(|| convert::fabric(&fabric));
+            if state.node(&self.node).is_some_and(|node| node.description.agent_generation < 6) {
+                drop_ports_with_address(&mut message);
+            }
             message
         });
         self.count += u64::from(message.is_some());
@@ -119,5 +122,16 @@ impl Chain {
             self.told_to_renew = wanted;
         }
         is_news
+    }
+}
+
+/// An agent before generation 6 would publish a port that is meant for one address on all of them.
+fn drop_ports_with_address(message: &mut v1::Assignments) {
+    let of_fabric = message.fabric.iter_mut().flat_map(|fabric| {
+        let of_services = fabric.services.iter_mut().map(|service| &mut service.ports);
+        of_services.chain(fabric.tasks.iter_mut().map(|task| &mut task.ports))
+    });
+    for ports in message.update.iter_mut().map(|task| &mut task.ports).chain(of_fabric) {
+        ports.retain(|port| port.address.is_empty());
     }
 }

@@ -28,6 +28,8 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
         ("roadstead.v1.Secrets", "GetFile") => UserRole::Operator,
         // A plan tells whether a guessed value is the value of a secret.
         ("roadstead.v1.Stacks", "PlanStack") => UserRole::Operator,
+        // As removing the volume itself.
+        ("roadstead.v1.Stacks", "ForgetStackVolume") => UserRole::Admin,
         ("roadstead.v1.Users", "ListUsers" | "ListAudit") => UserRole::Admin,
         ("roadstead.v1.ContainerFiles", "StatFile" | "ListChanges") => UserRole::Viewer,
         ("roadstead.v1.ContainerFiles", "ReadFiles" | "WriteFiles" | "ExportContainer") => UserRole::Operator,

@@ -43,7 +43,11 @@ async fn update(rig: &Rig, change: impl FnOnce(&mut v1::ServiceSpec)) -> Result<
 async fn store(rig: &Rig, options: &str) {
     create(&mut rig.admin(), spec("web", 0)).await;
     let service = rig.store.state().service_by_name("web").unwrap().clone();
-    let spec = controller_core::ServiceSpec { options: options.into(), replicas: 1, ..service.spec.clone() };
+    let spec = controller_core::ServiceSpec {
+        options: controller_core::Options::from_encoded(options.into()),
+        replicas: 1,
+        ..service.spec.clone()
+    };
     let (id, version, source) = (service.id, service.version, ImageSource::default());
     let command = Command::UpdateService {
         id,

@@ -32,6 +32,7 @@ pub(super) fn bootstrap(
         former: Vec::new(),
         unlock_key: None,
         lock_changes: 0,
+        strict_defaults: false,
     }));
     Ok(vec![Event::ClusterMade(id)])
 }
@@ -52,6 +53,10 @@ pub(super) fn set_absence(state: &mut State, hours: u32) -> Result<Vec<Event>, R
         return Err(Refusal::Invalid(SpecError { field: "cert_expiry".into(), rule }));
     }
     change(state, |cluster| cluster.absence_hours = hours)
+}
+
+pub(super) fn set_strict_defaults(state: &mut State, strict: bool) -> Result<Vec<Event>, Refusal> {
+    change(state, |cluster| cluster.strict_defaults = strict)
 }
 
 pub(super) fn lock_keys(state: &mut State, unlock_key: Option<&Sealed>) -> Result<Vec<Event>, Refusal> {

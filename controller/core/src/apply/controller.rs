@@ -26,6 +26,7 @@ fn find(state: &State, number: u64) -> Result<Controller, Refusal> {
 fn put(state: &mut State, controller: Controller) {
     state.last_controller = state.last_controller.max(controller.number);
     state.controllers.insert_mut(controller.number, Arc::new(controller));
+    state.controllers_changed();
 }
 
 pub(super) fn admit(
@@ -102,6 +103,7 @@ pub(super) fn remove(state: &mut State, number: u64) -> Result<Vec<Event>, Refus
     others_vote(state, number)?;
     state.begin();
     state.controllers.remove_mut(&number);
+    state.controllers_changed();
     Ok(vec![Event::ControllerRemoved(number)])
 }
 

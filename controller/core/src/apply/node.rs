@@ -44,6 +44,7 @@ pub(super) fn admit(
         joined_at: at,
         number: 0,
         addresses: Vec::new(),
+        is_manager: false,
     };
     let node = network::connect_node(state, node);
     state.put_node(node);

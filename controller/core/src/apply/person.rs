@@ -119,6 +119,8 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::CreateToken { .. } => plain("create", "join token".to_owned()),
         Command::Routing(_) => plain("change", "settings of routes".to_owned()),
         Command::SetAbsence { .. } => plain("change", "how long nodes may be away".to_owned()),
+        Command::SetStrictDefaults { .. } => plain("change", "security defaults of stacks".to_owned()),
+        Command::ForgetVolume { name, .. } => plain("forget", crate::volume::title(name)),
         Command::LockKeys { unlock_key } => {
             let action = if unlock_key.is_some() { "lock" } else { "unlock" };
             plain(action, "keys of the controllers".to_owned())

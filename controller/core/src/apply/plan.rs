@@ -37,6 +37,7 @@ pub(crate) fn carry_out(state: &mut State, change: &Change, at: Timestamp) -> Op
             create(state, *service, &task, at)
         }
         Change::Desire { task, desired } => desire(state, *task, *desired),
+        Change::Claim(volume) => super::volume::claim(state, volume),
         Change::Place { task, node } => place(state, *task, *node, at),
         Change::Say { task, message } => say(state, *task, message),
         Change::Orphan { task } => orphan(state, *task, at),
@@ -114,6 +115,8 @@ fn create(state: &mut State, service: ServiceId, new: &New, at: Timestamp) -> Op
         attempts,
         beside,
         moves: false,
+        slot_volumes: Vec::new(),
+        is_done: false,
         trace: owner.trace.clone(),
     };
     state.put_task(task);
@@ -138,7 +141,8 @@ fn place(state: &mut State, id: TaskId, node: NodeId, at: Timestamp) -> Option<E
     let host_ports = task.spec.ports.iter().filter(|port| !port.is_mesh());
     let port_taken =
         host_ports.clone().any(|port| state.host_ports(&node, None).any(|held| held.overlaps(port)));
-    if port_taken || !task.spec.container.reservations.fits(free) {
+    let lacks_data = crate::volume::recorded(state, task).any(|volume| !volume.allows(&node));
+    if lacks_data || port_taken || !task.spec.container.reservations.fits(free) {
         return None;
     }
     let generic = generic::choose(&state.free_generic(target, None), &task.spec.container.generic)?;

@@ -16,15 +16,28 @@ pub(super) fn apply(state: &mut State, reports: &[NodeReport], at: Timestamp) ->
             if task.node != Some(report.node) || !task.is_news(status) {
                 continue;
             }
-            let task = observed(task, status, at);
+            let mut task = observed(task, status, at);
+            task.is_done |= task.state == TaskState::Complete && may_complete(state, &task);
             if events.is_empty() {
                 state.begin();
             }
             events.push(Event::TaskObserved { task: task.id, state: task.state });
-            state.put_task(task);
+            state.put_task(task.clone());
+            super::volume::observe(state, &task);
         }
     }
     events
+}
+
+/// Whether an exit with code 0 is the end of a task's work: its service is being deployed, or it ended so before.
+fn may_complete(state: &State, task: &Task) -> bool {
+    let Some(service) = state.service(&task.service).filter(|service| service.spec.restart.may_complete)
+    else {
+        return false;
+    };
+    let rollout = state.stack_of(&task.spec.container).and_then(|stack| stack.rollout.as_ref());
+    rollout.is_some_and(|rollout| rollout.applied.contains_key(&service.spec.name))
+        || state.tasks_in_slot(&task.service, task.slot).any(|earlier| earlier.is_done)
 }
 
 fn observed(task: &Task, status: &TaskStatus, at: Timestamp) -> Task {
@@ -44,6 +57,9 @@ fn observed(task: &Task, status: &TaskStatus, at: Timestamp) -> Task {
     }
     if status.pid != 0 {
         task.pid = status.pid;
+    }
+    if !status.slot_volumes.is_empty() {
+        task.slot_volumes.clone_from(&status.slot_volumes);
     }
     task
 }

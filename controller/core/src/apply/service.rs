@@ -29,7 +29,7 @@ impl Admitted {
             ports: spec.ports.clone(),
             digest,
             networks: networks.clone(),
-            options: Arc::clone(&spec.options),
+            options: spec.options.clone(),
             force: spec.force,
             files: files.clone(),
         }

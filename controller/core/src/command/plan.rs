@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{NodeId, ServiceId, TaskId},
-    object::{Attempts, Desired, NodeStatus},
+    object::{Attempts, Desired, NodeStatus, Volume},
     time::Timestamp,
 };
 
@@ -59,6 +59,8 @@ pub enum Change {
         /// What is wanted.
         desired: Desired,
     },
+    /// The node of a stack's volume that has none yet.
+    Claim(Volume),
     /// A node for a pending task.
     Place {
         /// The task.

@@ -38,12 +38,32 @@ pub struct TaskStatus {
     /// On the node, once known.
     #[serde(default)]
     pub pid: u32,
+    /// The anonymous volumes that its slot keeps, once it is prepared.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slot_volumes: Vec<String>,
 }
 
 /// The most bytes of a text in a status that are kept.
 const LONGEST_TEXT: usize = 1024;
+/// The most anonymous volumes of one task that are kept track of; any one of them keeps the slot on its node.
+const MAX_SLOT_VOLUMES: usize = 256;
 
 impl TaskStatus {
+    /// A state without details.
+    #[must_use]
+    pub fn plain(task: TaskId, state: TaskState) -> Self {
+        Self {
+            task,
+            state,
+            message: String::new(),
+            error: String::new(),
+            exit_code: None,
+            address: String::new(),
+            pid: 0,
+            slot_volumes: Vec::new(),
+        }
+    }
+
     /// The status with every text cut to a length the log can bear, between characters.
     #[must_use]
     pub fn bounded(mut self) -> Self {
@@ -54,6 +74,8 @@ impl TaskStatus {
             }
             text.truncate(end);
         }
+        self.slot_volumes.retain(|name| container_spec::mount::is_volume_name(name));
+        self.slot_volumes.truncate(MAX_SLOT_VOLUMES);
         self
     }
 }

@@ -111,6 +111,10 @@ impl Pass {
             };
         }
         self.dirty.extend(state.services_touched_since(self.seen));
+        // Another node may be able to take over from these now.
+        if state.index.nodes_version > self.seen {
+            self.dirty.extend(state.wanted_lost_tasks().map(|task| task.service));
+        }
         self.seen = state.version();
     }
 

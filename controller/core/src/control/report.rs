@@ -24,7 +24,11 @@ pub(super) struct Reports {
 impl Reports {
     /// Takes a report in. Statuses that are old news, or of tasks of other nodes, are dropped here.
     pub(super) fn take(&mut self, state: &State, node: NodeId, statuses: Vec<TaskStatus>) {
-        for status in statuses.into_iter().map(TaskStatus::bounded) {
+        let records_volumes = state.records_volumes();
+        for mut status in statuses.into_iter().map(TaskStatus::bounded) {
+            if !records_volumes {
+                status.slot_volumes.clear();
+            }
             if !is_news(state, node, &status) {
                 continue;
             }

@@ -41,6 +41,9 @@ pub struct Cluster {
     /// How often that has changed.
     #[serde(default)]
     pub lock_changes: u64,
+    /// Tasks of stacks get the strict defaults of other containers, instead of Compose's.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub strict_defaults: bool,
 }
 
 impl Cluster {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::NodeId,
-    object::NetworkAddress,
+    object::{Controller, NetworkAddress},
     resources::{GenericResources, Resources},
     time::Timestamp,
 };
@@ -70,6 +70,9 @@ pub struct NodeDescription {
     /// By how many minutes its clock is ahead of the leader's; less than none if it is behind.
     #[serde(skip_serializing_if = "is_zero")]
     pub clock_ahead_minutes: i32,
+    /// The newest generation of specifications that its agent runs as they are meant; 0: 5 or older.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub agent_generation: u32,
 }
 
 /// A disk that has no room for another task.
@@ -110,6 +113,9 @@ pub struct Node {
     /// Its own on the network `ingress`.
     #[serde(default)]
     pub addresses: Vec<NetworkAddress>,
+    /// Whether a controller runs on its host. Derived from the controllers, so it is not stored.
+    #[serde(skip)]
+    pub is_manager: bool,
 }
 
 impl Node {
@@ -132,9 +138,25 @@ impl Node {
         self.is_ready() && self.availability == Availability::Active
     }
 
+    /// Whether this controller runs on its host: they share an address or a name, or only that host can reach it.
+    #[must_use]
+    pub fn hosts(&self, controller: &Controller) -> bool {
+        let address = host_of(&controller.address);
+        let own = [host_of(&self.description.address), &self.description.data_address, &self.name];
+        let is_loopback = address.parse().is_ok_and(|address: core::net::IpAddr| address.is_loopback());
+        is_loopback
+            || controller.name.eq_ignore_ascii_case(&self.name)
+            || !address.is_empty() && own.iter().any(|own| own.eq_ignore_ascii_case(address))
+    }
+
     /// What a label says; nothing when it has none of that name.
     #[must_use]
     pub fn label(&self, name: &str) -> &str {
         self.labels.get(name).or_else(|| self.description.labels.get(name)).map_or("", String::as_str)
     }
+}
+
+/// The host of `host:port`, without brackets.
+fn host_of(address: &str) -> &str {
+    address.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']))
 }

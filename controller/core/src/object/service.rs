@@ -80,7 +80,7 @@ impl Revision {
     pub fn restore(&self, spec: &mut ServiceSpec) {
         spec.container = self.template.container.clone();
         spec.ports.clone_from(&self.template.ports);
-        spec.options = Arc::clone(&self.template.options);
+        spec.options = self.template.options.clone();
         spec.force = self.template.force;
         spec.networks.clone_from(&self.networks);
     }

@@ -12,7 +12,7 @@ use crate::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
     object::{NetworkAddress, TaskFile},
     resources::GenericResources,
-    spec::{ContainerSpec, PublishedPort},
+    spec::{ContainerSpec, Options, PublishedPort},
     time::Timestamp,
 };
 
@@ -124,8 +124,8 @@ pub struct TaskSpec {
     pub digest: Option<String>,
     /// What it is on, the one that its default route is by first; none: the network `ingress`.
     pub networks: Vec<NetworkId>,
-    /// How its container is made beyond that, as text that only agents read.
-    pub options: Arc<str>,
+    /// How its container is made beyond that.
+    pub options: Options,
     /// See [`crate::ServiceSpec::force`].
     pub force: u64,
     /// The versions of its container's files, in their order.
@@ -217,6 +217,12 @@ pub struct Task {
     /// To go to another node, since somebody asked for that.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub moves: bool,
+    /// The anonymous volumes that it mounts and its slot keeps, as its agent named them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub slot_volumes: Vec<String>,
+    /// It exited with code 0 as [`crate::RestartPolicy::may_complete`] allows, and is not replaced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_done: bool,
     /// W3C trace context of what caused it.
     pub trace: Option<Arc<str>>,
 }
@@ -246,6 +252,12 @@ impl Task {
         self.desired == Desired::Running && self.state == TaskState::Running
     }
 
+    /// Whether its container was made, and with it its volumes.
+    #[must_use]
+    pub fn was_prepared(&self) -> bool {
+        self.state >= TaskState::Ready && self.state != TaskState::Rejected
+    }
+
     /// Whether it waits for the scheduler.
     #[must_use]
     pub fn is_unplaced(&self) -> bool {
@@ -255,6 +267,10 @@ impl Task {
     /// Whether a report says something about the task that is not known yet.
     #[must_use]
     pub fn is_news(&self, status: &TaskStatus) -> bool {
+        let names_volumes = !status.slot_volumes.is_empty() && status.slot_volumes != self.slot_volumes;
+        if names_volumes && status.state == self.state && status.state != TaskState::Orphaned {
+            return true;
+        }
         // An agent cannot say that it is gone.
         if status.state != self.state || status.state == TaskState::Orphaned {
             return status.state > self.state && status.state < TaskState::Orphaned;

@@ -1,23 +1,31 @@
 //! Moves tasks off nodes that are drained, or that do not match the service's constraints any more: as an update would
 //! replace them, as many at a time, the next when the last one runs. While an update is under way, that sees to it.
+//!
+//! Tasks whose data is on a drained node cannot move. They stop, and their slots wait for the node.
 
 use crate::{
+    command::Change,
     ids::Ids,
-    object::Task,
+    object::{Availability, Desired, Service, Task},
     reconcile::{
         Outcome, View,
         replace::{self, Stage},
         slot::Slot,
     },
+    state::State,
     time::Timestamp,
+    volume,
 };
 
 /// Moves the tasks of one service on.
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     let mut outcome = Outcome::default();
-    let Some(service) = view.standing().filter(|service| !service.update.state.is_active()) else {
+    let Some(service) = view.standing() else { return outcome };
+    let stranded = view.slots().flat_map(Slot::wanted).filter(|task| is_stranded(&view.state, service, task));
+    outcome.changes.extend(stranded.map(|task| Change::Desire { task: task.id, desired: Desired::Shutdown }));
+    if service.update.state.is_active() || !outcome.changes.is_empty() {
         return outcome;
-    };
+    }
     let leaves = |task: &Task| view.must_leave(task);
     if service.spec.mode.is_global() || !view.wanted_slots().any(|(_, slot)| slot_moves(slot, &leaves)) {
         return outcome;
@@ -39,9 +47,18 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     }
     let policy = &service.spec.update;
     for slot in outdated.into_iter().take(policy.parallelism().saturating_sub(busy)) {
-        replace::begin(service, policy, slot, (now, &mut *ids), &mut outcome);
+        replace::begin(&view.state, service, policy, slot, (now, &mut *ids), &mut outcome);
     }
     outcome
+}
+
+/// Whether a task is on a drained node that alone has its data.
+fn is_stranded(state: &State, service: &Service, task: &Task) -> bool {
+    let node = task.node.and_then(|id| state.node(&id));
+    node.is_some_and(|node| node.availability == Availability::Drain)
+        && volume::pinning(state, service, &service.template, task.slot)
+            .iter()
+            .any(|volume| volume.nodes.len() == 1)
 }
 
 fn slot_moves(slot: &Slot, leaves: &dyn Fn(&Task) -> bool) -> bool {

@@ -1,7 +1,8 @@
 //! How a task of a slot takes over from another one, in small moves that each follow from the State alone.
 //!
 //! Stop first: the new task is prepared beside the old one, the old one stops, the new one runs. Start first: the new
-//! task runs before the old one stops. Where the two do not fit beside each other, the old one always makes room.
+//! task runs before the old one stops. Where the two do not fit beside each other, or would write the same data, the old one
+//! always makes room.
 
 use std::sync::Arc;
 
@@ -17,6 +18,7 @@ use crate::{
     spec::{Order, UpdatePolicy},
     state::State,
     time::Timestamp,
+    volume,
 };
 
 /// How far one slot is.
@@ -49,7 +51,11 @@ pub(super) fn advance(
             outcome.changes.extend(others.map(|task| desire(task, Desired::Shutdown)));
             return Stage::Done(Arc::clone(new));
         }
-        if let Some(old) = old.filter(|old| only_fits_instead(&view.state, new, old)) {
+        // Its agent keeps it from starting while the old one writes; an image's volumes may have been unknown until now.
+        let is_held = |old: &Task| {
+            new.state >= TaskState::Ready && volume::overlap(&view.state, &new.spec, new.slot, old).is_some()
+        };
+        if let Some(old) = old.filter(|old| only_fits_instead(&view.state, new, old) || is_held(old)) {
             outcome.changes.push(desire(old, Desired::Shutdown));
         }
         return Stage::Busy;
@@ -57,6 +63,9 @@ pub(super) fn advance(
     let Some(new) = of(Desired::Ready).next() else {
         return match (old, slot.newest()) {
             (Some(_), _) => Stage::Outdated,
+            (None, Some(newest)) if has_completed(view, newest) && stays(newest) => {
+                Stage::Done(Arc::clone(newest))
+            }
             (None, Some(newest)) if newest.state.ended_by_itself() => Stage::Failed,
             _ => Stage::Busy,
         };
@@ -69,6 +78,13 @@ pub(super) fn advance(
         _ => {}
     }
     Stage::Busy
+}
+
+/// Whether a task of a stack exited with code 0, and is not to be restarted for that: as under Compose, it has done its work.
+pub(super) fn has_completed(view: &View, task: &Task) -> bool {
+    task.state == TaskState::Complete
+        && view.state.stack_of(&task.spec.container).is_some()
+        && view.service.as_ref().is_some_and(|service| restart::due(service, task).is_none())
 }
 
 fn desire(task: &Task, desired: Desired) -> Change {
@@ -85,6 +101,7 @@ fn only_fits_instead(state: &State, new: &Task, old: &Task) -> bool {
 /// Begins the replacement of a slot, unless its last attempt failed a moment ago. A task that an earlier one had only
 /// prepared makes room.
 pub(super) fn begin(
+    state: &State,
     service: &Service,
     policy: &UpdatePolicy,
     (number, slot): (u32, &Slot),
@@ -106,9 +123,12 @@ pub(super) fn begin(
     let stays = running().max_by_key(|task| (task.takes_connections(), task.made_in)).map(|task| task.id);
     let surplus = running().filter(|task| Some(task.id) != stays);
     outcome.changes.extend(surplus.map(|task| desire(task, Desired::Shutdown)));
+    let shares_data = slot
+        .tasks()
+        .any(|old| old.holds_resources() && volume::overlap(state, &service.template, number, old).is_some());
     let desired = match policy.order {
-        Order::StartFirst => Desired::Running,
-        Order::StopFirst => Desired::Ready,
+        Order::StartFirst if !shares_data => Desired::Running,
+        Order::StartFirst | Order::StopFirst => Desired::Ready,
     };
     outcome.changes.push(past.create(service.id, number, desired, ids));
 }

@@ -40,6 +40,7 @@ pub fn delay(failures: u32) -> Duration {
 fn is_answered(policy: &RestartPolicy, mode: Mode, task: &Task) -> bool {
     let succeeded = task.state == TaskState::Complete;
     match policy.condition {
+        _ if task.is_done => false,
         RestartCondition::Any => !(succeeded && mode.is_job()),
         RestartCondition::OnFailure => !succeeded,
         RestartCondition::Never => false,

@@ -10,9 +10,11 @@ use crate::{
     command::Change,
     ids::{Ids, NodeId, ServiceId},
     object::{Attempts, Availability, Desired, Node, Service, Task},
+    schedule,
     spec::Constraint,
     state::State,
     time::Timestamp,
+    volume,
 };
 
 /// A service at one version of the State. Made once for all reconcilers, as long as none of them changes anything.
@@ -40,11 +42,15 @@ impl View {
                 && task.node.and_then(|id| state.node(&id)).is_some_and(|node| node.is_awaited(*up_since))
         };
         for task in state.tasks_of_service(service) {
-            let lost = !task.state.is_finished() && state.is_lost(task) && !is_awaited(task);
+            let lost = !task.state.is_finished()
+                && state.is_lost(task)
+                && !is_awaited(task)
+                && !is_irreplaceable(state, task);
             slots.entry(task.slot).or_default().tasks.push((Arc::clone(task), lost));
         }
         let service = state.service(service).cloned();
-        let constraints = service.as_deref().map(constraints).unwrap_or_default();
+        let constraints: Vec<Constraint> =
+            service.iter().flat_map(|service| service.template.container.constraints()).collect();
         let allows = |node: &Node| constraints.iter().all(|constraint| constraint.allows(node));
         let excluded = match constraints.is_empty() {
             true => BTreeSet::new(),
@@ -96,13 +102,23 @@ impl View {
     pub(crate) fn must_leave(&self, task: &Task) -> bool {
         let Some(node) = task.node.and_then(|id| self.state.node(&id)) else { return false };
         let current = self.service.as_ref().is_some_and(|service| service.spec_version == task.spec_version);
-        task.moves || node.availability == Availability::Drain || current && self.excluded.contains(&node.id)
+        // Roles decide only where new tasks go: they were not told apart when older ones were placed.
+        let is_excluded =
+            || task.spec.container.constraints().any(|rule| !rule.is_of_role() && !rule.allows(node));
+        task.moves
+            || node.availability == Availability::Drain
+            || current && self.excluded.contains(&node.id) && is_excluded()
     }
 }
 
-fn constraints(service: &Service) -> Vec<Constraint> {
-    let texts = service.template.container.placement_constraints.iter();
-    texts.filter_map(|text| Constraint::parse(text).ok()).collect()
+/// Whether a task on a node that is down still counts, because no other node may take its place. It may well be running:
+/// often only the agent is away. If it is to stop, its successor waits for that.
+fn is_irreplaceable(state: &State, task: &Task) -> bool {
+    let Some(service) = state.service(&task.service).filter(|service| !service.spec.mode.is_global()) else {
+        return false;
+    };
+    volume::is_only_writer(state, service, task)
+        || task.is_wanted() && !schedule::has_other_node(state, service, task)
 }
 
 /// Whether a node has a slot of a service that is everywhere. One that takes no more tasks, or is awaited, keeps those it has.
@@ -118,7 +134,7 @@ fn hosts(node: &Node, slots: &BTreeMap<u32, Slot>, up_since: Option<Timestamp>) 
 /// The tasks in one slot, history included.
 #[derive(Debug, Default)]
 pub(super) struct Slot {
-    /// Each with whether it is unfinished on a node that is down, and not awaited.
+    /// Each with whether it is unfinished on a node that is down, and is given up.
     tasks: Vec<(Arc<Task>, bool)>,
 }
 

@@ -61,7 +61,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     }
     let room = policy.parallelism().saturating_sub(busy);
     for slot in outdated.into_iter().take(room) {
-        replace::begin(service, policy, slot, (now, &mut *ids), &mut outcome);
+        replace::begin(&view.state, service, policy, slot, (now, &mut *ids), &mut outcome);
     }
     match monitored_until {
         Some(until) if until <= now => outcome.changes.push(progress(Progress::Done)),
@@ -83,7 +83,7 @@ fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome
     for task in view.slots().flat_map(Slot::tasks).filter(|task| is_new(service, task)) {
         let late = task.created_at.plus(policy.progress());
         let runs_late = task.is_wanted() && task.state < TaskState::Running;
-        if has_failed(policy, task) || runs_late && late <= now {
+        if has_failed(policy, task) && !replace::has_completed(view, task) || runs_late && late <= now {
             failed.entry(task.slot).or_insert(task);
         } else if runs_late {
             outcome.look_again(late);

@@ -1,7 +1,10 @@
-//! Ports and routes that move from one service of a stack to another, in whatever order the services are deployed.
+//! Ports, routes and volumes that move from one service of a stack to another, in whatever order the services are deployed.
 //!
 //! A route moves in the log entry that changes the service that takes it. A port is free only once the update of its holder
-//! has completed, since that update could still roll back.
+//! has completed, since that update could still roll back. So is a volume that its writer gives up: when a service is
+//! renamed, the old one must have stopped before the new one starts.
+
+use std::collections::BTreeSet;
 
 use container_spec::route::Route;
 
@@ -9,7 +12,7 @@ use crate::{
     apply::{carry_out, try_apply},
     command::{Change, Command, Progress},
     object::{ImageSource, STACK_LABEL, Service, StackContent},
-    spec::{PublishedPort, ServiceSpec},
+    spec::{Options, PublishedPort, ServiceSpec},
     state::{State, ports_held},
     time::Timestamp,
 };
@@ -44,6 +47,34 @@ pub(super) fn port_holders<'a>(
             && !wanted.ports.iter().any(|port| needs(taker, port))
     });
     holders.map(|(live, _)| live)
+}
+
+/// The services that write to data that `taker` is about to write to, and that do not mount it in `content`.
+pub(super) fn data_holders<'a>(
+    state: &'a State,
+    content: &'a StackContent,
+    taker: &'a ServiceSpec,
+) -> Vec<&'a Service> {
+    let written = |options: &Options| -> BTreeSet<String> {
+        let mounts = options.mounts.iter().filter(|mount| mount.writes_data() && !mount.source.is_empty());
+        mounts.map(|mount| mount.source.clone()).collect()
+    };
+    let live = state.service_by_name(&taker.name).map(|live| written(&live.spec.options)).unwrap_or_default();
+    let taken = &written(&taker.options) - &live;
+    let Some(stack) =
+        taker.labels.get(STACK_LABEL).filter(|_| !taken.is_empty() && !taker.options.allow_overlap)
+    else {
+        return Vec::new();
+    };
+    let gives_up = |holder: &&Service| {
+        let kept = content
+            .service(&holder.spec.name)
+            .map(|wanted| written(&wanted.spec.options))
+            .unwrap_or_default();
+        let mut held = holder.templates().flat_map(|template| written(&template.options));
+        held.any(|source| taken.contains(&source) && !kept.contains(&source))
+    };
+    state.services_of_stack(stack).map(AsRef::as_ref).filter(gives_up).collect()
 }
 
 /// The update in which `holder` gives up the ports of `takers` and changes nothing else. `None` if it has done so.

@@ -50,7 +50,10 @@ pub fn misplaced(state: &State, service: &Arc<Service>, now: Timestamp) -> Vec<T
 fn movable<'a>(state: &'a State, service: &Service, node: &NodeId) -> Vec<&'a Arc<Task>> {
     let may_move = |task: &&Arc<Task>| {
         let is_current = task.service == service.id && task.spec_version == service.spec_version;
-        is_current && task.is_wanted() && task.desired == Desired::Running
+        is_current
+            && task.is_wanted()
+            && task.desired == Desired::Running
+            && crate::volume::pinning(state, service, &task.spec, task.slot).is_empty()
     };
     let mut here: Vec<&Arc<Task>> = state.tasks_on_node(node).filter(may_move).collect();
     here.sort_by_key(|task| task.made_in);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, fmt};
 
 use crate::{
-    object::{Availability, DISK_FULL, NodeStatus},
+    object::{Availability, DISK_FULL, Node, NodeStatus},
     resources::{Bytes, Cores, generic},
     schedule::problem::{Need, Problem, Row},
     spec::{Constraint, PublishedPort},
@@ -29,6 +29,8 @@ pub enum Reason {
     Enough(u32),
     /// A constraint of the service excludes it.
     Constraint(Constraint),
+    /// It does not have this data of the task's stack: `volume shop_db`.
+    Data(String),
     /// Too little processor is left, in billionths of a core.
     Processor {
         /// What the task reserves.
@@ -67,6 +69,7 @@ impl fmt::Display for Reason {
             Self::DiskFull => f.write_str("has a full disk"),
             Self::Enough(most) => write!(f, "has {most} of its tasks already, the maximum per node"),
             Self::Constraint(constraint) => write!(f, "does not match {constraint}"),
+            Self::Data(data) => write!(f, "lacks {data}"),
             Self::Processor { wanted, free } => {
                 write!(f, "lacks CPU: {} free, {} wanted", Cores(*free), Cores(*wanted))
             }
@@ -79,10 +82,50 @@ impl fmt::Display for Reason {
     }
 }
 
+impl Reason {
+    /// As [`fmt::Display`], without amounts that change all the time.
+    pub(crate) fn summary(&self) -> String {
+        self.phrases().0
+    }
+
+    /// What is said of one node, and of several.
+    fn phrases(&self) -> (String, String) {
+        match self {
+            Self::Unknown => ("has not connected yet".to_owned(), "have not connected yet".to_owned()),
+            Self::Down { .. } => ("is down".to_owned(), "are down".to_owned()),
+            Self::Paused => ("is paused".to_owned(), "are paused".to_owned()),
+            Self::Drained => ("is drained".to_owned(), "are drained".to_owned()),
+            Self::DiskFull => ("has a full disk".to_owned(), "have a full disk".to_owned()),
+            Self::Enough(most) => {
+                (format!("has {most} of its tasks already"), format!("have {most} of its tasks already"))
+            }
+            Self::Constraint(constraint) => {
+                (format!("does not match {constraint}"), format!("do not match {constraint}"))
+            }
+            Self::Data(data) => (format!("lacks {data}"), format!("lack {data}")),
+            Self::Processor { wanted, .. } => {
+                let wanted = Cores(*wanted);
+                (format!("lacks CPU ({wanted} wanted)"), format!("lack CPU ({wanted} wanted)"))
+            }
+            Self::Memory { wanted, .. } => {
+                let wanted = Bytes(*wanted);
+                (format!("lacks memory ({wanted} wanted)"), format!("lack memory ({wanted} wanted)"))
+            }
+            Self::Generic { kind, wanted, .. } => {
+                (format!("lacks {kind} ({wanted} wanted)"), format!("lack {kind} ({wanted} wanted)"))
+            }
+            Self::Port(port) => (
+                format!("has another task on its port {port}"),
+                format!("have other tasks on their port {port}"),
+            ),
+        }
+    }
+}
+
 /// The first filter that refuses a node.
 pub(super) fn first_reason(row: &Row<'_>, need: &Need) -> Option<Reason> {
-    readiness(row)
-        .or_else(|| constraints(row, need))
+    unavailability(row.node)
+        .or_else(|| mismatch(row.node, need))
         .or_else(|| processor(row, need))
         .or_else(|| memory(row, need))
         .or_else(|| units(row, need))
@@ -90,21 +133,25 @@ pub(super) fn first_reason(row: &Row<'_>, need: &Need) -> Option<Reason> {
         .or_else(|| enough(row, need))
 }
 
-fn readiness(row: &Row<'_>) -> Option<Reason> {
-    match row.node.status {
-        NodeStatus::Ready => match row.node.availability {
-            Availability::Active if row.node.description.disk_percent >= DISK_FULL => Some(Reason::DiskFull),
+/// Why a node takes no task at all.
+pub(crate) fn unavailability(node: &Node) -> Option<Reason> {
+    match node.status {
+        NodeStatus::Ready => match node.availability {
+            Availability::Active if node.description.disk_percent >= DISK_FULL => Some(Reason::DiskFull),
             Availability::Active => None,
             Availability::Pause => Some(Reason::Paused),
             Availability::Drain => Some(Reason::Drained),
         },
         NodeStatus::Unknown => Some(Reason::Unknown),
-        NodeStatus::Down => Some(Reason::Down { message: row.node.status_message.clone() }),
+        NodeStatus::Down => Some(Reason::Down { message: node.status_message.clone() }),
     }
 }
 
-fn constraints(row: &Row<'_>, need: &Need) -> Option<Reason> {
-    need.constraints.iter().find(|constraint| !constraint.allows(row.node)).cloned().map(Reason::Constraint)
+/// Why a node is not the right one, however much room it has.
+pub(super) fn mismatch(node: &Node, need: &Need) -> Option<Reason> {
+    let excluding = need.constraints.iter().find(|constraint| !constraint.allows(node));
+    let lacking = || need.volumes.iter().find(|volume| !volume.allows(&node.id));
+    excluding.cloned().map(Reason::Constraint).or_else(|| Some(Reason::Data(lacking()?.title())))
 }
 
 fn processor(row: &Row<'_>, need: &Need) -> Option<Reason> {
@@ -143,35 +190,7 @@ pub(super) fn summary(problem: &Problem<'_>, need: &Need) -> String {
     }
     let mut counts: BTreeMap<(String, String), usize> = BTreeMap::new();
     for reason in problem.rows.iter().filter_map(|row| first_reason(row, need)) {
-        let words = match &reason {
-            Reason::Unknown => ("has not connected yet".to_owned(), "have not connected yet".to_owned()),
-            Reason::Down { .. } => ("is down".to_owned(), "are down".to_owned()),
-            Reason::Paused => ("is paused".to_owned(), "are paused".to_owned()),
-            Reason::Drained => ("is drained".to_owned(), "are drained".to_owned()),
-            Reason::DiskFull => ("has a full disk".to_owned(), "have a full disk".to_owned()),
-            Reason::Enough(most) => {
-                (format!("has {most} of its tasks already"), format!("have {most} of its tasks already"))
-            }
-            Reason::Constraint(constraint) => {
-                (format!("does not match {constraint}"), format!("do not match {constraint}"))
-            }
-            Reason::Processor { wanted, .. } => {
-                let wanted = Cores(*wanted);
-                (format!("lacks CPU ({wanted} wanted)"), format!("lack CPU ({wanted} wanted)"))
-            }
-            Reason::Memory { wanted, .. } => {
-                let wanted = Bytes(*wanted);
-                (format!("lacks memory ({wanted} wanted)"), format!("lack memory ({wanted} wanted)"))
-            }
-            Reason::Generic { kind, wanted, .. } => {
-                (format!("lacks {kind} ({wanted} wanted)"), format!("lack {kind} ({wanted} wanted)"))
-            }
-            Reason::Port(port) => (
-                format!("has another task on its port {port}"),
-                format!("have other tasks on their port {port}"),
-            ),
-        };
-        *counts.entry(words).or_default() += 1;
+        *counts.entry(reason.phrases()).or_default() += 1;
     }
     let mut parts: Vec<_> = counts.into_iter().collect();
     parts.sort_by_key(|(_, count)| std::cmp::Reverse(*count));

@@ -8,13 +8,14 @@ use std::{
 
 use crate::{
     ids::{NodeId, ServiceId},
-    object::{Node, Service, Task, TaskSpec, TaskState},
+    object::{Node, Service, Task, TaskSpec, TaskState, Volume},
     reconcile::restart::STABLE,
     resources::{GenericResources, Resources, generic},
     schedule::filter::first_reason,
     spec::{Constraint, PublishedPort, Strategy, constraint::Subject, placement::preference},
     state::State,
     time::Timestamp,
+    volume,
 };
 
 /// How long a failure speaks against a node.
@@ -178,7 +179,7 @@ impl<'a> Problem<'a> {
 }
 
 /// What one task asks of a node.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Need {
     pub(super) reserved: Resources,
     /// Units of generic resources.
@@ -191,21 +192,33 @@ pub(super) struct Need {
     /// What to spread over before nodes are compared.
     pub(super) preferences: Vec<Subject>,
     pub(super) strategy: Strategy,
+    /// What the node must have of its stack's data.
+    pub(super) volumes: Vec<Arc<Volume>>,
 }
 
 impl Need {
-    /// Constraints were checked when the service was stated; one that cannot be read here would be ignored.
+    /// Of any slot, without its data.
     pub(super) fn of(spec: &TaskSpec, service: Option<&Arc<Service>>) -> Self {
-        let constraints = spec.container.placement_constraints.iter();
         let placement = service.map(|service| service.spec.placement.clone()).unwrap_or_default();
         Self {
             reserved: spec.container.reservations,
             generic: spec.container.generic.clone(),
-            constraints: constraints.filter_map(|text| Constraint::parse(text).ok()).collect(),
+            constraints: spec.container.constraints().collect(),
             ports: spec.ports.iter().filter(|port| !port.is_mesh()).copied().collect(),
             max_per_node: placement.max_per_node,
             preferences: placement.preferences.iter().filter_map(|text| preference(text).ok()).collect(),
             strategy: placement.strategy,
+            volumes: Vec::new(),
         }
+    }
+
+    /// Of a task in this slot.
+    pub(super) fn of_slot(state: &State, spec: &TaskSpec, service: &Arc<Service>, slot: u32) -> Self {
+        Self { volumes: volume::pinning(state, service, spec, slot), ..Self::of(spec, Some(service)) }
+    }
+
+    /// Of the task that a service would get with one more replica.
+    pub(super) fn of_next(state: &State, service: &Arc<Service>) -> Self {
+        Self::of_slot(state, &service.template, service, service.spec.replicas.saturating_add(1))
     }
 }

@@ -27,7 +27,7 @@ pub enum Subject {
     Hostname,
     /// The address that others reach it at.
     Ip,
-    /// `worker`: what controllers run on is no matter of tasks.
+    /// `manager` if a controller runs on its host. Every node is a `worker`.
     Role,
     /// Of its kernel.
     Os,
@@ -66,6 +66,7 @@ impl Subject {
             Self::Id => node.id.as_str(),
             Self::Hostname => &node.name,
             Self::Ip => description.address.rsplit_once(':').map_or("", |(host, _)| host),
+            Self::Role if node.is_manager => "manager",
             Self::Role => "worker",
             Self::Os => &description.os,
             Self::Architecture => &description.architecture,
@@ -142,7 +143,15 @@ impl Constraint {
     /// Whether `node` may run what this constrains.
     #[must_use]
     pub fn allows(&self, node: &Node) -> bool {
-        self.subject.is_equal(self.subject.of(node), &self.value) == self.equal
+        // Controllers take no part in running tasks, so a manager is as good a worker as any.
+        let wants_worker = self.is_of_role() && self.equal && self.value.eq_ignore_ascii_case("worker");
+        wants_worker || self.subject.is_equal(self.subject.of(node), &self.value) == self.equal
+    }
+
+    /// Whether it compares `node.role`.
+    #[must_use]
+    pub fn is_of_role(&self) -> bool {
+        self.subject == Subject::Role
     }
 }
 

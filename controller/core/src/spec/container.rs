@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::resources::Resources;
-use crate::spec::{Logging, ServiceFile};
+use crate::spec::{Constraint, Logging, ServiceFile};
 
 /// One container. Empty and zero mean "as the image says" or the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,4 +43,11 @@ pub struct ContainerSpec {
     pub logging: Logging,
     /// Secrets and configs that it finds as files.
     pub files: Vec<ServiceFile>,
+}
+
+impl ContainerSpec {
+    /// Its placement constraints. They were checked when the service was stated.
+    pub fn constraints(&self) -> impl Iterator<Item = Constraint> {
+        self.placement_constraints.iter().filter_map(|text| Constraint::parse(text).ok())
+    }
 }

@@ -11,6 +11,9 @@ const MOST_FILES: usize = 64;
 /// The highest user and group of a container.
 const HIGHEST_ID: u32 = 65_535;
 
+/// The longest name of a variable that holds a secret, in bytes.
+const MAX_VARIABLE_NAME: usize = 256;
+
 /// What a file of the cluster is. Both are kept alike; a secret's value is never shown to people.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -49,6 +52,12 @@ pub struct ServiceFile {
     pub gid: u32,
     /// Permissions; `None` is 0444.
     pub mode: Option<u32>,
+    /// If not empty, it is this environment variable instead of a file.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub variable: String,
+    /// It is a tar.gz with the content of the volume that is mounted at `target`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_archive: bool,
 }
 
 impl ServiceFile {
@@ -66,6 +75,12 @@ impl ServiceFile {
     fn check(&self) -> Result<(), String> {
         if self.source.is_empty() {
             return Err(format!("must name a {}", self.kind));
+        }
+        if self.variable.contains(['=', '\0']) || self.variable.len() > MAX_VARIABLE_NAME {
+            return Err(format!("a variable's name has at most {MAX_VARIABLE_NAME} bytes, and no \"=\""));
+        }
+        if self.is_archive && !self.variable.is_empty() {
+            return Err(format!("{} is an archive, and cannot be a variable", self.source));
         }
         let path = self.path();
         let is_plain = |part: &str| !matches!(part, "" | "." | "..") && !part.contains('\0');
@@ -88,11 +103,15 @@ pub(super) fn check(files: &[ServiceFile]) -> Result<(), SpecError> {
         let rule = format!("at most {MOST_FILES} are allowed, not {}", files.len());
         return Err(broken("container.files", rule));
     }
+    let place = |file: &ServiceFile| match file.variable.as_str() {
+        "" => file.path(),
+        name => format!("variable {name}"),
+    };
     for (index, file) in files.iter().enumerate() {
         let field = || format!("container.files[{index}]");
         file.check().map_err(|rule| broken(field(), rule))?;
-        if files[..index].iter().any(|other| other.path() == file.path()) {
-            return Err(broken(field(), format!("{} is there twice", file.path())));
+        if files[..index].iter().any(|other| place(other) == place(file)) {
+            return Err(broken(field(), format!("{} is there twice", place(file))));
         }
     }
     Ok(())

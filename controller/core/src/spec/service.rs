@@ -1,11 +1,12 @@
 //! The specification of a service: how many of which container, published where, updated how.
 
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use core::net::IpAddr;
+use std::{collections::BTreeMap, fmt};
 
 use container_spec::route::Route;
 use serde::{Deserialize, Serialize};
 
-use crate::spec::{ContainerSpec, Mode, Placement, RestartPolicy, Schedule, UpdatePolicy};
+use crate::spec::{ContainerSpec, Mode, Options, Placement, RestartPolicy, Schedule, UpdatePolicy};
 
 /// Transport of a published port.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -57,6 +58,9 @@ pub struct PublishedPort {
     /// Which nodes serve it.
     #[serde(default)]
     pub mode: PortMode,
+    /// The only address of a node that serves it; `None`: all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub address: Option<IpAddr>,
 }
 
 impl PublishedPort {
@@ -75,7 +79,9 @@ impl PublishedPort {
     /// Whether a port on the node is one of both.
     #[must_use]
     pub fn overlaps(&self, other: &Self) -> bool {
-        self.protocol == other.protocol && self.published <= other.last() && other.published <= self.last()
+        let shares_address = self.address.zip(other.address).is_none_or(|(one, two)| one == two);
+        let shares_number = self.published <= other.last() && other.published <= self.last();
+        self.protocol == other.protocol && shares_address && shares_number
     }
 
     /// Whether two services cannot have both: a port that every node serves is free on no node.
@@ -91,10 +97,13 @@ impl PublishedPort {
     }
 }
 
-/// `8080/tcp`, `8000-8010/udp`.
+/// `8080/tcp`, `8000-8010/udp`, `127.0.0.1:3000/tcp`.
 impl fmt::Display for PublishedPort {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.published)?;
+        match self.address {
+            Some(address) => write!(f, "{}", core::net::SocketAddr::new(address, self.published))?,
+            None => write!(f, "{}", self.published)?,
+        }
         if self.last() > self.published {
             write!(f, "-{}", self.last())?;
         }
@@ -142,8 +151,8 @@ pub struct ServiceSpec {
     pub schedule: Option<Schedule>,
     /// What each of them runs.
     pub container: ContainerSpec,
-    /// How containers are made beyond that, as encoded text. The API checks it before it is proposed.
-    pub options: Arc<str>,
+    /// How containers are made beyond that. The API checks them before they are proposed.
+    pub options: Options,
     /// Another number replaces all tasks, and runs a job again, though nothing else has changed.
     pub force: u64,
     /// Published ports. One that every node serves belongs to one service.
@@ -172,10 +181,20 @@ impl ServiceSpec {
         self.routes.iter().find(|route| route.redirect.is_none())
     }
 
+    /// Whether agents before generation 6 would run its tasks otherwise than they are meant.
+    #[must_use]
+    pub fn needs_new_agents(&self) -> bool {
+        !self.options.joins_networks()
+            || self.ports.iter().any(|port| port.address.is_some())
+            || self.container.files.iter().any(|file| file.is_archive || !file.variable.is_empty())
+    }
+
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
-        if self.name.contains('_') || !self.routes.is_empty() {
+        if self.options.encoded().is_none() || self.restart.may_complete || self.needs_new_agents() {
+            6
+        } else if self.name.contains('_') || !self.routes.is_empty() {
             5
         } else if !self.container.generic.is_empty() || self.schedule.is_some() {
             2

@@ -59,7 +59,7 @@ impl ServiceSpec {
         networks(self)?;
         container_spec::route::validate_all(&self.routes).map_err(|error| broken("routes", error.rule))?;
         placement(&self.placement)?;
-        if self.options.len() > MOST_OPTIONS {
+        if self.options.encoded().is_some_and(|text| text.len() > MOST_OPTIONS) {
             let rule = format!("must be at most {} as the log holds them", Bytes(MOST_OPTIONS as u64));
             return Err(broken("options", rule));
         }
@@ -153,6 +153,11 @@ fn ports(spec: &ServiceSpec) -> Result<(), SpecError> {
 }
 
 fn networks(spec: &ServiceSpec) -> Result<(), SpecError> {
+    let is_reached = !spec.networks.is_empty() || !spec.ports.is_empty() || spec.route_to_tasks().is_some();
+    if is_reached && !spec.options.joins_networks() {
+        let rule = "with the network mode host or none a service has no networks, published ports or routes";
+        return Err(broken("networks", rule));
+    }
     if spec.networks.len() > MOST_NETWORKS {
         let rule = format!("at most {MOST_NETWORKS} are allowed, not {}", spec.networks.len());
         return Err(broken("networks", rule));

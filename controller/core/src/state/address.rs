@@ -14,7 +14,11 @@ impl State {
     /// The networks of what runs `spec`, the one that its default route is by first. None while the cluster has none.
     #[must_use]
     pub fn networks_of(&self, spec: &TaskSpec) -> Vec<NetworkId> {
-        self.networks_or_default(spec.networks.clone())
+        if spec.options.joins_networks() {
+            self.networks_or_default(spec.networks.clone())
+        } else {
+            Vec::new()
+        }
     }
 
     /// These networks, or `ingress` where none is named.

@@ -6,10 +6,10 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    ids::{ServiceId, TaskId},
+    ids::{NodeId, ServiceId, TaskId},
     object::{
         AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task,
-        TaskSpec, Token, User, routing::Routing,
+        TaskSpec, Token, User, Volume, routing::Routing,
     },
     state::{Index, State},
 };
@@ -55,6 +55,10 @@ pub(super) struct Dump {
     containers: Vec<Arc<AttachedContainer>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     stacks: Vec<Arc<Stack>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    volumes: Vec<Arc<Volume>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    slot_nodes: Vec<((ServiceId, u32), NodeId)>,
     files: Vec<Arc<File>>,
     users: Vec<Arc<User>>,
     audit: Vec<Arc<AuditEntry>>,
@@ -87,6 +91,8 @@ impl From<State> for Dump {
             tasks: state.tasks.values().cloned().collect(),
             containers: state.containers.values().cloned().collect(),
             stacks: state.stacks.values().cloned().collect(),
+            volumes: state.volumes.values().cloned().collect(),
+            slot_nodes: state.slot_nodes.iter().map(|(slot, node)| (*slot, *node)).collect(),
             files: state.files.values().cloned().collect(),
             users: state.users.values().cloned().collect(),
             audit: state.audit.entries().cloned().collect(),
@@ -104,6 +110,7 @@ impl TryFrom<Dump> for State {
             cluster: dump.cluster,
             routing: dump.routing,
             last_controller: dump.last_controller,
+            slot_nodes: dump.slot_nodes.into_iter().collect(),
             index: Index::read(dump.version),
             ..Self::default()
         };
@@ -126,6 +133,7 @@ impl TryFrom<Dump> for State {
         for stack in dump.stacks {
             state.stacks.insert_mut(stack.name.clone(), stack);
         }
+        dump.volumes.into_iter().for_each(|volume| state.put_volume(volume));
         for file in dump.files {
             state.index.file_names.insert_mut((file.kind, file.name.clone()), file.id);
             state.files.insert_mut(file.id, file);
@@ -135,7 +143,8 @@ impl TryFrom<Dump> for State {
             state.index.network_added(&network, dump.version);
             state.networks.insert_mut(network.id, network);
         }
-        for node in dump.nodes {
+        for mut node in dump.nodes {
+            Arc::make_mut(&mut node).is_manager = state.is_manager(&node);
             state.index.node_changed(None, &node, dump.version);
             state.nodes.insert_mut(node.id, node);
         }

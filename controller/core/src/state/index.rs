@@ -17,7 +17,7 @@ pub(crate) use self::{
 };
 use crate::{
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{AttachedContainer, INGRESS, Network, NetworkAddress, Node, Service, Task},
+    object::{AttachedContainer, INGRESS, Network, NetworkAddress, Node, NodeStatus, Service, Task},
     resources::Resources,
     spec::{FileKind, PublishedPort},
     time::Timestamp,
@@ -39,6 +39,12 @@ pub(crate) struct Index {
     pub(crate) token_ends: RedBlackTreeSetSync<(Timestamp, String)>,
     pub(crate) node_names: RedBlackTreeMapSync<String, NodeId>,
     pub(crate) node_numbers: RedBlackTreeMapSync<u16, NodeId>,
+    /// Nodes that are down.
+    pub(crate) down: RedBlackTreeSetSync<NodeId>,
+    /// The version of the last write to any node itself.
+    pub(crate) nodes_version: u64,
+    /// Service's name, slot, and the key of a volume that belongs to that slot.
+    pub(crate) slot_volumes: RedBlackTreeSetSync<(String, u32, (String, String))>,
     /// Services that have a task on every node.
     pub(crate) global: RedBlackTreeSetSync<ServiceId>,
     /// Services that have routes.
@@ -178,6 +184,11 @@ impl Index {
         if new.number != 0 {
             self.node_numbers.insert_mut(new.number, new.id);
         }
+        if new.status == NodeStatus::Down {
+            self.down.insert_mut(new.id);
+        } else {
+            self.down.remove_mut(&new.id);
+        }
         self.nodes.touch(new.id, version);
         self.nodes_changed(version);
     }
@@ -187,12 +198,15 @@ impl Index {
         self.node_numbers.remove_mut(&old.number);
         self.exchange(&old.addresses, &[], version);
         self.usage.remove_mut(&old.id);
+        self.down.remove_mut(&old.id);
         self.nodes.remove(&old.id, version);
         self.nodes_changed(version);
     }
 
     /// Waiting tasks may have a place now, and services with a task on every node another number of them.
     fn nodes_changed(&mut self, version: u64) {
+        self.nodes_version = version;
+        self.routing = version;
         self.placement = version;
         for service in self.global.iter() {
             self.services.touch(*service, version);

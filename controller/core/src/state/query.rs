@@ -226,6 +226,19 @@ impl State {
         task.node.is_some_and(|id| self.node(&id).is_none_or(|node| node.status == NodeStatus::Down))
     }
 
+    /// The tasks that are still wanted on nodes that are down.
+    pub fn wanted_lost_tasks(&self) -> impl Iterator<Item = &Arc<Task>> {
+        self.index.down.iter().flat_map(|node| self.tasks_on_node(node)).filter(|task| task.is_wanted())
+    }
+
+    /// Whether a task counts as gone for its clients because its node is down. One that is still wanted there may well be
+    /// serving, with only its agent away, so it keeps its clients unless another task of the service can have them.
+    #[must_use]
+    pub fn is_out_of_service(&self, task: &Task) -> bool {
+        let serves = |other: &Arc<Task>| other.takes_connections() && !self.is_lost(other);
+        self.is_lost(task) && (!task.is_wanted() || self.tasks_of_service(&task.service).any(serves))
+    }
+
     /// Since when any node has been up without a break; `None` while all are down.
     #[must_use]
     pub fn up_since(&self) -> Option<Timestamp> {

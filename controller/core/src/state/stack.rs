@@ -4,6 +4,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
     object::{STACK_LABEL, Service, Stack, is_of_stack},
+    spec::ContainerSpec,
     state::State,
 };
 
@@ -12,6 +13,12 @@ impl State {
     #[must_use]
     pub fn stack(&self, name: &str) -> Option<&Arc<Stack>> {
         self.stacks.get(name)
+    }
+
+    /// The stack that the controllers deployed a container as part of. `docker stack deploy` makes none.
+    #[must_use]
+    pub fn stack_of(&self, container: &ContainerSpec) -> Option<&Arc<Stack>> {
+        self.stack(container.labels.get(STACK_LABEL)?)
     }
 
     /// All stacks, by name.

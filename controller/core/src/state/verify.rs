@@ -25,6 +25,8 @@ impl State {
             ("touched endpoints", endpoints(have) == endpoints(want)),
             ("node names", have.node_names == want.node_names),
             ("node numbers", have.node_numbers == want.node_numbers),
+            ("nodes that are down", have.down == want.down),
+            ("volumes of slots", have.slot_volumes == want.slot_volumes),
             ("global services", have.global == want.global),
             ("services with routes", have.routed == want.routed),
             ("service names", have.service_names == want.service_names),

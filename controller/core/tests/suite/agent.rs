@@ -39,15 +39,7 @@ pub(crate) struct Agent {
 }
 
 pub(crate) fn status(task: TaskId, state: TaskState) -> TaskStatus {
-    TaskStatus {
-        task,
-        state,
-        message: String::new(),
-        error: String::new(),
-        exit_code: None,
-        address: String::new(),
-        pid: 0,
-    }
+    TaskStatus::plain(task, state)
 }
 
 impl Agent {
@@ -83,7 +75,8 @@ impl Agent {
         }
         for (id, assignment) in &self.known.tasks {
             let Some(state) = self.tasks.get_mut(id).filter(|state| !state.is_finished()) else { continue };
-            let behaviour = behaviour(&assignment.spec.container.image);
+            let image = &assignment.spec.container.image;
+            let behaviour = behaviour(image);
             let mut report = status(*id, *state);
             let next = if assignment.desired >= Desired::Shutdown {
                 let turns = self.stopping.entry(*id).or_default();
@@ -99,6 +92,11 @@ impl Agent {
             if let Some(next) = next {
                 *state = next;
                 report.state = next;
+                if next >= TaskState::Ready && assignment.stack.is_some() && image.starts_with("with-volume")
+                {
+                    report.slot_volumes =
+                        vec![format!("{}.{}.data", assignment.spec.service_name, assignment.slot)];
+                }
                 reports.push(report);
             }
         }

@@ -19,5 +19,7 @@ mod script;
 mod snapshot;
 mod stacks;
 mod steer;
+mod survey;
 mod upgrade;
 mod verdict;
+mod volumes;

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use container_spec::task::MAX_ARCHIVE_BYTES;
 use controller_core::spec::registry;
 use controller_core::{
-    Command, Dependency, File, FileKind, STACK_LABEL, Service, StackContent, StackNetwork, StackService,
-    State, TaskFile, is_of_stack,
+    Command, Dependency, File, FileId, FileKind, STACK_LABEL, Service, StackContent, StackNetwork,
+    StackService, State, TaskFile, is_of_stack,
 };
 use proto::v1::{self, stack_dependency::Condition};
 use tokio::task::JoinSet;
@@ -14,7 +15,7 @@ use tonic::Status;
 
 use super::plan::{Trial, about, foreign};
 use crate::api::image::{self, Lookup};
-use crate::api::{access, file};
+use crate::api::{access, data, file};
 use crate::context::Context;
 use crate::{convert, kept_file};
 
@@ -67,6 +68,14 @@ pub(super) async fn asked(
         let why = format!("a stack has at most {MOST_OBJECTS} objects of a kind, not {most}; split it");
         return Err(Status::invalid_argument(why));
     }
+    let archives = spec.files.iter().filter(|file| file.is_archive).filter_map(|file| file.value.as_ref());
+    let bytes: usize = archives.map(|value| value.data.len()).sum();
+    if bytes > MAX_ARCHIVE_BYTES {
+        return Err(Status::invalid_argument(format!(
+            "the mounted files of a stack have at most {} MiB, compressed, not {bytes} bytes; put large ones into an image",
+            MAX_ARCHIVE_BYTES >> 20
+        )));
+    }
     let mut content = StackContent::default();
     let mut versions = BTreeMap::new();
     for wanted in spec.files {
@@ -111,9 +120,13 @@ fn file(
     let (noun, value) = (kind.to_string(), wanted.value.unwrap_or_default().data);
     let mut labels: BTreeMap<_, _> = wanted.labels.into_iter().collect();
     labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
+    let seal = |id: &FileId, number: u64| match wanted.is_archive {
+        true => file::archive_version(context, id, number, &value),
+        false => file::version(context, kind, (id, number), &value, wanted.is_template),
+    };
     let Some(live) = trial.state.file_by_name(kind, &name).cloned() else {
         let id = context.ids.file();
-        let first = file::version(context, kind, (&id, 1), &value, wanted.is_template);
+        let first = seal(&id, 1);
         let versions = BTreeMap::from([(1, Arc::new(first.map_err(about(&noun, &name))?))]);
         let (created_at, updated_at) = (at, at);
         let file =
@@ -134,7 +147,7 @@ fn file(
         Some(_) => None,
         None => {
             access::check_file(&trial.state, trial.caller, &live)?;
-            let next = file::version(context, kind, (&live.id, version), &value, wanted.is_template);
+            let next = seal(&live.id, version);
             Some(next.map_err(about(&noun, &name))?)
         }
     };
@@ -151,9 +164,11 @@ fn service(
     wanted: &v1::StackService,
 ) -> Result<StackService, Status> {
     let name = wanted.spec.as_ref().map_or("", |spec| spec.name.as_str());
-    let mut spec = convert::service_spec(wanted.spec.clone()).map_err(about("service", name))?;
-    let live = trial.state.service_by_name(name).filter(|live| live.spec.mode == spec.mode);
-    convert::check_options(&spec, live.map(|live| &live.spec)).map_err(about("service", name))?;
+    let live = trial.state.service_by_name(name);
+    let spec = convert::service_spec(&trial.state, wanted.spec.clone(), live.map(|live| &live.spec));
+    let mut spec = spec.map_err(about("service", name))?;
+    data::check_agents(&trial.state, &spec).map_err(about("service", name))?;
+    let live = live.filter(|live| live.spec.mode == spec.mode);
     for labels in [&mut spec.labels, &mut spec.container.labels] {
         labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
     }

@@ -8,8 +8,9 @@ use controller_core::{
     Action, Difference, Mode, Order, Service, ServiceFile, ServiceSpec, StackContent, State, TaskFile,
 };
 
+use crate::api::data;
 use crate::ca::Ca;
-use crate::{convert, registry_login};
+use crate::registry_login;
 
 /// The most names in one detail.
 const MOST_NAMES: usize = 8;
@@ -24,11 +25,11 @@ pub(super) fn differs(ca: &Ca, old: &Service, new: &Service) -> bool {
 }
 
 /// What happens to a service that is new or changes.
-pub(super) fn service(action: Action, old: Option<&Service>, new: &Service) -> Difference {
+pub(super) fn service(state: &State, action: Action, old: Option<&Service>, new: &Service) -> Difference {
     let details = old.map(|old| details(old, new)).unwrap_or_default();
     let rollout = match old {
         Some(old) if action == Action::Update && old.template == new.template => String::new(),
-        Some(_) if action == Action::Update && !new.spec.mode.is_job() => update(&new.spec),
+        Some(_) if action == Action::Update && !new.spec.mode.is_job() => update(state, &new.spec),
         _ => tasks(&new.spec) + &placement(&new.spec),
     };
     Difference { kind: "service".to_owned(), name: new.spec.name.clone(), action, details, rollout }
@@ -50,7 +51,7 @@ fn placement(spec: &ServiceSpec) -> String {
     }
 }
 
-fn update(spec: &ServiceSpec) -> String {
+fn update(state: &State, spec: &ServiceSpec) -> String {
     let mut parts = vec![tasks(spec)];
     if spec.replicas > 1 || spec.mode == Mode::Global {
         parts.push(match spec.update.parallelism() {
@@ -59,8 +60,10 @@ fn update(spec: &ServiceSpec) -> String {
             many => format!("{many} at a time"),
         });
     }
-    parts.push(if spec.update.order == Order::StartFirst { "start-first" } else { "stop-first" }.to_owned());
-    let health = convert::spec_to_wire(spec).options.and_then(|options| options.health);
+    let starts_first =
+        spec.update.order == Order::StartFirst && !data::overrides_start_first(state, spec, true);
+    parts.push(if starts_first { "start-first" } else { "stop-first" }.to_owned());
+    let health = spec.options.health.as_ref();
     if health.is_some_and(|health| health.test.first().is_some_and(|kind| kind != "NONE")) {
         parts.push("health-gated".to_owned());
     }
@@ -85,8 +88,8 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         (file.source.clone(), format!("{:?}", ServiceFile { version: None, ..file.clone() }))
     };
     details.extend(listed("files", a, b, |spec| spec.container.files.iter().map(file).collect()));
-    let options = |spec: &ServiceSpec| convert::spec_to_wire(spec).options.unwrap_or_default();
-    let (c, d, o, p) = (&a.container, &b.container, options(a), options(b));
+    let (c, d) = (&a.container, &b.container);
+    let (o, p) = (&a.options, &b.options);
     let is_newer = |has: &TaskFile| old.template.files.iter().any(|had| had.file == has.file && had != has);
     let has_new_versions = new.template.files.iter().any(is_newer);
     let settings = [

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use controller_core::volume::survey::Survey;
 use controller_core::{
     Action, Command, Difference, NetworkSpec, Refusal, StackContent, StackNetwork, StackRevision, StackState,
     StackStep, State, Timestamp, is_of_stack, rollout, routes, try_apply,
@@ -12,7 +13,7 @@ use proto::v1::{self, stack_change::To};
 use tonic::Status;
 
 use super::{content, describe};
-use crate::api::access;
+use crate::api::{access, data};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -27,6 +28,8 @@ pub(super) struct Plan {
     pub(super) version: u64,
     pub(super) revision: StackRevision,
     pub(super) warnings: Vec<String>,
+    /// Where its volumes and host paths are.
+    pub(super) data: Survey,
     before: StackContent,
     pending: BTreeSet<String>,
     setup: Vec<Command>,
@@ -122,13 +125,25 @@ pub(super) async fn plan(
     }
     let mut differences = services(&mut trial, &state, &mut wanted)?;
     trial.warnings.extend(port_warning(&state, &name, &wanted));
+    // Only now: the answers tell which paths the hosts have, and the user may mount these.
+    let data = find_data(&mut trial, &state, &wanted).await?;
     let pending = differences.iter().map(|difference| difference.name.clone()).collect();
     let is_removal = revision.state == StackState::Removing;
     differences.extend(describe::rest((&state, &before), (&trial.state, &wanted), &name, is_removal));
     (revision.differences, revision.content) = (differences.into(), Arc::new(wanted));
     let Trial { warnings, setup, .. } = trial;
     let version = stack.map_or(0, |stack| stack.version);
-    Ok(Plan { stack: name, version, revision, warnings, before, pending, setup })
+    Ok(Plan { stack: name, version, revision, warnings, data, before, pending, setup })
+}
+
+async fn find_data(trial: &mut Trial<'_>, live: &State, wanted: &StackContent) -> Result<Survey, ApiError> {
+    let specs: Vec<_> = wanted.services.iter().map(|service| &service.spec).collect();
+    let overridden = specs.iter().filter(|spec| data::overrides_start_first(live, spec, true));
+    let overridden: Vec<&str> = overridden.map(|spec| spec.name.as_str()).collect();
+    trial.warnings.extend(data::start_first_warning(&overridden, "x-allow-overlap: true on the service"));
+    let mut survey = data::survey(trial.context, live, trial.stack, &specs).await?;
+    trial.warnings.append(&mut survey.warnings);
+    Ok(survey)
 }
 
 fn port_warning(state: &State, stack: &str, wanted: &StackContent) -> Option<String> {
@@ -263,7 +278,7 @@ fn try_services(
             Some(old) if describe::differs(&trial.context.ca, old, new) => Action::Update,
             Some(_) => continue,
         };
-        differences.push(describe::service(action, old.map(AsRef::as_ref), new));
+        differences.push(describe::service(live, action, old.map(AsRef::as_ref), new));
     }
     Ok(differences)
 }

@@ -1,0 +1,176 @@
+//! Places tasks that have data on a node, one at a time: each slot has its own volumes, or its own past.
+
+use std::sync::Arc;
+
+use super::{
+    filter::{first_reason, summary},
+    problem::{Need, Problem},
+    refusal, say,
+    turn::{key, values},
+};
+use crate::{
+    apply::carry_out,
+    command::Change,
+    ids::NodeId,
+    object::{Desired, Service, Task},
+    spec::ServiceSpec,
+    state::State,
+    time::Timestamp,
+    volume::{self, Source, group},
+};
+
+/// Whether a task is placed here and not with its like.
+pub(super) fn has_data(state: &State, task: &Task) -> bool {
+    volume::sources_of(task).next().is_some()
+        || volume::has_local_state(&task.spec)
+        || state.slot_volumes(&task.spec.service_name, task.slot).next().is_some()
+}
+
+/// A node for one task, with the claims of its volumes; or why it waits. `state` gets the claims too, for the next task.
+pub(super) fn place(
+    state: &mut State,
+    problem: &mut Problem<'_>,
+    task: &Task,
+    now: Timestamp,
+) -> Vec<Change> {
+    let Some(service) = state.service(&task.service).cloned() else { return Vec::new() };
+    let need = Need::of_slot(state, &task.spec, &service, task.slot);
+    let ordinal = match choose(state, problem, &need, &service, task) {
+        Ok(ordinal) => ordinal,
+        Err(message) => return Vec::from_iter(say(task, &message)),
+    };
+    let claims = volume::claims(state, task, problem.rows[ordinal].node);
+    let mut changes: Vec<Change> = claims.into_iter().map(Change::Claim).collect();
+    for claim in &changes {
+        carry_out(state, claim, now);
+    }
+    // Until all controllers keep records, the task itself says where its volumes are.
+    if !state.records_volumes() {
+        changes.clear();
+    }
+    changes.push(Change::Place { task: task.id, node: problem.take(ordinal, &need) });
+    changes
+}
+
+fn choose(
+    state: &State,
+    problem: &Problem<'_>,
+    need: &Need,
+    service: &Arc<Service>,
+    task: &Task,
+) -> Result<usize, String> {
+    let ordinal = match last_node(state, problem, need, task)? {
+        Some(ordinal) => ordinal,
+        None => first_node(state, problem, need, service, task)?,
+    };
+    if task.desired == Desired::Running {
+        await_writers(state, task, &problem.rows[ordinal].node.id)?;
+    }
+    Ok(ordinal)
+}
+
+/// The node on which the slot was, if that takes it. The task before it is no reason to go elsewhere.
+fn last_node(
+    state: &State,
+    problem: &Problem<'_>,
+    need: &Need,
+    task: &Task,
+) -> Result<Option<usize>, String> {
+    let Some(ordinal) = volume::last_node(state, task).and_then(|node| problem.ordinal(&node)) else {
+        return Ok(None);
+    };
+    let row = &problem.rows[ordinal];
+    if first_reason(row, need).is_none() {
+        return Ok(Some(ordinal));
+    }
+    let is_in_the_way = |old: &Arc<Task>| {
+        old.holds_resources()
+            && old.node == Some(row.node.id)
+            && refusal(state, task, &row.node.id, Some(old)).is_none()
+    };
+    if state.tasks_in_slot(&task.service, task.slot).any(is_in_the_way) {
+        return Err(format!("waits for the task before it to make room on node {}", row.node.name));
+    }
+    Ok(None)
+}
+
+/// The best node for a task. Where it decides on the node of a volume, that must suit all services that share volumes
+/// with it, also those that the deploy has not created yet.
+fn first_node(
+    state: &State,
+    problem: &Problem<'_>,
+    need: &Need,
+    service: &Service,
+    task: &Task,
+) -> Result<usize, String> {
+    let Some((shared, roomy)) = needs_of_group(state, need, service, task.slot) else {
+        return best(problem, need).ok_or_else(|| why_not(state, problem, need));
+    };
+    best(problem, &roomy).or_else(|| best(problem, &shared)).ok_or_else(|| why_not(state, problem, &shared))
+}
+
+/// What the group of a slot asks of a node, and that with room for all of its tasks. `None`: its volumes have their nodes.
+fn needs_of_group(state: &State, need: &Need, service: &Service, slot: u32) -> Option<(Need, Need)> {
+    let stack = state.stack_of(&service.spec.container)?;
+    let locate = |name: &str| volume::locate(state, &stack.name, name);
+    let mut own = volume::sources(&service.spec.name, &service.spec.options, slot);
+    own.find(|source| source.can_be_claimed() && locate(&source.name).is_none())?;
+    let specs: Vec<&ServiceSpec> = match stack.wanted() {
+        Some(content) => content.services.iter().map(|service| &service.spec).collect(),
+        None => state.services_of_stack(&stack.name).map(|service| &service.spec).collect(),
+    };
+    let ties = |source: &Source<'_>| {
+        locate(&source.name).map_or(source.can_be_claimed(), |known| known.nodes.len() == 1)
+    };
+    let group = group::of(&service.spec, slot, &specs, ties);
+    let mut shared = need.clone();
+    shared.volumes.extend(group.volumes.iter().filter_map(|name| locate(name)));
+    let others = || group.services.iter().filter(|other| other.name != service.spec.name);
+    shared.constraints.extend(others().flat_map(|other| other.container.constraints()));
+    let mut roomy = shared.clone();
+    for other in others() {
+        roomy.reserved = roomy.reserved.plus(other.container.reservations);
+        for (kind, units) in &other.container.generic {
+            let sum = roomy.generic.entry(kind.clone()).or_default();
+            *sum = sum.saturating_add(*units);
+        }
+    }
+    Some((shared, roomy))
+}
+
+fn best(problem: &Problem<'_>, need: &Need) -> Option<usize> {
+    let counts = values(problem, &need.preferences);
+    let rows = problem.rows.iter().enumerate().filter(|(_, row)| first_reason(row, need).is_none());
+    rows.min_by_key(|(ordinal, row)| key(need, &counts, *ordinal, row)).map(|(ordinal, _)| ordinal)
+}
+
+/// Speaks of the one node that has the data, if there is one.
+fn why_not(state: &State, problem: &Problem<'_>, need: &Need) -> String {
+    let Some(volume) = need.volumes.iter().find(|volume| volume.nodes.len() == 1) else {
+        return summary(problem, need);
+    };
+    let row =
+        volume.nodes.keys().find_map(|node| problem.ordinal(node)).map(|ordinal| &problem.rows[ordinal]);
+    match row.and_then(|row| first_reason(row, need)) {
+        Some(reason) => format!(
+            "waits for its data: {} is on {}, which {}",
+            volume.title(),
+            volume.place(),
+            reason.summary()
+        ),
+        None => format!("waits for its data: {}", volume::whereabouts(state, volume)),
+    }
+}
+
+/// A task that was told to stop writes until it has ended, however long its node was away.
+fn await_writers(state: &State, task: &Task, node: &NodeId) -> Result<(), String> {
+    for other in state.tasks_on_node(node).filter(|other| other.holds_resources() && !other.is_wanted()) {
+        if let Some(data) = volume::overlap(state, &task.spec, task.slot, other) {
+            return Err(format!(
+                "waits for task {}.{} to stop writing to {data}",
+                other.spec.service_name, other.slot
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,259 @@
+//! Where the data of tasks is, and what follows for them.
+//!
+//! The tasks of a stack run where their volumes and host paths are, or wait. A volume gets its node when its first task
+//! is placed (`schedule/data.rs`), when a deploy finds it on a node (`volume/survey.rs`), or, if it is older than its
+//! record, from the tasks that have it ([`locate`]). Other services keep Swarm's meaning, in which each node has its own
+//! volume of a name; their slots only prefer the node that they were on.
+
+pub mod group;
+pub mod survey;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+use container_spec::{
+    mount::{Kind, Mount, Storage},
+    placeholder,
+};
+
+use crate::{
+    ids::NodeId,
+    object::{Node, STACK_LABEL, Service, Task, TaskSpec, TaskState, Volume},
+    spec::Options,
+    state::State,
+};
+
+/// A named volume or host path, as one slot of a service mounts it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Source<'a> {
+    /// The volume's name or the path, with placeholders filled in.
+    pub name: String,
+    /// How it is mounted.
+    pub mount: &'a Mount,
+}
+
+impl Source<'_> {
+    /// Whether a stack's tasks need the very node that has it.
+    #[must_use]
+    pub fn pins(&self) -> bool {
+        self.mount.storage() == Storage::Local && !self.mount.volume.per_node
+    }
+
+    /// Whether the first task to be placed may choose its node. A path that is only read has to be found instead.
+    #[must_use]
+    pub fn can_be_claimed(&self) -> bool {
+        self.pins() && (self.mount.kind == Kind::Volume || !self.mount.read_only)
+    }
+}
+
+/// `volume shop_db`, `path /srv/media`.
+#[must_use]
+pub fn title(name: &str) -> String {
+    format!("{} {name}", if name.starts_with('/') { "path" } else { "volume" })
+}
+
+/// The mounts of a slot that hold data. Those whose names differ by node or task are nobody's to find again.
+pub fn sources<'a>(service: &str, options: &'a Options, slot: u32) -> impl Iterator<Item = Source<'a>> {
+    let mounts =
+        options.mounts.iter().filter(|mount| !mount.source.is_empty() && mount.storage() != Storage::None);
+    mounts.filter_map(move |mount| {
+        let mut name = mount.source.clone();
+        if name.contains("{{") {
+            let values = [(".Service.Name", service.to_owned()), (".Task.Slot", slot.to_string())];
+            placeholder::fill(&mut name, &values);
+        }
+        (!name.contains("{{")).then_some(Source { name, mount })
+    })
+}
+
+/// [`sources`] of a task.
+pub fn sources_of(task: &Task) -> impl Iterator<Item = Source<'_>> {
+    sources(&task.spec.service_name, &task.spec.options, task.slot)
+}
+
+/// Whether it matters to a slot on which node it is: it has data there, or clients know it by that node's address.
+#[must_use]
+pub fn has_local_state(spec: &TaskSpec) -> bool {
+    let is_data = |mount: &Mount| {
+        !mount.source.is_empty()
+            && mount.storage() == Storage::Local
+            && (mount.kind == Kind::Volume || !mount.read_only)
+    };
+    spec.options.mounts.iter().any(is_data) || !spec.options.joins_networks()
+}
+
+/// The stack by whose volumes the tasks of a service are placed. Global services have their nodes already.
+fn pinning_stack<'a>(state: &'a State, service: &Service, spec: &TaskSpec) -> Option<&'a str> {
+    let stack = state.stack_of(&spec.container).filter(|_| !service.spec.mode.is_global())?;
+    Some(&stack.name)
+}
+
+/// Where a volume or path of a stack is: by its record, or else by the tasks that have had it. `None`: nowhere yet.
+#[must_use]
+pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<Volume>> {
+    if let Some(recorded) = state.volume(stack, name) {
+        return Some(Arc::clone(recorded));
+    }
+    // The task that has each slot's data: the one that runs, else the last one.
+    let mut slots: BTreeMap<_, &Task> = BTreeMap::new();
+    let services = state.services_of_stack(stack).filter(|service| !service.spec.mode.is_global());
+    for task in services.flat_map(|service| state.tasks_of_service(&service.id)) {
+        let has_it = sources_of(task).any(|source| source.can_be_claimed() && source.name == name);
+        // A completed task is kept when its volume is removed, and would bring the record back.
+        if has_it && task.node.is_some() && !matches!(task.state, TaskState::Rejected | TaskState::Complete) {
+            let rank = |task: &Task| (task.takes_connections(), task.made_in);
+            let best = slots.entry((task.service, task.slot)).or_insert(task);
+            if rank(task) > rank(best) {
+                *best = task;
+            }
+        }
+    }
+    let nodes = slots.values().filter_map(|task| state.node(&task.node?));
+    let nodes: BTreeMap<NodeId, String> = nodes.map(|node| (node.id, node.name.clone())).collect();
+    let nodes = match nodes.len() {
+        0 => return None,
+        1 => nodes,
+        _ => BTreeMap::new(),
+    };
+    Some(Arc::new(Volume {
+        stack: stack.to_owned(),
+        name: name.to_owned(),
+        nodes,
+        epoch: 1,
+        ..Volume::default()
+    }))
+}
+
+/// The volumes and paths that decide where a task of this slot may run.
+#[must_use]
+pub fn pinning(state: &State, service: &Service, spec: &TaskSpec, slot: u32) -> Vec<Arc<Volume>> {
+    let Some(stack) = pinning_stack(state, service, spec) else { return Vec::new() };
+    let named = sources(&spec.service_name, &spec.options, slot).filter(Source::pins);
+    let named = named.filter_map(|source| locate(state, stack, &source.name));
+    let anonymous = state.slot_volumes(&spec.service_name, slot).filter(|volume| volume.stack == stack);
+    let mut volumes: Vec<_> =
+        named.chain(anonymous.cloned()).filter(|volume| !volume.nodes.is_empty()).collect();
+    volumes.dedup();
+    volumes
+}
+
+/// As [`pinning`], by records alone: what a log entry is checked against.
+pub(crate) fn recorded<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Arc<Volume>> {
+    let stack = state.service(&task.service).and_then(|service| pinning_stack(state, service, &task.spec));
+    stack.into_iter().flat_map(move |stack| {
+        let named =
+            sources_of(task).filter(Source::pins).filter_map(move |source| state.volume(stack, &source.name));
+        let anonymous = state.slot_volumes(&task.spec.service_name, task.slot);
+        named.chain(anonymous.filter(move |volume| volume.stack == stack))
+    })
+}
+
+/// The records that the volumes of a task lack when it is placed on this node.
+#[must_use]
+pub(crate) fn claims(state: &State, task: &Task, node: &Node) -> Vec<Volume> {
+    let stack = state.service(&task.service).and_then(|service| pinning_stack(state, service, &task.spec));
+    let Some(stack) = stack else { return Vec::new() };
+    let names: BTreeSet<String> =
+        sources_of(task).filter(Source::can_be_claimed).map(|source| source.name).collect();
+    let claim = |name: String| match locate(state, stack, &name) {
+        Some(derived) => Volume::clone(&derived),
+        None => Volume {
+            stack: stack.to_owned(),
+            name,
+            nodes: [(node.id, node.name.clone())].into(),
+            epoch: 1,
+            slot: None,
+            is_new: true,
+        },
+    };
+    names.into_iter().filter(|name| state.volume(stack, name).is_none()).map(claim).collect()
+}
+
+/// The tasks that mount or mounted a volume on its nodes, also those of services that were removed.
+pub fn tasks_with<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Item = &'a Arc<Task>> {
+    let nodes = state.nodes().filter(|node| volume.allows(&node.id));
+    nodes.flat_map(|node| state.tasks_on_node(&node.id)).filter(|task| {
+        task.spec.container.labels.get(STACK_LABEL) == Some(&volume.stack)
+            && (task.slot_volumes.contains(&volume.name)
+                || sources_of(task).any(|source| source.name == volume.name))
+    })
+}
+
+/// The names of the services that mount a volume now.
+#[must_use]
+pub fn services_with(state: &State, volume: &Volume) -> Vec<String> {
+    let mounts = |service: &&Arc<Service>| match &volume.slot {
+        Some((name, _)) => *name == service.spec.name,
+        None => group::all_sources(&service.spec).any(|source| source.name == volume.name),
+    };
+    let names =
+        state.services_of_stack(&volume.stack).filter(mounts).map(|service| service.spec.name.clone());
+    names.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// What a task of `spec` in this slot of `service` would write that `other` writes too, so that the two must not run at
+/// once; in words. Outside of stacks only volumes count: Swarm knows nothing of what is behind a bind mount.
+#[must_use]
+pub fn overlap(state: &State, spec: &TaskSpec, slot: u32, other: &Task) -> Option<String> {
+    if spec.options.allow_overlap {
+        return None;
+    }
+    let is_of_stack = state.stack_of(&spec.container).is_some();
+    let counts = |source: &Source<'_>| {
+        source.mount.writes_data() && (is_of_stack || source.mount.kind == Kind::Volume)
+    };
+    let mut own = sources(&spec.service_name, &spec.options, slot).filter(counts);
+    let shared =
+        own.find(|own| sources_of(other).any(|theirs| theirs.mount.writes_data() && theirs.name == own.name));
+    let is_same_slot = is_of_stack && other.slot == slot && other.spec.service_name == spec.service_name;
+    let anonymous = other.slot_volumes.first().filter(|_| is_same_slot);
+    shared.map(|source| title(&source.name)).or_else(|| anonymous.map(|name| title(name)))
+}
+
+/// Whether a task is the one writer of data that other nodes can reach too, as on a network file system. Nothing can stop
+/// it while its node is silent, so no other node may take over.
+#[must_use]
+pub fn is_only_writer(state: &State, service: &Service, task: &Task) -> bool {
+    let Some(stack) = pinning_stack(state, service, &task.spec) else { return false };
+    let is_on_several = |source: &Source<'_>| {
+        source.mount.storage() == Storage::Network
+            || state.volume(stack, &source.name).is_some_and(|volume| volume.nodes.len() > 1)
+    };
+    service.spec.replicas == 1
+        && !service.spec.options.allow_overlap
+        && sources_of(task).any(|source| source.mount.writes_data() && is_on_several(&source))
+}
+
+/// The node that has the data of a slot, if it has any.
+#[must_use]
+pub fn last_node(state: &State, task: &Task) -> Option<NodeId> {
+    let earlier = || state.tasks_in_slot(&task.service, task.slot).filter(|other| other.was_prepared());
+    // Somebody asked for it to leave.
+    if !has_local_state(&task.spec) || earlier().any(|other| other.moves && other.is_wanted()) {
+        return None;
+    }
+    let before_records = || earlier().max_by_key(|other| other.made_in)?.node;
+    state.slot_nodes.get(&(task.service, task.slot)).copied().or_else(before_records)
+}
+
+/// `volume shop_db is on node n1`, and what is wrong with that node.
+#[must_use]
+pub fn whereabouts(state: &State, volume: &Volume) -> String {
+    let place = format!("{} is on {}", volume.title(), volume.place());
+    let nodes: Vec<_> = volume.nodes.keys().filter_map(|id| state.node(id)).collect();
+    match nodes.as_slice() {
+        [] => format!(
+            "{} was on {}, which was removed; to go on with an empty one: ctl volume rm {}",
+            volume.title(),
+            volume.place(),
+            volume.name
+        ),
+        [node] => match crate::schedule::unavailability(node) {
+            Some(reason) => format!("{place}, which {}", reason.summary()),
+            None => place,
+        },
+        _ => place,
+    }
+}

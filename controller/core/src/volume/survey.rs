@@ -1,0 +1,315 @@
+//! Before a deploy: compares the data that its services mount with what the nodes say they have. Data that exists is used
+//! where it is, and a deploy whose tasks could only wait, or start without their data, is refused.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use container_spec::mount::Kind;
+
+use super::{Source, group, locate, tasks_with, title, whereabouts};
+use crate::{
+    ids::NodeId,
+    object::{Node, Volume},
+    spec::ServiceSpec,
+    state::State,
+};
+
+/// A volume or path that one node has.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Found {
+    /// It is the same on every node that has it, or holds no data: a network file system, a socket.
+    pub is_shared: bool,
+    /// Running containers of `docker compose` that write it, each with its project.
+    pub writers: Vec<(String, String)>,
+}
+
+/// What each node that answered has, by name or path.
+pub type Answers = BTreeMap<NodeId, BTreeMap<String, Found>>;
+
+/// What follows from the answers.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Survey {
+    /// Records to write before the services change.
+    pub records: Vec<Volume>,
+    /// Where each volume and path is, or will be, in words.
+    pub places: Vec<String>,
+    /// What may go wrong all the same.
+    pub warnings: Vec<String>,
+}
+
+/// The volumes and paths that nodes are asked for.
+#[must_use]
+pub fn questions(specs: &[&ServiceSpec]) -> BTreeSet<String> {
+    users(specs).into_keys().collect()
+}
+
+/// Each volume and path that pins tasks, with the services that mount it.
+fn users<'a>(specs: &[&'a ServiceSpec]) -> BTreeMap<String, Vec<(&'a ServiceSpec, Source<'a>)>> {
+    let mut users: BTreeMap<String, Vec<_>> = BTreeMap::new();
+    for spec in specs.iter().filter(|spec| !spec.mode.is_global()) {
+        for source in group::all_sources(spec).filter(Source::pins) {
+            users.entry(source.name.clone()).or_default().push((*spec, source));
+        }
+    }
+    users
+}
+
+/// Decides where the data of a stack with these services is.
+///
+/// # Errors
+/// Why the services must not be deployed, and what to do about it.
+pub fn survey(
+    state: &State,
+    stack: &str,
+    specs: &[&ServiceSpec],
+    answers: &Answers,
+) -> Result<Survey, String> {
+    let mut surveyor =
+        Surveyor { state, stack, specs, answers, located: BTreeMap::new(), warnings: Vec::new() };
+    let users = users(specs);
+    let mut open = Vec::new();
+    for (name, users) in &users {
+        surveyor.check_writers(name, users)?;
+        if surveyor.find(name, users)? == Outcome::OneOfSeveral {
+            open.push((name, users));
+        }
+    }
+    for (name, users) in open {
+        surveyor.choose(name, users)?;
+    }
+    for spec in specs.iter().filter(|spec| !spec.mode.is_global()) {
+        group::slots(spec).try_for_each(|slot| surveyor.check_placement(spec, slot))?;
+    }
+    Ok(surveyor.finish(users.into_keys()))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Outcome {
+    Decided,
+    /// Several nodes have one of that name, and the stack needs one.
+    OneOfSeveral,
+}
+
+type Users<'a> = [(&'a ServiceSpec, Source<'a>)];
+
+struct Surveyor<'a> {
+    state: &'a State,
+    stack: &'a str,
+    specs: &'a [&'a ServiceSpec],
+    answers: &'a Answers,
+    /// The nodes of what exists; none: each node has its own.
+    located: BTreeMap<String, BTreeMap<NodeId, String>>,
+    warnings: Vec<String>,
+}
+
+impl<'a> Surveyor<'a> {
+    fn holders(&self, name: &str) -> impl Iterator<Item = (&'a Node, &'a Found)> {
+        let state = self.state;
+        self.answers.iter().filter_map(move |(id, found)| Some((state.node(id)?.as_ref(), found.get(name)?)))
+    }
+
+    /// `; node n3 did not answer`, or nothing.
+    fn silence(&self) -> String {
+        let silent = self.state.nodes().filter(|node| !self.answers.contains_key(&node.id));
+        let names: Vec<&str> = silent.map(|node| node.name.as_str()).collect();
+        if names.is_empty() { String::new() } else { format!(" ({} did not answer)", names.join(", ")) }
+    }
+
+    fn check_writers(&self, name: &str, users: &Users<'_>) -> Result<(), String> {
+        let is_own = users
+            .iter()
+            .all(|(_, source)| source.mount.kind == Kind::Volume && !source.mount.volume.external);
+        let is_taken_over = is_own && locate(self.state, self.stack, name).is_none();
+        for (node, found) in self.holders(name) {
+            if let Some((container, _)) =
+                found.writers.iter().find(|(_, project)| is_taken_over || project == self.stack)
+            {
+                return Err(format!(
+                    "container {container} on node {} is writing to {}, and a second program there could corrupt the \
+                     data; run `docker compose down` first (without --volumes), and the stack takes the data over",
+                    node.name,
+                    title(name)
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn find(&mut self, name: &str, users: &Users<'_>) -> Result<Outcome, String> {
+        let mut found: BTreeMap<NodeId, String> =
+            self.holders(name).map(|(node, _)| (node.id, node.name.clone())).collect();
+        let is_path = name.starts_with('/');
+        let is_shared = !found.is_empty() && self.holders(name).all(|(_, found)| found.is_shared);
+        let is_written = users.iter().any(|(_, source)| source.mount.writes_data());
+        let is_external = users.iter().any(|(_, source)| source.mount.volume.external);
+        let is_anywhere = is_path && (is_shared || !is_written);
+        if let Some(known) = locate(self.state, self.stack, name) {
+            let is_silent = |id: &NodeId| self.state.node(id).is_some() && !self.answers.contains_key(id);
+            let is_in_use = tasks_with(self.state, &known).any(|task| !task.state.is_finished());
+            let is_there = known.nodes.keys().any(|id| is_silent(id) || found.contains_key(id));
+            if is_anywhere || known.nodes.len() > 1 {
+                found.extend(known.nodes.clone().into_iter().filter(|(id, _)| is_silent(id)));
+                if !found.is_empty() {
+                    self.located.insert(name.to_owned(), found);
+                    return Ok(Outcome::Decided);
+                }
+            } else if known.nodes.is_empty() || is_in_use || is_there {
+                self.located.insert(name.to_owned(), known.nodes.clone());
+                return Ok(Outcome::Decided);
+            } else if found.is_empty() && known.nodes.keys().all(|id| self.state.node(id).is_none()) {
+                return Err(whereabouts(self.state, &known));
+            } else if found.is_empty() && !is_path && !is_external {
+                let place = known.place();
+                self.warnings
+                    .push(format!("volume {name} is no longer on {place}; it is created again, empty"));
+                self.located.insert(name.to_owned(), known.nodes.clone());
+                return Ok(Outcome::Decided);
+            }
+        }
+        if found.is_empty() {
+            return self.missing(name, users).map(|()| Outcome::Decided);
+        }
+        let is_open = found.len() > 1 && !is_anywhere && !is_external;
+        self.located.insert(name.to_owned(), found);
+        Ok(if is_open { Outcome::OneOfSeveral } else { Outcome::Decided })
+    }
+
+    /// No node that answered has it.
+    fn missing(&mut self, name: &str, users: &Users<'_>) -> Result<(), String> {
+        let silence = self.silence();
+        if let Some((spec, _)) = users.iter().find(|(_, source)| source.mount.volume.external) {
+            return Err(format!(
+                "service {}: no node has the external volume {name}{silence}; create it: ctl volume create --node NODE {name}",
+                spec.name
+            ));
+        }
+        let must_exist =
+            |source: &Source<'_>| source.mount.kind == Kind::Bind && !source.mount.bind.create_source;
+        if let Some((spec, _)) = users.iter().find(|(_, source)| must_exist(source)) {
+            return Err(format!(
+                "service {}: no node has the path {name}{silence}; create it on the node that is to hold its data, or \
+                 mount a volume instead",
+                spec.name
+            ));
+        }
+        if !silence.is_empty() {
+            self.warnings.push(format!("volumes that no node has are created empty{silence}"));
+        }
+        Ok(())
+    }
+
+    /// The nodes on which the group of a slot could run, and that group.
+    fn room(&self, spec: &'a ServiceSpec, slot: u32) -> (Vec<&'a Node>, group::Group<'a>) {
+        let ties = |source: &Source<'_>| {
+            self.located.get(&source.name).map_or(source.can_be_claimed(), |nodes| nodes.len() == 1)
+        };
+        let group = group::of(spec, slot, self.specs, ties);
+        let constraints: Vec<_> =
+            group.services.iter().flat_map(|spec| spec.container.constraints()).collect();
+        let places: Vec<_> = group.volumes.iter().filter_map(|name| self.located.get(name)).collect();
+        let fits = |node: &&Node| {
+            constraints.iter().all(|constraint| constraint.allows(node))
+                && places.iter().all(|nodes| nodes.is_empty() || nodes.contains_key(&node.id))
+        };
+        (self.state.nodes().map(AsRef::as_ref).filter(fits).collect(), group)
+    }
+
+    /// One of the nodes that have something of this name.
+    fn choose(&mut self, name: &str, users: &Users<'a>) -> Result<(), String> {
+        let mut rooms = users.iter().map(|(spec, _)| self.room(spec, 1).0);
+        let mut nodes = rooms.next().unwrap_or_default();
+        rooms.for_each(|room| nodes.retain(|node| room.iter().any(|other| other.id == node.id)));
+        nodes.retain(|node| self.located.get(name).is_some_and(|found| found.contains_key(&node.id)));
+        if nodes.len() > 1 && !name.starts_with('/') {
+            let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+            return Err(format!(
+                "nodes {} each have a volume {name}, and only one can hold the stack's data; remove the others (ctl volume \
+                 rm --node NODE {name}), or set x-per-node: true on the volume",
+                names.join(", ")
+            ));
+        }
+        // Without a common node, the services' constraints give each its own.
+        if let Some(node) =
+            nodes.into_iter().min_by_key(|node| (!node.takes_tasks(), self.state.usage(&node.id).tasks))
+        {
+            self.located.insert(name.to_owned(), [(node.id, node.name.clone())].into());
+        }
+        Ok(())
+    }
+
+    /// Refuses a service that its data keeps from running. One that no node matches anyway is the scheduler's to explain.
+    fn check_placement(&self, spec: &'a ServiceSpec, slot: u32) -> Result<(), String> {
+        let (room, group) = self.room(spec, slot);
+        let matches = |spec: &&ServiceSpec| {
+            self.state
+                .nodes()
+                .any(|node| spec.container.constraints().all(|constraint| constraint.allows(node)))
+        };
+        if room.is_empty() && !group.volumes.is_empty() && group.services.iter().all(matches) {
+            let services: Vec<&str> = group.services.iter().map(|spec| spec.name.as_str()).collect();
+            let places: Vec<String> = group.volumes.iter().map(|name| self.place(name)).collect();
+            return Err(format!(
+                "no node has the data of {} and matches the placement constraints: {}; change the constraints, or set \
+                 x-per-node: true on volumes of which each node may have its own",
+                services.join(", "),
+                places.join("; ")
+            ));
+        }
+        let has_host_port = spec.ports.iter().any(|port| !port.is_mesh());
+        let per_node = if has_host_port { 1 } else { spec.placement.max_per_node };
+        let is_on_one = |source: &Source<'_>| {
+            source.pins()
+                && self.located.get(&source.name).map_or(source.can_be_claimed(), |nodes| nodes.len() == 1)
+        };
+        let common = super::sources(&spec.name, &spec.options, slot)
+            .find(|source| source.name == source.mount.source && is_on_one(source));
+        match common.filter(|_| per_node != 0 && spec.replicas > per_node && !spec.mode.is_job()) {
+            Some(source) => Err(format!(
+                "service {}: its {} replicas share {} and so run on one node, which takes only {per_node} of them; set \
+                 x-per-node: true on the volume, or use fewer replicas",
+                spec.name,
+                spec.replicas,
+                title(&source.name)
+            )),
+            None => Ok(()),
+        }
+    }
+
+    fn record(&self, name: &str) -> Option<Volume> {
+        let epoch = self.state.volume(self.stack, name).map_or(1, |known| known.epoch + 1);
+        let nodes = self.located.get(name)?.clone();
+        Some(Volume {
+            stack: self.stack.to_owned(),
+            name: name.to_owned(),
+            nodes,
+            epoch,
+            ..Volume::default()
+        })
+    }
+
+    fn place(&self, name: &str) -> String {
+        match self.record(name) {
+            None => format!("{} is new, and stays on the node of its first task", title(name)),
+            Some(volume) if volume.nodes.is_empty() => format!("each node keeps its own {}", title(name)),
+            Some(volume) => whereabouts(self.state, &volume),
+        }
+    }
+
+    fn finish(mut self, names: impl Iterator<Item = String>) -> Survey {
+        let mut survey = Survey::default();
+        for name in names {
+            survey.places.push(self.place(&name));
+            let known = self.state.volume(self.stack, &name);
+            survey
+                .records
+                .extend(self.record(&name).filter(|new| known.is_none_or(|known| known.nodes != new.nodes)));
+        }
+        let is_mounted = |(service, _): &(String, u32)| self.specs.iter().any(|spec| spec.name == *service);
+        let anonymous = self
+            .state
+            .volumes()
+            .filter(|volume| volume.stack == self.stack && volume.slot.as_ref().is_some_and(is_mounted));
+        survey.places.extend(anonymous.map(|volume| whereabouts(self.state, volume)));
+        self.warnings.dedup();
+        Survey { warnings: self.warnings, ..survey }
+    }
+}
