@@ -47,6 +47,18 @@ pub(crate) fn printable(text: &str) -> String {
     shown
 }
 
+/// `a, b, c and 4 more`, without repetitions and with control characters escaped.
+pub fn short_list<T: AsRef<str>>(names: impl IntoIterator<Item = T>) -> String {
+    const MAX_SHOWN: usize = 3;
+    let mut seen = std::collections::BTreeSet::new();
+    let names = names.into_iter().map(|name| printable(name.as_ref()));
+    let names: Vec<String> = names.filter(|name| seen.insert(name.clone())).collect();
+    match names.split_at_checked(MAX_SHOWN) {
+        Some((shown, rest)) if rest.len() > 1 => format!("{} and {} more", shown.join(", "), rest.len()),
+        _ => names.join(", "),
+    }
+}
+
 /// `; did you mean "x"?` if one of `known` is close to `word`, else nothing.
 pub(crate) fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     if word.len() > 100 {

@@ -29,9 +29,9 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-pub use error::{Error, Position};
+pub use error::{Error, Position, short_list};
 pub use load::load;
-pub use translate::{Finding, Translated, translate};
+pub use translate::{Finding, ProjectMount, SHARED_VOLUME_LABEL, STACK_LABEL, Translated, translate};
 
 /// Which files to read, and with which variables.
 #[derive(Debug, Clone, Default)]

@@ -29,6 +29,7 @@ pub fn load(options: &Options) -> Result<Project, Error> {
         _ => options.profiles.iter().map(String::as_str).collect(),
     };
     complete::defaults(&mut model, &name);
+    complete::mark_shared(&mut model);
     let inactive = complete::select(&mut model, &profiles);
     check::project(&model, &inactive)?;
     complete::read_files(&mut model, &variables, &session)?;
@@ -38,6 +39,12 @@ pub fn load(options: &Options) -> Result<Project, Error> {
 
 /// The key under which a secret or config has the value of its variable. It is not in the schema, so it is never printed.
 pub(crate) const VALUE: &str = "#value";
+
+/// The key that marks a bind mount whose source was written as a relative path. Never printed either.
+pub(crate) const RELATIVE: &str = "#relative";
+
+/// The key that marks a service which another one, of any profile, names in `volumes_from`. Never printed either.
+pub(crate) const SHARES_VOLUMES: &str = "#shares-volumes";
 
 /// The sections whose entries services refer to, each by a key of the same name.
 const SECTIONS: [&str; 5] = ["networks", "volumes", "secrets", "configs", "models"];

@@ -137,7 +137,7 @@ fn scalar(node: &Node, shape: &Shape, context: &Context<'_>) -> Result<Value, St
     value.ok_or_else(|| expected.to_owned())
 }
 
-fn boolean(word: &str) -> Option<bool> {
+pub(crate) fn boolean(word: &str) -> Option<bool> {
     match word.to_ascii_lowercase().as_str() {
         "true" | "yes" | "y" | "on" => Some(true),
         "false" | "no" | "n" | "off" => Some(false),

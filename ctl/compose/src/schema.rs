@@ -73,7 +73,7 @@ impl Shape {
             Named(shape) => Some(shape),
             Object(fields) => match fields.iter().find(|(name, _)| *name == key) {
                 Some((_, shape)) => Some(shape),
-                None => key.starts_with("x-").then_some(&Any),
+                None => (key.starts_with("x-") || key == crate::load::RELATIVE).then_some(&Any),
             },
             _ => None,
         }

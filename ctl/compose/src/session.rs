@@ -1,7 +1,7 @@
 //! What all steps of one load share: reading files, warnings, and the limit on how far the input may expand.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Component, Path, PathBuf};
@@ -19,11 +19,19 @@ pub(crate) struct Session {
     home: Option<PathBuf>,
     spent: Cell<usize>,
     warnings: RefCell<BTreeSet<(Position, String)>>,
+    /// The variables that are not set, and where each is first used.
+    unset: RefCell<BTreeMap<String, Position>>,
 }
 
 impl Session {
     pub(crate) fn new(working_dir: PathBuf, home: Option<PathBuf>) -> Self {
-        Self { working_dir, home, spent: Cell::new(0), warnings: RefCell::default() }
+        Self {
+            working_dir,
+            home,
+            spent: Cell::new(0),
+            warnings: RefCell::default(),
+            unset: RefCell::default(),
+        }
     }
 
     pub(crate) fn spend(&self, bytes: usize, at: &Position) -> Result<(), Error> {
@@ -44,8 +52,23 @@ impl Session {
         }
     }
 
+    /// All variables that are not set share one warning.
+    pub(crate) fn warn_unset(&self, at: &Position, variable: &str) {
+        self.unset.borrow_mut().entry(variable.to_owned()).or_insert_with(|| at.clone());
+    }
+
     pub(crate) fn into_warnings(self) -> Vec<String> {
-        self.warnings.into_inner().iter().map(|(at, text)| printable(&format!("{at}: {text}"))).collect()
+        let (mut warnings, unset) = (self.warnings.into_inner(), self.unset.into_inner());
+        if let Some(first) = unset.values().min() {
+            // Each name is something to look up, so none is left out.
+            let names = unset.keys().take(MOST_WARNINGS).cloned().collect::<Vec<_>>().join(", ");
+            let text = match unset.len() {
+                1 => format!("the variable {names} is not set; using an empty string"),
+                _ => format!("the variables {names} are not set; using empty strings"),
+            };
+            warnings.insert((first.clone(), text));
+        }
+        warnings.iter().map(|(at, text)| printable(&format!("{at}: {text}"))).collect()
     }
 
     /// Reads a text file, and returns it with the position of its first line. `named_at` is what refers to it.

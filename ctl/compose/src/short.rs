@@ -181,10 +181,6 @@ pub(crate) fn external(mut node: Node, context: &Context<'_>) -> Long {
         if node.has("name") && node.get("name").and_then(Node::text) != name.text() {
             return Err(context.error(name, "name and external.name differ; keep only name"));
         }
-        let path = &context.path;
-        context
-            .session
-            .warn(&name.at, format!("{path}: external.name is deprecated; use name and external: true"));
         node.insert("name", name.clone());
     }
     node.insert("external", old.with(true));

@@ -4,6 +4,7 @@
 //! translated or named in a [`Finding`].
 
 mod deploy;
+mod extensions;
 mod files;
 mod isolation;
 mod keys;
@@ -12,18 +13,23 @@ mod networks;
 mod ports;
 mod resources;
 mod service;
+mod volumes_from;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 
 use proto::v1::{FileKind, StackSpec};
 
 use crate::Project;
-use crate::error::{Error, Position, printable};
+use crate::error::{Error, Position, printable, short_list};
 use keys::{Keys, Report};
 
 /// The label that names the stack on everything it owns.
-const NAMESPACE: &str = "com.docker.stack.namespace";
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
+/// The label of an anonymous volume that has got a name because `volumes_from` shares it.
+pub const SHARED_VOLUME_LABEL: &str = "roadstead.volumes-from";
 
 /// A project as a stack.
 #[derive(Debug, Clone)]
@@ -34,6 +40,45 @@ pub struct Translated {
     pub names: BTreeMap<String, String>,
     /// In the order of the files' lines.
     pub findings: Vec<Finding>,
+    /// The bind mounts in `spec` that show files of the project. Nodes do not have these; the caller sends them.
+    pub project_mounts: Vec<ProjectMount>,
+}
+
+impl Translated {
+    /// One line for each kind of warning, with the position of the first and the keys that it applies to.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut kinds: Vec<Vec<&Finding>> = Vec::new();
+        for finding in self.findings.iter().filter(|finding| !finding.is_error) {
+            match kinds.iter_mut().find(|kind| kind[0].message == finding.message) {
+                Some(kind) => kind.push(finding),
+                None => kinds.push(vec![finding]),
+            }
+        }
+        let line = |kind: &Vec<&Finding>| {
+            let key = short_list(kind.iter().map(|finding| &finding.key));
+            Finding { key, ..kind[0].clone() }.to_string()
+        };
+        kinds.iter().map(line).collect()
+    }
+}
+
+/// A bind mount whose source was written as a relative path, or lies in the project's directory.
+#[derive(Debug, Clone)]
+pub struct ProjectMount {
+    /// The service's name in the cluster.
+    pub service: String,
+    /// The path in the container.
+    pub target: String,
+    /// The absolute path on this machine.
+    pub source: PathBuf,
+    /// The container cannot write to it.
+    pub read_only: bool,
+    /// The source was written as a relative path.
+    pub is_relative: bool,
+    /// Compose would create the source if it is missing.
+    pub may_create: bool,
+    /// Where the mount is written.
+    pub position: Position,
 }
 
 /// A key that a cluster cannot honor as it is written.
@@ -77,11 +122,11 @@ impl<'a> Stack<'a> {
     /// The `labels` of `keys`, and the one that names the stack.
     fn labels<T: FromIterator<(String, String)>>(&self, keys: &Keys<'_>) -> T {
         let own: Vec<_> = keys.pairs("labels");
-        own.into_iter().chain([(NAMESPACE.to_owned(), self.project.name.clone())]).collect()
+        own.into_iter().chain([(STACK_LABEL.to_owned(), self.project.name.clone())]).collect()
     }
 }
 
-/// Makes the stack of a project, and reads the files of its secrets and configs. `build`, `develop` and `x-` keys are left
+/// Makes the stack of a project, and reads the files of its secrets and configs. `build`, `develop` and `x-route` are left
 /// to the caller.
 ///
 /// # Errors
@@ -92,8 +137,14 @@ pub fn translate(project: &Project) -> Result<Translated, Error> {
     let top = Keys::new(&project.model, String::new(), &report);
     // Volumes are translated with the mounts that use them, and models are refused where a service uses one.
     top.skip(&["name", "volumes", "secrets", "configs", "models"]);
-    let services =
-        top.named("services").iter().map(|(name, keys)| service::service(name, keys, &stack)).collect();
+    let mut mounts = volumes_from::all_mounts(&stack);
+    let project_mounts =
+        mounts.iter().flat_map(|(name, mounts)| mounts::of_project(name, mounts, &stack)).collect();
+    let services = top
+        .named("services")
+        .iter()
+        .map(|(name, keys)| service::service(name, keys, mounts.remove(name).unwrap_or_default(), &stack))
+        .collect();
     let networks =
         top.named("networks").iter().filter_map(|(_, keys)| networks::network(keys, &stack)).collect();
     let files = [FileKind::Secret, FileKind::Config]
@@ -102,7 +153,7 @@ pub fn translate(project: &Project) -> Result<Translated, Error> {
         .collect();
     drop(top);
     let spec = StackSpec { services, networks, files };
-    Ok(Translated { spec, names: stack.names, findings: report.take().into_iter().collect() })
+    Ok(Translated { spec, names: stack.names, findings: report.take().into_iter().collect(), project_mounts })
 }
 
 fn names(project: &Project) -> Result<BTreeMap<String, String>, Error> {

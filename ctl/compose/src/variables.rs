@@ -63,7 +63,7 @@ impl Scope<'_> {
     fn value(&self, name: &str) -> String {
         let value = self.get(name);
         if value.is_none() {
-            self.session.warn(self.at, format!("the variable {name} is not set; using an empty string"));
+            self.session.warn_unset(self.at, name);
         }
         value.unwrap_or_default().to_owned()
     }

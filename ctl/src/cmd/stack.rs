@@ -6,6 +6,7 @@ mod follow;
 mod images;
 mod list;
 mod project;
+mod project_files;
 mod remove;
 mod rollback;
 mod routes;

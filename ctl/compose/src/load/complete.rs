@@ -69,6 +69,18 @@ fn dependencies(service: &mut Node) {
     }
 }
 
+/// Marks the services whose volumes others use. Inactive services count, so that a profile renames no volume.
+pub(super) fn mark_shared(model: &mut Node) {
+    let items = model.entries_of("services").flat_map(|(_, service)| service.items_of("volumes_from"));
+    let names: Vec<String> =
+        items.filter_map(|item| Some(item.text()?.split(':').next()?.to_owned())).collect();
+    for name in names {
+        if let Some(service) = model.get_mut("services").and_then(|services| services.get_mut(&name)) {
+            service.set(super::SHARES_VOLUMES, true);
+        }
+    }
+}
+
 /// Takes out the services whose profiles are not active, and returns them.
 pub(super) fn select(model: &mut Node, profiles: &[&str]) -> Map {
     let is_active = |service: &Node| {

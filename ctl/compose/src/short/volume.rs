@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use super::Long;
+use crate::load::RELATIVE;
 use crate::node::Node;
 use crate::normalize::Context;
 use crate::session::clean;
@@ -18,7 +19,9 @@ pub(crate) fn mount(node: Node, context: &Context<'_>) -> Long {
         && !has_drive(source)
         && !source.starts_with(r"\\")
     {
+        let is_relative = !source.starts_with(['/', '~']);
         mount.set("source", context.absolute(source));
+        mount.set(RELATIVE, is_relative);
     }
     if !mount.text_of("target").is_empty() {
         mount.set("target", clean(Path::new(mount.text_of("target"))).to_string_lossy().as_ref());

@@ -5,6 +5,7 @@ use proto::v1::service_spec::{EndpointMode, Mode};
 use proto::v1::update_policy::{FailureAction, Order};
 use proto::v1::{ContainerSpec, Placement, RestartPolicy, ServiceSpec, UpdatePolicy};
 
+use super::extensions;
 use super::keys::{Keys, MILLISECONDS, SECONDS, unless_empty};
 
 const MODES: [(&str, Mode); 4] = [
@@ -22,9 +23,11 @@ pub(super) fn fill(
     spec: &mut ServiceSpec,
     container: &mut ContainerSpec,
 ) -> bool {
+    spec.schedule = extensions::schedule(service);
+    let is_job = is_awaited || spec.schedule.is_some();
     let mode = match deploy.choice("mode", &MODES).unwrap_or_default() {
-        Mode::Replicated if is_awaited => Mode::ReplicatedJob,
-        Mode::Global if is_awaited => Mode::GlobalJob,
+        Mode::Replicated if is_job => Mode::ReplicatedJob,
+        Mode::Global if is_job => Mode::GlobalJob,
         mode => mode,
     };
     let is_global = matches!(mode, Mode::Global | Mode::GlobalJob);
@@ -40,17 +43,11 @@ pub(super) fn fill(
     spec.update = update(&deploy.object("update_config"));
     spec.rollback = update(&deploy.object("rollback_config"));
     let short = service.parsed("restart", short_restart);
-    spec.restart =
-        deploy.maybe_object("restart_policy").map(|keys| restart(&keys)).or(short).and_then(unless_empty);
+    let stated = deploy.maybe_object("restart_policy").map(|keys| restart(&keys)).or(short);
+    let may_complete = matches!(mode, Mode::Replicated | Mode::Global);
+    spec.restart = unless_empty(stated.unwrap_or(RestartPolicy { may_complete, ..RestartPolicy::default() }));
     let placement = deploy.object("placement");
     container.placement_constraints = placement.texts("constraints");
-    let wants_manager = |text: &String| {
-        ["node.role==manager", "node.role!=worker"].contains(&text.replace(' ', "").to_lowercase().as_str())
-    };
-    if container.placement_constraints.iter().any(wants_manager) {
-        placement
-            .error("constraints", "no node is a manager, since controllers run no tasks; use a node label");
-    }
     spec.placement = unless_empty(Placement {
         preferences: placement
             .objects("preferences")

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use proto::v1::{FileKind, FileValue, ServiceFile, StackFile};
 
-use super::Stack;
 use super::keys::Keys;
+use super::{Stack, extensions};
 use crate::load::VALUE;
 use crate::{route, session};
 
@@ -29,10 +29,7 @@ pub(super) fn owned(kind: FileKind, stack: &Stack<'_>) -> Vec<StackFile> {
 fn file(kind: FileKind, keys: &Keys<'_>, stack: &Stack<'_>) -> Option<StackFile> {
     let name = keys.text("name");
     if keys.flag("external") {
-        keys.skip(&[VALUE]);
-        for key in ["file", "environment", "content", "labels", "driver", "driver_opts", "template_driver"] {
-            keys.ignore(key, "what is external is used as it is; remove one of the two");
-        }
+        keys.skip(&["file", "environment", "content", "labels", "driver", "driver_opts", "template_driver"]);
         return None;
     }
     for key in ["driver", "driver_opts"] {
@@ -75,7 +72,11 @@ pub(super) fn mounted(service: &Keys<'_>, stack: &Stack<'_>) -> Vec<ServiceFile>
                 uid: keys.number("uid").unwrap_or(0),
                 gid: keys.number("gid").unwrap_or(0),
                 mode,
-                ..ServiceFile::default()
+                variable: match kind {
+                    FileKind::Secret => extensions::variable(&keys, service),
+                    FileKind::Config => String::new(),
+                },
+                is_archive: false,
             });
         }
     }

@@ -1,10 +1,12 @@
 //! How a task is confined, and which namespaces it shares.
 
-use container_spec::isolation::SecurityOption;
-use proto::v1::{Confinement, Isolation, NamespaceModes};
+use container_spec::isolation::{
+    Confinement, Isolation, Modes, Names, NamespaceModes, Seccomp, SecurityOption,
+};
+use container_spec::port::Protocol;
 
-use super::Stack;
-use super::keys::{Keys, SECONDS, unless_empty};
+use super::keys::Keys;
+use super::{Stack, networks};
 use crate::session;
 
 pub(super) fn isolation(keys: &Keys<'_>, stack: &Stack<'_>) -> Isolation {
@@ -16,39 +18,39 @@ pub(super) fn isolation(keys: &Keys<'_>, stack: &Stack<'_>) -> Isolation {
     }
     Isolation {
         groups: keys.texts("group_add"),
-        domainname: keys.text("domainname"),
-        extra_hosts: keys.texts("extra_hosts").iter().map(|host| host.replacen('=', ":", 1)).collect(),
-        dns: keys.texts("dns"),
-        dns_search: keys.texts("dns_search"),
-        dns_options: keys.texts("dns_opt"),
+        names: Names {
+            domainname: keys.text("domainname"),
+            hosts: each(keys, "extra_hosts", Names::parse_host),
+            dns: each(keys, "dns", |text| Names::parse_server(text).map_err(|invalid| invalid.rule)),
+            dns_search: keys.texts("dns_search"),
+            dns_options: keys.texts("dns_opt"),
+            links: Vec::new(),
+        },
         annotations: keys.pairs("annotations"),
         stop_signal: keys.text("stop_signal"),
         init: keys.flag("init"),
         expose: exposed(keys),
-        // In the container's specification, 0 would mean the default.
-        stop_seconds: keys.time("stop_grace_period", SECONDS).filter(|seconds| *seconds == 0),
-        confinement: unless_empty(confinement(keys, stack)),
-        namespaces: unless_empty(namespaces(keys)),
+        confinement: confinement(keys, stack),
+        namespaces: NamespaceModes { network: networks::mode(keys, stack), ..namespaces(keys) },
         sysctls: keys.pairs("sysctls"),
         ..Isolation::default()
     }
 }
 
-/// One item for each port of a range.
-fn exposed(keys: &Keys<'_>) -> Vec<String> {
-    const MOST: usize = 1024;
-    let mut ports = Vec::new();
-    for text in keys.texts("expose") {
-        let (range, protocol) = text.split_at(text.find('/').unwrap_or(text.len()));
-        match crate::short::port::range(range) {
-            Some(range) if ports.len() + range.len() <= MOST => ports.extend(range.map(|port| format!("{port}{protocol}"))),
-            _ => keys.warning(
-                "expose",
-                format!("{text:?} is ignored: expected a port or a range, at most {MOST} in all; services reach each other's ports without it"),
-            ),
-        }
-    }
-    ports
+/// Converts the items of a list; what `read` refuses becomes an error.
+fn each<T>(keys: &Keys<'_>, key: &str, read: impl Fn(&str) -> Result<T, String>) -> Vec<T> {
+    keys.texts(key).iter().filter_map(|text| read(text).map_err(|why| keys.error(key, why)).ok()).collect()
+}
+
+/// One item for each port of a range. `expose` only documents ports, so what does not fit is left out.
+fn exposed(keys: &Keys<'_>) -> Vec<(u16, Protocol)> {
+    const MAX_PORTS: usize = 256;
+    let ports = |text: &String| {
+        let (range, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        let protocol: Protocol = protocol.parse().ok()?;
+        Some(crate::short::port::range(range)?.filter(|port| *port != 0).map(move |port| (port, protocol)))
+    };
+    keys.texts("expose").iter().filter_map(ports).flatten().take(MAX_PORTS).collect()
 }
 
 fn confinement(keys: &Keys<'_>, stack: &Stack<'_>) -> Confinement {
@@ -62,8 +64,10 @@ fn confinement(keys: &Keys<'_>, stack: &Stack<'_>) -> Confinement {
         let applied = option.parse().and_then(|option| {
             match option {
                 SecurityOption::NoNewPrivileges(is_set) => confinement.no_new_privileges = Some(is_set),
-                SecurityOption::SeccompUnconfined => confinement.seccomp_unconfined = true,
-                SecurityOption::SeccompProfile(file) => confinement.seccomp_profile = profile(&file, stack)?,
+                SecurityOption::SeccompUnconfined => confinement.seccomp = Seccomp::Unconfined,
+                SecurityOption::SeccompProfile(file) => {
+                    confinement.seccomp = Seccomp::Profile(profile(&file, stack)?)
+                }
                 SecurityOption::SystemPathsUnconfined => confinement.system_paths_unconfined = true,
                 SecurityOption::NoChange => {}
             }
@@ -96,11 +100,12 @@ fn namespaces(keys: &Keys<'_>) -> NamespaceModes {
         "uts",
         "each task has its own host name; use hostname: \"{{.Node.Hostname}}\" for that of its node",
     );
-    NamespaceModes {
-        pid: own("pid"),
-        ipc: own("ipc"),
-        cgroup: keys.text("cgroup"),
-        user: own("userns_mode"),
-        ..NamespaceModes::default()
-    }
+    let modes = Modes {
+        pid: &own("pid"),
+        ipc: &own("ipc"),
+        cgroup: &keys.text("cgroup"),
+        user: &own("userns_mode"),
+        ..Modes::default()
+    };
+    modes.parse().map_err(|invalid| super::service::report(keys, invalid)).unwrap_or_default()
 }

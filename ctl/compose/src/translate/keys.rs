@@ -4,7 +4,8 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Finding;
+use super::{Finding, extensions};
+use crate::error::Position;
 use crate::node::{Node, Value};
 
 pub(super) type Report = RefCell<BTreeSet<Finding>>;
@@ -18,9 +19,14 @@ pub(super) struct Keys<'a> {
 
 impl Drop for Keys<'_> {
     fn drop(&mut self) {
-        for key in self.node.entries().keys() {
-            if !key.starts_with("x-") && !self.taken.borrow().contains(key.as_str()) {
+        for (key, node) in self.node.entries() {
+            if key.starts_with('#') || self.taken.borrow().contains(key.as_str()) {
+                continue;
+            }
+            if !key.starts_with("x-") {
                 self.refuse(key, "a cluster does not support this key here; remove it");
+            } else if let Some(message) = extensions::misplaced(key, node, self.path.is_empty()) {
+                self.warning(key, message);
             }
         }
     }
@@ -39,6 +45,33 @@ impl<'a> Keys<'a> {
 
     fn path_of(&self, key: &str) -> String {
         [self.path.as_str(), key].join(".").trim_matches('.').to_owned()
+    }
+
+    pub(super) fn position(&self) -> Position {
+        self.node.at.clone()
+    }
+
+    /// Whether the value at `key` is a mapping. Does not take it.
+    pub(super) fn is_object(&self, key: &str) -> bool {
+        self.node.get(key).is_some_and(|node| matches!(node.value, Value::Map(_)))
+    }
+
+    /// The text of an `x-` key, whose type loading has not checked.
+    pub(super) fn extension(&self, key: &str) -> Option<String> {
+        let text = self.take(key)?.scalar();
+        if text.is_none() {
+            self.error(key, "expected a single value, not a list or mapping");
+        }
+        text.filter(|text| !text.is_empty())
+    }
+
+    /// An `x-` key that is true or false.
+    pub(super) fn extension_flag(&self, key: &str) -> bool {
+        let Some(text) = self.extension(key) else { return false };
+        crate::normalize::boolean(&text).unwrap_or_else(|| {
+            self.error(key, format!("expected true or false, found {text:?}"));
+            false
+        })
     }
 
     /// Takes keys that need no translation.
@@ -160,7 +193,7 @@ impl<'a> Keys<'a> {
     /// The mapping at `key`; one without keys if there is none.
     pub(super) fn object(&self, key: &str) -> Self {
         static NOTHING: std::sync::LazyLock<Node> =
-            std::sync::LazyLock::new(|| Node::new(crate::Position { file: "".into(), line: 0 }, Value::Null));
+            std::sync::LazyLock::new(|| Node::new(Position { file: "".into(), line: 0 }, Value::Null));
         Self::new(self.take(key).unwrap_or(&NOTHING), self.path_of(key), self.report)
     }
 
@@ -177,6 +210,11 @@ impl<'a> Keys<'a> {
         entries
             .map(|(name, node)| (name.as_str(), Self::new(node, format!("{path}.{name}"), self.report)))
             .collect()
+    }
+
+    /// The keys of the mapping at `key`. Does not take it.
+    pub(super) fn names(&self, key: &str) -> Vec<&'a str> {
+        self.node.entries_of(key).map(|(name, _)| name.as_str()).collect()
     }
 
     /// The value itself, where a number may stand in place of the mapping.

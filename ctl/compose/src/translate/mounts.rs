@@ -1,89 +1,181 @@
-//! Volumes, bind mounts, images and tmpfs of a service.
+//! Volumes, bind mounts, images and tmpfs of a service, and the devices that it lists among them.
 
-use proto::v1::{Mount, MountKind};
+use std::path::Path;
 
-use super::Stack;
+use container_spec::isolation::{Device, Isolation};
+use container_spec::mount::{Kind, Mount, Spread, Storage};
+
 use super::keys::Keys;
+use super::{ProjectMount, SHARED_VOLUME_LABEL, Stack, extensions};
+use crate::error::Position;
+use crate::load::{RELATIVE, SHARES_VOLUMES};
 
-const KINDS: [(&str, MountKind); 4] = [
-    ("volume", MountKind::Volume),
-    ("bind", MountKind::Bind),
-    ("tmpfs", MountKind::Tmpfs),
-    ("image", MountKind::Image),
-];
+const KINDS: [(&str, Kind); 4] =
+    [("volume", Kind::Volume), ("bind", Kind::Bind), ("tmpfs", Kind::Tmpfs), ("image", Kind::Image)];
 
-/// `is_placed`: the service has constraints, so its author has thought about where its data is.
-pub(super) fn mounts(service: &Keys<'_>, is_placed: bool, stack: &Stack<'_>) -> Vec<Mount> {
-    let mut mounts: Vec<Mount> =
-        service.objects("volumes").iter().filter_map(|keys| mount(keys, is_placed, stack)).collect();
+/// What is below /dev and holds no devices, or those of the container itself.
+const NO_DEVICE_TREES: [&str; 9] =
+    ["fd", "hugepages", "log", "mqueue", "pts", "shm", "stderr", "stdin", "stdout"];
+/// Directories below /dev that hold links to devices, or directories of such links.
+const LINK_DIRECTORIES: [&str; 5] = ["block", "char", "disk", "serial", "v4l"];
+/// Directories below /dev that are mounted to see devices which are plugged in later.
+const HOTPLUG_DIRECTORIES: [&str; 2] = ["bus", "input"];
+
+/// An item of a service's `volumes`.
+#[derive(Clone)]
+pub(super) struct Volume {
+    pub(super) mount: Mount,
+    /// Of a bind: its source was written as a relative path.
+    is_relative: bool,
+    /// Of a bind: Compose would create a missing source.
+    may_create: bool,
+    position: Position,
+}
+
+/// The service's own `volumes`.
+pub(super) fn volumes(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Vec<Volume> {
+    let mut volumes: Vec<Volume> =
+        service.objects("volumes").iter().filter_map(|keys| item(keys, stack)).collect();
+    for Volume { mount, .. } in volumes.iter_mut().filter(|_| service.has(SHARES_VOLUMES)) {
+        if mount.kind == Kind::Volume && mount.source.is_empty() {
+            mount.source = format!("{}_{name}{}", stack.project.name, escaped(&mount.target));
+            mount.volume.labels.insert(SHARED_VOLUME_LABEL.to_owned(), name.to_owned());
+        }
+    }
+    volumes
+}
+
+/// A path as part of a volume's name. Different paths stay different.
+fn escaped(path: &str) -> String {
+    let letter = |byte: u8| match byte {
+        b'/' => ".".to_owned(),
+        _ if byte == b'-' || byte.is_ascii_alphanumeric() => char::from(byte).to_string(),
+        _ => format!("_{byte:02x}"),
+    };
+    path.bytes().map(letter).collect()
+}
+
+/// All mounts of a service. The devices among its `volumes` go to `isolation`.
+pub(super) fn mounts(service: &Keys<'_>, volumes: Vec<Volume>, isolation: &mut Isolation) -> Vec<Mount> {
+    let privileged = isolation.confinement.privileged;
+    let mut mounts = Vec::new();
+    for Volume { mount, .. } in volumes {
+        if privileged && Path::new(&mount.source) == Path::new("/dev") && mount.target == "/dev" {
+            service.warning(
+                "volumes",
+                "/dev has the devices that the node has when the task starts, not later ones",
+            );
+        } else if is_device(&mount, privileged) {
+            let access = if mount.read_only { "r" } else { "rw" }.to_owned();
+            // One that `devices` lists too keeps the access that it has there.
+            isolation
+                .devices
+                .devices
+                .insert(0, Device { host: mount.source, container: mount.target, access });
+        } else {
+            mounts.push(mount);
+        }
+    }
     for text in service.texts("tmpfs") {
         let (target, options) = text.split_once(':').unwrap_or((&text, ""));
-        mounts.push(container_spec::mount::short::tmpfs(target, options).into());
+        mounts.push(container_spec::mount::short::tmpfs(target, options));
     }
     mounts
 }
 
-fn mount(keys: &Keys<'_>, is_placed: bool, stack: &Stack<'_>) -> Option<Mount> {
-    // It has no effect on Linux.
-    keys.skip(&["consistency"]);
+/// Whether a bind shows a device or a directory of devices. Only its paths can tell, since it is on a node.
+fn is_device(mount: &Mount, privileged: bool) -> bool {
+    let Some(path) = mount.source.strip_prefix("/dev/").filter(|_| mount.kind == Kind::Bind) else {
+        return false;
+    };
+    let names: Vec<&str> = path.split('/').filter(|name| !name.is_empty()).collect();
+    let Some(first) = names.first() else { return false };
+    mount.target.starts_with("/dev/")
+        && !NO_DEVICE_TREES.contains(first)
+        && !(LINK_DIRECTORIES.contains(first) && names.len() < 3)
+        && !(HOTPLUG_DIRECTORIES.contains(first) && privileged)
+}
+
+/// The binds among a service's volumes that show files of the project.
+pub(super) fn of_project(name: &str, volumes: &[Volume], stack: &Stack<'_>) -> Vec<ProjectMount> {
+    let directory = &stack.project.directory;
+    let is_of_project = |Volume { mount, is_relative, .. }: &&Volume| {
+        let is_inside = directory.parent().is_some() && Path::new(&mount.source).starts_with(directory);
+        // Propagation and placeholders have a meaning only on a node.
+        mount.kind == Kind::Bind
+            && mount.bind.propagation.is_none()
+            && !mount.source.contains("{{")
+            && (*is_relative || (is_inside && mount.storage() != Storage::None))
+    };
+    let project_mount = |volume: &Volume| ProjectMount {
+        service: stack.names.get(name).cloned().unwrap_or_default(),
+        target: volume.mount.target.clone(),
+        source: crate::session::clean(Path::new(&volume.mount.source)),
+        read_only: volume.mount.read_only,
+        is_relative: volume.is_relative,
+        may_create: volume.may_create,
+        position: volume.position.clone(),
+    };
+    volumes.iter().filter(is_of_project).map(project_mount).collect()
+}
+
+fn item(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<Volume> {
+    // As in Compose on Linux, `consistency` and the options of other types have no effect.
+    keys.skip(&["consistency", "volume", "bind", "tmpfs", "image"]);
     let Some(kind) = keys.choice("type", &KINDS) else {
         keys.skip_all();
         return None;
     };
     let mut mount = Mount {
-        kind: kind.into(),
+        kind,
         source: keys.text("source"),
         target: keys.text("target"),
         read_only: keys.flag("read_only"),
         ..Mount::default()
     };
+    let mut may_create = false;
     match kind {
-        MountKind::Volume => volume(keys, &mut mount, is_placed, stack),
-        MountKind::Bind => bind(keys, &mut mount),
-        MountKind::Image => mount.subpath = keys.object("image").text("subpath"),
-        MountKind::Tmpfs => {
+        Kind::Volume => volume(keys, &mut mount, stack),
+        Kind::Bind => may_create = bind(keys, &mut mount),
+        Kind::Image => mount.subpath = keys.object("image").text("subpath"),
+        Kind::Tmpfs => {
             let tmpfs = keys.object("tmpfs");
-            mount.tmpfs_size_bytes = tmpfs.number("size").unwrap_or(0);
-            mount.tmpfs_mode = tmpfs.nonzero("mode");
+            mount.tmpfs.size_bytes = tmpfs.nonzero("size");
+            mount.tmpfs.mode = tmpfs.nonzero("mode");
         }
     }
-    for (other, _) in KINDS.iter().filter(|(_, other)| *other != kind) {
-        keys.ignore(other, "the mount is of another type; remove these options");
-    }
-    Some(mount)
+    Some(Volume { mount, is_relative: keys.has(RELATIVE), may_create, position: keys.position() })
 }
 
-fn bind(keys: &Keys<'_>, mount: &mut Mount) {
-    let source = &mount.source;
-    keys.warning(
-        "",
-        format!("{source} is not copied, so it must exist on each node that runs a task; use configs for files, or a volume"),
-    );
+/// Returns whether Compose would create a missing source. A node does so only if the file asks for it.
+fn bind(keys: &Keys<'_>, mount: &mut Mount) -> bool {
     let Some(bind) = keys.maybe_object("bind") else {
-        return;
+        return false;
     };
-    bind.ignore("selinux", "nodes do not relabel files for SELinux; remove it");
-    mount.create_source = bind.maybe_flag("create_host_path").unwrap_or(true);
-    mount.propagation = bind.text("propagation");
+    // Nodes do not confine containers with SELinux, so files need no label.
+    bind.skip(&["selinux"]);
+    let create_host_path = bind.maybe_flag("create_host_path");
+    mount.bind.create_source = create_host_path == Some(true);
+    mount.bind.propagation = bind.parsed("propagation", Spread::parse).flatten();
     let recursive = bind.text("recursive");
-    mount.non_recursive = recursive == "disabled";
-    mount.read_only_non_recursive = recursive == "writable";
+    mount.bind.non_recursive = recursive == "disabled";
+    mount.bind.read_only_non_recursive = recursive == "writable";
+    create_host_path != Some(false)
 }
 
-fn volume(keys: &Keys<'_>, mount: &mut Mount, is_placed: bool, stack: &Stack<'_>) {
+fn volume(keys: &Keys<'_>, mount: &mut Mount, stack: &Stack<'_>) {
     let options = keys.object("volume");
-    mount.no_copy = options.flag("nocopy");
+    mount.volume.no_copy = options.flag("nocopy");
     mount.subpath = options.text("subpath");
-    mount.labels = stack.labels(&options);
+    mount.volume.labels = stack.labels(&options);
     let Some(volume) = stack.entry("volumes", &mount.source) else {
         return;
     };
     mount.source = volume.text("name");
-    if volume.flag("external") {
-        mount.labels.clear();
-        let message =
-            "a node that lacks this volume creates an empty one; create it on each node that runs a task";
-        volume.warning("external", message);
+    mount.volume.per_node = volume.extension_flag(extensions::PER_NODE);
+    mount.volume.external = volume.flag("external");
+    if mount.volume.external {
+        mount.volume.labels.clear();
         return;
     }
     if !["", "local"].contains(&volume.text("driver").as_str()) {
@@ -92,10 +184,6 @@ fn volume(keys: &Keys<'_>, mount: &mut Mount, is_placed: bool, stack: &Stack<'_>
             "nodes have only the driver local; mount shared storage with driver_opts (type, device, o)",
         );
     }
-    mount.labels.extend(stack.labels::<Vec<_>>(&volume));
-    mount.driver_options = volume.pairs("driver_opts");
-    if !is_placed && !mount.driver_options.contains_key("device") {
-        let message = "each node has its own copy of a volume; keep its services on one node with deploy.placement.constraints";
-        volume.warning("", message);
-    }
+    mount.volume.labels.extend(stack.labels::<Vec<_>>(&volume));
+    mount.volume.options = volume.pairs("driver_opts");
 }

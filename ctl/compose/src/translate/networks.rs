@@ -1,22 +1,20 @@
 //! The stack's networks, and the names that a service has on them.
 
+use container_spec::isolation::NetworkMode;
 use proto::v1::{AddressPool, NetworkSpec, ServiceNetwork};
 
 use super::Stack;
 use super::keys::Keys;
 use crate::node::Node;
 
+/// The networks that every node has. Naming one as an external network is the same as `network_mode`.
+const NODE_NETWORKS: [&str; 3] = ["host", "none", "bridge"];
+
 /// `None` for a network that the stack only uses.
 pub(super) fn network(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<NetworkSpec> {
     let name = keys.text("name");
-    if ["host", "none", "bridge"].contains(&name.as_str()) {
-        keys.error(
-            "name",
-            format!("tasks cannot join a node's network {name}; use a network of the cluster"),
-        );
-    }
     if keys.flag("external") {
-        for key in [
+        keys.skip(&[
             "driver",
             "driver_opts",
             "ipam",
@@ -25,10 +23,14 @@ pub(super) fn network(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<NetworkSpec>
             "enable_ipv4",
             "enable_ipv6",
             "labels",
-        ] {
-            keys.ignore(key, "an external network is used as it is; set this where the network is created");
-        }
+        ]);
         return None;
+    }
+    if NODE_NETWORKS.contains(&name.as_str()) {
+        keys.error(
+            "name",
+            format!("{name} is a network that each node has; add external: true, or choose another name"),
+        );
     }
     if !["", "bridge", "overlay"].contains(&keys.text("driver").as_str()) {
         keys.error("driver", "services can only join overlay networks; remove it");
@@ -69,37 +71,38 @@ fn applies((name, value): &(String, String), keys: &Keys<'_>) -> bool {
             "driver_opts",
             format!("an overlay network cannot enforce {name}; remove it, and use separate or internal networks"),
         ),
-        _ => keys.warning("driver_opts", format!("{name} is ignored, because the network is an overlay; remove it")),
+        _ => keys.warning("driver_opts", "the options of a bridge are ignored, because the network is an overlay"),
     }
     false
 }
 
-pub(super) fn endpoints(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Vec<ServiceNetwork> {
-    let instead = match service.text("network_mode").as_str() {
-        "host" => "publish its ports with mode: host",
-        "none" => "put it alone on a network with internal: true",
+/// From `network_mode`, or from the external network `host` or `none`, as files for Swarm have it.
+pub(super) fn mode(service: &Keys<'_>, stack: &Stack<'_>) -> NetworkMode {
+    let networks = service.names("networks");
+    let mut names = networks.iter().map(|network| stack.name_of("networks", network));
+    let exclusive = names.find(|name| name == "host" || name == "none");
+    if let Some(name) = exclusive.as_ref().filter(|_| networks.len() > 1) {
+        service.error(
+            "networks",
+            format!("the network {name} cannot be combined with others; keep one of them"),
+        );
+    }
+    let instead = match exclusive.unwrap_or_else(|| service.text("network_mode")).as_str() {
+        "" | "bridge" | "default" => return NetworkMode::Bridge,
+        "host" => return NetworkMode::Host,
+        "none" => return NetworkMode::None,
         mode if mode.contains(':') => {
-            "put both services on one network, and use the other's name in place of localhost"
+            "tasks cannot join another container, which may be on another node; put both services on one network, and use the other's name in place of localhost"
         }
-        _ => "remove it",
+        _ => "expected host, none or bridge; name other networks under networks",
     };
-    service.refuse(
-        "network_mode",
-        &format!("each task has its own addresses on the cluster's networks; {instead}"),
-    );
-    if service.has("container_name") {
-        service.warning(
-            "container_name",
-            "only a network alias, because the cluster names containers; use the service's name",
-        );
-    }
+    service.error("network_mode", instead);
+    NetworkMode::Bridge
+}
+
+pub(super) fn endpoints(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Vec<ServiceNetwork> {
+    // They become aliases of the services that they name.
     service.skip(&["links"]);
-    if service.has("links") {
-        service.warning(
-            "links",
-            "link names become network aliases that all services see; use aliases and depends_on",
-        );
-    }
     let mut names = vec![name.to_owned(), service.text("container_name"), service.text("hostname")];
     names.retain(|name| !name.is_empty() && !name.contains("{{"));
     let endpoint = |(network, keys): (&str, Keys<'_>)| {
@@ -118,7 +121,8 @@ pub(super) fn endpoints(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Ve
         aliases.retain(|alias| seen.insert(alias.clone()));
         ServiceNetwork { network: stack.name_of("networks", network), aliases }
     };
-    service.named("networks").into_iter().map(endpoint).collect()
+    let endpoints = service.named("networks").into_iter().map(endpoint);
+    endpoints.filter(|endpoint| !NODE_NETWORKS.contains(&endpoint.network.as_str())).collect()
 }
 
 /// The names under which services on `network` link to `name`.

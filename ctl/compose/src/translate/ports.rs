@@ -14,8 +14,8 @@ pub(super) fn ports(service: &Keys<'_>) -> Vec<PublishedPort> {
     for port in service.objects("ports").iter().filter_map(port) {
         let offset = |earlier: &PublishedPort| {
             let offset = port.published.checked_sub(earlier.published)?;
-            let is_alike = (earlier.protocol, earlier.mode, earlier.target + offset)
-                == (port.protocol, port.mode, port.target);
+            let is_alike = (earlier.protocol, earlier.mode, &earlier.address, earlier.target + offset)
+                == (port.protocol, port.mode, &port.address, port.target);
             is_alike.then_some(offset)
         };
         // The same port for 0.0.0.0 and for :: is one.
@@ -40,33 +40,30 @@ fn port(keys: &Keys<'_>) -> Option<PublishedPort> {
     let protocol =
         keys.choice("protocol", &[("tcp", Protocol::Tcp), ("udp", Protocol::Udp), ("sctp", Protocol::Sctp)]);
     let mode = keys.choice("mode", &[("ingress", Mode::Mesh), ("host", Mode::Host)]);
-    let (address, target) = (keys.text("host_ip"), keys.number::<u16>("target"));
+    let target = keys.number::<u16>("target");
+    let address = keys.parsed("host_ip", |text| {
+        let address = text.trim_start_matches('[').trim_end_matches(']');
+        address.parse::<IpAddr>().map_err(|_| format!("{text:?} is not an IP address"))
+    });
     let published =
         keys.parsed("published", |text| range(text).ok_or_else(|| format!("{text:?} is not a port")));
-    if !address.is_empty() && !address.parse().is_ok_and(|address: IpAddr| address.is_unspecified()) {
-        let why = format!(
-            "a cluster cannot publish on {address} alone; remove the address to publish on all addresses of every node"
-        );
-        keys.warning("", format!("not published, because {why}"));
-        return None;
-    }
     let Some(published) = published.filter(|ports| *ports.start() != 0) else {
         let why = "a cluster does not choose a free port; write PUBLISHED:TARGET (other services reach the port without that)";
         keys.warning("", format!("not published, because {why}"));
         return None;
     };
     if published.len() > 1 {
-        let first = published.start();
-        keys.warning(
-            "",
-            format!("published on {first} only, because all tasks share one port; name one port"),
-        );
+        keys.warning("", "only the first port of the range is published, because all tasks share one port");
     }
     Some(PublishedPort {
         protocol: protocol.unwrap_or(Protocol::Tcp).into(),
         published: (*published.start()).into(),
         target: target?.into(),
         mode: mode.unwrap_or_default().into(),
-        ..PublishedPort::default()
+        address: address
+            .filter(|address| !address.is_unspecified())
+            .map(|address| address.to_string())
+            .unwrap_or_default(),
+        count: 0,
     })
 }

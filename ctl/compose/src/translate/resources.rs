@@ -1,7 +1,8 @@
 //! What a task may use: processors, memory, disks, devices and GPUs.
 
+use container_spec::isolation::{self, Device, DeviceValue, Devices, Isolation, Ulimit};
 use container_spec::notation;
-use proto::v1::{ContainerSpec, Device, DeviceValue, Devices, Isolation, ResourceLimits, Resources, Ulimit};
+use proto::v1::{ContainerSpec, Resources};
 
 use super::keys::{Keys, unless_empty};
 use crate::units;
@@ -32,15 +33,15 @@ pub(super) fn fill(
         container.generic_resources.insert(keys.text("kind"), keys.number("value").unwrap_or(0));
     }
     let pids_unlimited = pids.is_some_and(|count| count < 0);
-    isolation.resources = unless_empty(ResourceLimits { pids_unlimited, ..kernel_limits(service) });
-    isolation.devices = unless_empty(devices(service, &reservations));
+    isolation.resources = isolation::Resources { pids_unlimited, ..kernel_limits(service) };
+    isolation.devices = devices(service, &reservations);
 }
 
 fn cpus(keys: &Keys<'_>) -> Option<u64> {
     keys.parsed("cpus", |text| if text == "0" { Ok(None) } else { notation::cpus(text).map(Some) })?
 }
 
-fn kernel_limits(keys: &Keys<'_>) -> ResourceLimits {
+fn kernel_limits(keys: &Keys<'_>) -> isolation::Resources {
     let (blkio, storage) = (keys.object("blkio_config"), keys.object("storage_opt"));
     let per_device = |list, value| {
         let device =
@@ -52,17 +53,17 @@ fn kernel_limits(keys: &Keys<'_>) -> ResourceLimits {
         Ulimit { name: name.to_owned(), soft: value("soft"), hard: value("hard") }
     };
     let size = |text: &str| units::size(text).and_then(|bytes| bytes.try_into().ok());
-    ResourceLimits {
-        memory_swap_bytes: keys.nonzero("memswap_limit"),
-        memory_reservation_bytes: keys.nonzero("mem_reservation"),
+    isolation::Resources {
+        memory_swap: keys.nonzero("memswap_limit"),
+        memory_reservation: keys.nonzero("mem_reservation"),
         memory_swappiness: keys.nonzero::<i64>("mem_swappiness").and_then(|value| value.try_into().ok()),
         oom_kill_disable: keys.flag("oom_kill_disable"),
         oom_score_adj: keys.nonzero("oom_score_adj"),
         cpu_shares: keys.nonzero("cpu_shares"),
-        cpu_period_us: keys.nonzero("cpu_period"),
-        cpu_quota_us: keys.nonzero("cpu_quota"),
-        cpu_rt_runtime_us: keys.nonzero("cpu_rt_runtime"),
-        cpu_rt_period_us: keys.nonzero("cpu_rt_period"),
+        cpu_period: keys.nonzero("cpu_period"),
+        cpu_quota: keys.nonzero("cpu_quota"),
+        cpu_rt_runtime: keys.nonzero("cpu_rt_runtime"),
+        cpu_rt_period: keys.nonzero("cpu_rt_period"),
         cpuset_cpus: keys.text("cpuset"),
         blkio_weight: blkio.nonzero("weight"),
         blkio_weight_device: per_device("weight_device", "weight"),
@@ -72,10 +73,10 @@ fn kernel_limits(keys: &Keys<'_>) -> ResourceLimits {
         device_write_iops: per_device("device_write_iops", "rate"),
         ulimits: keys.named("ulimits").into_iter().map(ulimit).collect(),
         shm_bytes: keys.nonzero("shm_size"),
-        cgroup_parent: keys.text("cgroup_parent"),
+        cgroup_parent: unless_empty(keys.text("cgroup_parent")),
         root_bytes: storage
             .parsed("size", |text| size(text).ok_or_else(|| "expected a size such as 10g".to_owned())),
-        ..ResourceLimits::default()
+        ..isolation::Resources::default()
     }
 }
 

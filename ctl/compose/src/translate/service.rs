@@ -1,18 +1,19 @@
 //! One service: its containers, its dependencies, and the keys that a cluster has no counterpart for.
 
+use std::time::Duration;
+
+use container_spec::Invalid;
+use container_spec::health::Healthcheck;
+use container_spec::isolation::NetworkMode;
+use container_spec::task::TaskOptions;
 use proto::v1::stack_dependency::Condition;
-use proto::v1::{
-    ContainerSpec, HealthCheck, Logging, ServiceSpec, StackDependency, StackService, TaskOptions,
-};
+use proto::v1::{ContainerSpec, Logging, ServiceSpec, StackDependency, StackService};
 
 use super::keys::{Keys, MILLISECONDS, SECONDS, unless_empty};
-use super::{Stack, deploy, files, isolation, mounts, networks, ports, resources};
+use super::mounts::Volume;
+use super::{Stack, deploy, extensions, files, isolation, mounts, networks, ports, resources};
 
-const REFUSED: [(&str, &str); 9] = [
-    (
-        "volumes_from",
-        "tasks cannot use the mounts of other containers; mount the same named volume in both services",
-    ),
+const REFUSED: [(&str, &str); 8] = [
     (
         "pre_start",
         "a cluster runs no hooks; make it a service, and wait for it with service_completed_successfully",
@@ -35,7 +36,7 @@ const REFUSED: [(&str, &str); 9] = [
     ("mac_address", "tasks get their MAC addresses from the cluster; remove it"),
 ];
 
-const IGNORED: [(&str, &str); 5] = [
+const IGNORED: [(&str, &str); 4] = [
     (
         "platform",
         "each node runs the image for its own platform; choose nodes with deploy.placement.constraints",
@@ -46,12 +47,13 @@ const IGNORED: [(&str, &str); 5] = [
     ),
     ("cpu_count", "it is for Windows containers; use cpus"),
     ("cpu_percent", "it is for Windows containers; use cpus"),
-    ("pull_refresh_after", "the image's tag is looked up at each deploy; remove it"),
 ];
 
-pub(super) fn service(name: &str, keys: &Keys<'_>, stack: &Stack<'_>) -> StackService {
+pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: &Stack<'_>) -> StackService {
     // Loading has applied `profiles` and `label_file`; `attach` only chooses what `docker compose up` prints.
-    keys.skip(&["build", "develop", "profiles", "label_file", "attach"]);
+    keys.skip(&["build", "develop", "profiles", "label_file", "attach", extensions::ROUTE]);
+    // The first two have become `volumes`. An image's tag is looked up at each deploy.
+    keys.skip(&["volumes", "volumes_from", "pull_refresh_after"]);
     REFUSED.iter().for_each(|(key, message)| keys.refuse(key, message));
     IGNORED.iter().for_each(|(key, why)| keys.ignore(key, why));
     let deploy = keys.object("deploy");
@@ -61,36 +63,40 @@ pub(super) fn service(name: &str, keys: &Keys<'_>, stack: &Stack<'_>) -> StackSe
     let mut spec = ServiceSpec {
         name: stack.names.get(name).cloned().unwrap_or_default(),
         labels: stack.labels(&deploy),
-        ports: ports::ports(keys),
         networks: networks::endpoints(name, keys, stack),
         ..ServiceSpec::default()
     };
+    match isolation.namespaces.network {
+        NetworkMode::Bridge => spec.ports = ports::ports(keys),
+        // Docker discards them too.
+        _ => keys.skip(&["ports"]),
+    }
     let keep_replicas = deploy::fill(keys, &deploy, is_awaited(name, stack), &mut spec, &mut container);
     let options = TaskOptions {
         health: health(&keys.object("healthcheck")),
-        mounts: mounts::mounts(keys, !container.placement_constraints.is_empty(), stack),
-        isolation: unless_empty(isolation).map(Box::new),
+        mounts: mounts::mounts(keys, volumes, &mut isolation),
+        isolation,
+        // In the container's specification, 0 would mean the default.
+        stop_grace: keys
+            .time("stop_grace_period", SECONDS)
+            .filter(|seconds| *seconds == 0)
+            .map(Duration::from_secs),
         read_only: keys.flag("read_only"),
         terminal: keys.flag("tty"),
         stdin: keys.flag("stdin_open"),
-        allow_overlap: false,
+        allow_overlap: keys.extension_flag(extensions::ALLOW_OVERLAP),
     };
-    validate(keys, &options, &container);
-    spec.options = unless_empty(options);
+    // The controller checks this too, but only here is the line known.
+    if let Err(invalid) = options.validate(&container.limits.unwrap_or_default().into()) {
+        report(keys, invalid);
+    }
+    spec.options = unless_empty(options).map(Into::into);
     spec.container = Some(container);
-    let no_resolve_image = match keys.text("pull_policy").as_str() {
-        "never" => true,
-        "" | "always" | "missing" | "build" => false,
-        _ => {
-            keys.ignore("pull_policy", "the image's tag is looked up at each deploy; remove it");
-            false
-        }
-    };
     StackService {
         spec: Some(spec),
         depends_on: dependencies(keys, stack),
         keep_replicas,
-        no_resolve_image,
+        no_resolve_image: keys.text("pull_policy") == "never",
         auth: None,
     }
 }
@@ -129,26 +135,23 @@ fn logging(keys: &Keys<'_>) -> Option<Logging> {
     unless_empty(logging)
 }
 
-fn health(keys: &Keys<'_>) -> Option<HealthCheck> {
-    let time = |key| keys.time(key, MILLISECONDS).filter(|time| *time != 0);
-    let mut check = HealthCheck {
+fn health(keys: &Keys<'_>) -> Option<Healthcheck> {
+    let time = |key| keys.time(key, MILLISECONDS).filter(|time| *time != 0).map(Duration::from_millis);
+    let mut check = Healthcheck {
         test: keys.texts("test"),
-        interval_ms: time("interval"),
-        timeout_ms: time("timeout"),
+        interval: time("interval"),
+        timeout: time("timeout"),
         retries: keys.nonzero("retries"),
-        start_period_ms: time("start_period"),
-        start_interval_ms: time("start_interval"),
+        start_period: time("start_period"),
+        start_interval: time("start_interval"),
         restart_unhealthy: false,
     };
     if check.test.len() > 2 && check.test[0] == "CMD-SHELL" {
-        keys.warning(
-            "test",
-            "the shell runs only the first string after CMD-SHELL; write one string, or use CMD",
-        );
+        // As in Docker, the further strings are arguments of the shell.
         check.test.splice(..1, ["CMD", "/bin/sh", "-c"].map(str::to_owned));
     }
     match keys.flag("disable") || check.test.first().is_some_and(|word| word == "NONE") {
-        true => Some(HealthCheck { test: vec!["NONE".to_owned()], ..HealthCheck::default() }),
+        true => Some(Healthcheck { test: vec!["NONE".to_owned()], ..Healthcheck::default() }),
         false => unless_empty(check),
     }
 }
@@ -176,23 +179,19 @@ fn dependencies(keys: &Keys<'_>, stack: &Stack<'_>) -> Vec<StackDependency> {
     keys.named("depends_on").into_iter().filter_map(dependency).collect()
 }
 
-/// Applies the controller's checks here, where the line is known.
-fn validate(keys: &Keys<'_>, options: &TaskOptions, container: &ContainerSpec) {
-    let limits = container.limits.unwrap_or_default().into();
-    let checked =
-        container_spec::task::TaskOptions::try_from(options.clone()).and_then(|task| task.validate(&limits));
-    if let Err(invalid) = checked {
-        let key = match invalid.field {
-            field if field.starts_with("mount") => "volumes".to_owned(),
-            "memory-swap" => "memswap_limit".to_owned(),
-            "add-host" => "extra_hosts".to_owned(),
-            "ulimit" | "sysctl" | "device" => format!("{}s", invalid.field),
-            field if field.starts_with("health") => "healthcheck".to_owned(),
-            field => field.replace('-', "_"),
-        };
-        match keys.has(&key) {
-            true => keys.error(&key, invalid.rule),
-            false => keys.error("", invalid.to_string()),
-        }
+/// Reports a broken rule at the key that it is about.
+pub(super) fn report(keys: &Keys<'_>, invalid: Invalid) {
+    let key = match invalid.field {
+        field if field.starts_with("mount") => "volumes".to_owned(),
+        "memory-swap" => "memswap_limit".to_owned(),
+        "add-host" => "extra_hosts".to_owned(),
+        "userns" => "userns_mode".to_owned(),
+        "ulimit" | "sysctl" | "device" => format!("{}s", invalid.field),
+        field if field.starts_with("health") => "healthcheck".to_owned(),
+        field => field.replace('-', "_"),
+    };
+    match keys.has(&key) {
+        true => keys.error(&key, invalid.rule),
+        false => keys.error("", invalid.to_string()),
     }
 }

@@ -36,23 +36,22 @@ pub(super) async fn plan(
     stacks: &mut Stacks,
     change: &StackChange,
 ) -> Result<PlanStackResponse, CommandError> {
-    let plan = stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
-    output::warnings(&plan.warnings);
-    Ok(plan)
+    Ok(stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner())
 }
 
-/// Shows the plan, and asks unless there is nothing to do.
+/// Shows the plan and its warnings, and asks unless there is nothing to do.
 pub(super) fn confirm(
     global: &Global,
     stack: &str,
     plan: &PlanStackResponse,
     manner: &Manner,
 ) -> Result<(), CommandError> {
-    let text = show::plan(stack, &plan.differences);
+    let text = show::plan(stack, plan);
     match global.output {
         Format::Table => output::line(&text),
         Format::Json => output::note(&text),
     }
+    output::warnings(&plan.warnings);
     if manner.yes || plan.differences.is_empty() {
         return Ok(());
     }

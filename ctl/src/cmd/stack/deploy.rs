@@ -4,15 +4,16 @@ use std::process::ExitCode;
 
 use compose::Project;
 use proto::v1::stack_change::To;
-use proto::v1::{StackChange, StackSpec};
+use proto::v1::{PlanStackResponse, StackChange, StackSpec};
 
 use super::change::{self, Manner};
 use super::project::{self, Files};
-use super::{follow, images, routes};
+use super::{Stacks, follow, images, project_files, routes};
 use crate::cmd::image;
 use crate::credentials;
 use crate::error::CommandError;
 use crate::global::Global;
+use crate::output;
 
 /// The exit code of `ctl stack diff` when the cluster differs from the file.
 const DIFFERS: u8 = 10;
@@ -51,9 +52,11 @@ pub struct Args {
     prune: bool,
 }
 
-/// A change that is ready to be planned.
+/// A change that is ready to start.
 struct Prepared {
     change: StackChange,
+    /// With all warnings: those about the files, and the controller's.
+    plan: PlanStackResponse,
     /// Images of this machine that the cluster needs first.
     local_images: Vec<String>,
 }
@@ -95,8 +98,8 @@ async fn deploy(
     manner: &Manner,
 ) -> Result<(), CommandError> {
     let mut stacks = super::client(global).await?;
-    let Prepared { change, local_images } = prepare(global, source, project).await?;
-    let plan = change::plan(&mut stacks, &change).await?;
+    let Prepared { change, plan, local_images } =
+        prepare(global, &mut stacks, source, project, false).await?;
     change::confirm(global, &change.stack, &plan, manner)?;
     images::send(global, &local_images).await?;
     let revision = change::start(&mut stacks, change, plan.version).await?;
@@ -110,9 +113,8 @@ async fn deploy(
 pub(super) async fn plan(global: &Global, source: Source) -> Result<bool, CommandError> {
     let project = source.files.load()?;
     let mut stacks = super::client(global).await?;
-    let change = prepare(global, &source, &project).await?.change;
-    let plan = change::plan(&mut stacks, &change).await?;
-    super::show::print_plan(global.output, &change.stack, &plan.differences);
+    let Prepared { plan, .. } = prepare(global, &mut stacks, &source, &project, true).await?;
+    super::show::print_plan(global.output, project.name(), &plan);
     Ok(!plan.differences.is_empty())
 }
 
@@ -124,9 +126,29 @@ pub(super) async fn diff(global: &Global, source: Source) -> Result<ExitCode, Co
     Ok(if plan(global, source).await? { ExitCode::from(DIFFERS) } else { ExitCode::SUCCESS })
 }
 
-async fn prepare(global: &Global, source: &Source, project: &Project) -> Result<Prepared, CommandError> {
+async fn prepare(
+    global: &Global,
+    stacks: &mut Stacks,
+    source: &Source,
+    project: &Project,
+    is_dry_run: bool,
+) -> Result<Prepared, CommandError> {
+    let prepared = Box::pin(build_and_plan(global, stacks, source, project, is_dry_run)).await;
+    // A variable that is not set may be the cause.
+    prepared.inspect_err(|_| output::warnings(project.warnings()))
+}
+
+async fn build_and_plan(
+    global: &Global,
+    stacks: &mut Stacks,
+    source: &Source,
+    project: &Project,
+    is_dry_run: bool,
+) -> Result<Prepared, CommandError> {
     let mut translated = project::translate(project)?;
     routes::add(project, &mut translated)?;
+    let of_files = project_files::add(global, stacks, project, &mut translated, is_dry_run).await?;
+    let warnings = [project.warnings(), &translated.warnings(), &of_files].concat();
     let local_images = images::prepare(global, project, &mut translated, !source.no_build).await?;
     let mut spec: StackSpec = translated.spec;
     for service in &mut spec.services {
@@ -137,5 +159,7 @@ async fn prepare(global: &Global, source: &Source, project: &Project) -> Result<
         }
     }
     let change = StackChange { stack: project.name().to_owned(), to: Some(To::Deploy(spec)) };
-    Ok(Prepared { change, local_images })
+    let mut plan = change::plan(stacks, &change).await?;
+    plan.warnings.splice(..0, warnings);
+    Ok(Prepared { change, plan, local_images })
 }

@@ -51,24 +51,18 @@ impl Files {
             profiles: self.profile.clone(),
             environment: std::env::vars_os().filter_map(text).collect(),
         };
-        let project = compose::load(&options).map_err(|error| invalid(error.to_string()))?;
-        output::warnings(project.warnings());
-        Ok(project)
+        compose::load(&options).map_err(|error| invalid(error.to_string()))
     }
 }
 
-/// The project as a stack. Keys that a cluster cannot honour are printed with their lines.
+/// The project as a stack.
 ///
 /// # Errors
-/// When the application would not work as written without one of them.
+/// The keys that a cluster cannot honor and the application needs, with their lines.
 pub(super) fn translate(project: &Project) -> Result<Translated, CommandError> {
     let translated = compose::translate(project).map_err(|error| invalid(error.to_string()))?;
-    let texts = |is_error: bool| -> Vec<String> {
-        let findings = translated.findings.iter().filter(|finding| finding.is_error == is_error);
-        findings.map(ToString::to_string).collect()
-    };
-    output::warnings(&texts(false));
-    let errors = texts(true);
+    let errors = translated.findings.iter().filter(|finding| finding.is_error);
+    let errors: Vec<String> = errors.map(ToString::to_string).collect();
     if !errors.is_empty() {
         let error = invalid(format!("{} cannot run on a cluster as it is written", project.name()));
         return Err(errors.into_iter().fold(error, CommandError::hint));
@@ -98,6 +92,8 @@ fn invalid(message: String) -> CommandError {
 /// # Errors
 /// As [`Files::load`].
 pub(super) fn print(files: &Files) -> Result<ExitCode, CommandError> {
-    output::json(&files.load()?.to_json());
+    let project = files.load()?;
+    output::warnings(project.warnings());
+    output::json(&project.to_json());
     Ok(ExitCode::SUCCESS)
 }

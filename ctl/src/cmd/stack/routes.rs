@@ -6,7 +6,6 @@ use serde_json::Value;
 
 use super::project::located;
 use crate::error::{CommandError, Kind};
-use crate::output;
 
 const KEY: &str = "x-route";
 
@@ -17,7 +16,6 @@ const KEY: &str = "x-route";
 pub(super) fn add(project: &Project, stack: &mut Translated) -> Result<(), CommandError> {
     let model = project.to_json();
     for (key, name) in &stack.names {
-        warn_of_strays(project, key);
         let routes = of_service(&model, key).map_err(|why| {
             located(project, &["services", key, KEY], CommandError::new(Kind::Invalid, why))
         })?;
@@ -27,17 +25,6 @@ pub(super) fn add(project: &Project, stack: &mut Translated) -> Result<(), Comma
         }
     }
     Ok(())
-}
-
-/// Compose ignores all keys that start with `x-`, so a misplaced one would leave the service without its address.
-fn warn_of_strays(project: &Project, service: &str) {
-    for stray in [&["x-routes"][..], &["deploy", KEY], &["deploy", "x-routes"]] {
-        let path = [&["services", service], stray].concat();
-        if let Some(position) = project.position(&path) {
-            let (key, right) = (path.join("."), format!("services.{service}.{KEY}"));
-            output::warnings(&[format!("{position}: {key}: ignored; routes belong in {right}")]);
-        }
-    }
 }
 
 fn of_service(model: &Value, key: &str) -> Result<Vec<Route>, String> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use proto::v1::route::Tls;
 use proto::v1::service_spec::Mode;
 use proto::v1::stack_difference::Action;
-use proto::v1::{Route, Service, Stack, StackDifference};
+use proto::v1::{PlanStackResponse, Route, Service, Stack, StackDifference};
 use serde::Serialize;
 
 use super::short;
@@ -34,15 +34,20 @@ impl From<&StackDifference> for Change {
     }
 }
 
-pub(super) fn print_plan(format: Format, stack: &str, differences: &[StackDifference]) {
+pub(super) fn print_plan(format: Format, stack: &str, planned: &PlanStackResponse) {
     match format {
-        Format::Table => output::line(&plan(stack, differences)),
-        Format::Json => output::json(&differences.iter().map(Change::from).collect::<Vec<_>>()),
+        Format::Table => output::line(&plan(stack, planned)),
+        Format::Json => {
+            output::json(&planned.differences.iter().map(Change::from).collect::<Vec<_>>());
+            planned.volumes.iter().for_each(|line| output::note(line));
+        }
     }
+    output::warnings(&planned.warnings);
 }
 
-/// A summary, and a line for each object.
-pub(super) fn plan(stack: &str, differences: &[StackDifference]) -> String {
+/// A summary, a line for each object, and where the data is.
+pub(super) fn plan(stack: &str, planned: &PlanStackResponse) -> String {
+    let differences = &planned.differences;
     let cells = |difference: &StackDifference| {
         let name = short(stack, &difference.name);
         let name = if difference.kind == "service" {
@@ -65,6 +70,8 @@ pub(super) fn plan(stack: &str, differences: &[StackDifference]) -> String {
     let lines = rows
         .iter()
         .map(|(name, what, how)| format!("  {name:first$}   {what:second$}   {how}").trim_end().to_owned());
+    let volumes = planned.volumes.iter().filter(|_| !differences.is_empty());
+    let lines = lines.chain(volumes.map(|line| format!("  {line}")));
     [format!("{stack}: {}", summary(differences))].into_iter().chain(lines).collect::<Vec<_>>().join("\n")
 }
 
@@ -121,7 +128,11 @@ pub(super) fn addresses(stack: &Stack) -> Vec<String> {
         format!("{scheme}://{}{}", route.host, route.path)
     };
     let urls: BTreeSet<String> = specs.clone().flat_map(|spec| &spec.routes).map(url).collect();
-    let ports = specs.flat_map(|spec| &spec.ports).map(|port| format!("*:{}", port.published));
+    let ports = specs.flat_map(|spec| &spec.ports).map(|port| match port.address.as_str() {
+        "" => format!("*:{}", port.published),
+        address if address.contains(':') => format!("[{address}]:{}", port.published),
+        address => format!("{address}:{}", port.published),
+    });
     urls.into_iter().chain(ports).collect()
 }
 
@@ -142,7 +153,7 @@ mod tests {
 
     #[test]
     fn a_plan_counts_and_lists_what_changes() {
-        let differences = [
+        let differences = vec![
             difference("service", "shop_web", Action::Update, "image 7c1f -> 9ab2", "3 tasks"),
             difference("service", "shop_db", Action::Update, "labels", ""),
             difference("service", "shop_worker", Action::Create, "", "1 task"),
@@ -154,8 +165,11 @@ mod tests {
             "  db           labels",
             "  worker       new                  1 task",
             "  secret key   version 1 -> 2",
+            "  volume shop_db stays on node n1",
         ];
-        assert_eq!(plan("shop", &differences), lines.join("\n"));
-        assert_eq!(plan("shop", &[]), "shop: no changes");
+        let volumes = vec!["volume shop_db stays on node n1".to_owned()];
+        let planned = PlanStackResponse { differences, volumes, ..PlanStackResponse::default() };
+        assert_eq!(plan("shop", &planned), lines.join("\n"));
+        assert_eq!(plan("shop", &PlanStackResponse::default()), "shop: no changes");
     }
 }

@@ -1,0 +1,56 @@
+//! Roadstead's own keys, which start with `x-`. Compose ignores such keys, so a misspelt or misplaced one is warned of.
+
+use proto::v1::Schedule;
+
+use super::keys::Keys;
+use crate::node::Node;
+
+pub(super) const ALLOW_OVERLAP: &str = "x-allow-overlap";
+pub(super) const PER_NODE: &str = "x-per-node";
+pub(super) const ROUTE: &str = "x-route";
+const ENV: &str = "x-env";
+const SCHEDULE: &str = "x-schedule";
+
+/// Each key, and where it belongs.
+const PLACES: [(&str, &str); 5] = [
+    (ALLOW_OVERLAP, "services.NAME"),
+    (ENV, "an item of services.NAME.secrets"),
+    (PER_NODE, "volumes.NAME, at the top level"),
+    (ROUTE, "services.NAME"),
+    (SCHEDULE, "services.NAME"),
+];
+
+/// The warning for an `x-` key that nothing has read, if it looks like one of Roadstead's.
+pub(super) fn misplaced(key: &str, value: &Node, is_top_level: bool) -> Option<String> {
+    let is_close =
+        |known: &str| key.len() < 30 && strsim::osa_distance(&key.to_lowercase(), known) <= known.len() / 5;
+    let (known, place) = PLACES.into_iter().find(|(known, _)| is_close(known))?;
+    // Files keep what their anchors stand for under keys such as `x-env`.
+    let is_anchor = value.scalar().is_none() && (is_top_level || known == ENV);
+    (!is_anchor).then(|| format!("ignored; the key is {known}, and belongs in {place}"))
+}
+
+/// `x-schedule: CRON`, or a mapping with `cron` and `time_zone`. The controller checks both.
+pub(super) fn schedule(service: &Keys<'_>) -> Option<Schedule> {
+    if !service.is_object(SCHEDULE) {
+        return Some(Schedule { cron: service.extension(SCHEDULE)?, time_zone: String::new() });
+    }
+    let keys = service.object(SCHEDULE);
+    let time_zone = keys.extension("time_zone").unwrap_or_default();
+    let cron = keys.extension("cron");
+    if cron.is_none() {
+        keys.error("", "has no cron; write for example {cron: \"0 3 * * *\", time_zone: Europe/Berlin}");
+    }
+    Some(Schedule { cron: cron?, time_zone })
+}
+
+/// The variable that a service's secret arrives in; empty if it arrives as a file.
+pub(super) fn variable(secret: &Keys<'_>, service: &Keys<'_>) -> String {
+    let Some(name) = secret.extension(ENV) else { return String::new() };
+    if name.contains(['=', '\0', ' ']) {
+        secret.error(ENV, format!("{name:?} is not the name of a variable; write for example DB_PASSWORD"));
+    } else if service.pairs::<Vec<_>>("environment").iter().any(|(other, _)| *other == name) {
+        secret.error(ENV, format!("environment or env_file sets {name} too; remove one of the two"));
+    }
+    name
+}

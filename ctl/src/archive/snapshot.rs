@@ -1,0 +1,196 @@
+//! Files of a project as a tar.gz that depends only on their content, modes and owners, so that an unchanged project
+//! deploys as unchanged. Sockets, pipes and devices are left out.
+
+use std::collections::BTreeMap;
+use std::fs::{File, Metadata};
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use tar::{Builder, EntryType, Header};
+
+use super::pack::named;
+
+const MAX_ENTRIES: usize = 20_000;
+const MAX_UNPACKED_BYTES: u64 = 256 << 20;
+/// Containers have no higher users and groups. Files of those belong to root there.
+const MAX_ID: u32 = 65_535;
+
+/// What an archive is to hold, by the names in it. The empty name is its root.
+#[derive(Debug, Default)]
+pub struct Snapshot {
+    /// `None` is a directory that this machine does not have.
+    entries: BTreeMap<PathBuf, Option<(PathBuf, Metadata)>>,
+    bytes: u64,
+}
+
+impl Snapshot {
+    /// Adds `path` and all below it as `name`, except the paths in `skip`. Only `path` itself is followed if it is a link.
+    /// A path that does not exist adds nothing.
+    ///
+    /// # Errors
+    /// When something cannot be read, or it is too much.
+    pub fn add(&mut self, name: &Path, path: &Path, skip: &[&Path]) -> io::Result<()> {
+        let metadata = match path.metadata() {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            found => found.map_err(|error| named(path, &error))?,
+        };
+        match name.parent() {
+            Some(parent) => self.add_directory(parent),
+            None if metadata.is_dir() => {}
+            None => return Err(named(path, &io::ErrorKind::NotADirectory.into())),
+        }
+        let mut pending = vec![(name.to_owned(), path.to_owned(), metadata)];
+        while let Some((name, path, metadata)) = pending.pop() {
+            let listing = metadata.is_dir().then(|| path.read_dir()).transpose();
+            for entry in listing.map_err(|error| named(&path, &error))?.into_iter().flatten() {
+                let entry = entry.map_err(|error| named(&path, &error))?;
+                let inner = entry.path();
+                let metadata = entry.metadata().map_err(|error| named(&inner, &error))?;
+                let is_plain = metadata.is_dir() || metadata.is_file() || metadata.is_symlink();
+                if is_plain && !skip.contains(&inner.as_path()) {
+                    pending.push((name.join(entry.file_name()), inner, metadata));
+                }
+                if self.entries.len() + pending.len() > MAX_ENTRIES {
+                    return Err(io::Error::other(format!("it has more than {MAX_ENTRIES} files")));
+                }
+            }
+            self.bytes = self.bytes.saturating_add(if metadata.is_file() { metadata.len() } else { 0 });
+            if self.bytes > MAX_UNPACKED_BYTES {
+                return Err(io::Error::other(format!("it is larger than {} MiB", MAX_UNPACKED_BYTES >> 20)));
+            }
+            self.entries.insert(name, Some((path, metadata)));
+        }
+        Ok(())
+    }
+
+    /// Adds an empty directory, and those above it, unless they are there.
+    pub fn add_directory(&mut self, name: &Path) {
+        for name in name.ancestors() {
+            self.entries.entry(name.to_owned()).or_default();
+        }
+    }
+
+    /// Whether nothing was added.
+    pub fn is_empty(&self) -> bool {
+        self.entries.is_empty()
+    }
+
+    /// Whether it holds a file other than a hidden one such as `.gitkeep`.
+    pub fn has_files(&self) -> bool {
+        let is_hidden =
+            |name: &Path| name.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
+        self.entries.iter().any(|(name, found)| {
+            found.as_ref().is_some_and(|(_, metadata)| metadata.is_file()) && !is_hidden(name)
+        })
+    }
+
+    /// The archive; `None` if it is larger than `max_bytes`.
+    ///
+    /// # Errors
+    /// When a file cannot be read.
+    pub fn pack(&self, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
+        let mut builder = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
+        for (name, found) in &self.entries {
+            let name = if name.as_os_str().is_empty() { Path::new("./") } else { name };
+            let mut header = header(found.as_ref().map(|(_, metadata)| metadata));
+            let added = match found {
+                Some((path, metadata)) if metadata.is_symlink() => {
+                    header.set_entry_type(EntryType::Symlink);
+                    path.read_link().and_then(|link| builder.append_link(&mut header, name, link))
+                }
+                Some((path, metadata)) if metadata.is_file() => contents(path, metadata).and_then(|data| {
+                    header.set_entry_type(EntryType::Regular);
+                    header.set_size(metadata.len());
+                    builder.append_data(&mut header, name, data.as_slice())
+                }),
+                _ => builder.append_data(&mut header, name, io::empty()),
+            };
+            added.map_err(|error| named(found.as_ref().map_or(name, |(path, _)| path), &error))?;
+            if builder.get_ref().get_ref().len() > max_bytes {
+                return Ok(None);
+            }
+        }
+        Ok(Some(builder.into_inner()?.finish()?).filter(|archive| archive.len() <= max_bytes))
+    }
+}
+
+/// The header of a directory with these attributes.
+fn header(metadata: Option<&Metadata>) -> Header {
+    let id = |id: Option<u32>| id.filter(|id| *id <= MAX_ID).unwrap_or(0).into();
+    let mut header = Header::new_gnu();
+    header.set_entry_type(EntryType::Directory);
+    header.set_mode(metadata.map_or(0o755, |metadata| metadata.mode() & 0o7777));
+    header.set_uid(id(metadata.map(MetadataExt::uid)));
+    header.set_gid(id(metadata.map(MetadataExt::gid)));
+    header.set_mtime(0);
+    header.set_size(0);
+    header
+}
+
+fn contents(path: &Path, metadata: &Metadata) -> io::Result<Vec<u8>> {
+    let mut data = Vec::new();
+    File::open(path)?.take(metadata.len() + 1).read_to_end(&mut data)?;
+    match data.len() as u64 == metadata.len() {
+        true => Ok(data),
+        false => Err(io::Error::other("it changed while it was read")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::os::unix::fs::PermissionsExt;
+
+    use super::*;
+
+    fn packed(path: &Path, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
+        let mut snapshot = Snapshot::default();
+        snapshot.add("".as_ref(), path, &[&path.join("skipped")])?;
+        snapshot.add_directory("new/empty".as_ref());
+        snapshot.pack(max_bytes)
+    }
+
+    #[test]
+    fn equal_content_gives_equal_bytes_with_modes_and_links_and_without_sockets() {
+        let long = "n".repeat(150);
+        let archives = [["a", &long, "skipped"], ["skipped", &long, "a"]].map(|names| {
+            let top = tempfile::tempdir().unwrap();
+            for (seconds, name) in (1..).zip(names) {
+                fs::write(top.path().join(name), name).unwrap();
+                let file = File::open(top.path().join(name)).unwrap();
+                file.set_permissions(fs::Permissions::from_mode(0o750)).unwrap();
+                file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds)).unwrap();
+            }
+            fs::set_permissions(top.path(), fs::Permissions::from_mode(0o711)).unwrap();
+            std::os::unix::fs::symlink("/etc", top.path().join("link")).unwrap();
+            std::os::unix::net::UnixListener::bind(top.path().join("socket")).unwrap();
+            packed(top.path(), 1 << 20).unwrap().unwrap()
+        });
+        assert_eq!(archives[0], archives[1]);
+        let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(archives[0].as_slice()));
+        let line = |entry: tar::Entry<'_, _>| {
+            let (header, path) = (entry.header(), entry.path().unwrap());
+            format!("{} {:?} {:o}", path.display(), header.entry_type(), header.mode().unwrap())
+        };
+        let lines: Vec<_> = archive.entries().unwrap().map(Result::unwrap).map(line).collect();
+        let expected = [
+            "./ Directory 711",
+            "a Regular 750",
+            "link Symlink 777",
+            "new Directory 755",
+            "new/empty Directory 755",
+        ];
+        assert_eq!(lines, [&expected[..], &[&format!("{long} Regular 750")]].concat());
+    }
+
+    #[test]
+    fn what_is_too_large_is_refused_without_reading_it() {
+        let top = tempfile::tempdir().unwrap();
+        assert_eq!(packed(top.path(), 10).unwrap(), None);
+        File::create(top.path().join("disk")).unwrap().set_len(1 << 40).unwrap();
+        assert_eq!(packed(top.path(), 1 << 20).unwrap_err().to_string(), "it is larger than 256 MiB");
+    }
+}

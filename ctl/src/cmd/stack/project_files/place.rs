@@ -1,0 +1,125 @@
+//! Where the cluster keeps a path of the project, and what such a path and its volume are called.
+
+use std::path::{Component, Path, PathBuf};
+
+/// The label of a mount of a project's volume: the mounted path, relative to the project.
+pub(super) const PATH_LABEL: &str = "roadstead.project-path";
+
+/// A missing path with one of these extensions was meant to be a file.
+const FILE_EXTENSIONS: &str = "cfg cnf conf config crt css csv db env hcl html ini jar js json key log lua pem php \
+    properties pub py rb sh sock sql sqlite sqlite3 template toml txt xml yaml yml";
+
+/// Where the content of a path is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Place {
+    /// A path of a node.
+    Host(PathBuf),
+    /// A part of a volume. One without a name is made for each task.
+    Volume { name: String, subpath: PathBuf },
+}
+
+impl Place {
+    /// The place of a volume's content: its root, or its only entry if `path` is a file.
+    pub(super) fn volume(name: String, path: &Path) -> Self {
+        let is_file = path.metadata().map_or_else(|_| looks_like_file(path), |found| found.is_file());
+        Self::Volume { name, subpath: path.file_name().filter(|_| is_file).unwrap_or_default().into() }
+    }
+
+    pub(super) fn join(&self, below: &Path) -> Self {
+        let join = |path: &Path| path.components().chain(below.components()).collect();
+        match self {
+            Self::Host(path) => Self::Host(join(path)),
+            Self::Volume { name, subpath } => Self::Volume { name: name.clone(), subpath: join(subpath) },
+        }
+    }
+
+    pub(super) fn contains(&self, other: &Self) -> bool {
+        match (self, other) {
+            (Self::Host(outer), Self::Host(inner)) => inner.starts_with(outer),
+            (Self::Volume { name, subpath }, Self::Volume { name: other, subpath: inner }) => {
+                name == other && inner.starts_with(subpath)
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn volume_name(&self) -> Option<&str> {
+        if let Self::Volume { name, .. } = self { Some(name) } else { None }
+    }
+}
+
+/// A path of the project that services write, and its place. All that is below it is there too.
+#[derive(Debug, Clone)]
+pub(super) struct Data {
+    pub(super) path: PathBuf,
+    pub(super) place: Place,
+    /// An earlier deploy chose the place.
+    pub(super) is_kept: bool,
+}
+
+/// The innermost of `all` that holds `path`, and the place of `path` in it.
+pub(super) fn locate<'a>(all: &'a [Data], path: &Path) -> Option<(&'a Data, Place)> {
+    let holding = all.iter().filter_map(|data| Some((data, below(&data.path, path)?)));
+    let (data, rest) = holding.min_by_key(|(_, rest)| rest.components().count())?;
+    Some((data, data.place.join(rest)))
+}
+
+/// The way from `outer` down to `inner`, unless a symbolic link on it leads elsewhere.
+pub(super) fn below<'a>(outer: &Path, inner: &'a Path) -> Option<&'a Path> {
+    let rest = inner.strip_prefix(outer).ok()?;
+    (!inner.ancestors().take(rest.components().count()).any(Path::is_symlink)).then_some(rest)
+}
+
+/// `path` as the Compose file would write it: `./data`, `../shared`.
+pub(super) fn relative(directory: &Path, path: &Path) -> String {
+    let common = directory.components().zip(path.components()).take_while(|(a, b)| a == b).count();
+    let up = directory.components().skip(common).map(|_| Component::ParentDir);
+    let start = path.starts_with(directory).then_some(Component::CurDir);
+    start
+        .into_iter()
+        .chain(up)
+        .chain(path.components().skip(common))
+        .collect::<PathBuf>()
+        .display()
+        .to_string()
+}
+
+/// The reverse of [`relative`].
+pub(super) fn absolute(directory: &Path, relative: &str) -> PathBuf {
+    let mut path = directory.to_owned();
+    for part in Path::new(relative).components() {
+        match part {
+            Component::ParentDir => _ = path.pop(),
+            Component::Normal(name) => path.push(name),
+            _ => {}
+        }
+    }
+    path
+}
+
+/// `shop_data-5c0ffee5` for `./data`. Volumes are found again by this name, so it must never change.
+pub(super) fn name(stack: &str, relative: &str) -> String {
+    // With the digest and ".tar.gz" it fits the 64 characters of a secret's name.
+    const MAX_PREFIX: usize = 48;
+    let words =
+        relative.split(|letter: char| !letter.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
+    let words = words.collect::<Vec<_>>().join("-");
+    let prefix = format!("{stack}_{}", if words.is_empty() { "project" } else { &words });
+    let fnv1a = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
+    let digest = format!("{stack}:{relative}").bytes().fold(0x811c_9dc5, fnv1a);
+    format!("{prefix:.MAX_PREFIX$}-{digest:08x}")
+}
+
+pub(super) fn is_missing(path: &Path) -> bool {
+    matches!(path.try_exists(), Ok(false))
+}
+
+/// Whether the name alone says that it is no folder: `app.conf`, `.env`, `Caddyfile`.
+pub(super) fn looks_like_file(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    match name.rsplit_once('.') {
+        Some(("", hidden)) => hidden == "env",
+        Some((_, extension)) => FILE_EXTENSIONS.split(' ').any(|known| known == extension),
+        None => name.ends_with("file") && name.starts_with(char::is_uppercase),
+    }
+}
