@@ -63,10 +63,6 @@ services:
       start_period: 2m
       start_interval: 1s
     stop_grace_period: 1m
-    deploy:
-      placement:
-        # A volume stays on its node, so the database has to stay there too.
-        constraints: [node.labels.shop.db == true]
 
   queue:
     image: redis:7

@@ -15,7 +15,7 @@ mod resources;
 mod service;
 mod volumes_from;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
@@ -104,6 +104,8 @@ impl fmt::Display for Finding {
 struct Stack<'a> {
     project: &'a Project,
     names: BTreeMap<String, String>,
+    /// The IP addresses that values in the files mention.
+    used_addresses: BTreeSet<String>,
     report: &'a Report,
 }
 
@@ -133,7 +135,9 @@ impl<'a> Stack<'a> {
 /// When a service's name is too long for a cluster, or two services would get the same name. Everything else is a finding.
 pub fn translate(project: &Project) -> Result<Translated, Error> {
     let report = Report::default();
-    let stack = Stack { project, names: names(project)?, report: &report };
+    let mut used_addresses = BTreeSet::new();
+    networks::used_addresses(&project.model, &mut used_addresses);
+    let stack = Stack { project, names: names(project)?, used_addresses, report: &report };
     let top = Keys::new(&project.model, String::new(), &report);
     // Volumes are translated with the mounts that use them, and models are refused where a service uses one.
     top.skip(&["name", "volumes", "secrets", "configs", "models"]);

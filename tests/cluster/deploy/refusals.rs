@@ -27,9 +27,9 @@ fn a_stack_that_would_be_refused_half_way_changes_nothing() {
         (second("    secrets: [key]\nsecrets:\n  key:\n    external: true\n"), 3, "there is no secret key"),
         (second("    network_mode: service:first\n"), 6, "compose.yaml:7: services.second.network_mode"),
         (
-            second("    deploy: { placement: { constraints: [node.role == manager] } }\n"),
+            second("    volumes: ['./app.conf:/etc/app.conf']\n"),
             6,
-            "no node is a manager",
+            "compose.yaml:7: ./app.conf does not exist",
         ),
         (format!("{FIRST}    profiles: [live]\n"), 6, "app has no service to deploy"),
         (second("    imagee: x\n"), 6, "compose.yaml:7"),

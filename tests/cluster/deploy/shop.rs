@@ -77,7 +77,6 @@ fn a_shop_is_built_deployed_changed_broken_and_removed() {
         nodes if nodes.matches("ready").count() == 3 => Ok(()),
         nodes => Err(nodes),
     });
-    shop.ctl("node update --label-add shop.db=true n1");
     let (networks, before) = (shop.names("network"), on_nodes(&shop));
 
     deploy(&shop, &hosts);

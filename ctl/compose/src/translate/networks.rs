@@ -1,5 +1,8 @@
 //! The stack's networks, and the names that a service has on them.
 
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
 use container_spec::isolation::NetworkMode;
 use proto::v1::{AddressPool, NetworkSpec, ServiceNetwork};
 
@@ -100,13 +103,21 @@ pub(super) fn mode(service: &Keys<'_>, stack: &Stack<'_>) -> NetworkMode {
     NetworkMode::Bridge
 }
 
+/// Whether the service's first network has IPv6, or is external and so may have it.
+pub(super) fn has_ipv6(service: &Keys<'_>, stack: &Stack<'_>) -> bool {
+    let first =
+        service.names("networks").first().and_then(|name| stack.project.model.find(&["networks", name]));
+    first.is_some_and(|network| network.has("enable_ipv6") || network.has("external"))
+}
+
 pub(super) fn endpoints(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Vec<ServiceNetwork> {
     // They become aliases of the services that they name.
     service.skip(&["links"]);
     let mut names = vec![name.to_owned(), service.text("container_name"), service.text("hostname")];
     names.retain(|name| !name.is_empty() && !name.contains("{{"));
     let endpoint = |(network, keys): (&str, Keys<'_>)| {
-        for key in ["ipv4_address", "ipv6_address", "link_local_ips", "mac_address"] {
+        fixed_addresses(&keys, stack);
+        for key in ["link_local_ips", "mac_address"] {
             keys.refuse(
                 key,
                 "tasks get their addresses from the cluster; remove it, and use the service's name",
@@ -117,12 +128,40 @@ pub(super) fn endpoints(name: &str, service: &Keys<'_>, stack: &Stack<'_>) -> Ve
             keys.ignore(key, "tasks have no settings for each network; remove it");
         }
         let mut aliases = [names.clone(), keys.texts("aliases"), link_names(name, network, stack)].concat();
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         aliases.retain(|alias| seen.insert(alias.clone()));
         ServiceNetwork { network: stack.name_of("networks", network), aliases }
     };
     let endpoints = service.named("networks").into_iter().map(endpoint);
     endpoints.filter(|endpoint| !NODE_NETWORKS.contains(&endpoint.network.as_str())).collect()
+}
+
+/// A fixed address is an error if the files use it anywhere else. Otherwise the service's name does what it was for.
+fn fixed_addresses(keys: &Keys<'_>, stack: &Stack<'_>) {
+    for key in ["ipv4_address", "ipv6_address"] {
+        let address = keys.text(key);
+        if !address.is_empty() && stack.used_addresses.contains(&address) {
+            keys.error(key, format!("tasks get their addresses from the cluster; remove it, and use the service's name in place of {address}"));
+        } else {
+            keys.ignore(
+                key,
+                "tasks get their addresses from the cluster; use the service's name, whose address is stable",
+            );
+        }
+    }
+}
+
+/// Adds the IP addresses that are mentioned below `node`, other than where they are assigned.
+pub(super) fn used_addresses(node: &Node, found: &mut BTreeSet<String>) {
+    let words = node
+        .text()
+        .unwrap_or_default()
+        .split(|letter: char| !letter.is_ascii_hexdigit() && !".:".contains(letter));
+    let words = words.flat_map(|word| word.split(':').chain([word]));
+    found.extend(words.filter(|word| word.parse::<IpAddr>().is_ok()).map(str::to_owned));
+    let entries =
+        node.entries().iter().filter(|(key, _)| !["ipv4_address", "ipv6_address"].contains(&key.as_str()));
+    entries.map(|(_, inner)| inner).chain(node.items()).for_each(|inner| used_addresses(inner, found));
 }
 
 /// The names under which services on `network` link to `name`.

@@ -8,10 +8,10 @@ use proto::v1::{Protocol, PublishedPort};
 use super::keys::Keys;
 use crate::short::port::range;
 
-/// Ports in a row become one range again.
-pub(super) fn ports(service: &Keys<'_>) -> Vec<PublishedPort> {
+/// Ports in a row become one range again. `has_ipv6`: the service's first network has.
+pub(super) fn ports(service: &Keys<'_>, has_ipv6: bool) -> Vec<PublishedPort> {
     let mut ports: Vec<PublishedPort> = Vec::new();
-    for port in service.objects("ports").iter().filter_map(port) {
+    for port in service.objects("ports").iter().filter_map(|keys| port(keys, has_ipv6)) {
         let offset = |earlier: &PublishedPort| {
             let offset = port.published.checked_sub(earlier.published)?;
             let is_alike = (earlier.protocol, earlier.mode, &earlier.address, earlier.target + offset)
@@ -34,7 +34,7 @@ pub(super) fn ports(service: &Keys<'_>) -> Vec<PublishedPort> {
     ports
 }
 
-fn port(keys: &Keys<'_>) -> Option<PublishedPort> {
+fn port(keys: &Keys<'_>, has_ipv6: bool) -> Option<PublishedPort> {
     // These two only describe the port.
     keys.skip(&["name", "app_protocol"]);
     let protocol =
@@ -52,6 +52,18 @@ fn port(keys: &Keys<'_>) -> Option<PublishedPort> {
         keys.warning("", format!("not published, because {why}"));
         return None;
     };
+    match address.filter(|address| address.is_ipv6() && !address.is_unspecified()) {
+        Some(address) if address.is_loopback() && protocol.is_some_and(|it| it != Protocol::Tcp) => {
+            keys.warning("", "gets no traffic, because only TCP is served on ::1; use 127.0.0.1");
+        }
+        Some(address) if !address.is_loopback() && !has_ipv6 => {
+            keys.warning(
+                "",
+                "gets no traffic on an IPv6 address unless the service's first network has enable_ipv6: true",
+            );
+        }
+        _ => {}
+    }
     if published.len() > 1 {
         keys.warning("", "only the first port of the range is published, because all tasks share one port");
     }

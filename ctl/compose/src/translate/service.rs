@@ -67,7 +67,7 @@ pub(super) fn service(name: &str, keys: &Keys<'_>, volumes: Vec<Volume>, stack: 
         ..ServiceSpec::default()
     };
     match isolation.namespaces.network {
-        NetworkMode::Bridge => spec.ports = ports::ports(keys),
+        NetworkMode::Bridge => spec.ports = ports::ports(keys, networks::has_ipv6(keys, stack)),
         // Docker discards them too.
         _ => keys.skip(&["ports"]),
     }

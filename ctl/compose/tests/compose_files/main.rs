@@ -2,6 +2,7 @@
 //! `tests/clients/compose_config.py --record`.
 
 mod errors;
+mod meaning;
 mod stacks;
 
 use std::fs;

@@ -7,16 +7,16 @@ use proto::v1::{self, FileKind, ServiceSpec};
 
 use crate::{folder, load, load_in};
 
-fn translate(text: &str) -> Translated {
+pub(crate) fn translate(text: &str) -> Translated {
     compose::translate(&load(text).unwrap()).unwrap()
 }
 
-fn spec<'a>(stack: &'a Translated, name: &str) -> &'a ServiceSpec {
+pub(crate) fn spec<'a>(stack: &'a Translated, name: &str) -> &'a ServiceSpec {
     let mut specs = stack.spec.services.iter().filter_map(|service| service.spec.as_ref());
     specs.find(|spec| spec.name == stack.names[name]).unwrap()
 }
 
-fn findings(stack: &Translated) -> Vec<(&str, bool)> {
+pub(crate) fn findings(stack: &Translated) -> Vec<(&str, bool)> {
     stack.findings.iter().map(|finding| (finding.key.as_str(), finding.is_error)).collect()
 }
 
@@ -191,34 +191,38 @@ fn deploy_is_translated_whole() {
 #[test]
 fn what_a_cluster_cannot_honor_is_named_with_its_line() {
     for (line, key, is_error) in [
-        ("network_mode: host", "network_mode", true),
+        ("network_mode: service:db", "network_mode", true),
         ("pid: service:db", "pid", true),
         ("volumes_from: [db]", "volumes_from", true),
+        ("volumes_from: ['container:db']", "volumes_from", true),
+        ("x-schedule: [a]", "x-schedule", true),
+        ("x-schedule: {time_zone: UTC}", "x-schedule", true),
+        ("x-schedule: {cron: '@daily', timezone: UTC}", "x-schedule.timezone", true),
+        ("x-allow-overlap: maybe", "x-allow-overlap", true),
+        ("dns: [nowhere]", "dns", true),
+        ("pid: other", "pid", true),
         ("post_start: [{command: a}]", "post_start", true),
-        ("networks: {default: {ipv4_address: 10.0.0.5}}", "networks.default.ipv4_address", true),
+        ("networks: {default: {ipv4_address: 10.0.0.5}}", "networks.default.ipv4_address", false),
         ("security_opt: ['apparmor=strict']", "security_opt", true),
         ("cap_add: [FLYING]", "cap_add", true),
         ("volumes: [relative]", "volumes", true),
         ("deploy: {update_config: {parallelism: -1}}", "deploy.update_config.parallelism", true),
         // No code names this key: it is reported because nothing took it.
         ("storage_opt: {other: 1}", "storage_opt.other", true),
-        ("container_name: front", "container_name", false),
-        ("links: [db]", "links", false),
-        ("healthcheck: {test: [CMD-SHELL, a, b]}", "healthcheck.test", false),
+        ("x-schedul: '@daily'", "x-schedul", false),
+        ("deploy: {x-schedule: '@daily'}", "deploy.x-schedule", false),
+        ("x-allow_overlap: true", "x-allow_overlap", false),
+        ("x-env: A", "x-env", false),
+        ("volumes: [{type: volume, target: /d, x-per-node: true}]", "volumes.x-per-node", false),
+        ("ports: ['[::1]:53:53/udp']", "ports", false),
+        ("ports: ['[fd00::1]:80:80']", "ports", false),
         ("ports: [80]", "ports", false),
-        ("volumes: ['/srv:/srv']", "volumes", false),
         ("logging: {driver: syslog}", "logging.driver", false),
     ] {
         let stack = translate(&format!("services:\n  db: {{image: a}}\n  web:\n    image: a\n    {line}"));
         assert_eq!(findings(&stack), [(&*format!("services.web.{key}"), is_error)]);
         assert!(stack.findings[0].to_string().starts_with(&format!("compose.yaml:5: services.web.{key}: ")));
     }
-}
-
-#[test]
-fn a_port_for_one_address_is_not_opened_to_all() {
-    let stack = translate("services: {db: {image: a, ports: ['127.0.0.1:5432:5432']}}");
-    assert_eq!((findings(&stack), spec(&stack, "db").ports.len()), (vec![("services.db.ports", false)], 0));
 }
 
 #[test]

@@ -284,7 +284,7 @@ impl<'a> Layout<'a> {
         with_files.sort();
         self.warn_of(
             with_files,
-            "writable, so kept on one node with the tasks; add :ro where a service only reads",
+            "writable, so kept on one node with its tasks and not updated once they write there; add :ro where they only read",
         );
     }
 
