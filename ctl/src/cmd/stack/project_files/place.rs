@@ -70,7 +70,7 @@ pub(super) fn below<'a>(outer: &Path, inner: &'a Path) -> Option<&'a Path> {
     (!inner.ancestors().take(rest.components().count()).any(Path::is_symlink)).then_some(rest)
 }
 
-/// `path` as the Compose file would write it: `./data`, `../shared`.
+/// `path` as the Compose file would write it: `./data`, `../common`.
 pub(super) fn relative(directory: &Path, path: &Path) -> String {
     let common = directory.components().zip(path.components()).take_while(|(a, b)| a == b).count();
     let up = directory.components().skip(common).map(|_| Component::ParentDir);
