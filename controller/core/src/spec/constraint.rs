@@ -7,6 +7,8 @@
 use core::net::IpAddr;
 use std::{borrow::Cow, fmt};
 
+use container_spec::architecture::kernel_name;
+
 use crate::{object::Node, spec::Subnet};
 
 /// A constraint that cannot be read.
@@ -78,7 +80,7 @@ impl Subject {
     fn is_equal(&self, found: &str, value: &str) -> bool {
         match self {
             Self::Ip => is_within(found.trim_matches(['[', ']']), value),
-            Self::Architecture => architecture(found).eq_ignore_ascii_case(architecture(value)),
+            Self::Architecture => kernel_name(found).eq_ignore_ascii_case(kernel_name(value)),
             // Docker means the kernel; nodes report their distribution, which matches too.
             Self::Os => ["linux", found].iter().any(|name| name.eq_ignore_ascii_case(value)),
             _ => found.eq_ignore_ascii_case(value),
@@ -92,15 +94,6 @@ fn is_within(address: &str, value: &str) -> bool {
     match value.parse::<Subnet>() {
         Ok(range) => range.contains(address),
         Err(_) => value.parse() == Ok(address),
-    }
-}
-
-/// Docker's names for architectures are not the kernel's.
-fn architecture(name: &str) -> &str {
-    match name {
-        "amd64" => "x86_64",
-        "arm64" => "aarch64",
-        other => other,
     }
 }
 
