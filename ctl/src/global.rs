@@ -25,6 +25,14 @@ pub struct Global {
     pub node: Option<String>,
 }
 
+impl Global {
+    /// The same options for the agent of this node of the cluster.
+    #[must_use]
+    pub fn on_node(&self, node: &str) -> Self {
+        Self { node: Some(node.to_owned()), ..self.clone() }
+    }
+}
+
 /// A group of commands for one host: this one, or a node of the cluster.
 #[derive(Debug, clap::Args)]
 pub struct OnHost<C: Subcommand> {

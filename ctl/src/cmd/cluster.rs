@@ -9,7 +9,7 @@ use std::process::ExitCode;
 
 use proto::v1::{
     CreateJoinTokenRequest, GetClusterRequest, GetClusterResponse, SetCertificateExpiryRequest,
-    SetLostAfterRequest,
+    SetLostAfterRequest, SetStrictDefaultsRequest,
 };
 use serde::Serialize;
 
@@ -75,6 +75,11 @@ pub struct Changes {
     #[arg(group = "changes")]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     autolock: Option<bool>,
+    /// Give new tasks of stacks the strict defaults of other containers (no-new-privileges, no raw sockets)
+    /// instead of Compose's
+    #[arg(group = "changes")]
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    strict_defaults: Option<bool>,
     /// Settings for routes.
     #[command(flatten)]
     routing: routing::Settings,
@@ -82,12 +87,8 @@ pub struct Changes {
 
 /// Reads a time such as `2160h` or `90d` into whole hours.
 fn hours(text: &str) -> Result<u32, String> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok());
-    let hours = match days {
-        Some(days) => days.checked_mul(24),
-        None => u32::try_from(notation::duration(text)?.as_secs().div_ceil(3600)).ok(),
-    };
-    hours.ok_or_else(|| format!("{text} is too long"))
+    u32::try_from(notation::duration(text)?.as_secs().div_ceil(3600))
+        .map_err(|_| format!("{text} is too long"))
 }
 
 #[derive(Debug, Serialize)]
@@ -102,6 +103,7 @@ struct ClusterRow {
     services: u32,
     lost_after_seconds: u32,
     certificate_expiry_hours: u32,
+    strict_defaults: bool,
 }
 
 impl From<GetClusterResponse> for ClusterRow {
@@ -117,6 +119,7 @@ impl From<GetClusterResponse> for ClusterRow {
             services: cluster.services,
             lost_after_seconds: cluster.lost_after_seconds,
             certificate_expiry_hours: cluster.certificate_expiry_hours,
+            strict_defaults: cluster.strict_defaults,
         }
     }
 }
@@ -171,7 +174,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::RotateRoot { detach } => rotation::run(global, detach).await?,
         Command::Routing { root_certificate } => routing::show(global, root_certificate).await?,
         Command::Update(changes) => {
-            let Changes { lost_after, cert_expiry, autolock, routing } = *changes;
+            let Changes { lost_after, cert_expiry, autolock, strict_defaults, routing } = *changes;
             routing::update(global, routing).await?;
             if let Some(seconds) = lost_after {
                 let mut steer = super::steer(global).await?;
@@ -180,6 +183,10 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             if let Some(hours) = cert_expiry {
                 let mut steer = super::steer(global).await?;
                 steer.set_certificate_expiry(SetCertificateExpiryRequest { hours }).await?;
+            }
+            if let Some(strict) = strict_defaults {
+                let mut steer = super::steer(global).await?;
+                steer.set_strict_defaults(SetStrictDefaultsRequest { strict }).await?;
             }
             if let Some(locked) = autolock {
                 lock::lock(global, locked).await?;

@@ -1,6 +1,7 @@
 //! `ctl node`: the hosts of the cluster, and what they may do.
 
 mod add;
+mod data;
 mod drain;
 mod host;
 mod inspect;

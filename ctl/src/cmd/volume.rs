@@ -4,6 +4,7 @@ mod create;
 mod inspect;
 mod list;
 mod prune;
+pub(super) mod records;
 mod remove;
 
 use std::process::ExitCode;
@@ -12,11 +13,12 @@ use proto::v1::GetVolumeRequest;
 use proto::v1::volumes_client::VolumesClient;
 
 use crate::client::Host;
+use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::rows::VolumeRow;
 
-/// Manage volumes on this host
+/// Manage volumes
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Create a volume
@@ -59,6 +61,16 @@ pub(super) async fn inspect_one(global: &Global, name: &str) -> Result<serde_jso
 
 async fn volumes(global: &Global) -> Result<VolumesClient<Host>, CommandError> {
     crate::cmd::host(global).await.map(VolumesClient::new)
+}
+
+/// Whether no host is named, and this machine has no agent in the selected context: then the cluster is meant.
+fn means_cluster(global: &Global) -> Result<bool, CommandError> {
+    if global.node.is_some() || global.agent_socket.is_some() {
+        return Ok(false);
+    }
+    let config = Config::known()?;
+    let context = global.context.as_deref();
+    Ok(config.ssh(context)?.is_none() && config.agent(context).is_err())
 }
 
 /// `KEY=VALUE`, or a key alone.

@@ -19,7 +19,7 @@ mod route;
 mod space;
 mod spec;
 mod usage;
-mod volume;
+pub mod volume;
 
 pub use container::{ContainerRow, EventRow, ProcessRow, SizedContainerRow};
 pub use file::FileRow;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use proto::v1::{ListTasksRequest, Task, TaskState, node::Availability, plan_service_request::Change};
 
+use super::data::{self, Leaving};
 use super::update;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -19,6 +20,9 @@ pub struct Args {
     /// Dry run: show which tasks would move to which nodes, without moving them
     #[arg(long)]
     dry_run: bool,
+    /// Do not ask before leaving volumes behind; services that need them stop until the node is activated
+    #[arg(long, short = 'y')]
+    yes: bool,
     /// Do not wait for the tasks to move
     #[arg(long, short = 'd')]
     detach: bool,
@@ -35,8 +39,10 @@ pub struct Args {
 /// When there is no such node, or tasks are left on it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.dry_run {
+        output::warnings(&data::left_behind(global, &args.node, Leaving::Drain).await?);
         return crate::cmd::service::plan::show(global, Change::Drain(args.node)).await;
     }
+    data::confirm(global, &args.node, Leaving::Drain, args.yes).await?;
     let name = begin(global, args.node).await?;
     if !args.detach {
         tokio::select! {

@@ -55,6 +55,8 @@ struct Inspection {
     generic_resources: Vec<GenericRow>,
     os: String,
     architecture: String,
+    /// `manager` if a controller runs on its host, else `worker`.
+    role: &'static str,
     slot: u32,
     joined_at: String,
     running: Vec<TaskRow>,
@@ -82,6 +84,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             agent_labels: node.agent_labels.into_iter().collect(),
             os: node.os,
             architecture: node.architecture,
+            role: if node.is_manager { "manager" } else { "worker" },
             slot: node.number,
             joined_at: output::time::rfc3339(node.joined_at_ms),
             running: tasks.iter().filter(|task| is_alive(task)).map(TaskRow::from).collect(),

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use proto::v1::RemoveNodeRequest;
 
+use super::data::{self, Leaving};
 use super::uninstall;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -41,6 +42,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     }
     let mut steer = crate::cmd::steer(global).await?;
     for node in args.nodes {
+        data::confirm(global, &node, Leaving::Removal, args.host.yes).await?;
         steer.remove_node(RemoveNodeRequest { node: node.clone(), force: args.force }).await?;
         output::line(&node);
     }

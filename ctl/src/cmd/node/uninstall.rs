@@ -2,6 +2,7 @@
 
 use proto::v1::{GetClusterRequest, ListNodesRequest, Node, RemoveNodeRequest, node::Status};
 
+use super::data::{self, Leaving};
 use super::host::{self, Facts, SSH_LABEL, Script};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -27,9 +28,9 @@ pub(super) struct Options {
     /// With --uninstall: log in here, [USER@]HOST (default: where `node add` did)
     #[arg(long, requires = "uninstall", value_name = "DESTINATION")]
     pub(super) ssh: Option<Destination>,
-    /// With --uninstall: do not ask before deleting data
-    #[arg(long, short = 'y', requires = "uninstall")]
-    yes: bool,
+    /// Do not ask before volumes leave the cluster, or --uninstall deletes data
+    #[arg(long, short = 'y')]
+    pub(super) yes: bool,
     /// With --uninstall: seconds to wait for the drain
     #[arg(long, requires = "uninstall", default_value_t = 600, value_name = "SECONDS")]
     timeout: u64,
@@ -77,6 +78,7 @@ pub(super) async fn run(
         let text = format!("{host} is not the host of node {}; nothing was changed", node.name);
         return Err(CommandError::new(Kind::Conflict, text).hint("name its host with:  --ssh [USER@]HOST"));
     }
+    data::confirm(global, &node.name, Leaving::Removal, options.yes).await?;
     if !agreed(options, &host, &facts)? {
         return Ok(false);
     }

@@ -4,6 +4,7 @@ use std::process::ExitCode;
 
 use proto::v1::{UpdateNodeRequest, node::Availability};
 
+use super::data::{self, Leaving};
 use crate::cmd::container::options::refused::{OfNode, Refused};
 use crate::cmd::service::spec;
 use crate::error::CommandError;
@@ -37,6 +38,9 @@ pub struct Args {
     /// Set whether tasks can be scheduled on the nodes
     #[arg(long, value_enum, value_name = "AVAILABILITY")]
     availability: Option<May>,
+    /// With --availability drain: do not ask before leaving volumes behind
+    #[arg(long, short = 'y')]
+    yes: bool,
     /// What Docker knows beyond that.
     #[command(flatten)]
     refused: Refused<OfNode>,
@@ -65,6 +69,9 @@ pub struct Names {
 /// When there is no such node.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
+    for node in args.nodes.iter().filter(|_| args.availability == Some(May::Drain)) {
+        data::confirm(global, node, Leaving::Drain, args.yes).await?;
+    }
     let change = UpdateNodeRequest {
         availability: args.availability.map(|may| Availability::from(may).into()),
         set_labels: args.label_add.into_iter().collect(),

@@ -22,6 +22,8 @@ struct Explanation {
     running: u32,
     slots: Vec<Slot>,
     nodes: Vec<Node>,
+    /// Where the data is that decides about its nodes.
+    volumes: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -54,6 +56,7 @@ impl From<ExplainServiceResponse> for Explanation {
             running: told.running,
             slots: told.slots.into_iter().map(|note| Slot { slot: note.slot, text: note.text }).collect(),
             nodes: told.nodes.into_iter().map(node).collect(),
+            volumes: told.volumes,
         }
     }
 }
@@ -61,6 +64,7 @@ impl From<ExplainServiceResponse> for Explanation {
 impl Explanation {
     fn lines(&self, service: &str) -> Vec<String> {
         let mut lines = vec![format!("{} of {} tasks are in the desired state", self.running, self.wanted)];
+        lines.extend(self.volumes.iter().cloned());
         lines.extend(self.slots.iter().map(|slot| format!("{service}.{}  {}", slot.slot, slot.text)));
         lines.extend(self.nodes.iter().map(|node| {
             let has = match node.tasks {

@@ -9,17 +9,15 @@ use proto::v1::{ChangeStackRequest, ListNodesRequest, ListVolumesRequest, Remove
 
 use super::follow;
 use crate::cmd::image::ship;
+use crate::cmd::volume::records::{self, STACK_LABEL};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::{output, terminal};
 
-/// The label that names the stack of a volume.
-const STACK_LABEL: &str = "com.docker.stack.namespace";
-
 /// Remove stacks with their services, networks, secrets and configs
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also remove the stack's named volumes on all nodes, with their data
+    /// Also remove the stack's volumes on all nodes, with their data
     #[arg(long, short = 'v', conflicts_with = "detach")]
     volumes: bool,
     /// Also remove the images that were sent to the nodes for it, unless other services use them
@@ -88,13 +86,17 @@ async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandEr
     let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
     let (mut removed, mut failures) = (0, Vec::new());
     for node in nodes {
-        let there = Global { node: Some(node.id), ..global.clone() };
-        match remove_volumes_of_node(&there, stack).await {
+        match remove_volumes_of_node(&global.on_node(&node.id), stack).await {
             Ok(count) => removed += count,
             Err(error) => failures.push((node.name, error)),
         }
     }
-    let Some(kind) = failures.first().map(|(_, error)| error.kind) else { return Ok(removed) };
+    let Some(kind) = failures.first().map(|(_, error)| error.kind) else {
+        let mut own = records::list(global).await?;
+        // Host paths stay on their nodes, and so does what is known of them.
+        own.retain(|record| record.stack == stack && !records::is_path(record));
+        return Ok(removed.max(records::forget_removed(global, &own).await?));
+    };
     let error = CommandError::new(kind, format!("stack {stack} is removed, but not all of its volumes are"));
     let error =
         failures.iter().fold(error, |all, (node, one)| all.hint(format!("node {node}: {}", one.message)));

@@ -1,17 +1,25 @@
 //! `ctl volume ls`.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
-use proto::v1::{ListVolumesRequest, Volume};
+use proto::v1::{ListNodesRequest, ListVolumesRequest, Node, Volume, node::Status};
 
-use crate::error::CommandError;
+use super::records;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::shape::{self, Shape};
-use crate::output::{self, rows::VolumeRow};
+use crate::output::{
+    self,
+    rows::volume::{NodeVolumeRow, VolumeRow},
+};
 
 /// List volumes
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    /// List the volumes of every node of the cluster (the default on a machine without an agent)
+    #[arg(long, short = 'A', conflicts_with = "node")]
+    all_nodes: bool,
     /// Print only names
     #[arg(long, short = 'q')]
     quiet: bool,
@@ -78,21 +86,72 @@ fn fits(volume: &Volume, filters: &[Filter]) -> bool {
         })
 }
 
-/// Lists the volumes of this host.
+/// Lists the volumes of one host, or of all nodes.
 ///
 /// # Errors
-/// When the agent can't be asked.
+/// When an agent can't be asked; the volumes of the other nodes are listed all the same.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let volumes =
-        super::volumes(global).await?.list_volumes(ListVolumesRequest {}).await?.into_inner().volumes;
-    let shown: Vec<&Volume> = volumes.iter().filter(|volume| fits(volume, &args.filter)).collect();
+    let shape = args.format.clone().unwrap_or(Shape::Plain(global.output));
+    if args.all_nodes || super::means_cluster(global)? {
+        return of_cluster(global, &args, &shape).await;
+    }
+    let shown = of_host(global, &args.filter).await?;
     if args.quiet {
         shown.iter().for_each(|volume| output::line(&volume.name));
     } else {
-        let shape = args.format.unwrap_or(Shape::Plain(global.output));
-        shape::print(&shape, &shown.into_iter().map(VolumeRow::from).collect::<Vec<_>>())?;
+        shape::print(&shape, &shown.iter().map(VolumeRow::from).collect::<Vec<_>>())?;
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn of_host(global: &Global, filters: &[Filter]) -> Result<Vec<Volume>, CommandError> {
+    let mut volumes =
+        super::volumes(global).await?.list_volumes(ListVolumesRequest {}).await?.into_inner().volumes;
+    volumes.retain(|volume| fits(volume, filters));
+    Ok(volumes)
+}
+
+async fn of_cluster(global: &Global, args: &Args, shape: &Shape) -> Result<ExitCode, CommandError> {
+    let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let records = records::list(global).await?;
+    let ask = async |node: &Node| match node.status() {
+        Status::Ready => of_host(&global.on_node(&node.id), &args.filter).await,
+        Status::Down | Status::Unknown => Err(CommandError::new(Kind::Unavailable, "it is down")),
+    };
+    let answers = futures::future::join_all(nodes.iter().map(ask)).await;
+    let mut found: Vec<(Volume, String)> = Vec::new();
+    let mut answered = BTreeSet::new();
+    let mut failures = Vec::new();
+    for (node, answer) in nodes.iter().zip(answers) {
+        match answer {
+            Ok(volumes) => {
+                found.extend(volumes.into_iter().map(|volume| (volume, node.name.clone())));
+                answered.insert(&node.name);
+            }
+            Err(error) => failures.push(format!("node {}: {}", node.name, error.message)),
+        }
+    }
+    // Of nodes that are down or were removed, the controllers still know the volumes of stacks.
+    for record in records.iter().filter(|record| !records::is_path(record)) {
+        let volume = Volume { name: record.name.clone(), driver: "local".to_owned(), ..Volume::default() };
+        let silent =
+            record.nodes.iter().filter(|node| !answered.contains(node) && fits(&volume, &args.filter));
+        found.extend(silent.map(|node| (volume.clone(), node.clone())));
+    }
+    found.sort_by(|(one, here), (other, there)| (&one.name, here).cmp(&(&other.name, there)));
+    if args.quiet {
+        found.iter().for_each(|(volume, _)| output::line(&volume.name));
+    } else {
+        let rows: Vec<_> =
+            found.iter().map(|(volume, node)| NodeVolumeRow::new(volume, node, &records)).collect();
+        shape::print(shape, &rows)?;
+    }
+    if failures.is_empty() {
+        return Ok(ExitCode::SUCCESS);
+    }
+    let error =
+        CommandError::new(Kind::Unavailable, "of nodes that did not answer, only stacks' volumes are listed");
+    Err(failures.into_iter().fold(error, CommandError::hint))
 }
 
 #[cfg(test)]

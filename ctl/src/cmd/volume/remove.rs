@@ -1,13 +1,20 @@
 //! `ctl volume rm`.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
+use std::time::Duration;
 
-use proto::v1::RemoveVolumeRequest;
+use proto::v1::{GetVolumeRequest, RemoveVolumeRequest, StackVolume};
+use tokio::time::timeout;
 use tonic::Code;
 
-use crate::error::CommandError;
+use super::records::{self, STACK_LABEL};
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
+
+/// How long the removal of a volume of this host waits for the controllers.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Remove volumes and their data
 #[derive(Debug, clap::Args)]
@@ -25,15 +32,59 @@ pub struct Args {
 /// # Errors
 /// When there is no such volume, or containers have it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let mut client = super::volumes(global).await?;
-    for name in args.volumes {
-        match client.remove_volume(RemoveVolumeRequest { name: name.clone() }).await {
-            Err(status) if args.force && status.code() == Code::NotFound => {}
-            removed => {
-                removed?;
-            }
+    let means_cluster = super::means_cluster(global)?;
+    for name in &args.volumes {
+        let removed =
+            if means_cluster { of_cluster(global, name).await } else { of_host(global, name).await };
+        match removed {
+            Err(error) if args.force && error.kind == Kind::NotFound => {}
+            removed => removed?,
         }
-        output::line(&name);
+        output::line(name);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn of_host(global: &Global, name: &str) -> Result<(), CommandError> {
+    let mut client = super::volumes(global).await?;
+    let found = client.get_volume(GetVolumeRequest { name: name.to_owned() }).await;
+    let is_plain = found
+        .is_ok_and(|found| found.into_inner().volume.is_some_and(|it| !it.labels.contains_key(STACK_LABEL)));
+    let removed = client.remove_volume(RemoveVolumeRequest { name: name.to_owned() }).await;
+    let is_missing = removed.as_ref().is_err_and(|status| status.code() == Code::NotFound);
+    // The host's own volumes are removed also while there is no cluster to ask.
+    if (removed.is_ok() && !is_plain || is_missing)
+        && let Ok(Ok(records)) = timeout(CLUSTER_TIMEOUT, named(global, name)).await
+        && records::forget_removed(global, &records).await? > 0
+    {
+        return Ok(());
+    }
+    removed?;
+    Ok(())
+}
+
+/// Removes a stack's volume from the one node that has it, or forgets one that was lost with its node.
+async fn of_cluster(global: &Global, name: &str) -> Result<(), CommandError> {
+    let records = named(global, name).await?;
+    let name_a_node =
+        format!("find it with `ctl volume ls`, and name its node:  ctl volume rm --node NODE {name}");
+    if records.is_empty() {
+        return Err(
+            CommandError::new(Kind::NotFound, format!("no stack has a volume {name}")).hint(name_a_node)
+        );
+    }
+    if records::forget_removed(global, &records).await? > 0 {
+        return Ok(());
+    }
+    let nodes: BTreeSet<&String> = records.iter().flat_map(|record| &record.nodes).collect();
+    match nodes.first().filter(|_| nodes.len() == 1) {
+        Some(node) => of_host(&global.on_node(node), name).await,
+        None => Err(super::usage(format!("several nodes have a volume {name}")).hint(name_a_node)),
+    }
+}
+
+async fn named(global: &Global, name: &str) -> Result<Vec<StackVolume>, CommandError> {
+    let mut records = records::list(global).await?;
+    records.retain(|record| record.name == name);
+    Ok(records)
 }

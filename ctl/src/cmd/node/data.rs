@@ -1,0 +1,116 @@
+//! The data that tasks leave behind when a node is drained or removed, and the question before they do.
+
+use std::collections::BTreeSet;
+
+use container_spec::mount::{Kind as MountKind, Mount, Storage};
+use proto::v1::service_spec::Mode;
+use proto::v1::{ListServicesRequest, ListTasksRequest, Service, StackVolume, TaskState};
+
+use crate::cmd::volume::records;
+use crate::error::{CommandError, Kind};
+use crate::global::Global;
+use crate::{output, terminal};
+
+/// What happens to the node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Leaving {
+    /// It keeps its disks, and may be activated again.
+    Drain,
+    /// It leaves the cluster.
+    Removal,
+}
+
+/// One line for each volume or path of the node that matters to a service, with what becomes of the service.
+pub(super) async fn left_behind(
+    global: &Global,
+    node: &str,
+    leaving: Leaving,
+) -> Result<Vec<String>, CommandError> {
+    let mut control = crate::cmd::control(global).await?;
+    let request = ListTasksRequest { node: node.to_owned(), ..ListTasksRequest::default() };
+    let tasks = control.list_tasks(request).await?.into_inner().tasks;
+    let nodes = control.list_nodes(proto::v1::ListNodesRequest {}).await?.into_inner().nodes;
+    let name = nodes.iter().find(|known| known.id == node).map_or(node, |known| &known.name);
+    let mut pinned = records::list(global).await?;
+    pinned.retain(|record| {
+        record.nodes == [name] && (leaving == Leaving::Removal || !record.services.is_empty())
+    });
+    let mut lines: Vec<String> = pinned.iter().map(|record| of_stack(record, leaving)).collect();
+
+    let alive = tasks.iter().filter(|task| task.state() < TaskState::Complete);
+    let running: BTreeSet<&str> = alive.map(|task| task.service_id.as_str()).collect();
+    let services = control.list_services(ListServicesRequest {}).await?.into_inner().services;
+    for service in services.iter().filter(|service| running.contains(service.id.as_str())) {
+        let service_name = service.spec.as_ref().map_or("", |spec| &spec.name);
+        if !pinned.iter().any(|record| record.services.iter().any(|user| user == service_name)) {
+            let line = |volume| {
+                format!(
+                    "volume {volume} stays on the node; {service_name} goes on elsewhere without its data"
+                )
+            };
+            lines.extend(local_volumes(service).into_iter().map(line));
+        }
+    }
+    Ok(lines)
+}
+
+fn of_stack(record: &StackVolume, leaving: Leaving) -> String {
+    let what = format!("{} {}", if records::is_path(record) { "path" } else { "volume" }, record.name);
+    let services = record.services.join(", ");
+    match leaving {
+        Leaving::Drain => {
+            format!("{what} stays on the node; {services} will stop until the node is activated")
+        }
+        Leaving::Removal if services.is_empty() => {
+            format!("{what} of stack {} leaves the cluster", record.stack)
+        }
+        Leaving::Removal => format!("{what} leaves the cluster; {services} cannot run without it"),
+    }
+}
+
+/// The named volumes that a service writes on whichever node it runs, unless it says that each node has its own.
+fn local_volumes(service: &Service) -> Vec<String> {
+    let spec = service.spec.as_ref().filter(|spec| !matches!(spec.mode(), Mode::Global | Mode::GlobalJob));
+    let mounts = spec.and_then(|spec| spec.options.as_ref()).into_iter().flat_map(|options| &options.mounts);
+    let is_local = |mount: &Mount| {
+        mount.kind == MountKind::Volume
+            && !mount.source.is_empty()
+            && mount.storage() == Storage::Local
+            && !mount.read_only
+            && !mount.volume.per_node
+    };
+    mounts
+        .filter_map(|mount| Mount::try_from(mount.clone()).ok())
+        .filter(is_local)
+        .map(|mount| mount.source)
+        .collect()
+}
+
+/// Names the data of a node, and asks unless the answer is already `yes`.
+///
+/// # Errors
+/// When the user declines, or there is nobody to ask.
+pub(super) async fn confirm(
+    global: &Global,
+    node: &str,
+    leaving: Leaving,
+    yes: bool,
+) -> Result<(), CommandError> {
+    let lines = left_behind(global, node, leaving).await?;
+    if lines.is_empty() {
+        return Ok(());
+    }
+    let done = if leaving == Leaving::Drain { "drained" } else { "removed" };
+    if !yes && !terminal::stdin_is_terminal() {
+        let error = CommandError::new(
+            Kind::Usage,
+            format!("node {node} was not {done}, because it has data of services"),
+        );
+        return Err(lines.into_iter().fold(error, CommandError::hint).hint("use --yes (-y) to go ahead"));
+    }
+    output::warnings(&lines);
+    if yes || terminal::confirm("Continue?")? {
+        return Ok(());
+    }
+    Err(CommandError::internal(format!("cancelled; node {node} was not {done}")))
+}
