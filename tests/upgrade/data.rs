@@ -13,13 +13,13 @@ use nix::sched::{CloneFlags, unshare};
 
 use crate::{SOON, before, ids, replace_agent};
 
-fn take_all(folder: Option<&Path>) {
+pub(crate) fn take_all(folder: Option<&Path>) {
     for name in ["controller", "agent", "ctl"] {
         programs::take(name, folder);
     }
 }
 
-fn words(line: &str) -> Vec<&str> {
+pub(crate) fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
 }
 

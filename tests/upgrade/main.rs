@@ -2,6 +2,7 @@
 //! ones and names their folder in `ROADSTEAD_BEFORE`.
 
 mod data;
+mod stacks;
 
 use std::path::PathBuf;
 use std::process::Child;
@@ -81,9 +82,7 @@ fn ids(group: &Controllers<'_>, service: &str) -> Vec<String> {
 /// What the earlier version does not know waits until all controllers are of this one. `place` is the one that is asked.
 #[track_caller]
 fn use_the_newest(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
-    let out = group.data(place).join("trusted").display().to_string();
-    let line = ["user", "create", "trusted", "--role", "operator", "--allow", "privileged", "--out", &out];
-    attempt(group, place, &line, expected);
+    attempt(group, place, &["cluster", "update", "--strict-defaults"], expected);
 }
 
 #[track_caller]

@@ -1,0 +1,81 @@
+//! Stacks that the earlier programs deployed: no task moves in an upgrade, and afterwards their data stays with them.
+
+use std::process::Child;
+
+use itest::controllers::Controllers;
+use itest::host::Lan;
+use itest::{dev, programs, wait};
+
+use crate::data::{take_all, words};
+use crate::{SOON, before, generation_before, ids, replace_agent};
+
+/// `db` has a named volume, an anonymous one and a folder of the project; `web` has one name on both nodes.
+const FILE: &str = r"
+x-task: &task {image: roadstead/hello, environment: {ROUND: first}}
+x-shell: &shell /bin/busybox:/bin/busybox:ro
+services:
+  db: {<<: *task, volumes: [*shell, 'db:/named', /anonymous, './data:/folder'], deploy: {update_config: {monitor: 1s}}}
+  web: {<<: *task, volumes: [*shell, 'cache:/cache'], deploy: {replicas: 2, update_config: {monitor: 1s}}}
+volumes: {db: , cache: }
+";
+const FILES: [(&str, &str); 5] = [
+    ("db.1", "/named/a"),
+    ("db.1", "/anonymous/b"),
+    ("db.1", "/folder/c"),
+    ("web.1", "/cache/d"),
+    ("web.2", "/cache/e"),
+];
+
+#[test]
+fn deployed_stacks_keep_their_tasks_and_their_data() {
+    if generation_before() < 5 {
+        eprintln!("the earlier programs have no stacks");
+        return;
+    }
+    let (lan, dir) = (Lan::new(), tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp"));
+    let dir = dir.expect("/tmp is writable");
+    let hosts = [lan.host("s0"), lan.host("s1")];
+    take_all(Some(&before()));
+    let mut group = Controllers::start(&hosts, dir.path());
+    let mut agents: Vec<Child> = (0..2).map(|place| group.agent(place)).collect();
+    group.wait_for_nodes(2);
+    let project = dir.path().join("app");
+    std::fs::create_dir(&project).expect("the test's directory is writable");
+    let deploy = |round: &str| {
+        std::fs::write(project.join("compose.yaml"), FILE.replace("first", round)).expect("it is writable");
+        programs::succeed(dev::ctl(&hosts[0], dir.path(), &words("deploy --yes")).current_dir(&project));
+    };
+    deploy("first");
+    let each_file = |group: &Controllers<'_>, verb: &str| {
+        for (task, file) in FILES {
+            group.ctl(&words(&format!("exec app_{task} /bin/busybox {verb} {file}")));
+        }
+    };
+    each_file(&group, "touch");
+    let tasks = [ids(&group, "app_db"), ids(&group, "app_web")];
+
+    take_all(None);
+    for place in 0..2 {
+        group.kill(place, "TERM");
+        group.restart(place);
+        group.wait_for_voters(2);
+    }
+    (0..2).for_each(|place| replace_agent(&group, &mut agents, place));
+    wait::until("the cluster knows the volumes of db", SOON, || {
+        match group.ctl(&words("service explain app_db")) {
+            told if told.matches(" is on node ").count() == 3 => Ok(()),
+            told => Err(told),
+        }
+    });
+    assert_eq!([ids(&group, "app_db"), ids(&group, "app_web")], tasks);
+
+    for round in ["second", "third"] {
+        deploy(round);
+        each_file(&group, "ls");
+    }
+    group.ctl(&words("stack rollback --yes --to 1 app"));
+    each_file(&group, "ls");
+    assert!(project.join("data/c").exists());
+    agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
+    agents.iter_mut().for_each(|agent| drop(agent.wait()));
+}
