@@ -7,12 +7,15 @@
 //! finds. Deliberately absent: restarting. A task is one-shot; the controller
 //! makes a new one.
 
+mod archive;
 pub mod container;
 pub mod fetch;
 mod file;
 mod generic;
 mod names;
+mod stack;
 pub mod supervisor;
 pub mod world;
+pub(crate) mod writers;
 
 use agent_task::machine;

@@ -42,6 +42,7 @@ pub(crate) mod registry;
 pub(crate) mod remove;
 pub(crate) mod rename;
 pub mod restart;
+mod secret_env;
 mod senders;
 pub(crate) mod sharing;
 mod source;
@@ -131,6 +132,12 @@ pub struct ContainerConfig {
     /// The task it belongs to; such a container's ports are its owner's business
     /// ([`crate::Engine::publish_service_ports`]).
     pub task: Option<String>,
+    /// The slot whose volumes it gets instead of new anonymous ones. Only its creation needs this.
+    #[serde(skip)]
+    pub slot: Option<crate::volume::Slot>,
+    /// Further names that its own `/etc/hosts` gives its addresses.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub own_names: Vec<String>,
     /// W3C trace context of the request that led here.
     pub traceparent: Option<String>,
     /// What is kept of its output; three compact files of 10 MiB when `None`.

@@ -36,6 +36,7 @@ mod disk;
 mod duties;
 mod exec;
 mod files;
+mod find_data;
 mod housekeeping;
 mod images;
 mod locks;
@@ -43,6 +44,7 @@ mod networks;
 mod open;
 mod volumes;
 
+pub use self::find_data::FoundData;
 pub use self::volumes::VolumeInUse;
 
 pub use building::Building;

@@ -33,7 +33,9 @@ pub use container::{
     Container, ContainerConfig, ContainerEvent, ContainerEventKind, ContainerState, Limits, LogDriver,
     PortMapping, Process, Protocol, PruneFilter, Pruned, StopOptions, WindowSize,
 };
-pub use engine::{Building, CommitOptions, CopySteps, DiskUsage, Engine, ImportOptions, VolumeInUse};
+pub use engine::{
+    Building, CommitOptions, CopySteps, DiskUsage, Engine, FoundData, ImportOptions, VolumeInUse,
+};
 pub use error::EngineError;
 pub use files::helper_main;
 pub use host::trial::trial_main;

@@ -40,15 +40,18 @@ use serde::{Deserialize, Serialize};
 use crate::records::{Durability, Records, Table};
 use agent_base::events::{Events, Subject};
 
+mod archive;
 mod copy;
 mod directory;
 mod error;
 mod limit;
 mod open;
 mod options;
+mod slot;
 
 pub use self::error::VolumeError;
-pub(crate) use self::open::subpath;
+pub(crate) use self::open::{create_subpath, subpath};
+pub use self::slot::Slot;
 
 /// What is asked for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

@@ -1,13 +1,18 @@
 //! The gRPC service `Volumes`.
 
-use agent_engine::VolumeInUse;
 use agent_engine::volume::VolumeConfig;
+use agent_engine::{FoundData, VolumeInUse};
+use agent_task::overlap::{Data, Writer};
 use proto::v1;
 use proto::v1::volumes_server::Volumes;
 use tonic::{Request, Response, Status};
 
 use super::{Api, traced};
 use crate::error;
+use crate::task::writers::writers;
+
+/// Volumes and paths in one `FindData` request.
+const MAX_SOURCES: usize = 10_000;
 
 #[tonic::async_trait]
 impl Volumes for Api {
@@ -53,9 +58,9 @@ impl Volumes for Api {
 
     async fn find_data(
         &self,
-        _: Request<v1::FindDataRequest>,
+        request: Request<v1::FindDataRequest>,
     ) -> Result<Response<v1::FindDataResponse>, Status> {
-        Err(Status::unimplemented("FindData"))
+        traced("FindData", request, async |request| find_data(self, request.sources).await).await
     }
 
     async fn prune_volumes(
@@ -84,6 +89,29 @@ async fn create(api: &Api, request: v1::CreateVolumeRequest) -> Result<v1::Creat
     };
     let made = api.engine.create_volume(config).await.map_err(|fault| error::engine(&fault))?;
     Ok(v1::CreateVolumeResponse { volume: Some(volume(made)) })
+}
+
+async fn find_data(api: &Api, sources: Vec<String>) -> Result<v1::FindDataResponse, Status> {
+    if sources.len() > MAX_SOURCES {
+        return Err(error::invalid_field("sources", format!("the maximum is {MAX_SOURCES}")));
+    }
+    let found = api.engine.find_data(sources).await.map_err(|fault| error::engine(&fault))?;
+    let mut writers = writers(&api.engine);
+    writers.retain(|writer| writer.is_running && writer.task.is_none());
+    let to_wire = |FoundData { source, is_shared, is_special }| {
+        let data = if source.starts_with('/') {
+            Data::Path(source.clone().into())
+        } else {
+            Data::Volume(source.clone())
+        };
+        let writers = writers.iter().filter(|writer| writer.data.iter().any(|other| other.overlaps(&data)));
+        let writer = |writer: &Writer| v1::DataWriter {
+            container: writer.name.clone(),
+            compose_project: writer.compose_project.clone().unwrap_or_default(),
+        };
+        v1::FoundData { source, is_shared, is_special, writers: writers.map(writer).collect() }
+    };
+    Ok(v1::FindDataResponse { found: found.into_iter().map(to_wire).collect() })
 }
 
 fn volume(found: VolumeInUse) -> v1::Volume {

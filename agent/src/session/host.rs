@@ -9,6 +9,9 @@ use proto::v1::{Register, Resources};
 
 use super::Node;
 
+/// The newest generation of specifications that this agent runs as they are meant.
+const GENERATION: u32 = 6;
+
 /// The host's name, reduced to what a node may be called.
 pub fn name() -> String {
     let name = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
@@ -47,6 +50,7 @@ pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> R
         kernel: kernel(),
         disk_percent: disk_percent(&node.data_dir),
         clock_ms: crate::clock::now_ms(),
+        generation: GENERATION,
         ..Register::default()
     }
 }

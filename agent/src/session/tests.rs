@@ -103,6 +103,16 @@ impl World for Instant {
         Vec::new()
     }
 
+    fn writers(&self) -> Vec<agent_task::overlap::Writer> {
+        Vec::new()
+    }
+
+    fn slot_volumes(&self, _: &TaskAssignment) -> Vec<String> {
+        Vec::new()
+    }
+
+    async fn adopt_volumes(&self, _: &[Arc<TaskAssignment>]) {}
+
     async fn prepare(&self, task: Arc<TaskAssignment>, _: CancellationToken) -> Result<(), String> {
         self.running.lock().unwrap().insert(task.task_id.clone());
         Ok(())

@@ -8,24 +8,25 @@ use std::time::{Duration, SystemTime};
 use agent_engine::container::ContainerConfig;
 use agent_engine::container::health::HealthStatus;
 use agent_engine::image::{PullOptions, Reference};
+use agent_engine::isolation::NetworkMode;
 use agent_engine::network::spec::EndpointSpec;
 use agent_engine::{Container, ContainerState, Engine, EngineError, PortMapping};
-use proto::v1::{NetworkAddress, TaskAssignment};
+use agent_task::overlap::Writer;
+use proto::v1::{NetworkAddress, TaskAssignment, TaskState};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
 
 use super::fetch::Fetcher;
-use super::file;
-use super::generic;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::World;
+use super::{archive, file, generic, stack, writers};
 use crate::api::credentials;
 use crate::error::{describe, of_service_image};
 use crate::peer::Neighbours;
 use crate::publish::Publisher;
-use crate::session::Link;
+use crate::session::{Link, host};
 use crate::{convert, telemetry};
 
 /// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no
@@ -33,6 +34,8 @@ use crate::{convert, telemetry};
 const DRAIN: Duration = Duration::from_millis(400);
 /// Digits of a task's id that make its host name.
 const HOSTNAME_DIGITS: usize = 12;
+/// Characters in a container's host name.
+const MAX_HOSTNAME: usize = 63;
 
 /// The containers of this host's tasks.
 #[derive(Debug, Clone)]
@@ -72,10 +75,21 @@ impl Containers {
         // Also those that every node serves: here they lead to it as soon as it runs, before any other node is told.
         let mut config = convert::container_config(&spec, &task.ports).map_err(|error| error.to_string())?;
         convert::add_options(&mut config, options).map_err(|error| error.to_string())?;
-        config.networks = endpoints(&task.addresses);
+        archive::prepare_mounts(task, &mut config.mounts);
+        stack::apply(task, &mut config);
+        let network = &config.isolation.namespaces.network;
+        if *network == NetworkMode::Bridge {
+            config.networks = endpoints(&task.addresses);
+        } else {
+            config.ports.clear();
+        }
         config.name = Some(format!("{}.{}.{}", task.service_name, task.slot, task.task_id));
         if config.hostname.is_empty() {
-            config.hostname = task.task_id.chars().take(HOSTNAME_DIGITS).collect();
+            config.hostname = match network {
+                // As in Docker.
+                NetworkMode::Host => host::hostname().chars().take(MAX_HOSTNAME).collect(),
+                _ => task.task_id.chars().take(HOSTNAME_DIGITS).collect(),
+            };
         }
         config.env.extend(generic::variables(&task.generic_resources));
         config.env.push(format!("ROADSTEAD_SERVICE={}", task.service_name));
@@ -100,6 +114,21 @@ impl Containers {
         Ok(())
     }
 
+    /// A container that was created without stack rules and has not run yet would start on empty volumes.
+    async fn recreate_with_slot_volumes(&self, task: &TaskAssignment) -> Result<(), String> {
+        let is_stale = |container: Container| {
+            let mut mounts = container.config.mounts.iter();
+            container.state == ContainerState::Created
+                && mounts.any(|mount| mount.anonymous && mount.writes_data())
+        };
+        if task.desired_state() > TaskState::Running || !self.find(&task.task_id).is_some_and(is_stale) {
+            return Ok(());
+        }
+        let config = self.config(task)?;
+        self.remove(&task.task_id).await?;
+        self.create(config).await
+    }
+
     /// Brings published ports up to date and makes sure that these are ours.
     async fn hold(&self, ports: &[PortMapping]) -> Result<(), String> {
         if ports.is_empty() {
@@ -115,14 +144,14 @@ impl Containers {
 
 /// What the last check says, when it is bad.
 fn health(known: &agent_engine::container::health::Health) -> Health {
+    let output = known.log.back().map(|last| match last.output.trim() {
+        "" => format!("its check exited with code {}", last.exit_code),
+        output => output.to_owned(),
+    });
     match known.status {
         HealthStatus::Healthy => Health::Good,
-        HealthStatus::Starting => Health::Unknown,
-        HealthStatus::Unhealthy => Health::Bad(match known.log.back() {
-            Some(last) if !last.output.trim().is_empty() => last.output.trim().to_owned(),
-            Some(last) => format!("its check exited with code {}", last.exit_code),
-            None => "its checks failed".to_owned(),
-        }),
+        HealthStatus::Starting => output.map_or(Health::Unknown, Health::Failing),
+        HealthStatus::Unhealthy => Health::Bad(output.unwrap_or_else(|| "its checks failed".to_owned())),
     }
 }
 
@@ -173,6 +202,29 @@ impl World for Containers {
         self.engine.list().into_iter().filter_map(|container| container.config.task.clone()).collect()
     }
 
+    fn writers(&self) -> Vec<Writer> {
+        writers::writers(&self.engine)
+    }
+
+    fn slot_volumes(&self, task: &TaskAssignment) -> Vec<String> {
+        self.engine.slot_volumes(&task.task_id, &stack::slot(task))
+    }
+
+    async fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) {
+        let containers = self.engine.list();
+        for task in tasks {
+            let slot = stack::slot(task);
+            if let Some(container) = stack::last_started(&slot, &containers)
+                && let Err(error) = self.engine.adopt_volumes(container, &slot).await
+            {
+                warn!(slot = slot.name, error = describe(&error), "cannot record the volumes of a slot");
+            }
+            if let Err(error) = Box::pin(self.recreate_with_slot_volumes(task)).await {
+                warn!(task = task.task_id, error, "cannot recreate a container with the volumes of its slot");
+            }
+        }
+    }
+
     async fn prepare(&self, task: Arc<TaskAssignment>, cancel: CancellationToken) -> Result<(), String> {
         if self.find(&task.task_id).is_some() {
             return Ok(());
@@ -195,14 +247,14 @@ impl World for Containers {
     async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), String> {
         let trace = telemetry::context(&task.traceparent);
         let Link { node_id, node_name, .. } = self.link.borrow().clone();
-        let env = self.find(&task.task_id).map(|container| container.config.env).unwrap_or_default();
-        let files = file::all(&task, &Names::of(&task, &node_id, &node_name), &env)?;
+        let config = self.find(&task.task_id).map(|container| container.config).unwrap_or_default();
+        let files = file::all(&task, &Names::of(&task, &node_id, &node_name), &config.env)?;
+        archive::unpack_all(&self.engine, &task, &config.mounts).await?;
         let begun = SystemTime::now();
         let timings =
             self.engine.start_with(&task.task_id, files, trace).await.map_err(|error| describe(&error))?;
         telemetry::start_steps(begun, &timings);
-        let ports = self.find(&task.task_id).map(|container| container.config.ports).unwrap_or_default();
-        if let Err(reason) = self.hold(&ports).await {
+        if let Err(reason) = self.hold(&config.ports).await {
             self.stop(&task.task_id).await?;
             return Err(reason);
         }

@@ -7,7 +7,10 @@ use template::Template;
 
 use super::names::Names;
 
-/// All of them; `env` is what the container has for variables.
+/// The kernel passes no longer variable to a program.
+const MAX_VARIABLE_BYTES: usize = 128 * 1024 - 1;
+
+/// All but the archives, with those that are variables in one file; `env` is what the container has for variables.
 ///
 /// # Errors
 /// When the controller did not send all that the task is to have, or a template asks for what there is not.
@@ -20,12 +23,14 @@ pub(super) fn all(task: &TaskAssignment, names: &Names, env: &[String]) -> Resul
             wanted.len()
         ));
     }
-    let pairs: Vec<_> = wanted.iter().zip(&task.files).collect();
+    let pairs: Vec<_> = wanted.iter().zip(&task.files).filter(|(wanted, _)| !wanted.is_archive).collect();
     let find = |function: &str, asked: &str| match function {
         "env" => Ok(variable(env, asked).to_owned()),
         kind => text(&pairs, kind, asked),
     };
-    let file = |(wanted, file): &(&ServiceFile, &AssignedFile)| {
+    let mut files = Vec::new();
+    let mut variables = Vec::new();
+    for (wanted, file) in &pairs {
         let content = match &file.template {
             None => file.value.clone().unwrap_or_default().data,
             Some(template) => String::from_utf8(template.data.clone())
@@ -34,9 +39,34 @@ pub(super) fn all(task: &TaskAssignment, names: &Names, env: &[String]) -> Resul
                 .map_err(|why| format!("{} {} cannot be rendered: {why}", word(wanted), wanted.source))?
                 .into_bytes(),
         };
-        Ok(MemoryFile { path: file.path.clone(), uid: file.uid, gid: file.gid, mode: file.mode, content })
-    };
-    pairs.iter().map(file).collect()
+        if wanted.variable.is_empty() {
+            files.push(MemoryFile {
+                path: file.path.clone(),
+                uid: file.uid,
+                gid: file.gid,
+                mode: file.mode,
+                content,
+            });
+        } else {
+            variables.push(as_variable(wanted, content)?);
+        }
+    }
+    files.extend((!variables.is_empty()).then(|| MemoryFile::of_variables(&variables)));
+    Ok(files)
+}
+
+/// `NAME=value`.
+fn as_variable(wanted: &ServiceFile, content: Vec<u8>) -> Result<String, String> {
+    let variable = String::from_utf8(content).ok().map(|value| format!("{}={value}", wanted.variable));
+    variable.filter(|variable| !variable.contains('\0') && variable.len() <= MAX_VARIABLE_BYTES).ok_or_else(|| {
+        format!(
+            "{} {} cannot be the variable {}: it must be UTF-8 text without NUL bytes, shorter than 128 KiB; \
+             mount it as a file instead",
+            word(wanted),
+            wanted.source,
+            wanted.variable
+        )
+    })
 }
 
 /// As in Swarm, one that is not there is empty.
@@ -110,6 +140,15 @@ mod tests {
             ("{{env \"B\"}}{{if env \"NONE\"}}!{{end}}", "x=y"),
         ] {
             assert_eq!(filled(template).as_deref(), Ok(expected), "{template}");
+        }
+    }
+
+    #[test]
+    fn only_text_can_be_a_variable() {
+        let wanted = ServiceFile { variable: "KEY".into(), ..ServiceFile::default() };
+        assert_eq!(as_variable(&wanted, b"a=b\n".to_vec()).unwrap(), "KEY=a=b\n");
+        for bad in [b"a\0B=c".to_vec(), vec![0xff], vec![b'x'; MAX_VARIABLE_BYTES]] {
+            assert!(as_variable(&wanted, bad).unwrap_err().contains("mount it as a file"));
         }
     }
 

@@ -3,7 +3,7 @@
 //! comes back as a message. Fed by the session (what is wanted), by the engine's
 //! events (what happened) and by its own work (what was done).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,13 +18,16 @@ use crate::clock::now_ms;
 use crate::report::Reports;
 use crate::telemetry;
 use agent_task::assignment::Change;
-use agent_task::machine::{self, Action, Desired, Observed, Task, retry_pause};
+use agent_task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
+use agent_task::overlap;
 use agent_task::status::Status;
 
 /// Tasks that are prepared side by side; more would only contend for disk and network.
 const PREPARATIONS: usize = 16;
 /// Messages that may wait; the session pauses when there are more.
 const QUEUE: usize = 256;
+/// Between two looks at a task that waits for something of which no event tells: a plain container, or a check's output.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// What the supervisor is told.
 #[derive(Debug)]
@@ -62,8 +65,16 @@ pub fn start<W: World>(world: Arc<W>, reports: Reports, stop: CancellationToken)
         info!(tasks = entries.len(), "adopted the containers of tasks");
     }
     let preparations = Arc::new(Semaphore::new(PREPARATIONS));
-    let supervisor =
-        Supervisor { world, reports, entries, work: JoinSet::new(), begun: BTreeMap::new(), preparations };
+    let supervisor = Supervisor {
+        world,
+        reports,
+        entries,
+        work: JoinSet::new(),
+        begun: BTreeMap::new(),
+        preparations,
+        blocked: BTreeSet::new(),
+        polled: BTreeSet::new(),
+    };
     tokio::spawn(supervisor.run(inbox, stop));
     Handle { messages }
 }
@@ -78,14 +89,22 @@ struct Entry {
     fault: Option<String>,
     retry_at_ms: Option<u64>,
     failures: u32,
-    /// Fires when a preparation under way is not wanted any more.
-    busy: Option<CancellationToken>,
+    /// The work under way, and what fires when a preparation is not wanted any more.
+    busy: Option<(Action, CancellationToken)>,
+    /// Of a stack's task: its slot was given the anonymous volumes of older containers.
+    has_adopted_volumes: bool,
 }
 
 impl Entry {
     fn state(&self) -> TaskState {
         let known = self.wanted.as_ref().map_or(TaskState::New, |(task, _)| task.state());
         self.status.as_ref().map_or(known, |status| status.state.max(known))
+    }
+
+    /// Its assignment, unless its container is to stop or the controller has not named it yet.
+    fn kept_running(&self) -> Option<&TaskAssignment> {
+        let (task, desired) = self.wanted.as_ref()?;
+        (*desired < Desired::Shutdown && self.state() <= TaskState::Running).then_some(task)
     }
 
     fn want(&mut self, task: TaskAssignment, desired: Desired) {
@@ -112,7 +131,7 @@ impl Entry {
     }
 
     fn cancel(&self) {
-        if let Some(cancel) = &self.busy {
+        if let Some((_, cancel)) = &self.busy {
             cancel.cancel();
         }
     }
@@ -126,15 +145,22 @@ struct Supervisor<W> {
     /// What each piece of work under way is.
     begun: BTreeMap<tokio::task::Id, (String, Action)>,
     preparations: Arc<Semaphore>,
+    /// Tasks that wait for another container to stop.
+    blocked: BTreeSet<String>,
+    /// Those, and tasks that wait to become healthy.
+    polled: BTreeSet<String>,
 }
 
 impl<W: World> Supervisor<W> {
     async fn run(mut self, mut inbox: mpsc::Receiver<Message>, stop: CancellationToken) {
+        let mut poll = tokio::time::interval(POLL_INTERVAL);
+        poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = stop.cancelled() => return,
+                _ = poll.tick(), if !self.polled.is_empty() => self.drive_all(self.polled.clone()),
                 message = inbox.recv() => match message {
-                    Some(Message::Assigned(change)) => self.assign(change),
+                    Some(Message::Assigned(change)) => self.assign(change).await,
                     Some(Message::Touched(id)) => self.drive(&id),
                     None => return,
                 },
@@ -145,44 +171,52 @@ impl<W: World> Supervisor<W> {
                     };
                     if let Some((id, action)) = self.begun.remove(&work) {
                         self.done(&id, &action, result);
+                        if action == Action::Stop {
+                            self.drive_all(self.blocked.clone());
+                        }
                     }
                 }
             }
         }
     }
 
-    fn assign(&mut self, change: Change) {
-        let (update, whole) = match change {
-            Change::Whole(update) => (update, true),
-            Change::Part { update, remove } => {
-                for id in &remove {
-                    self.disown(id);
-                }
-                (update, false)
+    /// Takes in the whole message before any task moves, so that the order within it does not matter.
+    async fn assign(&mut self, change: Change) {
+        let is_whole = matches!(change, Change::Whole(_));
+        let (update, mut changed) = match change {
+            Change::Whole(update) => {
+                let named: BTreeSet<&str> = update.iter().map(|task| task.task_id.as_str()).collect();
+                let gone = self.entries.keys().filter(|id| !named.contains(id.as_str())).cloned().collect();
+                (update, gone)
             }
+            Change::Part { update, remove } => (update, remove),
         };
-        if whole {
-            let named: std::collections::BTreeSet<&str> =
-                update.iter().map(|task| task.task_id.as_str()).collect();
-            let gone: Vec<String> =
-                self.entries.keys().filter(|id| !named.contains(id.as_str())).cloned().collect();
-            for id in &gone {
-                self.disown(id);
+        for id in &changed {
+            if let Some(entry) = self.entries.get_mut(id) {
+                entry.disown(id);
             }
         }
+        let mut adopting = Vec::new();
         for task in update {
-            self.want(task);
+            changed.push(task.task_id.clone());
+            let entry = self.want(task, is_whole);
+            if let Some((task, _)) = entry.wanted.as_ref().filter(|(task, _)| task.stack.is_some())
+                && entry.busy.is_none()
+                && !entry.has_adopted_volumes
+            {
+                adopting.push(Arc::clone(task));
+                entry.has_adopted_volumes = true;
+            }
         }
-    }
-
-    fn disown(&mut self, id: &str) {
-        if let Some(entry) = self.entries.get_mut(id) {
-            entry.disown(id);
+        if !adopting.is_empty() {
+            self.world.adopt_volumes(&adopting).await;
+        }
+        for id in &changed {
             self.drive(id);
         }
     }
 
-    fn want(&mut self, task: TaskAssignment) {
+    fn want(&mut self, task: TaskAssignment, is_new_session: bool) -> &mut Entry {
         let id = task.task_id.clone();
         let heard = task.state();
         let desired = Desired::from(task.desired_state());
@@ -191,27 +225,68 @@ impl<W: World> Supervisor<W> {
         if entry.state() > TaskState::Preparing {
             entry.forget_login();
         }
-        // What the controller has not heard was lost with the last session.
-        if let Some(status) = entry.status.as_ref().filter(|status| status.state > heard) {
+        // What the controller has not heard was lost with the last session, and so may be news within a state.
+        let may_be_lost = |status: &Status| {
+            let has_details = self.polled.contains(&id) || !status.slot_volumes.is_empty();
+            is_new_session && status.state == heard && heard <= TaskState::Running && has_details
+        };
+        if let Some(status) =
+            entry.status.as_ref().filter(|status| status.state > heard || may_be_lost(status))
+        {
             self.reports.put(&id, status.clone());
         }
-        self.drive(&id);
+        entry
+    }
+
+    /// Why the container of `task` must not start yet.
+    fn wait_reason(&self, task: &TaskAssignment) -> Option<String> {
+        let mut writers = self.world.writers();
+        let is_changing = |id: &String| {
+            let busy = self.entries.get(id).and_then(|entry| entry.busy.as_ref());
+            busy.is_some_and(|(action, _)| matches!(action, Action::Start | Action::Stop))
+        };
+        for writer in &mut writers {
+            writer.is_running |= writer.task.as_ref().is_some_and(is_changing);
+        }
+        overlap::wait_reason(task, &writers, |id| self.entries.get(id)?.kept_running())
+    }
+
+    /// The next move of a task, unless it is busy or the controller has not named it yet.
+    fn next(&mut self, id: &str) -> Option<(Arc<TaskAssignment>, Action)> {
+        self.blocked.remove(id);
+        self.polled.remove(id);
+        let entry = self.entries.get(id).filter(|entry| entry.busy.is_none())?;
+        let (task, desired) = entry.wanted.clone()?;
+        let container = self.world.see(id);
+        let is_to_start = desired == Desired::Running && entry.state() <= TaskState::Starting;
+        let observed = Observed {
+            wait_reason: if is_to_start && container == Seen::Created {
+                self.wait_reason(&task)
+            } else {
+                None
+            },
+            slot_volumes: if task.stack.is_some() { self.world.slot_volumes(&task) } else { Vec::new() },
+            container,
+            fault: entry.fault.clone(),
+            retry_at_ms: entry.retry_at_ms,
+        };
+        let known = Task {
+            state: entry.state(),
+            reported: entry.status.clone(),
+            waits_for_health: task.stack.as_ref().is_some_and(|rules| rules.waits_for_health),
+        };
+        let action = machine::step(&known, desired, &observed, now_ms());
+        if action == Action::Wait && is_to_start {
+            self.polled.insert(id.to_owned());
+            self.blocked.extend(observed.wait_reason.map(|_| id.to_owned()));
+        }
+        Some((task, action))
     }
 
     /// Moves one task on until it waits or works.
     fn drive(&mut self, id: &str) {
-        loop {
-            let Some(entry) = self.entries.get_mut(id) else { return };
-            if entry.busy.is_some() {
-                return;
-            }
-            let Some((task, desired)) = entry.wanted.clone() else { return };
-            let observed = Observed {
-                container: self.world.see(id),
-                fault: entry.fault.clone(),
-                retry_at_ms: entry.retry_at_ms,
-            };
-            match machine::step(&Task { state: entry.state() }, desired, &observed, now_ms()) {
+        while let Some((task, action)) = self.next(id) {
+            match action {
                 Action::Wait => return,
                 Action::Forget => {
                     debug!(task = id, "the task is cleaned up");
@@ -220,12 +295,21 @@ impl<W: World> Supervisor<W> {
                     return;
                 }
                 Action::Advance(status) => {
-                    log_status(id, &task, &status);
+                    let Some(entry) = self.entries.get_mut(id) else { return };
+                    if entry.status.as_ref().is_none_or(|last| last.state != status.state) {
+                        log_status(id, &task, &status);
+                    }
                     self.reports.put(id, status.clone());
                     entry.status = Some(status);
                 }
                 action => return self.begin(task, action),
             }
+        }
+    }
+
+    fn drive_all(&mut self, ids: BTreeSet<String>) {
+        for id in ids {
+            self.drive(&id);
         }
     }
 
@@ -235,7 +319,7 @@ impl<W: World> Supervisor<W> {
         let id = task.task_id.clone();
         let cancel = CancellationToken::new();
         if let Some(entry) = self.entries.get_mut(&id) {
-            entry.busy = Some(cancel.clone());
+            entry.busy = Some((action.clone(), cancel.clone()));
         }
         let span = telemetry::task_span(&action, &task);
         let (world, places) = (Arc::clone(&self.world), Arc::clone(&self.preparations));

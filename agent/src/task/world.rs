@@ -7,6 +7,7 @@ use proto::v1::TaskAssignment;
 use tokio_util::sync::CancellationToken;
 
 use agent_task::machine::Seen;
+use agent_task::overlap::Writer;
 
 /// The containers of tasks.
 ///
@@ -19,6 +20,16 @@ pub trait World: Send + Sync + 'static {
 
     /// Every task that has a container here.
     fn tasks(&self) -> Vec<String>;
+
+    /// Every container that mounts data writable, whether it is a task's or not.
+    fn writers(&self) -> Vec<Writer>;
+
+    /// The volumes of a stack's task that its slot keeps.
+    fn slot_volumes(&self, task: &TaskAssignment) -> Vec<String>;
+
+    /// Gives the slots of these tasks of stacks the anonymous volumes of containers that were created without
+    /// stack rules. Nothing else is being done for these tasks meanwhile.
+    fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) -> impl Future<Output = ()> + Send;
 
     /// Gets the image if it is missing and makes the container. Gives up early,
     /// with an error that nobody reads, when `cancel` fires.

@@ -59,12 +59,12 @@ impl AssignmentSet {
     /// A gap in the chain or a malformed message; nothing has changed then.
     pub fn apply(&mut self, message: Assignments) -> Result<Change, ChainError> {
         check(&message)?;
-        // Credentials are for whoever prepares the task; here nobody needs them.
-        let kept = |task: &TaskAssignment| TaskAssignment { auth: None, ..task.clone() };
+        // Credentials and files are for whoever runs the task; here nobody needs them.
+        let kept = |task: &TaskAssignment| TaskAssignment { auth: None, files: Vec::new(), ..task.clone() };
         if message.complete {
             self.tasks = message.update.iter().map(|task| (task.task_id.clone(), kept(task))).collect();
             self.id = Some(message.results_in);
-            return Ok(Change::Whole(message.update));
+            return Ok(Change::Whole(with_archives(message.update)));
         }
         if self.id.as_deref() != Some(message.applies_to.as_str()) {
             let held = self.id.clone().unwrap_or_default();
@@ -80,8 +80,20 @@ impl AssignmentSet {
             self.tasks.remove(id);
         }
         self.id = Some(message.results_in);
-        Ok(Change::Part { update: message.update, remove: message.remove })
+        Ok(Change::Part { update: with_archives(message.update), remove: message.remove })
     }
+}
+
+/// A message carries each archive once: later files with its id get their value from the first.
+fn with_archives(mut tasks: Vec<TaskAssignment>) -> Vec<TaskAssignment> {
+    let mut archives = BTreeMap::new();
+    for file in tasks.iter_mut().flat_map(|task| &mut task.files).filter(|file| !file.archive_id.is_empty()) {
+        match &file.value {
+            Some(value) => drop(archives.insert(file.archive_id.clone(), value.clone())),
+            None => file.value = archives.get(&file.archive_id).cloned(),
+        }
+    }
+    tasks
 }
 
 fn check(message: &Assignments) -> Result<(), ChainError> {
@@ -144,6 +156,18 @@ mod tests {
         assert_eq!(set.apply(whole("1", vec![with("a")])).unwrap(), Change::Whole(vec![with("a")]));
         set.apply(part("1", "2", vec![with("b")], vec![])).unwrap();
         assert!(set.tasks().len() == 2 && set.tasks().values().all(|task| task.auth.is_none()));
+    }
+
+    #[test]
+    fn a_repeated_archive_gets_its_value_from_the_first() {
+        let with = |id, value| {
+            let file = proto::v1::AssignedFile { archive_id: "x".into(), value, ..Default::default() };
+            TaskAssignment { files: vec![file], ..task(id, 1) }
+        };
+        let value = Some(proto::v1::FileValue { data: vec![1] });
+        let change =
+            AssignmentSet::default().apply(whole("1", vec![with("a", value.clone()), with("b", None)]));
+        assert_eq!(change.unwrap(), Change::Whole(vec![with("a", value.clone()), with("b", value)]));
     }
 
     #[test]

@@ -9,6 +9,7 @@
 //! ```
 //!
 //! A container whose health is checked runs for its task once it is healthy, and has failed when it is unhealthy.
+//! A task stays `Ready` while another container writes its data ([`crate::overlap`]).
 //!
 //! A move is either a step of the state, which is recorded and reported, or one
 //! piece of work on the container. After each the supervisor looks again and
@@ -21,6 +22,12 @@ use std::time::Duration;
 use proto::v1::TaskState;
 
 use crate::status::Status;
+
+/// Between two reports of what a starting task's health check says.
+const HEALTH_REPORT_INTERVAL_MS: u64 = 10_000;
+/// Characters of a check's output in the status of a task that has never been healthy.
+const MAX_CHECK_OUTPUT: usize = 300;
+const NOT_HEALTHY_YET: &str = "not healthy yet: ";
 
 /// What the controller wants of the task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -49,10 +56,14 @@ impl From<TaskState> for Desired {
 }
 
 /// What the agent remembers of a task.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Task {
     /// The largest state that was recorded here or that the controller knows.
     pub state: TaskState,
+    /// What this agent reported last.
+    pub reported: Option<Status>,
+    /// Until it has been healthy once, failed checks do not end it.
+    pub waits_for_health: bool,
 }
 
 /// How a container ended.
@@ -77,14 +88,17 @@ pub enum Health {
     Good,
     /// Not known yet.
     Unknown,
+    /// Not known yet, and what its last check said when it failed.
+    Failing(String),
     /// Bad, and what its last check said.
     Bad(String),
 }
 
 /// The task's container, as seen just now.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub enum Seen {
     /// There is none.
+    #[default]
     Absent,
     /// Made, never started.
     Created,
@@ -102,7 +116,7 @@ pub enum Seen {
 }
 
 /// All that a move depends on beside the task itself.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Observed {
     /// The container.
     pub container: Seen,
@@ -110,6 +124,10 @@ pub struct Observed {
     pub fault: Option<String>,
     /// Stopping or removing failed; not to be tried again before this time.
     pub retry_at_ms: Option<u64>,
+    /// Why its container must not start yet; see [`crate::overlap::wait_reason`].
+    pub wait_reason: Option<String>,
+    /// The volumes of its container that its slot keeps.
+    pub slot_volumes: Vec<String>,
 }
 
 /// The next move.
@@ -140,9 +158,54 @@ pub fn step(task: &Task, desired: Desired, observed: &Observed, now: u64) -> Act
         Desired::Shutdown => down(task, observed, now),
         Desired::Remove | Desired::Forgotten => away(task, desired, observed, now),
     };
-    match (&action, observed.retry_at_ms) {
+    match (action, observed.retry_at_ms) {
         (Action::Stop | Action::Remove, Some(at)) if now < at => Action::WaitUntil(at),
-        _ => action,
+        (Action::Advance(status), _) => {
+            // Without its container they are still the slot's.
+            let known = if observed.container == Seen::Absent {
+                reported_volumes(task)
+            } else {
+                &observed.slot_volumes
+            };
+            Action::Advance(Status { slot_volumes: known.to_vec(), ..status })
+        }
+        (action, _) => action,
+    }
+}
+
+fn reported_volumes(task: &Task) -> &[String] {
+    task.reported.as_ref().map_or(&[], |status| &status.slot_volumes)
+}
+
+/// Keeps the task in `state` with this message, which is reported once.
+fn hold(task: &Task, state: TaskState, observed: &Observed, now: u64, message: &str) -> Action {
+    let is_reported = task.reported.as_ref().is_some_and(|status| status.message == message);
+    let is_current = task.state == state && is_reported && reported_volumes(task) == observed.slot_volumes;
+    if is_current { Action::Wait } else { plain(state, now, message) }
+}
+
+/// It runs, and has never been healthy. It gets no connections, and whatever waits for it goes on waiting.
+fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) -> Action {
+    let short = |output: &str| output.chars().take(MAX_CHECK_OUTPUT).collect::<String>();
+    let recent = task.reported.as_ref().filter(|status| {
+        status.message.starts_with(NOT_HEALTHY_YET) && now.abs_diff(status.at_ms) < HEALTH_REPORT_INTERVAL_MS
+    });
+    match health {
+        Health::Bad(output) if !task.waits_for_health => {
+            let error = format!(
+                "unhealthy: {}; it has never been healthy: if it needs more time to start, raise the health \
+                 check's start_period",
+                short(output)
+            );
+            Action::Advance(failure(TaskState::Failed, now, error))
+        }
+        Health::Bad(output) | Health::Failing(output) if recent.is_none() => {
+            hold(task, TaskState::Starting, observed, now, &format!("{NOT_HEALTHY_YET}{}", short(output)))
+        }
+        _ if task.state == TaskState::Starting && reported_volumes(task) == observed.slot_volumes => {
+            Action::Wait
+        }
+        _ => plain(TaskState::Starting, now, "starting"),
     }
 }
 
@@ -167,6 +230,12 @@ fn up(task: &Task, desired: Desired, observed: &Observed, now: u64) -> Action {
         let state = if task.state >= TaskState::Starting { TaskState::Failed } else { TaskState::Rejected };
         return Action::Advance(failure(state, now, reason.clone()));
     }
+    if let (Seen::Created, Desired::Running, Some(reason)) =
+        (&observed.container, desired, &observed.wait_reason)
+        && task.state <= TaskState::Starting
+    {
+        return hold(task, task.state.max(TaskState::Ready), observed, now, reason);
+    }
     match &observed.container {
         Seen::Absent => absent(task, now),
         Seen::Created if task.state < TaskState::Ready => plain(TaskState::Ready, now, "prepared"),
@@ -177,14 +246,18 @@ fn up(task: &Task, desired: Desired, observed: &Observed, now: u64) -> Action {
             let reason = "its container was lost while it ran; another took its place on this node";
             Action::Advance(failure(TaskState::Failed, now, reason.to_owned()))
         }
+        Seen::Running { health, .. } if *health != Health::Good && task.state < TaskState::Running => {
+            not_healthy_yet(task, health, observed, now)
+        }
         Seen::Running { health: Health::Bad(said), .. } => {
             Action::Advance(failure(TaskState::Failed, now, format!("unhealthy: {said}")))
         }
-        Seen::Running { .. } if task.state >= TaskState::Running => Action::Wait,
-        // It gets no connections yet, and whatever waits for it goes on waiting.
-        Seen::Running { health: Health::Unknown, .. } if task.state == TaskState::Starting => Action::Wait,
-        Seen::Running { health: Health::Unknown, .. } => plain(TaskState::Starting, now, "starting"),
-        Seen::Running { address, pid, health: Health::Good } => Action::Advance(Status {
+        Seen::Running { .. }
+            if task.state >= TaskState::Running && reported_volumes(task) == observed.slot_volumes =>
+        {
+            Action::Wait
+        }
+        Seen::Running { address, pid, .. } => Action::Advance(Status {
             address: address.map(|address| address.to_string()).unwrap_or_default(),
             pid: *pid,
             ..Status::plain(TaskState::Running, now, "running")

@@ -19,6 +19,8 @@ pub struct Status {
     pub address: String,
     /// Its first process while it runs.
     pub pid: u32,
+    /// The volumes that its slot keeps, once it is prepared.
+    pub slot_volumes: Vec<String>,
 }
 
 impl Status {
@@ -32,6 +34,7 @@ impl Status {
             exit_code: None,
             address: String::new(),
             pid: 0,
+            slot_volumes: Vec::new(),
         }
     }
 
@@ -46,7 +49,7 @@ impl Status {
             exit_code: self.exit_code,
             address: self.address.clone(),
             pid: self.pid,
-            slot_volumes: Vec::new(),
+            slot_volumes: self.slot_volumes.clone(),
         }
     }
 }

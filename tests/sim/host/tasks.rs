@@ -76,8 +76,18 @@ impl World {
             let Some(entry) = agent.entries.get_mut(id).filter(|entry| entry.busy.is_none()) else { return };
             let Some((_, desired)) = entry.wanted.clone() else { return };
             let container = machine.containers.get(id).map_or(Seen::Absent, |known| known.seen.clone());
-            let observed = Observed { container, fault: entry.fault.clone(), retry_at_ms: entry.retry_at_ms };
-            let work = match machine::step(&Task { state: entry.state() }, desired, &observed, now) {
+            let observed = Observed {
+                container,
+                fault: entry.fault.clone(),
+                retry_at_ms: entry.retry_at_ms,
+                ..Observed::default()
+            };
+            let work = match machine::step(
+                &Task { state: entry.state(), ..Task::default() },
+                desired,
+                &observed,
+                now,
+            ) {
                 Action::Wait => return,
                 Action::Forget => {
                     agent.entries.remove(id);

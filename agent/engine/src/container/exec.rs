@@ -25,7 +25,7 @@ use super::plug::Networking;
 use super::record::{Entry, Record, short};
 use super::registry::Registry;
 use super::spec::{self, Place};
-use super::{ContainerEventKind, ContainerState, WindowSize, user};
+use super::{ContainerEventKind, ContainerState, WindowSize, secret_env, user};
 use crate::EngineConfig;
 use crate::EngineError;
 use crate::attestor::Attestor;
@@ -196,7 +196,9 @@ impl Execs {
     ) -> Result<(ExecInfo, Option<Attachment>), EngineError> {
         check(&config)?;
         let id = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
-        let record = self.running_record(entry).await?;
+        let mut record = self.running_record(entry).await?;
+        let running = Arc::clone(entry);
+        record.config.secret_env.extend(blocking(move || Ok(secret_env::of_running(&running))).await?);
         let (container, spec) = self.exec_spec(record, &id, &config).await?;
         let (ours, theirs) = match config.attach {
             true => UnixStream::pair()

@@ -38,6 +38,8 @@ pub(crate) fn remove_dir(dir: &Path) -> Result<(), EngineError> {
 pub(crate) struct Named<'a> {
     /// Its own name.
     pub(crate) hostname: &'a str,
+    /// Further names of its own addresses.
+    pub(crate) own_names: &'a [String],
     /// Its own addresses.
     pub(crate) addresses: &'a [IpAddr],
     /// Where it reaches this host.
@@ -79,8 +81,10 @@ pub(crate) fn refresh(dir: &Path, before: &Named<'_>, after: &Named<'_>) -> Resu
 
 fn texts(named: &Named<'_>) -> [String; 3] {
     let host = std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
-    let Named { hostname, addresses, gateway, resolver, shares_host, names } = *named;
-    let hosts = hosts(&names.own(hostname), addresses) + &names.hosts_lines(gateway);
+    let Named { hostname, own_names, addresses, gateway, resolver, shares_host, names } = *named;
+    let hosts = hosts(&names.own(hostname), addresses)
+        + &names.hosts_lines(gateway)
+        + &own_lines(own_names, addresses, names);
     // With the host's own network all of its name servers are in reach.
     let resolv = if shares_host { host } else { resolv_conf(&host) };
     let resolv = match resolver {
@@ -98,6 +102,15 @@ fn hosts(hostname: &str, addresses: &[IpAddr]) -> String {
     const EVERYWHERE: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::\tip6-localnet\n\
         ff00::\tip6-mcastprefix\nff02::1\tip6-allnodes\nff02::2\tip6-allrouters\n";
     format!("{EVERYWHERE}{own}")
+}
+
+/// A name that `--add-host` gives another address is left out.
+fn own_lines(own_names: &[String], addresses: &[IpAddr], names: &Names) -> String {
+    let is_name =
+        |name: &str| !name.is_empty() && name.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#');
+    let is_added = |name: &str| names.hosts.iter().any(|(added, _)| added == name);
+    let own_names = own_names.iter().filter(|name| is_name(name) && !is_added(name));
+    own_names.flat_map(|name| addresses.iter().map(move |address| format!("{address}\t{name}\n"))).collect()
 }
 
 /// The host's, without name servers that only the host itself can reach.
@@ -124,6 +137,13 @@ mod tests {
         let host =
             "# comment\nnameserver 127.0.0.53\nnameserver 10.0.0.1\n\nsearch example.org\nnameserver ::1\n";
         assert_eq!(resolv_conf(host), "nameserver 10.0.0.1\nsearch example.org\n");
+    }
+
+    #[test]
+    fn own_names_give_way_to_added_hosts() {
+        let names = Names { hosts: vec![("db".into(), "10.0.0.9".into())], ..Names::default() };
+        let own = ["app", "db", "two words"].map(str::to_owned);
+        assert_eq!(own_lines(&own, &["10.1.2.3".parse().unwrap()], &names), "10.1.2.3\tapp\n");
     }
 
     #[test]

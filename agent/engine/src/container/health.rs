@@ -72,11 +72,16 @@ impl Health {
                 self.status = HealthStatus::Unhealthy;
             }
         }
+        self.keep(result);
+        self.status != before
+    }
+
+    /// Keeps a result for those who ask, without counting it.
+    pub(crate) fn keep(&mut self, result: HealthResult) {
         self.log.push_back(result);
         while self.log.len() > MAX_RESULTS {
             self.log.pop_front();
         }
-        self.status != before
     }
 
     /// How long to wait for the next check, `age` after the container's start.
@@ -84,6 +89,11 @@ impl Health {
         let is_starting = self.status == HealthStatus::Starting && age < check.start_period;
         if is_starting { check.start_interval } else { check.interval }
     }
+}
+
+/// How long a task that has never been healthy waits for an extra check, `age` after its start.
+pub(crate) fn early_pause(age: Duration) -> Duration {
+    (age / 10).max(Duration::from_secs(1))
 }
 
 #[cfg(test)]

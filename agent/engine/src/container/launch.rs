@@ -17,7 +17,7 @@ use super::ports::Ports;
 use super::record::{Entry, Record};
 use super::registry::Registry;
 use super::spec::{self, Place};
-use super::{ContainerEventKind, files, memory_file, sharing};
+use super::{ContainerEventKind, files, memory_file, secret_env, sharing};
 use crate::EngineConfig;
 use crate::EngineError;
 use crate::attestor::Attestor;
@@ -93,6 +93,10 @@ impl Launcher {
         let since = Instant::now();
         let mut record = entry.live().record.clone();
         self.networking.add_link_variables(&mut record).await?;
+        let files = std::mem::take(&mut entry.live().files);
+        let secrets = secret_env::among(&files);
+        record.config.secret_env.extend_from_slice(&secrets);
+        entry.live().secret_env = Some(secrets);
         let mounts = self.directories(entry, &record).await?;
         step("snapshot", since);
         let place = Place {
@@ -105,7 +109,6 @@ impl Launcher {
         let since = Instant::now();
         let mut opened = self.mounter.open_all(&record, &mut spec).await?;
         let shared = sharing::open_shared(&self.registry, &record, users, &mut spec, &mut opened).await?;
-        let files = std::mem::take(&mut entry.live().files);
         memory_file::open_memory_files(&record, files, &mut spec, &mut opened).await?;
         step("open mounts", since);
         let pending = std::mem::take(&mut entry.live().pending);

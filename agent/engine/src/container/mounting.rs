@@ -31,6 +31,9 @@ use crate::snapshot::view;
 use crate::volume::Volumes;
 use crate::volume::{self, VolumeConfig};
 
+/// Marks the mount of a volume that stands for a folder of a Compose project. As under Compose, a missing one is created.
+const PROJECT_PATH_LABEL: &str = "roadstead.project-path";
+
 /// Finds, makes and opens what is mounted into containers.
 #[derive(Debug)]
 pub(crate) struct Mounter {
@@ -76,7 +79,13 @@ impl Mounter {
             }
         }
         for mount in &mut mounts {
-            if mount.kind == Kind::Volume && mount.source.is_empty() {
+            if mount.kind != Kind::Volume || !mount.source.is_empty() {
+                continue;
+            }
+            if let Some(slot) = config.slot.as_ref().filter(|_| mount.writes_data()) {
+                mount.source = self.volumes.of_slot(slot, &mount.target);
+                mount.volume.labels.extend(slot.labels_at(&mount.target));
+            } else {
                 mount.source =
                     agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
                 mount.anonymous = true;
@@ -119,8 +128,16 @@ impl Mounter {
                 options: mount.volume.options.clone(),
                 anonymous: mount.anonymous,
             };
-            // The container's own record follows, and is synced with it.
-            self.volumes.ensure(config, Durability::Volatile).await?;
+            if !mount.volume.external {
+                // The container's own record follows, and is synced with it.
+                self.volumes.ensure(config, Durability::Volatile).await?;
+            } else if self.volumes.get(&mount.source).is_err() {
+                let rule = format!(
+                    "the external volume {0} does not exist on this host; create it with `ctl volume create {0}`",
+                    mount.source
+                );
+                return Err(EngineError::invalid("mount", rule));
+            }
             if !mount.volume.no_copy && mount.subpath.is_empty() {
                 self.volumes.fill(&mount.source, layers.clone(), &mount.target).await?;
             }
@@ -221,7 +238,11 @@ impl Mounter {
 
     /// Removes the anonymous volumes of a container that goes, but for those that another one has too.
     pub(crate) async fn remove_anonymous(&self, record: &Record) -> Result<(), EngineError> {
-        for mount in record.config.mounts.iter().filter(|mount| mount.anonymous) {
+        // One that a slot has adopted is no longer anonymous.
+        let is_anonymous = |name: &str| self.volumes.get(name).is_ok_and(|volume| volume.anonymous);
+        for mount in
+            record.config.mounts.iter().filter(|mount| mount.anonymous && is_anonymous(&mount.source))
+        {
             match self
                 .volumes
                 .remove(&mount.source, || self.registry.volume_users(&mount.source, Some(&record.id)))
@@ -281,6 +302,9 @@ fn open_bind(mount: &Mount, forbidden: &[PathBuf], has_own_users: bool) -> Resul
 
 fn open_volume(volumes: &volume::Volumes, mount: &Mount) -> Result<OwnedFd, EngineError> {
     let opened = volumes.open_for_mount(&mount.source)?;
+    if mount.volume.labels.contains_key(PROJECT_PATH_LABEL) {
+        volume::create_subpath(opened.source.as_fd(), &mount.subpath)?;
+    }
     let found = volume::subpath(opened.source.as_fd(), &mount.subpath)?;
     let read_only = if mount.read_only || opened.read_only { ReadOnly::All } else { ReadOnly::No };
     finish(&found, mount, true, read_only, Propagation::Private)

@@ -49,6 +49,7 @@ impl Plug {
     pub(crate) fn named<'a>(&'a self, record: &'a Record) -> Named<'a> {
         Named {
             hostname: &record.hostname,
+            own_names: &record.config.own_names,
             addresses: &self.addresses,
             gateway: self.gateway,
             resolver: self.resolver,

@@ -5,10 +5,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::io::AsyncReadExt;
+use tokio::time::Instant;
 
 use super::event::Announcer;
 use super::exec::{ExecConfig, Execs};
-use super::health::{Check, HealthResult, HealthStatus, MAX_OUTPUT};
+use super::health::{Check, HealthResult, HealthStatus, MAX_OUTPUT, early_pause};
 use super::record::Entry;
 use super::registry::Registry;
 use super::{ContainerEventKind, ContainerState};
@@ -46,8 +47,14 @@ impl Probes {
         Some(watch(Arc::downgrade(self), Arc::clone(entry), check?, live.record.life.started_at_ms))
     }
 
-    /// Answers whether the container is to be stopped.
-    async fn check_health(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check, age: Duration) -> bool {
+    /// Answers whether the container is to be stopped. The failure of an extra check does not count.
+    async fn check_health(
+        self: &Arc<Self>,
+        entry: &Arc<Entry>,
+        check: &Check,
+        age: Duration,
+        is_extra: bool,
+    ) -> bool {
         let result = self.probe(entry, check).await;
         if !matches!(entry.state(), ContainerState::Running) {
             // Its end is no failure of the check.
@@ -56,7 +63,9 @@ impl Probes {
         let mut changed = None;
         let record = entry.change(|live| {
             let health = live.record.health.get_or_insert_default();
-            if health.take(result, age, check) {
+            if is_extra && result.exit_code != 0 {
+                health.keep(result);
+            } else if health.take(result, age, check) {
                 changed = Some(health.status);
             }
         });
@@ -145,18 +154,27 @@ async fn read_output(mut from: Attachment) -> String {
     String::from_utf8_lossy(&kept).into_owned()
 }
 
-/// Checks until this run of the container is over.
+/// Checks until this run of the container is over. Until its first success a task gets extra checks between the regular
+/// ones, and its supervisor decides whether it ends.
 async fn watch(probes: Weak<Probes>, entry: Arc<Entry>, check: Check, run: Option<u64>) -> bool {
     let mut state = entry.watch();
     let is_over = |entry: &Entry| {
         let live = entry.live();
         live.record.life.removed || live.record.life.started_at_ms != run
     };
+    let age = || Duration::from_millis(now_ms().saturating_sub(run.unwrap_or_default()));
+    let is_healthy =
+        || entry.live().record.health.as_ref().is_some_and(|health| health.status == HealthStatus::Healthy);
+    let mut is_early = entry.live().record.config.task.is_some();
+    let mut last_regular = Instant::now();
     loop {
-        let age = Duration::from_millis(now_ms().saturating_sub(run.unwrap_or_default()));
-        let pause = entry.live().record.health.as_ref().map_or(check.interval, |one| one.pause(age, &check));
+        is_early &= !is_healthy();
+        let interval =
+            entry.live().record.health.as_ref().map_or(check.interval, |one| one.pause(age(), &check));
+        let until_regular = interval.saturating_sub(last_regular.elapsed());
+        let is_extra = is_early && early_pause(age()) < until_regular;
         tokio::select! {
-            () = tokio::time::sleep(pause) => {}
+            () = tokio::time::sleep(if is_extra { early_pause(age()) } else { until_regular }) => {}
             ended = state.wait_for(|state| !state.is_alive()) => {
                 drop(ended);
                 return false;
@@ -166,12 +184,15 @@ async fn watch(probes: Weak<Probes>, entry: Arc<Entry>, check: Check, run: Optio
             return false;
         }
         if entry.state() == ContainerState::Paused {
+            last_regular = Instant::now();
             continue;
         }
         let Some(probes) = probes.upgrade() else { return false };
-        let age = Duration::from_millis(now_ms().saturating_sub(run.unwrap_or_default()));
-        if probes.check_health(&entry, &check, age).await {
+        if probes.check_health(&entry, &check, age(), is_extra).await && !is_early {
             return true;
+        }
+        if !is_extra || is_healthy() {
+            last_regular = Instant::now();
         }
     }
 }

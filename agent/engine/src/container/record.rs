@@ -154,6 +154,8 @@ pub(crate) struct Live {
     pub(crate) pending: Vec<UnixStream>,
     /// Files in memory for the next start.
     pub(crate) files: Vec<MemoryFile>,
+    /// Secret variables of this run; `None` after the engine was opened, until they are needed.
+    pub(crate) secret_env: Option<Vec<String>>,
 }
 
 impl Live {
@@ -192,6 +194,7 @@ impl Entry {
                 address_ipv6: None,
                 pending: Vec::new(),
                 files: Vec::new(),
+                secret_env: None,
             }),
             state: watch::Sender::new(state),
             shown: Mutex::default(),

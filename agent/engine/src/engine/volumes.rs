@@ -1,9 +1,12 @@
 //! Volumes by the engine's handle: the verbs people have, and which containers use what.
 
+use std::path::PathBuf;
+
 use super::{Engine, to_its_end};
-use crate::EngineError;
+use crate::container::mount::Kind;
 use crate::snapshot::size;
-use crate::volume::{Volume, VolumeConfig, VolumeError};
+use crate::volume::{Slot, Volume, VolumeConfig, VolumeError};
+use crate::{Container, EngineError};
 use agent_base::events::Subject;
 
 /// A volume and who has it.
@@ -106,6 +109,49 @@ impl Engine {
             entry.live().record.config.remove_volumes = before;
         }
         removed
+    }
+
+    /// Makes a tar.gz the content of a volume that is empty, or holds an earlier archive and nothing else. Any other
+    /// volume only gets `subpath`, if that is missing. `mount_points` are the paths in it on which a container mounts
+    /// something else.
+    ///
+    /// # Errors
+    /// When there is no such volume, the archive is damaged or too large, or the host refuses.
+    pub async fn fill_volume(
+        &self,
+        name: &str,
+        archive: Vec<u8>,
+        subpath: PathBuf,
+        mount_points: Vec<PathBuf>,
+    ) -> Result<(), EngineError> {
+        self.context.registry.check_open()?;
+        let (volumes, name) = (self.context.volumes.clone(), name.to_owned());
+        to_its_end(async move { Ok(volumes.fill_from_archive(&name, archive, subpath, mount_points).await?) })
+            .await
+    }
+
+    /// The volumes of a container that `slot` keeps.
+    pub fn slot_volumes(&self, container: &str, slot: &Slot) -> Vec<String> {
+        let Ok(entry) = self.context.registry.resolve(container) else { return Vec::new() };
+        let mut mounts = entry.live().record.config.mounts.clone();
+        let volumes = &self.context.volumes;
+        mounts.retain(|mount| {
+            mount.kind == Kind::Volume && volumes.is_of_slot(&mount.source, slot, &mount.target)
+        });
+        mounts.into_iter().map(|mount| mount.source).collect()
+    }
+
+    /// Gives `slot` the anonymous volumes to which a container writes: they outlive it, and the slot's next container
+    /// mounts them.
+    ///
+    /// # Errors
+    /// When that cannot be recorded. It holds for all of them nevertheless, until the engine is opened again.
+    pub async fn adopt_volumes(&self, container: &Container, slot: &Slot) -> Result<(), EngineError> {
+        let mut result = Ok(());
+        for mount in container.config.mounts.iter().filter(|mount| mount.anonymous && mount.writes_data()) {
+            result = result.and(self.context.volumes.adopt(&mount.source, slot, &mount.target).await);
+        }
+        Ok(result?)
     }
 
     fn with_users(&self, volume: Volume) -> VolumeInUse {

@@ -173,6 +173,7 @@ impl Copier {
         } else {
             let named = files::Named {
                 hostname: &record.hostname,
+                own_names: &[],
                 addresses: &[],
                 gateway: None,
                 resolver: None,

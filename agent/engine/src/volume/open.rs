@@ -93,6 +93,18 @@ fn is_mounted(of: &Path, data: &Path) -> Result<bool, VolumeError> {
     Ok(device(of)? != device(data)?)
 }
 
+/// Creates the directories of `path` that are missing in a volume, without following any link.
+pub(crate) fn create_subpath(root: BorrowedFd<'_>, path: &str) -> Result<(), VolumeError> {
+    let mut parent = subpath(root, "")?;
+    for name in path.split('/').filter(|name| !name.is_empty()) {
+        match rustix::fs::mkdirat(&parent, name, Mode::from_raw_mode(0o755)) {
+            Ok(()) | Err(Errno::EXIST) => parent = subpath(parent.as_fd(), name)?,
+            Err(error) => return Err(host("create the subpath", Path::new(path), error)),
+        }
+    }
+    Ok(())
+}
+
 /// A path inside a volume or an image, without following any link. Empty is all of it.
 pub(crate) fn subpath(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, VolumeError> {
     let path = if path.is_empty() { "." } else { path };

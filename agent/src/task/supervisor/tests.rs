@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use proto::v1::TaskStatus;
 
 use super::*;
-use agent_task::machine::{Ended, Health, Seen};
+use agent_task::machine::{Ended, Health};
+use agent_task::overlap::{Data, Writer};
 
 /// Containers that do as they are told, with a record of it.
 #[derive(Default)]
@@ -20,6 +21,10 @@ struct Memory {
     pull: Duration,
     /// How many removals still fail.
     stuck: AtomicUsize,
+    /// All containers write to one volume.
+    shares_volume: bool,
+    /// Starts and stops take this long.
+    delay: Duration,
 }
 
 impl Memory {
@@ -41,6 +46,25 @@ impl World for Memory {
         self.containers.lock().unwrap().keys().cloned().collect()
     }
 
+    fn writers(&self) -> Vec<Writer> {
+        let writer = |id: String| Writer {
+            is_running: matches!(self.see(&id), Seen::Running { .. }),
+            name: id.clone(),
+            task: Some(id),
+            compose_project: None,
+            data: vec![Data::Volume("data".into())],
+        };
+        self.tasks().into_iter().filter(|_| self.shares_volume).map(writer).collect()
+    }
+
+    fn slot_volumes(&self, _: &TaskAssignment) -> Vec<String> {
+        vec!["data".into()]
+    }
+
+    async fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) {
+        tasks.iter().for_each(|task| self.note("adopt", &task.task_id));
+    }
+
     async fn prepare(&self, task: Arc<TaskAssignment>, cancel: CancellationToken) -> Result<(), String> {
         let now = self.preparing.fetch_add(1, Ordering::SeqCst) + 1;
         self.most_preparing.fetch_max(now, Ordering::SeqCst);
@@ -60,12 +84,14 @@ impl World for Memory {
     }
 
     async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), String> {
+        tokio::time::sleep(self.delay).await;
         self.note("start", &task.task_id);
         self.set(&task.task_id, Seen::Running { address: None, pid: 9, health: Health::Good });
         Ok(())
     }
 
     async fn stop(&self, task_id: &str) -> Result<(), String> {
+        tokio::time::sleep(self.delay).await;
         self.note("stop", task_id);
         self.set(
             task_id,
@@ -259,4 +285,60 @@ async fn a_removed_assignment_leaves_nothing() {
     bench.handle.assign(Change::Part { update: vec![], remove: vec!["a".into(), "unknown".into()] }).await;
     bench.until(|world| world.see("a") == Seen::Absent).await;
     assert!(matches!(bench.world.see("b"), Seen::Running { .. }));
+}
+
+/// Containers on one volume: `old` runs, `new` is prepared.
+fn handover() -> Memory {
+    let world = Memory { shares_volume: true, delay: Duration::from_millis(100), ..Memory::default() };
+    world.set("old", Seen::Running { address: None, pid: 1, health: Health::Good });
+    world.set("new", Seen::Created);
+    world
+}
+
+#[tokio::test]
+async fn a_renamed_service_starts_after_the_old_one_whatever_the_order_in_the_message() {
+    let new = |desired| TaskAssignment {
+        service_name: "postgres".into(),
+        ..task("new", desired, TaskState::Ready)
+    };
+    let old = |desired| task("old", desired, TaskState::Running);
+    for is_old_named in [true, false] {
+        let mut bench = Bench::new(handover());
+        bench.whole(vec![new(TaskState::Ready), old(TaskState::Running)]).await;
+        let stopped = is_old_named.then(|| old(TaskState::Shutdown));
+        bench.whole([new(TaskState::Running)].into_iter().chain(stopped).collect()).await;
+        bench.reported("new", TaskState::Running).await;
+        assert_eq!(bench.world.done.lock().unwrap()[0], "stop old");
+    }
+}
+
+#[tokio::test]
+async fn of_two_prepared_tasks_of_a_slot_one_starts_and_the_other_says_what_it_waits_for() {
+    let world = handover();
+    world.set("old", Seen::Created);
+    let mut bench = Bench::new(world);
+    let ready = |id| task(id, TaskState::Running, TaskState::Ready);
+    bench.whole(vec![ready("old"), ready("new")]).await;
+    bench.reported("old", TaskState::Running).await;
+    let message = bench.reported("new", TaskState::Ready).await.message;
+    assert_eq!(message, "waiting for task old to stop: it still writes to volume data");
+    bench.whole(vec![ready("new")]).await;
+    bench.reported("new", TaskState::Running).await;
+    assert_eq!(bench.world.done.lock().unwrap()[..2], ["start old", "stop old"]);
+}
+
+#[tokio::test]
+async fn volumes_are_adopted_before_anything_is_removed_and_reported_for_a_running_task() {
+    let mut bench = Bench::new(handover());
+    let old = TaskAssignment {
+        stack: Some(Default::default()),
+        ..task("old", TaskState::Running, TaskState::Running)
+    };
+    bench.whole(vec![old.clone()]).await;
+    assert_eq!(bench.reported("old", TaskState::Running).await.slot_volumes, ["data"]);
+    // The report may have been lost with its session.
+    bench.known.clear();
+    bench.whole(vec![old]).await;
+    assert_eq!(bench.reported("old", TaskState::Running).await.slot_volumes, ["data"]);
+    assert_eq!(*bench.world.done.lock().unwrap(), ["adopt old", "remove new"]);
 }

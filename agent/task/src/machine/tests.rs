@@ -17,8 +17,15 @@ struct World {
 
 impl World {
     fn new(state: TaskState, container: Seen) -> Self {
-        let observed = Observed { container, fault: None, retry_at_ms: None };
-        Self { task: Task { state }, observed, now: 0, history: vec![state], work: vec![], forgotten: false }
+        let observed = Observed { container, ..Observed::default() };
+        Self {
+            task: Task { state, ..Task::default() },
+            observed,
+            now: 0,
+            history: vec![state],
+            work: vec![],
+            forgotten: false,
+        }
     }
 
     /// Moves until there is nothing to do; answers the number of moves.
@@ -36,6 +43,7 @@ impl World {
                 Action::Advance(status) => {
                     self.task.state = status.state;
                     self.history.push(status.state);
+                    self.task.reported = Some(status);
                 }
                 work => {
                     let done = works(&work);
@@ -115,8 +123,8 @@ fn what_cannot_be_prepared_is_rejected_and_what_cannot_be_started_fails() {
 #[test]
 fn an_exit_while_nobody_watched_is_reported_with_its_code() {
     for (code, state) in [(0, TaskState::Complete), (3, TaskState::Failed), (137, TaskState::Failed)] {
-        let task = Task { state: TaskState::Running };
-        let observed = Observed { container: exited(code), fault: None, retry_at_ms: None };
+        let task = Task { state: TaskState::Running, ..Task::default() };
+        let observed = Observed { container: exited(code), ..Observed::default() };
         let Action::Advance(status) = step(&task, Desired::Running, &observed, 99) else {
             panic!("no report")
         };
@@ -270,4 +278,52 @@ fn a_task_runs_once_it_is_healthy_and_fails_when_it_is_not() {
     world.observed.container = running(Health::Bad("no answer".into()));
     world.settle(Desired::Running, |_| true);
     assert_eq!((world.task.state, world.work), (TaskState::Failed, vec![Action::Stop]));
+}
+
+fn message(world: &World) -> &str {
+    &world.task.reported.as_ref().unwrap().message
+}
+
+#[test]
+fn a_task_stays_ready_while_it_has_to_wait_and_says_why_once() {
+    for state in [TaskState::Preparing, TaskState::Ready, TaskState::Starting] {
+        let mut world = World::new(state, Seen::Created);
+        world.observed.wait_reason = Some("waiting".into());
+        assert_eq!(world.settle(Desired::Running, |_| true), 1);
+        assert_eq!((world.task.state, message(&world)), (state.max(TaskState::Ready), "waiting"));
+        world.observed.wait_reason = None;
+        world.settle(Desired::Running, |_| true);
+        assert_eq!(world.task.state, TaskState::Running);
+    }
+}
+
+#[test]
+fn a_task_that_waits_for_its_health_survives_failed_checks_and_reports_them_seldom() {
+    let running = |output: &str| Seen::Running { address: None, pid: 1, health: Health::Bad(output.into()) };
+    let mut world = World::new(TaskState::Starting, running("one"));
+    world.task.waits_for_health = true;
+    assert_eq!(world.settle(Desired::Running, |_| true), 1);
+    world.observed.container = running("two");
+    assert_eq!(world.settle(Desired::Running, |_| true), 0);
+    world.now += HEALTH_REPORT_INTERVAL_MS;
+    world.settle(Desired::Running, |_| true);
+    assert_eq!((world.task.state, message(&world)), (TaskState::Starting, "not healthy yet: two"));
+    world.task.waits_for_health = false;
+    world.settle(Desired::Running, |_| true);
+    let error = world.task.reported.unwrap().error;
+    assert!(error.starts_with("unhealthy: two") && error.contains("start_period"), "{error}");
+}
+
+#[test]
+fn an_adopted_task_reports_its_slot_volumes_once_and_again_when_it_is_gone() {
+    let mut world =
+        World::new(TaskState::Running, Seen::Running { address: None, pid: 1, health: Health::Good });
+    world.observed.slot_volumes = vec!["data".into()];
+    assert_eq!(world.settle(Desired::Running, |_| true), 1);
+    world.observed = Observed::default();
+    world.settle(Desired::Remove, |_| true);
+    assert_eq!(
+        (world.task.state, reported_volumes(&world.task)),
+        (TaskState::Shutdown, &["data".to_owned()][..])
+    );
 }

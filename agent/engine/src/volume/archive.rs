@@ -1,0 +1,221 @@
+//! Fills a volume from a tar.gz, and again from a later one as long as no container has changed it.
+//!
+//! A manifest beside the volume lists what was put there. Before the volume is touched, the manifest is extended by what
+//! is about to arrive, so a fill that a crash interrupted is told from a container's changes and is finished by the next
+//! one. Directories and unchanged files stay in place, because running containers may have them mounted or open.
+
+mod tree;
+
+use std::collections::BTreeSet;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, BufReader, Read, Write};
+use std::os::fd::AsFd;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::{Path, PathBuf};
+
+use flate2::read::GzDecoder;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use self::tree::Entry;
+use super::{VolumeError, Volumes, blocking, directory, host, limit, options};
+use crate::image::{self, Limits};
+
+/// Files, directories and links in one archive.
+const MAX_ENTRIES: u64 = 100_000;
+/// Bytes of one archive, unpacked.
+const MAX_BYTES: u64 = 1 << 30;
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+struct Manifest {
+    /// Of the archive that the volume was filled from; `None` before that, and while a fill is under way.
+    digest: Option<String>,
+    /// What was put there.
+    entries: BTreeSet<Entry>,
+    /// Where containers mount something else. The runtime creates these paths, which is no change.
+    mount_points: BTreeSet<PathBuf>,
+    /// It holds something that no archive brought, and is never filled again.
+    is_changed: bool,
+}
+
+impl Manifest {
+    fn is_mount_point(&self, entry: &Entry) -> bool {
+        entry.size == 0 && self.mount_points.iter().any(|point| point.starts_with(entry.path()))
+    }
+
+    /// What the volume holds, unless a container has changed it. Stops at the first difference.
+    fn unchanged_entries(&self, data: &File) -> io::Result<Option<BTreeSet<Entry>>> {
+        let is_unfinished = self.digest.is_none();
+        let mut found = BTreeSet::new();
+        let is_unchanged = tree::walk(data, &mut |mut entry| {
+            let known: Vec<&Entry> = entry.versions_in(&self.entries).collect();
+            if known.iter().any(|known| known.size == entry.size) {
+                entry.read_digest(data)?;
+            }
+            // A directory gets its owner and its mode in two steps.
+            let is_half_done =
+                is_unfinished && entry.is_directory() && (entry.is_root() || !known.is_empty());
+            if is_half_done || known.contains(&&entry) {
+                found.insert(entry);
+                return Ok(true);
+            }
+            Ok(known.is_empty() && self.is_mount_point(&entry))
+        })?;
+        let is_complete = is_unfinished || found.len() == self.entries.len();
+        Ok((is_unchanged && is_complete).then_some(found))
+    }
+}
+
+/// One fill of one volume.
+struct Fill {
+    /// The directory that holds the volume's `data`.
+    directory: PathBuf,
+    name: String,
+    /// Bytes and project of the volume's quota.
+    quota: Option<(u64, u32)>,
+    /// The volume is used again after a power cut.
+    is_durable: bool,
+}
+
+impl Volumes {
+    /// Makes `archive` the content of the volume, unless it holds anything but an earlier archive. Then it only
+    /// gets `subpath`, if that is missing.
+    pub(crate) async fn fill_from_archive(
+        &self,
+        name: &str,
+        archive: Vec<u8>,
+        subpath: PathBuf,
+        mount_points: Vec<PathBuf>,
+    ) -> Result<(), VolumeError> {
+        let entry = self.entry(name)?;
+        let _work = entry.work.lock().await;
+        let record = entry.usable().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
+        let options = options::parse(name, &record.options)?;
+        if options.is_elsewhere() {
+            let rule =
+                "a volume with the options type and device cannot be filled from an archive".to_owned();
+            return Err(VolumeError::Option { name: name.to_owned(), rule });
+        }
+        let fill = Fill {
+            directory: self.of(name),
+            name: name.to_owned(),
+            quota: options.size.zip(record.project),
+            is_durable: !record.anonymous,
+        };
+        blocking(move || {
+            let staging = fill.directory.join("unpacking");
+            directory::delete(&staging)?;
+            let filled = fill.run(&archive, mount_points, &staging);
+            directory::delete(&staging)?;
+            let filled = filled.and_then(|()| fill.add_missing(&archive, &subpath, &staging));
+            directory::delete(&staging)?;
+            filled.map_err(|error| host("unpack an archive into", &fill.directory.join("data"), error))
+        })
+        .await
+    }
+}
+
+impl Fill {
+    fn run(&self, archive: &[u8], mount_points: Vec<PathBuf>, staging: &Path) -> io::Result<()> {
+        let mut manifest = self.read_manifest()?;
+        let known_mount_points = manifest.mount_points.len();
+        manifest.mount_points.extend(mount_points);
+        let digest = Some(hex::encode(Sha256::digest(archive)));
+        if manifest.is_changed || manifest.digest == digest {
+            let has_news = !manifest.is_changed && manifest.mount_points.len() > known_mount_points;
+            return if has_news { self.write_manifest(&manifest) } else { Ok(()) };
+        }
+        let data = File::open(self.directory.join("data"))?;
+        let Some(old) = manifest.unchanged_entries(&data)? else {
+            tracing::info!(
+                volume = self.name,
+                "the volume has its own data and is not filled from the archive"
+            );
+            return self.write_manifest(&Manifest { is_changed: true, ..Manifest::default() });
+        };
+        let unpacked = self.unpack(archive, staging)?;
+        let new = tree::list(&unpacked)?;
+        manifest.digest = None;
+        manifest.entries = old.union(&new).cloned().collect();
+        self.sync(&data)?;
+        self.write_manifest(&manifest)?;
+        let staging = File::open(staging)?;
+        for entry in old.iter().rev() {
+            let stays = entry.versions_in(&new).any(|new| new.is_directory() == entry.is_directory());
+            let is_mounted_on = entry.is_directory() && manifest.is_mount_point(entry);
+            if !stays && !is_mounted_on {
+                entry.remove(&data, &staging)?;
+            }
+        }
+        for entry in new.difference(&old) {
+            let replaced = entry.versions_in(&old).find(|old| old.is_directory() == entry.is_directory());
+            entry.move_in(&unpacked, &data, replaced)?;
+        }
+        self.sync(&data)?;
+        self.write_manifest(&Manifest { digest, entries: new, ..manifest })
+    }
+
+    /// A later revision may mount a part of the archive that a volume with its own data never got.
+    fn add_missing(&self, archive: &[u8], subpath: &Path, staging: &Path) -> io::Result<()> {
+        let data = File::open(self.directory.join("data"))?;
+        if !tree::is_missing(&data, subpath) {
+            return Ok(());
+        }
+        let unpacked = self.unpack(archive, staging)?;
+        let is_needed =
+            |entry: &&Entry| subpath.starts_with(entry.path()) && tree::is_missing(&data, entry.path());
+        let entries = tree::list(&unpacked)?;
+        self.sync(&data)?;
+        entries.iter().find(is_needed).map_or(Ok(()), |entry| entry.move_in(&unpacked, &data, None))
+    }
+
+    /// Unpacks into a directory in `staging`, which no container sees.
+    fn unpack(&self, archive: &[u8], staging: &Path) -> io::Result<File> {
+        let path = staging.join("new");
+        DirBuilder::new().mode(0o700).create(staging)?;
+        if let Some((bytes, project)) = self.quota {
+            // Files cannot be renamed from one project to another.
+            limit::set(&self.name, File::open(staging)?.as_fd(), project, bytes).map_err(io::Error::other)?;
+        }
+        fs::create_dir(&path)?;
+        let root = File::open(path)?;
+        let limits = Limits {
+            entries: MAX_ENTRIES,
+            total_bytes: MAX_BYTES,
+            file_bytes: MAX_BYTES,
+            depth: 64,
+            ..Limits::default()
+        };
+        let source = BufReader::new(GzDecoder::new(archive).take(2 * MAX_BYTES));
+        image::unpack(source, root.as_fd(), &limits).map_err(io::Error::other)?;
+        Ok(root)
+    }
+
+    fn sync(&self, data: &File) -> io::Result<()> {
+        if self.is_durable { Ok(rustix::fs::syncfs(data)?) } else { Ok(()) }
+    }
+
+    fn read_manifest(&self) -> io::Result<Manifest> {
+        match fs::read(self.directory.join("archive.json")) {
+            // Without a manifest, whatever the volume holds counts as a container's.
+            Ok(json) => Ok(serde_json::from_slice(&json).unwrap_or_default()),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Manifest::default()),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn write_manifest(&self, manifest: &Manifest) -> io::Result<()> {
+        let draft = self.directory.join("archive.json.new");
+        let mut file = File::create(&draft)?;
+        file.write_all(&serde_json::to_vec(manifest)?)?;
+        if self.is_durable {
+            file.sync_all()?;
+        }
+        fs::rename(draft, self.directory.join("archive.json"))?;
+        if self.is_durable { File::open(&self.directory)?.sync_all() } else { Ok(()) }
+    }
+}
+
+#[cfg(test)]
+mod tests;
