@@ -11,7 +11,7 @@ use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{Desired, FileVersion, NetworkAddress, Sealed, Task, TaskFile, TaskSpec, TaskState},
     resources::GenericResources,
-    spec::UpdatePolicy,
+    spec::{EndpointMode, UpdatePolicy},
     state::State,
 };
 
@@ -53,7 +53,7 @@ pub struct StackRules {
     pub waits_for_health: bool,
     /// Its service has one slot.
     pub is_only_replica: bool,
-    /// The names of its service, on all of its networks.
+    /// The names of its service, on all of its networks, by which it is to reach itself.
     pub names: Vec<String>,
 }
 
@@ -118,11 +118,15 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
     });
     let aliases =
         service.into_iter().flat_map(|service| &service.spec.networks).flat_map(|network| &network.aliases);
+    // Replicas that find each other by their service's name must get the addresses of all.
+    let finds_peers = service
+        .is_some_and(|service| service.spec.endpoint_mode == EndpointMode::Dnsrr && service.spec.replicas != 1);
+    let names: BTreeSet<String> = aliases.chain([name]).filter(|_| !finds_peers).cloned().collect();
     Some(StackRules {
         strict: state.cluster().is_some_and(|cluster| cluster.strict_defaults),
         waits_for_health: !is_awaited && !is_monitored,
         is_only_replica: service.is_some_and(|service| service.spec.replicas == 1),
-        names: aliases.chain([name]).cloned().collect::<BTreeSet<_>>().into_iter().collect(),
+        names: names.into_iter().collect(),
     })
 }
 
