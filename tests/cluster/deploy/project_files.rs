@@ -9,8 +9,8 @@ use itest::{programs, stand_ins};
 
 use super::Project;
 
-/// The flag that makes `ctl` a machine without an agent.
-const REMOTE: &str = "--agent-socket /nonexistent";
+/// Makes `ctl` a machine without an agent. The node has the image already.
+const REMOTE: &str = "--agent-socket /nonexistent --no-resolve-image";
 
 pub(super) fn with_busybox(steps: impl FnOnce(&Project<'_>)) {
     let (host, dir) = (Host::new("deploy"), crate::scratch());

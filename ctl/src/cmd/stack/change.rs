@@ -36,7 +36,21 @@ pub(super) async fn plan(
     stacks: &mut Stacks,
     change: &StackChange,
 ) -> Result<PlanStackResponse, CommandError> {
-    Ok(stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner())
+    let plan = stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
+    Ok(PlanStackResponse { warnings: grouped(&plan.warnings), ..plan })
+}
+
+/// Warnings that differ only in their subject, which ends at the first colon, become one line.
+fn grouped(warnings: &[String]) -> Vec<String> {
+    let mut kinds: Vec<(Vec<&str>, &str)> = Vec::new();
+    for warning in warnings {
+        let (subject, rest) = warning.split_at(warning.find(": ").unwrap_or(0));
+        match kinds.iter_mut().find(|(_, known)| *known == rest) {
+            Some((subjects, _)) => subjects.push(subject),
+            None => kinds.push((vec![subject], rest)),
+        }
+    }
+    kinds.into_iter().map(|(subjects, rest)| compose::short_list(subjects) + rest).collect()
 }
 
 /// Shows the plan and its warnings, and asks unless there is nothing to do.
@@ -74,4 +88,16 @@ pub(super) async fn start(
 ) -> Result<u64, CommandError> {
     let request = ChangeStackRequest { change: Some(change), version: Some(version) };
     Ok(stacks.change_stack(request).await?.into_inner().revision)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn warnings_of_one_kind_are_one_line() {
+        let warnings = ["service a: slow", "plain", "service b: slow", "service a: slow", "plain", "other"];
+        assert_eq!(
+            super::grouped(&warnings.map(str::to_owned)),
+            ["service a, service b: slow", "plain", "other"]
+        );
+    }
 }
