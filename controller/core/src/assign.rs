@@ -119,8 +119,9 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
     let aliases =
         service.into_iter().flat_map(|service| &service.spec.networks).flat_map(|network| &network.aliases);
     // Replicas that find each other by their service's name must get the addresses of all.
-    let finds_peers = service
-        .is_some_and(|service| service.spec.endpoint_mode == EndpointMode::Dnsrr && service.spec.replicas != 1);
+    let finds_peers = service.is_some_and(|service| {
+        service.spec.endpoint_mode == EndpointMode::Dnsrr && service.spec.replicas != 1
+    });
     let names: BTreeSet<String> = aliases.chain([name]).filter(|_| !finds_peers).cloned().collect();
     Some(StackRules {
         strict: state.cluster().is_some_and(|cluster| cluster.strict_defaults),

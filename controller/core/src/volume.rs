@@ -10,6 +10,7 @@ pub mod survey;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::Path,
     sync::Arc,
 };
 
@@ -56,16 +57,28 @@ pub fn title(name: &str) -> String {
 
 /// The mounts of a slot that hold data. Those whose names differ by node or task are nobody's to find again.
 pub fn sources<'a>(service: &str, options: &'a Options, slot: u32) -> impl Iterator<Item = Source<'a>> {
+    filled(service, options, slot).filter(|source| !source.name.contains("{{"))
+}
+
+/// As [`sources`], and those whose names have placeholders that only an agent can fill in.
+fn filled<'a>(service: &str, options: &'a Options, slot: u32) -> impl Iterator<Item = Source<'a>> {
     let mounts =
         options.mounts.iter().filter(|mount| !mount.source.is_empty() && mount.storage() != Storage::None);
-    mounts.filter_map(move |mount| {
+    mounts.map(move |mount| {
         let mut name = mount.source.clone();
         if name.contains("{{") {
             let values = [(".Service.Name", service.to_owned()), (".Task.Slot", slot.to_string())];
             placeholder::fill(&mut name, &values);
         }
-        (!name.contains("{{")).then_some(Source { name, mount })
+        Source { name, mount }
     })
+}
+
+/// What a task writes that a later task on its node can find again.
+fn written(spec: &TaskSpec, slot: u32) -> impl Iterator<Item = Source<'_>> {
+    let is_of_one_task = |name: &str| name.contains(".Task.ID") || name.contains(".Task.Name");
+    let sources = filled(&spec.service_name, &spec.options, slot);
+    sources.filter(move |source| source.mount.writes_data() && !is_of_one_task(&source.name))
 }
 
 /// [`sources`] of a task.
@@ -201,12 +214,12 @@ pub fn overlap(state: &State, spec: &TaskSpec, slot: u32, other: &Task) -> Optio
         return None;
     }
     let is_of_stack = state.stack_of(&spec.container).is_some();
-    let counts = |source: &Source<'_>| {
-        source.mount.writes_data() && (is_of_stack || source.mount.kind == Kind::Volume)
-    };
-    let mut own = sources(&spec.service_name, &spec.options, slot).filter(counts);
-    let shared =
-        own.find(|own| sources_of(other).any(|theirs| theirs.mount.writes_data() && theirs.name == own.name));
+    // As the agent decides it: a path includes what is below it.
+    let is_within = |inner: &Source<'_>, outer: &Source<'_>| Path::new(&inner.name).starts_with(&outer.name);
+    let mut own = written(spec, slot).filter(|source| is_of_stack || source.mount.kind == Kind::Volume);
+    let shared = own.find(|own| {
+        written(&other.spec, other.slot).any(|theirs| is_within(own, &theirs) || is_within(&theirs, own))
+    });
     let is_same_slot = is_of_stack && other.slot == slot && other.spec.service_name == spec.service_name;
     let anonymous = other.slot_volumes.first().filter(|_| is_same_slot);
     shared.map(|source| title(&source.name)).or_else(|| anonymous.map(|name| title(name)))

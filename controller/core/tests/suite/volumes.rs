@@ -222,9 +222,12 @@ fn start_first_overlaps_on_a_volume_only_when_that_is_allowed() {
     let mut anonymous = mounting("db", 1, &[]);
     anonymous.container.image = "with-volume".into();
     let swarm = ServiceSpec { options: named.options.clone(), ..spec("db", 1, 0) };
+    let by_node = mounting("db", 1, &["src=db-{{.Node.ID}},dst=/d"]);
     let allowed = with_options(named.clone(), |options| options.allow_overlap = true);
     let read_only = mounting("db", 1, &["src=db,dst=/d,ro"]);
-    for (mut db, expected) in [(named, 1), (anonymous, 1), (swarm, 1), (allowed, 2), (read_only, 2)] {
+    for (mut db, expected) in
+        [(named, 1), (anonymous, 1), (swarm, 1), (by_node, 1), (allowed, 2), (read_only, 2)]
+    {
         db.update.order = Order::StartFirst;
         let mut cluster = deployed([db]);
         cluster.update("db", |spec| spec.force += 1);
