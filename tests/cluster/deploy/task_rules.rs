@@ -88,7 +88,7 @@ fn checks_that_pass_under_compose_pass() {
     with_project(|app| {
         let service = |name: &str, script: &str, keys: &str, check: &str| {
             format!(
-                "  {name}: {{image: busybox, init: true, command: [sh, -c, '{script} httpd -f -p {name}:80 -h /etc'], {keys} \
+                "  {name}: {{image: busybox, init: true, command: [sh, -c, '{script} httpd -f -h /etc'], {keys} \
                  healthcheck: {{test: 'wget -q -O- http://{name}/hosts', {check}}}}}\n"
             )
         };
@@ -100,6 +100,7 @@ fn checks_that_pass_under_compose_pass() {
         app.deploy_text(&format!("services:\n{}", services.concat()));
         assert_eq!(app.dev.json(&["service", "ps", "app_slow"]).as_array().map(Vec::len), Some(1));
         app.task_prints("app_single.1", "wget -q -O- http://slow/hosts | grep -w -m1 -o slow", "slow");
+        app.task_prints("app_several.2", "grep -w several /etc/hosts | grep -c -w $(hostname -i)", "1");
     });
 }
 
