@@ -1,13 +1,11 @@
-//! Carries out the deploys of stacks on the leader. `controller_core::rollout` says what comes next; this adds new IDs and
-//! registry credentials, and proposes it as one log entry.
+//! Carries out the deploys of stacks on the leader. `controller_core::rollout` makes the steps; this gives it new IDs
+//! and registry credentials, and proposes each step as one log entry.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use controller_core::rollout::{self, Next, handover};
+use controller_core::rollout::step::{self, Deployer};
 use controller_core::{
-    Command, ImageSource, Stack, StackContent, StackService, StackState, StackStep, State, Timestamp,
-    is_of_stack, try_apply,
+    Clock, Command, Login, Refusal, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
 };
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -25,100 +23,59 @@ pub(crate) async fn run(context: Context) {
     let mut changes = context.store.changes();
     let mut look = interval(LOOK_EVERY);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let began = Instant::now();
+    // Like the leader loop's, which stamps the tasks. To keep pace with that, it is read also while nothing is deployed.
+    let mut cluster_clock = Clock::default();
     loop {
         let state = context.store.state();
+        let now = cluster_clock.read(clock(), began.elapsed(), state.time());
         let active = || state.stacks().filter(|stack| stack.rollout.is_some());
         for stack in active().filter(|_| context.store.status().leading) {
-            let Some(command) = step(&context, &state, stack, clock()) else { continue };
+            let Some(command) = step::step(&mut &context, &state, stack, now) else { continue };
+            if let Command::ChangeStack { step: StackStep::Undo { reason }, .. } = &command {
+                tracing::warn!(stack = stack.name, reason, "a deploy failed and is rolled back");
+            }
             if let Err(error) = context.store.propose_checked(command).await {
                 tracing::info!(stack = stack.name, %error, "will retry a step of a deploy");
             }
         }
         tokio::select! {
-            _ = look.tick(), if active().next().is_some() => {}
+            _ = look.tick() => {}
             changed = settled(&mut changes) => if changed.is_err() { return },
         }
     }
 }
 
-fn step(context: &Context, state: &State, stack: &Stack, at: Timestamp) -> Option<Command> {
-    let (step, commands) = match rollout::next(state, stack, at)? {
-        Next::Wait(_) => return None,
-        Next::Apply(services) => apply(context, state, stack, stack.wanted()?, &services, at),
-        Next::Release(commands) | Next::Remove(commands) => {
-            (StackStep::Advance { applied: Vec::new(), skipped: BTreeMap::new() }, commands)
-        }
-        Next::Undo(reason) => (StackStep::Undo { reason }, Vec::new()),
-        Next::Finish { cleanup, problems } => (StackStep::Finish { problems }, cleanup),
-    };
-    if let StackStep::Undo { reason } = &step {
-        tracing::warn!(stack = stack.name, reason, "a deploy failed and is rolled back");
-    }
-    Some(Command::ChangeStack { name: stack.name.clone(), version: stack.version, step, commands, at })
-}
-
-/// The plan was checked, but the cluster may have changed since: a refusal fails a deploy, and is skipped by an undo.
-fn apply(
-    context: &Context,
-    state: &State,
-    stack: &Stack,
-    content: &StackContent,
-    services: &[&StackService],
-    at: Timestamp,
-) -> (StackStep, Vec<Command>) {
-    let is_undo = stack.revisions.last().is_some_and(|last| last.state == StackState::RollingBack);
-    let (mut trial, mut commands) = (state.clone(), Vec::new());
-    let (mut applied, mut skipped) = (Vec::new(), BTreeMap::new());
-    for service in services {
-        let name = service.spec.name.clone();
-        let mut next = trial.clone();
-        match make(context, &mut next, &stack.name, content, service, at) {
-            Ok(more) => {
-                trial = next;
-                commands.extend(more);
-                applied.push(name);
-            }
-            Err(why) if is_undo => drop(skipped.insert(name, why.to_string())),
-            Err(why) => return (StackStep::Undo { reason: format!("service {name}: {why}") }, Vec::new()),
-        }
-    }
-    (StackStep::Advance { applied, skipped }, commands)
-}
-
-/// The commands that create a service of `content` or bring it up to date, with the routes that others give up for it.
-/// They are applied to `trial`.
-///
-/// # Errors
-/// Why the State refuses them, or that a service outside of the stack has the name.
+/// See [`step::make`].
 pub(crate) fn make(
-    context: &Context,
+    mut context: &Context,
     trial: &mut State,
     stack: &str,
     content: &StackContent,
     wanted: &StackService,
     at: Timestamp,
 ) -> Result<Vec<Command>, ApiError> {
-    let spec = wanted.spec.clone();
-    let live = trial.service_by_name(&spec.name);
-    let live = live.filter(|live| is_of_stack(&live.spec.labels, stack));
-    let kept = live.filter(|live| live.spec.mode == spec.mode);
-    let id = kept.map_or_else(|| context.ids.service(), |live| live.id);
-    // Credentials are encrypted for one service, and this may be a new one.
-    let auth = wanted
-        .login
-        .as_ref()
-        .and_then(|(owner, sealed)| registry_login::open(&context.ca, owner, &spec.container.image, sealed));
-    let login = auth.map(|auth| registry_login::seal(&context.ca, &id, &spec, &auth)).transpose()?;
-    let source = ImageSource { digest: wanted.digest.clone(), login };
-    let mut commands = handover::release_routes(trial, content, &spec, at);
-    if let Some(live) = kept {
-        commands.push(Command::UpdateService { id, version: live.version, spec, source, trace: None, at });
-    } else {
-        commands.extend(live.map(|live| Command::RemoveService { id: live.id, at }));
-        commands.push(Command::CreateService { id, spec, source, trace: None, at });
+    step::make(&mut context, trial, stack, content, wanted, at)
+}
+
+impl Deployer for &Context {
+    type Error = ApiError;
+
+    fn service_id(&mut self) -> ServiceId {
+        self.ids.service()
     }
-    for command in &commands {
-        try_apply(trial, command).map_err(ProposeError::Refused)?;
+
+    /// Credentials are encrypted for one service, and this may be a new one.
+    fn login(&self, id: &ServiceId, wanted: &StackService) -> Result<Option<Login>, ApiError> {
+        let image = &wanted.spec.container.image;
+        let login = wanted.login.as_ref();
+        let auth = login.and_then(|(owner, sealed)| registry_login::open(&self.ca, owner, image, sealed));
+        auth.map(|auth| registry_login::seal(&self.ca, id, &wanted.spec, &auth)).transpose()
     }
-    Ok(commands)
+}
+
+impl From<Refusal> for ApiError {
+    fn from(refusal: Refusal) -> Self {
+        ProposeError::Refused(refusal).into()
+    }
 }

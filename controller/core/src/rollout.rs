@@ -8,6 +8,7 @@
 //! ```
 
 pub mod handover;
+pub mod step;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -19,7 +20,8 @@ use crate::{
     command::Command,
     convergence::{Convergence, convergence},
     object::{
-        Dependency, Rollout, Service, Stack, StackContent, StackService, StackState, TaskState, is_of_stack,
+        Dependency, Rollout, Service, Stack, StackContent, StackService, StackState, TaskState, UpdateState,
+        is_of_stack,
     },
     state::State,
     time::Timestamp,
@@ -30,6 +32,9 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long new services stay after their deploy failed, so that whoever waits for it can read their logs.
 const LOG_GRACE: Duration = Duration::from_secs(2);
+
+/// A time that is further in the future was written by a leader whose clock was wrong; no timeout counts from it.
+const MAX_CLOCK_LEAD: Duration = Duration::from_secs(1);
 
 /// The next thing to do for a stack.
 #[derive(Debug, PartialEq, Eq)]
@@ -65,7 +70,7 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
         let is_read = now.since(rollout.stepped_at) >= LOG_GRACE;
         return Some(if is_read { Next::Remove(removals) } else { Next::Wait(String::new()) });
     }
-    let verdicts = verdicts(state, rollout, now);
+    let verdicts = verdicts(state, rollout, content, now);
     let failure = |(name, verdict): (&&str, &Convergence)| match verdict {
         Convergence::Failed { reason, .. } => Some(format!("service {name}: {reason}")),
         _ => None,
@@ -149,7 +154,12 @@ pub fn removals(state: &State, stack: &str, content: &StackContent, at: Timestam
 
 /// How far each service is that was changed. One that neither converges nor fails by itself, for example because no node
 /// fits, fails once nothing has moved for its progress timeout.
-fn verdicts<'a>(state: &State, rollout: &'a Rollout, now: Timestamp) -> BTreeMap<&'a str, Convergence> {
+fn verdicts<'a>(
+    state: &State,
+    rollout: &'a Rollout,
+    content: &StackContent,
+    now: Timestamp,
+) -> BTreeMap<&'a str, Convergence> {
     let services = || rollout.applied.keys().filter_map(|name| state.service_by_name(name));
     let moved_at =
         services().map(|service| last_progress(state, service, now)).fold(rollout.stepped_at, Ord::max);
@@ -164,10 +174,27 @@ fn verdicts<'a>(state: &State, rollout: &'a Rollout, now: Timestamp) -> BTreeMap
                 let why = if message.is_empty() { message } else { format!(": {message}") };
                 failed(format!("it was not ready within {} s{why}", timeout.as_secs()))
             }
+            // Times do not tell this when the clocks of two leaders differ.
+            Convergence::Converged
+                if content.service(name).is_some_and(|wanted| has_turned_back(service, wanted)) =>
+            {
+                failed(format!("the update was rolled back: {}", service.update.message))
+            }
             verdict => verdict,
         }
     };
     rollout.applied.iter().map(|(name, since)| (name.as_str(), judge(name, *since))).collect()
+}
+
+/// Whether the update of a service to what is wanted has failed and was rolled back.
+fn has_turned_back(live: &Service, wanted: &StackService) -> bool {
+    let failed =
+        live.history.last().filter(|last| last.failed && live.update.state == UpdateState::RolledBack);
+    let Some(failed) = failed else { return false };
+    let mut tried = wanted.spec.clone();
+    failed.restore(&mut tried);
+    let is_other_image = wanted.digest.is_some() && live.template.digest != wanted.digest;
+    tried == wanted.spec && (live.spec != wanted.spec || is_other_image)
 }
 
 /// A rolling update has timeouts of its own, and a job may run for as long as it takes.
@@ -178,7 +205,8 @@ fn last_progress(state: &State, service: &Service, now: Timestamp) -> Timestamp 
         return now;
     }
     let completed = tasks().filter(|task| is_job && task.state == TaskState::Complete);
-    completed.map(|task| task.since).chain(service.update.completed_at).max().unwrap_or_default()
+    let times = completed.map(|task| task.since).chain(service.update.completed_at);
+    times.filter(|at| at.since(now) <= MAX_CLOCK_LEAD).max().unwrap_or_default()
 }
 
 fn has_started(state: &State, name: &str) -> bool {

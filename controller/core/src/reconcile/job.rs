@@ -27,7 +27,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
             outcome.changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
         }
         if slot.wanted().any(|task| !is_over(task)) {
-            slot.settle(&mut outcome.changes);
+            slot.settle(&view.state, &mut outcome.changes);
             busy += 1;
         } else if !service.waits
             && let Some(past) = next(service, slot, now, &mut outcome)

@@ -12,7 +12,7 @@ use crate::{
     object::{Desired, Service, Task, TaskState},
     reconcile::{
         Outcome, View, restart,
-        slot::{Past, Slot},
+        slot::{Past, Slot, awaits_writer},
     },
     schedule,
     spec::{Order, UpdatePolicy},
@@ -74,7 +74,9 @@ pub(super) fn advance(
         Some(old) if new.state >= TaskState::Ready || only_fits_instead(&view.state, new, old) => {
             outcome.changes.push(desire(old, Desired::Shutdown));
         }
-        None if !slot.is_stopping() => outcome.changes.push(desire(new, Desired::Running)),
+        None if !slot.is_stopping() && !awaits_writer(&view.state, new) => {
+            outcome.changes.push(desire(new, Desired::Running))
+        }
         _ => {}
     }
     Stage::Busy
@@ -120,7 +122,16 @@ pub(super) fn begin(
     outcome.changes.extend(staged.map(|task| desire(task, Desired::Remove)));
     // An update that was overtaken may have left two that run: there is no room for a third.
     let running = || slot.wanted().filter(|task| task.desired == Desired::Running);
-    let stays = running().max_by_key(|task| (task.takes_connections(), task.made_in)).map(|task| task.id);
+    // Nor does a stack's task stay that has yet to name its image's volumes: its successor may be placed away from them.
+    let may_stay = |task: &&Arc<Task>| {
+        task.node.is_none()
+            || task.state >= TaskState::Ready
+            || state.stack_of(&task.spec.container).is_none()
+    };
+    let stays = running()
+        .filter(may_stay)
+        .max_by_key(|task| (task.takes_connections(), task.made_in))
+        .map(|task| task.id);
     let surplus = running().filter(|task| Some(task.id) != stays);
     outcome.changes.extend(surplus.map(|task| desire(task, Desired::Shutdown)));
     let shares_data = slot

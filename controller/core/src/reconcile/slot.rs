@@ -121,6 +121,19 @@ fn is_irreplaceable(state: &State, task: &Task) -> bool {
         || task.is_wanted() && !schedule::has_other_node(state, service, task)
 }
 
+/// Whether a task that was told to stop may still write data of this one on its node. That holds also while the node is
+/// down, and for a task of another service, such as this one under its old name.
+pub(super) fn awaits_writer(state: &State, task: &Task) -> bool {
+    let may_have_data =
+        !task.spec.options.mounts.is_empty() || state.stack_of(&task.spec.container).is_some();
+    let mut others = task.node.iter().filter(|_| may_have_data).flat_map(|node| state.tasks_on_node(node));
+    others.any(|other| {
+        other.holds_resources()
+            && !other.is_wanted()
+            && volume::overlap(state, &task.spec, task.slot, other).is_some()
+    })
+}
+
 /// Whether a node has a slot of a service that is everywhere. One that takes no more tasks, or is awaited, keeps those it has.
 fn hosts(node: &Node, slots: &BTreeMap<u32, Slot>, up_since: Option<Timestamp>) -> bool {
     let keeps = || {
@@ -182,12 +195,12 @@ impl Slot {
     }
 
     /// Lets a task that is only prepared run, or go if another one runs. Of two that run, the later one stays.
-    pub(super) fn settle(&self, changes: &mut Vec<Change>) {
+    pub(super) fn settle(&self, state: &State, changes: &mut Vec<Change>) {
         let running = |task: &&Arc<Task>| task.desired == Desired::Running;
         for task in self.wanted().filter(|task| task.desired == Desired::Ready) {
             if self.wanted().any(|task| running(&task)) {
                 changes.push(Change::Desire { task: task.id, desired: Desired::Remove });
-            } else if !self.is_stopping() {
+            } else if !self.is_stopping() && !awaits_writer(state, task) {
                 changes.push(Change::Desire { task: task.id, desired: Desired::Running });
             }
         }

@@ -80,10 +80,14 @@ fn is_new(service: &Service, task: &Task) -> bool {
 fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome) -> Option<Progress> {
     let policy = service.policy();
     let mut failed: BTreeMap<u32, &Arc<Task>> = BTreeMap::new();
-    for task in view.slots().flat_map(Slot::tasks).filter(|task| is_new(service, task)) {
-        let late = task.created_at.plus(policy.progress());
+    for task in view.slots().flat_map(Slot::tasks).filter(|task| task.spec_version == service.spec_version) {
+        // A return to an earlier revision may find a task of it that is waiting already. Its time starts with the update.
+        let started_at = Some(service.update.started_at).filter(|at| !is_new(service, task) && *at <= now);
+        let late = task.created_at.max(started_at.unwrap_or_default()).plus(policy.progress());
         let runs_late = task.is_wanted() && task.state < TaskState::Running;
-        if has_failed(policy, task) && !replace::has_completed(view, task) || runs_late && late <= now {
+        let has_failed =
+            is_new(service, task) && has_failed(policy, task) && !replace::has_completed(view, task);
+        if has_failed || runs_late && late <= now {
             failed.entry(task.slot).or_insert(task);
         } else if runs_late {
             outcome.look_again(late);

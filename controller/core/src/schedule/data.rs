@@ -162,9 +162,14 @@ fn why_not(state: &State, problem: &Problem<'_>, need: &Need) -> String {
     }
 }
 
-/// A task that was told to stop writes until it has ended, however long its node was away.
+/// A task that was told to stop writes until it has ended, however long its node was away. So does the one that this task
+/// was to start before, if its volumes have become known since.
 fn await_writers(state: &State, task: &Task, node: &NodeId) -> Result<(), String> {
-    for other in state.tasks_on_node(node).filter(|other| other.holds_resources() && !other.is_wanted()) {
+    let is_leaving = |other: &Task| {
+        !other.is_wanted()
+            || (other.service, other.slot, other.desired) == (task.service, task.slot, Desired::Running)
+    };
+    for other in state.tasks_on_node(node).filter(|other| other.holds_resources() && is_leaving(other)) {
         if let Some(data) = volume::overlap(state, &task.spec, task.slot, other) {
             return Err(format!(
                 "waits for task {}.{} to stop writing to {data}",

@@ -20,6 +20,7 @@ mod snapshot;
 mod stacks;
 mod steer;
 mod survey;
+mod takeover;
 mod upgrade;
 mod verdict;
 mod volumes;
