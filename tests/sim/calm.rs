@@ -3,9 +3,11 @@
 use controller_core::{Service, State, TaskState, schedule};
 
 use crate::member::Member;
-use crate::people::GOOD;
+use crate::people::is_good;
 use crate::world::World;
 use agent_task::machine::Seen;
+
+mod routes;
 
 impl World {
     /// Why the cluster has not come to rest; `None` when it has.
@@ -23,7 +25,10 @@ impl World {
             return Some(format!("node {} is {:?}: {}", node.name, node.status, node.status_message));
         }
         let services = state.services().filter_map(|service| self.unsettled(state, service)).next();
-        services.or_else(|| self.strays(state))
+        services
+            .or_else(|| self.strays(state))
+            .or_else(|| self.judge.stacks.unsettled(state))
+            .or_else(|| self.misrouted(state))
     }
 
     /// Why the controllers are not those that the state names, all of them with the same log.
@@ -59,8 +64,8 @@ impl World {
                 let (is, to_be, made) = (task.state, task.desired, task.made_in);
                 let words = [task.message.as_str(), task.error.as_str()].concat();
                 format!(
-                    "{service}.{} {image} r{version} made {made} on {node}: {is}, to be {to_be} {words}",
-                    task.slot
+                    "{} {service}.{} {image} r{version} made {made} on {node}: {is}, to be {to_be} {words}",
+                    task.id, task.slot
                 )
             });
         }
@@ -72,12 +77,15 @@ impl World {
         for service in state.services() {
             self.tell(|| format!("{} r{} {:?}", service.spec.name, service.spec_version, service.update));
         }
+        for volume in state.volumes() {
+            self.tell(|| format!("{} is on {}", volume.title(), volume.place()));
+        }
     }
 
     /// Why a service is not as it was asked for. What a bad image comes to is nobody's promise.
     fn unsettled(&self, state: &State, service: &Service) -> Option<String> {
         let name = &service.spec.name;
-        if !GOOD.contains(&service.template.container.image.as_str()) {
+        if !is_good(&service.template.container.image) {
             return None;
         }
         // No node has room for one more: that is said of the task, and there the promise ends.

@@ -27,6 +27,8 @@ pub(crate) struct Tally {
     pub(crate) answers: u64,
     /// Faults by kind.
     pub(crate) faults: BTreeMap<&'static str, u64>,
+    /// Deploys by outcome, and starts of containers on volumes.
+    pub(crate) stacks: BTreeMap<&'static str, u64>,
     /// Seeds that broke a rule, and which.
     pub(crate) broken: BTreeMap<u64, Broken>,
 }
@@ -41,6 +43,7 @@ impl Tally {
         self.leaders += other.leaders;
         self.answers += other.answers;
         other.faults.into_iter().for_each(|(kind, count)| *self.faults.entry(kind).or_default() += count);
+        other.stacks.into_iter().for_each(|(kind, count)| *self.stacks.entry(kind).or_default() += count);
         self.broken.extend(other.broken);
     }
 }
@@ -69,6 +72,7 @@ pub(crate) fn campaign(seeds: Range<u64>, first_only: bool) -> Tally {
                 leaders: outcome.leaders,
                 answers: outcome.answers,
                 faults: outcome.faults,
+                stacks: outcome.stacks,
                 broken: outcome.broken.map(|broken| (seed, broken)).into_iter().collect(),
             });
         }

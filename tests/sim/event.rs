@@ -3,7 +3,7 @@
 //! `life` is which start of a process an event was meant for: what comes after its crash is nobody's.
 
 use controller::consensus::Snapshot;
-use controller_core::{NodeDescription, State};
+use controller_core::{Command, NodeDescription, State};
 use proto::v1;
 
 use crate::people::Call;
@@ -29,6 +29,10 @@ pub(crate) enum Event {
     Reports { member: usize, life: u32 },
     /// The leader tells agents what has changed for them.
     Push { member: usize, life: u32 },
+    /// The leader looks at the deploys in progress.
+    Step { member: usize, life: u32 },
+    /// The leader has recorded the volumes of a stack, and proposes its change.
+    Located { member: usize, life: u32, person: usize, ask: u64, then: Box<Command> },
     /// A controller is started by its supervisor.
     StartMember { member: usize },
     /// Something arrives at the controller's end of a session.
@@ -83,6 +87,8 @@ pub(crate) enum Answer {
     Done { index: u64, refused: bool },
     /// The state after this entry.
     State { index: u64, state: Box<State> },
+    /// Refused before anything was proposed, and why.
+    Declined(String),
     /// Ask another one.
     NotLeader,
     /// It may or may not have happened.

@@ -2,14 +2,15 @@
 //!
 //! The agent is made of the real parts: [`agent_task::machine::step`] decides about tasks and
 //! [`agent_task::assignment`] keeps the set. What its tasks do between them is done here: [`session`] as the
-//! session, [`tasks`] as the supervisor, [`engine`] as the engine.
+//! session, [`tasks`] as the supervisor, [`engine`] as the engine. [`volumes`] judges what containers find on the disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use controller_core::NodeId;
 use proto::v1::TaskAssignment;
 
+use self::volumes::Volume;
 use crate::queue::Time;
 use agent_task::assignment::AssignmentSet;
 use agent_task::machine::{Desired, Seen};
@@ -19,6 +20,7 @@ pub(crate) mod engine;
 pub(crate) mod removal;
 pub(crate) mod session;
 pub(crate) mod tasks;
+pub(crate) mod volumes;
 
 /// The machine.
 #[derive(Debug)]
@@ -36,20 +38,44 @@ pub(crate) struct Host {
     pub(crate) asleep_until: Time,
     /// By task; they survive the agent.
     pub(crate) containers: BTreeMap<String, Container>,
+    /// By name; they survive their containers.
+    pub(crate) volumes: BTreeMap<String, Volume>,
     pub(crate) agent: Option<Agent>,
+}
+
+/// A copy of a host's disk.
+#[derive(Debug, Default)]
+pub(crate) struct DiskImage {
+    containers: BTreeMap<String, Container>,
+    volumes: BTreeMap<String, Volume>,
 }
 
 /// One container.
 #[derive(Debug, Clone)]
 pub(crate) struct Container {
     pub(crate) seen: Seen,
-    pub(crate) image: String,
+    /// What it was made from.
+    pub(crate) task: Arc<TaskAssignment>,
+    /// The names of the volumes that it writes while it runs.
+    pub(crate) volumes: Vec<String>,
+}
+
+impl Container {
+    pub(crate) fn is_running(&self) -> bool {
+        matches!(self.seen, Seen::Running { .. })
+    }
+
+    fn image(&self) -> &str {
+        self.task.container.as_ref().map_or("", |spec| &spec.image)
+    }
 }
 
 /// The process.
 #[derive(Debug, Default)]
 pub(crate) struct Agent {
     pub(crate) entries: BTreeMap<String, Entry>,
+    /// Tasks that wait for another container to stop.
+    pub(crate) blocked: BTreeSet<String>,
     /// The newest status of each task that waits to be sent.
     pub(crate) waiting: BTreeMap<String, Status>,
     /// They are about to be sent.
@@ -96,7 +122,19 @@ impl Host {
             life: 0,
             asleep_until: 0,
             containers: BTreeMap::new(),
+            volumes: BTreeMap::new(),
             agent: None,
         }
+    }
+
+    /// What its disk holds now.
+    pub(crate) fn disk_image(&self) -> DiskImage {
+        DiskImage { containers: self.containers.clone(), volumes: self.volumes.clone() }
+    }
+
+    /// Overwrites its disk.
+    pub(crate) fn restore(&mut self, image: DiskImage) {
+        self.containers = image.containers;
+        self.volumes = image.volumes;
     }
 }

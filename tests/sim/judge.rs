@@ -14,8 +14,13 @@ use controller_core::{
 
 use crate::world::Broken;
 
+mod stack;
+
 /// How long after a break of all nodes nobody is to be replaced yet; the product waits for a minute.
 const SOON: Duration = Duration::from_secs(30);
+
+/// Whole states are compared after every so many entries: that is slow, and a difference lasts.
+const COMPARE_EVERY: u64 = 8;
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -39,6 +44,7 @@ pub(crate) struct Judge {
     dark: bool,
     /// When the first one was back after all were down.
     light_since: Option<Timestamp>,
+    pub(crate) stacks: stack::Stacks,
 }
 
 impl Judge {
@@ -81,6 +87,7 @@ impl Judge {
             }
             if let Some(before) = self.states.last() {
                 history(before, state, command)?;
+                command.map_or(Ok(()), |command| self.stacks.applied(before, state, command))?;
             }
             if let Some(Command::RemoveNode { id, .. }) =
                 command.filter(|_| state.nodes().count() < self.nodes())
@@ -103,7 +110,7 @@ impl Judge {
             let what = format!("controller {} applies another entry {index} than was applied", member + 1);
             return Err(Broken::new("an entry that was applied stays what it is", what));
         }
-        self.same(&format!("controller {}", member + 1), index, state)
+        self.same_now_and_then(&format!("controller {}", member + 1), index, state)
     }
 
     fn nodes(&self) -> usize {
@@ -113,6 +120,12 @@ impl Judge {
     /// Whether an operator has removed this node.
     pub(crate) fn is_removed(&self, node: &NodeId) -> bool {
         self.removed.contains(node)
+    }
+
+    /// Whether the newest state wants this task to run.
+    pub(crate) fn is_wanted(&self, task: &str) -> bool {
+        let task = task.parse().ok().and_then(|id| self.states.last()?.task(&id));
+        task.is_some_and(|task| task.is_wanted())
     }
 
     fn look_for_light(&mut self, state: &State) {
@@ -152,7 +165,7 @@ impl Judge {
                 _ => {}
             }
         }
-        Ok(())
+        stack::check_starts(state, command, &plan.changes)
     }
 
     /// Whether the task is on a node that went down with all others, the first of which has just come back, and nothing but
@@ -179,6 +192,17 @@ impl Judge {
     /// A controller has taken a snapshot instead of entries.
     pub(crate) fn restored(&mut self, member: usize, index: u64, state: &State) -> Result<(), Broken> {
         self.same(&format!("the snapshot of controller {}", member + 1), index, state)
+    }
+
+    /// As [`Judge::same`], but after most entries it compares only the versions.
+    fn same_now_and_then(&self, who: &str, index: u64, state: &State) -> Result<(), Broken> {
+        let known = usize::try_from(index).ok().and_then(|place| self.states.get(place));
+        if !index.is_multiple_of(COMPARE_EVERY)
+            && known.is_some_and(|known| known.version() == state.version())
+        {
+            return Ok(());
+        }
+        self.same(who, index, state)
     }
 
     /// States are equal at equal entries.
@@ -214,7 +238,7 @@ impl Judge {
         }
         self.floor = self.floor.max(index);
         self.answers += 1;
-        self.same("what a person sees", index, state)
+        self.same_now_and_then("what a person sees", index, state)
     }
 }
 

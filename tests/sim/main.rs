@@ -5,7 +5,7 @@
 //!   seed ──► Plan (size, faults) ──► World: one queue of events, in order of time
 //!                                      │
 //!        real: Consensus, apply, Control, convert,     played: network, disk, clock, containers,
-//!              the agent's task machine                        and what threads and tasks do between them
+//!              deploys, the agent's task machine               and what threads and tasks do between them
 //!                                      │
 //!                                      └──► Judge after every entry; rest after the last fault
 //! ```
@@ -84,7 +84,7 @@ fn many(count: u64, first: u64) -> ExitCode {
     println!("{:>9} times a controller began to lead", tally.leaders);
     println!("{:>9} answers checked", tally.answers);
     println!("{:>9} seconds at most until a cluster was at rest", tally.restless);
-    tally.faults.iter().for_each(|(kind, count)| println!("{count:>9} {kind}"));
+    tally.stacks.iter().chain(&tally.faults).for_each(|(kind, count)| println!("{count:>9} {kind}"));
     println!("{:>9} broken rules", tally.broken.len());
     for (seed, broken) in &tally.broken {
         println!("seed {seed}: {broken}");

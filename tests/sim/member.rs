@@ -2,13 +2,14 @@
 //!
 //! The process is made of the real parts (raft driver, `apply`, `Control`); what the controller's threads and tasks do
 //! between them is done here, in the same order: [`turn`] as the `raft` thread, [`lead`] as the leader loop,
-//! [`session`] as the dispatcher, [`call`] as the interface for people, [`group`] as what brings controllers together.
+//! [`session`] as the dispatcher, [`call`] as the interface for people, [`group`] as what brings controllers together,
+//! [`stack`] as what plans and carries out deploys.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use controller::consensus::{Consensus, RaftInput, Standing};
 use controller::group::is_over_for;
-use controller_core::{Clock, Control, Ids, NodeId, State, TaskStatus};
+use controller_core::{Clock, Command, Control, Ids, NodeId, State, TaskStatus};
 
 use self::group::Arrival;
 use self::session::Seat;
@@ -19,6 +20,7 @@ pub(crate) mod call;
 pub(crate) mod group;
 pub(crate) mod lead;
 pub(crate) mod session;
+pub(crate) mod stack;
 pub(crate) mod turn;
 
 /// The machine.
@@ -48,6 +50,8 @@ pub(crate) struct Process {
     pub(crate) control: Control,
     pub(crate) ids: Ids,
     pub(crate) clock: Clock,
+    /// The clock of deploys.
+    pub(crate) step_clock: Clock,
     /// When the process was started.
     pub(crate) began: Time,
     /// Proposals under way, and who waits for them.
@@ -84,6 +88,7 @@ pub(crate) enum Coming {
     Changed,
     Reports,
     Push,
+    Step,
 }
 
 /// Who waits for a proposal.
@@ -97,6 +102,10 @@ pub(crate) enum Purpose {
     Members,
     /// A machine that is to become a controller.
     Admit { machine: usize, arrival: Arrival },
+    /// A step of a deploy; the next one waits for it.
+    Step,
+    /// The records of a stack's volumes, and the person's change that follows them.
+    Locate { person: usize, ask: u64, then: Box<Command> },
     /// A person.
     Call { person: usize, ask: u64 },
 }

@@ -1,17 +1,23 @@
 //! People with `ctl`: each asks for one thing at a time, of any controller, and remembers what was answered.
 
-use controller_core::{ContainerSpec, FailureAction, Resources, ServiceId, ServiceSpec, State, UpdatePolicy};
+use controller_core::{
+    Availability, ContainerSpec, FailureAction, NodeId, Resources, ServiceId, ServiceSpec, State,
+    UpdatePolicy,
+};
 
+use self::stack::StackChange;
 use crate::event::{Answer, Event};
 use crate::network::Place;
 use crate::queue::{MS, SECOND};
 use crate::rng::Rng;
 use crate::world::{Broken, World};
 
+pub(crate) mod stack;
+
 /// Images whose containers run until they are stopped.
-pub(crate) const GOOD: [&str; 3] = ["good:1", "good:2", "good:3"];
+const GOOD: [&str; 3] = ["good:1", "good:2", "good:3"];
 /// Images that cannot be had, that crash, and that end by themselves.
-pub(crate) const BAD: [&str; 3] = ["missing", "crashes", "ends"];
+const BAD: [&str; 3] = ["missing", "crashes", "ends"];
 const NAMES: [&str; 5] = ["web", "api", "shop", "mail", "jobs"];
 
 /// One request.
@@ -25,6 +31,10 @@ pub(crate) enum Call {
     Update { id: ServiceId, version: u64, spec: Box<ServiceSpec> },
     /// One less.
     Remove(ServiceId),
+    /// A change of a stack.
+    Stack { name: &'static str, change: StackChange },
+    /// A node is drained, or active again.
+    Availability(NodeId, Availability),
 }
 
 /// Somebody.
@@ -46,7 +56,11 @@ impl World {
         }
         let seen = self.people[person].seen.take();
         let call = match seen {
-            Some(state) if self.rng.percent(80) => wish(&mut self.rng, &state),
+            Some(state) if self.rng.percent(80) => match self.rng.between(0, 99) {
+                0..=2 => node_wish(&mut self.rng, &state),
+                _ if self.rng.percent(self.plan.stack_percent) => stack::wish(&mut self.rng, &state),
+                _ => wish(&mut self.rng, &state),
+            },
             _ => Call::Look,
         };
         self.ask(person, call);
@@ -98,6 +112,9 @@ impl World {
                 }
                 return Ok(());
             }
+            Answer::Declined(why) => {
+                self.tell(|| format!("person {} is refused {}: {why}", person + 1, call.words()))
+            }
             Answer::Unconfirmed => {}
         }
         let pause = self.rng.between(50 * MS, 1500 * MS);
@@ -125,8 +142,29 @@ impl Call {
                 format!("{} changed to x{} of {}", spec.name, spec.replicas, spec.container.image)
             }
             Self::Remove(_) => "a removal".to_owned(),
+            Self::Stack { name, change: StackChange::Deploy(content) } => {
+                let services: Vec<_> =
+                    content.services.iter().map(|service| stack::describe(&service.spec)).collect();
+                format!("stack {name} with {}", services.join(", "))
+            }
+            Self::Stack { name, change } => format!("{change:?} of stack {name}"),
+            Self::Availability(node, availability) => format!("{availability:?} for node {node}"),
         }
     }
+}
+
+/// Whether the containers of an image run until they are stopped.
+pub(crate) fn is_good(image: &str) -> bool {
+    image.starts_with("good")
+}
+
+/// An operator drains one node at a time, and activates it again.
+fn node_wish(rng: &mut Rng, state: &State) -> Call {
+    if let Some(drained) = state.nodes().find(|node| node.availability == Availability::Drain) {
+        return Call::Availability(drained.id, Availability::Active);
+    }
+    let node = state.nodes().nth(rng.index(state.nodes().count()));
+    node.map_or(Call::Look, |node| Call::Availability(node.id, Availability::Drain))
 }
 
 fn image(rng: &mut Rng) -> String {

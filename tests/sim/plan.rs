@@ -73,6 +73,8 @@ pub(crate) struct Plan {
     pub(crate) spares: usize,
     pub(crate) hosts: usize,
     pub(crate) people: usize,
+    /// How many of their wishes are about stacks, not single services.
+    pub(crate) stack_percent: u64,
     /// From then on nothing goes wrong and nobody wants anything.
     pub(crate) calm_from: Time,
     /// Entries after which a controller writes a snapshot.
@@ -128,6 +130,7 @@ impl Plan {
             spares: rng.index(3),
             hosts,
             people: 2 + rng.index(3),
+            stack_percent: *rng.pick(&[25, 50, 90]),
             calm_from,
             snapshot_every: rng.between(10, 120),
             keep: rng.between(0, 30),

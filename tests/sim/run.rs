@@ -26,6 +26,8 @@ pub(crate) struct Outcome {
     pub(crate) answers: u64,
     /// Faults by kind.
     pub(crate) faults: BTreeMap<&'static str, u64>,
+    /// Deploys by outcome, and starts of containers on volumes.
+    pub(crate) stacks: BTreeMap<&'static str, u64>,
     /// The rule that did not hold, if one did not.
     pub(crate) broken: Option<Broken>,
     /// What happened last; empty unless it was asked for.
@@ -41,6 +43,9 @@ pub(crate) fn run(seed: u64, with_story: bool) -> Outcome {
         let words = text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_default();
         Err(Broken::new("nothing panics", words))
     });
+    if result.is_err() {
+        world.tell_tasks();
+    }
     let mut faults = BTreeMap::new();
     for strike in &world.plan.strikes {
         *faults.entry(strike.fault.kind()).or_default() += 1;
@@ -53,6 +58,7 @@ pub(crate) fn run(seed: u64, with_story: bool) -> Outcome {
         leaders: world.judge.terms,
         answers: world.judge.answers,
         faults,
+        stacks: world.judge.stacks.counts,
         broken: result.err(),
         story: world.story.into_iter().flatten().collect(),
     }
@@ -71,6 +77,5 @@ fn play(world: &mut World) -> Result<u64, Broken> {
         }
     }
     let why = world.unrest().unwrap_or_default();
-    world.tell_tasks();
     Err(Broken::new("a cluster comes to rest after its faults", why))
 }

@@ -2,6 +2,7 @@
 
 use crate::disk::QUICK;
 use crate::event::Event;
+use crate::host::DiskImage;
 use crate::network::CALM;
 use crate::plan::Fault;
 use crate::queue::{MS, SECOND};
@@ -55,12 +56,13 @@ impl World {
                 let twin = self.plan.hosts;
                 if !self.hosts[twin].powered {
                     self.hosts[twin].node = self.hosts[host].node;
-                    self.hosts[twin].containers = self.hosts[host].containers.clone();
+                    let image = self.hosts[host].disk_image();
+                    self.hosts[twin].restore(image);
                     self.power_on(twin);
                 }
             }
             Fault::OldDisk(host) => {
-                let old = self.hosts[host].containers.clone();
+                let old = self.hosts[host].disk_image();
                 self.copies.insert(host, old);
             }
             Fault::Liar(host) => self.lie(host),
@@ -97,12 +99,12 @@ impl World {
             Fault::Twin(_) => {
                 let twin = self.plan.hosts;
                 self.power_off(twin);
-                self.hosts[twin].containers.clear();
+                self.hosts[twin].restore(DiskImage::default());
             }
             Fault::OldDisk(host) => {
                 if let Some(old) = self.copies.remove(&host) {
                     self.power_off(host);
-                    self.hosts[host].containers = old;
+                    self.hosts[host].restore(old);
                     // What ran when the copy was made does not run now.
                     self.hosts[host].powered = true;
                     self.power_off(host);

@@ -7,7 +7,7 @@ use controller::consensus::{LogError, RaftInput};
 use controller_core::{Command, INGRESS, Ids, Input, NetworkSpec, Release, Role, Subnet, Timestamp};
 
 use crate::event::Event;
-use crate::host::{Container, Host};
+use crate::host::{DiskImage, Host};
 use crate::judge::Judge;
 use crate::member::group::LOOK;
 use crate::member::turn::TICK;
@@ -56,11 +56,13 @@ pub(crate) struct World {
     pub(crate) members: Vec<Member>,
     /// The last one is the spare machine that others are copied to.
     pub(crate) hosts: Vec<Host>,
-    pub(crate) copies: BTreeMap<usize, BTreeMap<String, Container>>,
+    pub(crate) copies: BTreeMap<usize, DiskImage>,
     pub(crate) people: Vec<Person>,
     /// What the calendar is ahead of the simulated time, since nothing happened meanwhile.
     pub(crate) days: u64,
     pub(crate) judge: Judge,
+    /// A rule that a container broke during the current event.
+    pub(crate) broken: Option<Broken>,
     /// What happened last, in words; none unless it is wanted.
     pub(crate) story: Option<VecDeque<String>>,
 }
@@ -89,6 +91,7 @@ impl World {
             people,
             days: 0,
             judge: Judge::new(),
+            broken: None,
             story: with_story.then(VecDeque::new),
         }
     }
@@ -110,6 +113,7 @@ impl World {
             if let Some(event) = self.awake(event) {
                 self.happen(event)?;
             }
+            self.broken.take().map_or(Ok(()), Err)?;
         }
         self.now = end;
         Ok(())
@@ -127,6 +131,8 @@ impl World {
             | Event::Changed { member, .. }
             | Event::Reports { member, .. }
             | Event::Push { member, .. }
+            | Event::Step { member, .. }
+            | Event::Located { member, .. }
             | Event::Call { member, .. } => self.members[*member].asleep_until,
             Event::Up { line, .. } | Event::Hangup { line, by_member: false } => {
                 self.lines.get(line).map_or(0, |ends| self.members[ends.member].asleep_until)
@@ -158,6 +164,7 @@ impl World {
             }
             Event::Look { member, life } if self.lives(member, life) => {
                 self.queue.put(self.now + LOOK, Event::Look { member, life });
+                self.step_time(member);
                 self.look_at_group(member)
             }
             Event::Written { member, life } if self.lives(member, life) => self.written(member),
@@ -182,6 +189,13 @@ impl World {
                 self.came(member, Coming::Push);
                 self.push(member);
                 Ok(())
+            }
+            Event::Step { member, life } if self.lives(member, life) => {
+                self.came(member, Coming::Step);
+                self.step_stacks(member)
+            }
+            Event::Located { member, life, person, ask, then } if self.lives(member, life) => {
+                self.propose(member, &then, Purpose::Call { person, ask })
             }
             Event::StartMember { member } => self.start_member(member),
             Event::Dismissed { line } => self.dismissed(line),

@@ -1,7 +1,12 @@
 //! Containers without a kernel: how long work on them takes, what comes of it, and what ends them.
 
-use super::{Container, Work};
+use std::sync::Arc;
+
+use proto::v1::TaskAssignment;
+
+use super::{Container, Work, volumes};
 use crate::event::Event;
+use crate::people::is_good;
 use crate::queue::{MS, SECOND, Time};
 use crate::rng::Rng;
 use crate::world::World;
@@ -26,24 +31,39 @@ fn exited(code: i32, reason: Option<&str>, at_ms: u64) -> Seen {
 
 impl World {
     /// The work is done on the container, if it can be.
-    pub(crate) fn effect(&mut self, host: usize, task: &str, image: &str, work: Work) -> Result<(), String> {
+    pub(crate) fn effect(
+        &mut self,
+        host: usize,
+        assigned: &Arc<TaskAssignment>,
+        work: Work,
+    ) -> Result<(), String> {
+        let task = assigned.task_id.as_str();
         let now = self.now / MS;
         let machine = &mut self.hosts[host];
         let known = machine.containers.get_mut(task);
         match (work, known) {
-            (Work::Prepare, None) if image.starts_with("missing") => return Err("no such image".to_owned()),
             (Work::Prepare, None) => {
-                let container = Container { seen: Seen::Created, image: image.to_owned() };
+                let volumes = volumes::mounted(assigned);
+                let container = Container { seen: Seen::Created, task: Arc::clone(assigned), volumes };
+                if container.image().starts_with("missing") {
+                    return Err("no such image".to_owned());
+                }
+                for name in &container.volumes {
+                    machine.volumes.entry(name.clone()).or_default();
+                }
                 machine.containers.insert(task.to_owned(), container);
             }
             (Work::Prepare | Work::Pause, _) | (Work::Stop | Work::Remove, None) => {}
             (Work::Start, None) => return Err("there is no such container".to_owned()),
             (Work::Start, Some(container)) => {
                 container.seen = Seen::Running { address: None, pid: 100, health: Health::Good };
-                if !container.image.starts_with("good") {
+                if !is_good(container.image()) {
                     let at = self.now + self.rng.between(50 * MS, 2 * SECOND);
                     let boot = machine.boot;
                     self.queue.put(at, Event::Exit { host, boot, task: task.to_owned() });
+                }
+                if let Err(broken) = self.write_volumes(host, task) {
+                    self.broken.get_or_insert(broken);
                 }
             }
             (Work::Stop, Some(container)) => {
@@ -64,9 +84,10 @@ impl World {
             return;
         };
         if matches!(container.seen, Seen::Running { .. }) {
-            let code = i32::from(!container.image.starts_with("ends"));
+            let code = i32::from(!container.image().starts_with("ends"));
             container.seen = exited(code, None, now);
             self.drive(host, task);
+            self.drive_blocked(host);
         }
     }
 

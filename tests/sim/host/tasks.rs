@@ -1,16 +1,17 @@
 //! What the supervisor of an agent does: makes the moves that the task machine decides on, one per task at a time.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use proto::v1::{TaskAssignment, TaskState};
 
-use super::{Entry, Work};
+use super::{Agent, Container, Entry, Work, volumes};
 use crate::event::Event;
 use crate::queue::MS;
 use crate::world::World;
 use agent_task::assignment::Change;
 use agent_task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
+use agent_task::status::Status;
 
 impl Entry {
     fn state(&self) -> TaskState {
@@ -26,12 +27,61 @@ impl Entry {
         };
         self.wanted = Some((task, Desired::Forgotten));
     }
+
+    /// Its assignment, unless it is to stop or has ended.
+    pub(super) fn kept_running(&self) -> Option<&TaskAssignment> {
+        let (task, desired) = self.wanted.as_ref()?;
+        (*desired < Desired::Shutdown && self.state() <= TaskState::Running).then_some(task)
+    }
+}
+
+impl Agent {
+    fn want(&mut self, task: TaskAssignment, is_new_session: bool) {
+        let (id, heard) = (task.task_id.clone(), task.state());
+        let desired = Desired::from(task.desired_state());
+        let entry = self.entries.entry(id.clone()).or_default();
+        entry.wanted = Some((Arc::new(task), desired));
+        // What the controller has not heard was lost with the last session, and so may be the names of volumes.
+        let may_be_lost = |status: &Status| {
+            is_new_session
+                && status.state == heard
+                && heard <= TaskState::Running
+                && !status.slot_volumes.is_empty()
+        };
+        let is_news = |status: &&Status| status.state > heard || may_be_lost(status);
+        if let Some(status) = entry.status.as_ref().filter(is_news) {
+            self.waiting.insert(id, status.clone());
+        }
+    }
+
+    /// The next move of a task, unless it is busy or the controller has not named it yet.
+    fn next(&mut self, containers: &BTreeMap<String, Container>, id: &str, now: u64) -> Option<Action> {
+        let entry = self.entries.get(id).filter(|entry| entry.busy.is_none())?;
+        let (task, desired) = entry.wanted.as_ref()?;
+        let container = containers.get(id);
+        let seen = container.map_or(Seen::Absent, |known| known.seen.clone());
+        let is_to_start = *desired == Desired::Running && seen == Seen::Created;
+        let observed = Observed {
+            container: seen,
+            fault: entry.fault.clone(),
+            retry_at_ms: entry.retry_at_ms,
+            wait_reason: if is_to_start { volumes::wait_reason(self, containers, task) } else { None },
+            slot_volumes: container.and_then(|known| volumes::anonymous(&known.task)).into_iter().collect(),
+        };
+        let known = Task { state: entry.state(), reported: entry.status.clone(), ..Task::default() };
+        let action = machine::step(&known, *desired, &observed, now);
+        if observed.wait_reason.is_some() {
+            self.blocked.insert(id.to_owned());
+        }
+        Some(action)
+    }
 }
 
 impl World {
     /// The controller has said what it wants.
     pub(crate) fn assign(&mut self, host: usize, change: Change) {
         let Some(agent) = &mut self.hosts[host].agent else { return };
+        let is_new_session = matches!(change, Change::Whole(_));
         let (update, gone) = match change {
             Change::Whole(update) => {
                 let named: BTreeSet<&str> = update.iter().map(|task| task.task_id.as_str()).collect();
@@ -41,30 +91,30 @@ impl World {
             }
             Change::Part { update, remove } => (update, remove),
         };
-        for id in gone {
-            if let Some(entry) = self.hosts[host].agent.as_mut().and_then(|agent| agent.entries.get_mut(&id))
-            {
-                entry.disown(&id);
-                self.drive(host, &id);
+        // The whole message is taken in before any task moves.
+        let mut changed: Vec<String> = gone;
+        for id in &changed {
+            if let Some(entry) = agent.entries.get_mut(id) {
+                entry.disown(id);
             }
         }
         for task in update {
-            self.want(host, task);
-        }
-    }
-
-    fn want(&mut self, host: usize, task: TaskAssignment) {
-        let Some(agent) = &mut self.hosts[host].agent else { return };
-        let (id, heard) = (task.task_id.clone(), task.state());
-        let desired = Desired::from(task.desired_state());
-        let entry = agent.entries.entry(id.clone()).or_default();
-        entry.wanted = Some((Arc::new(task), desired));
-        // What the controller has not heard was lost with the last session.
-        if let Some(status) = entry.status.as_ref().filter(|status| status.state > heard) {
-            agent.waiting.insert(id.clone(), status.clone());
+            changed.push(task.task_id.clone());
+            agent.want(task, is_new_session);
         }
         self.report_soon(host);
-        self.drive(host, &id);
+        for id in changed {
+            self.drive(host, &id);
+        }
+        self.drive_blocked(host);
+    }
+
+    /// Looks again at the tasks that wait for another container.
+    pub(super) fn drive_blocked(&mut self, host: usize) {
+        let Some(agent) = &mut self.hosts[host].agent else { return };
+        for id in std::mem::take(&mut agent.blocked) {
+            self.drive(host, &id);
+        }
     }
 
     /// Moves one task on until it waits or works.
@@ -73,21 +123,9 @@ impl World {
         loop {
             let machine = &mut self.hosts[host];
             let (life, Some(agent)) = (machine.life, &mut machine.agent) else { return };
-            let Some(entry) = agent.entries.get_mut(id).filter(|entry| entry.busy.is_none()) else { return };
-            let Some((_, desired)) = entry.wanted.clone() else { return };
-            let container = machine.containers.get(id).map_or(Seen::Absent, |known| known.seen.clone());
-            let observed = Observed {
-                container,
-                fault: entry.fault.clone(),
-                retry_at_ms: entry.retry_at_ms,
-                ..Observed::default()
-            };
-            let work = match machine::step(
-                &Task { state: entry.state(), ..Task::default() },
-                desired,
-                &observed,
-                now,
-            ) {
+            let Some(action) = agent.next(&machine.containers, id, now) else { return };
+            let Some(entry) = agent.entries.get_mut(id) else { return };
+            let work = match action {
                 Action::Wait => return,
                 Action::Forget => {
                     agent.entries.remove(id);
@@ -116,10 +154,10 @@ impl World {
 
     /// A piece of work has ended.
     pub(crate) fn worked(&mut self, host: usize, id: &str, work: Work) {
-        let image = self.image_of(host, id);
+        let Some(task) = self.assignment(host, id) else { return };
         // Now and then a container does not let itself be stopped or removed at once.
         let stuck = matches!(work, Work::Stop | Work::Remove) && self.rng.percent(3);
-        let result = if stuck { Err("it is busy".to_owned()) } else { self.effect(host, id, &image, work) };
+        let result = if stuck { Err("it is busy".to_owned()) } else { self.effect(host, &task, work) };
         let now = self.now / MS;
         let Some(agent) = &mut self.hosts[host].agent else { return };
         let Some(entry) = agent.entries.get_mut(id) else { return };
@@ -135,12 +173,12 @@ impl World {
             (_, Ok(())) => (entry.failures, entry.retry_at_ms) = (0, None),
         }
         self.drive(host, id);
+        self.drive_blocked(host);
     }
 
-    fn image_of(&self, host: usize, id: &str) -> String {
-        let entry = self.hosts[host].agent.as_ref().and_then(|agent| agent.entries.get(id));
-        let task = entry.and_then(|entry| entry.wanted.as_ref()).map(|(task, _)| task);
-        task.and_then(|task| task.container.as_ref()).map(|spec| spec.image.clone()).unwrap_or_default()
+    fn assignment(&self, host: usize, id: &str) -> Option<Arc<TaskAssignment>> {
+        let (task, _) = self.hosts[host].agent.as_ref()?.entries.get(id)?.wanted.as_ref()?;
+        Some(Arc::clone(task))
     }
 
     /// The agent dies; of what it was doing, some is done. A supervisor starts it again if the host has power.
@@ -148,14 +186,12 @@ impl World {
         let machine = &mut self.hosts[host];
         let Some(agent) = machine.agent.take() else { return };
         machine.asleep_until = 0;
-        let busy = agent.entries.iter().filter_map(|(id, entry)| {
-            let image = entry.wanted.as_ref().and_then(|(task, _)| task.container.as_ref());
-            Some((id.clone(), image.map(|spec| spec.image.clone()).unwrap_or_default(), entry.busy?))
-        });
-        for (id, image, work) in busy.collect::<Vec<_>>() {
+        for (task, work) in
+            agent.entries.into_values().filter_map(|entry| Some((entry.wanted?.0, entry.busy?)))
+        {
             if self.rng.percent(50) {
                 // Nobody is left to hear of a failure.
-                let _ = self.effect(host, &id, &image, work);
+                let _ = self.effect(host, &task, work);
             }
         }
         if !restart {

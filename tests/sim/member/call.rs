@@ -1,5 +1,7 @@
 //! What the interface for people does on a controller: commands are proposed as they are asked for.
 
+use std::collections::BTreeMap;
+
 use controller::consensus::RaftInput;
 use controller_core::{Command, ImageSource};
 
@@ -32,6 +34,10 @@ impl World {
                 Command::UpdateService { id, version, spec: *spec, source, trace, at }
             }
             Call::Remove(id) => Command::RemoveService { id, at },
+            Call::Stack { name, change } => return self.change_stack(member, (person, ask), name, change),
+            Call::Availability(id, availability) => {
+                Command::UpdateNode { id, availability: Some(availability), labels: BTreeMap::new(), at }
+            }
         };
         self.propose(member, &command, Purpose::Call { person, ask })
     }

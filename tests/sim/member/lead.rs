@@ -37,6 +37,7 @@ impl World {
         if !leading {
             self.leave_seats(member);
         }
+        self.soon(member, Coming::Step);
         self.control(member, if leading { Input::BecameLeader } else { Input::LostLeadership })
     }
 
@@ -106,6 +107,7 @@ impl World {
             Coming::Changed => (MS / 20, Event::Changed { member, life }),
             Coming::Reports => (50 * MS, Event::Reports { member, life }),
             Coming::Push => (20 * MS, Event::Push { member, life }),
+            Coming::Step => (self.rng.between(MS, 250 * MS), Event::Step { member, life }),
         };
         self.queue.put(self.now + pause, event);
     }

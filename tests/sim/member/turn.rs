@@ -52,6 +52,7 @@ impl World {
             ids: Ids::new(seed),
             clock: Clock::default(),
             began: self.now,
+            step_clock: Clock::default(),
             proposals: Default::default(),
             next_proposal: 0,
             reads: Default::default(),
@@ -185,20 +186,29 @@ impl World {
     /// Passes on what became of a proposal.
     fn answered(&mut self, member: usize, purpose: &Purpose, answer: Answer) {
         match *purpose {
-            Purpose::Decision | Purpose::Members => {}
+            Purpose::Decision | Purpose::Members | Purpose::Step => {}
             Purpose::Admit { machine, arrival } => {
                 if matches!(answer, Answer::Done { refused: false, .. }) {
                     self.admitted(member, machine, arrival);
                 }
             }
             Purpose::Register { line, node } => self.registered(member, line, node, &answer),
-            Purpose::Call { person, ask } => self.reply(member, person, ask, answer),
+            Purpose::Locate { person, ask, ref then }
+                if matches!(answer, Answer::Done { refused: false, .. }) =>
+            {
+                let (life, then) = (self.members[member].life, then.clone());
+                self.queue.put(self.now + MS, Event::Located { member, life, person, ask, then });
+            }
+            Purpose::Call { person, ask } | Purpose::Locate { person, ask, .. } => {
+                self.reply(member, person, ask, answer)
+            }
         }
     }
 
     fn changed(&mut self, member: usize) {
         self.soon(member, Coming::Changed);
         self.soon(member, Coming::Push);
+        self.soon(member, Coming::Step);
     }
 
     fn send_letter(&mut self, member: usize, to: u64, message: &[u8], snapshot: bool) {

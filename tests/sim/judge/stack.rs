@@ -1,0 +1,172 @@
+//! What must hold for stacks in the log: each deploy ends as its revision or as before, and the leader never wants a
+//! task running beside its predecessor on one volume.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use controller_core::{
+    Change, Command, Desired, STACK_LABEL, ServiceSpec, StackState, StackStep, State, Task, apply,
+};
+
+use crate::people::stack::{ROLE_LABEL, WITH_VOLUME, describe, volume_name};
+use crate::world::Broken;
+
+const ENDS: &str = "a stack ends as its new revision or as before";
+
+/// Services by name.
+type Specs = BTreeMap<String, ServiceSpec>;
+
+/// What the judge remembers of stacks. It takes that from the log, not from the stacks' own records.
+#[derive(Debug, Default)]
+pub(crate) struct Stacks {
+    /// The deploys in progress.
+    deploys: BTreeMap<String, Deploy>,
+    /// The services with which each other stack was left.
+    ended: BTreeMap<String, Specs>,
+    /// Tasks that clients could reach at some time.
+    served: BTreeSet<String>,
+    /// How often each thing that is judged has happened.
+    pub(crate) counts: BTreeMap<&'static str, u64>,
+}
+
+#[derive(Debug)]
+struct Deploy {
+    before: Specs,
+    asked: Specs,
+}
+
+impl Stacks {
+    /// A command has turned one state into the next.
+    pub(super) fn applied(&mut self, before: &State, after: &State, command: &Command) -> Result<(), Broken> {
+        match command {
+            Command::ReportTasks { reports, .. } => {
+                let statuses = reports.iter().flat_map(|report| &report.statuses);
+                let serving = statuses.filter_map(|status| after.task(&status.task));
+                let serving = serving.filter(|task| task.takes_connections());
+                self.served.extend(serving.map(|task| task.id.to_string()));
+                Ok(())
+            }
+            Command::ChangeStack { name, step, .. } if before.version() != after.version() => match step {
+                StackStep::Begin { revision, .. } => {
+                    let asked = by_name(revision.content.services.iter().map(|service| &service.spec));
+                    self.ended.remove(name);
+                    self.deploys.insert(name.clone(), Deploy { before: live(before, name), asked });
+                    Ok(())
+                }
+                StackStep::Finish { .. } => self.finished(after, name),
+                StackStep::Advance { .. } | StackStep::Undo { .. } => Ok(()),
+            },
+            _ => Ok(()),
+        }
+    }
+
+    fn finished(&mut self, state: &State, name: &str) -> Result<(), Broken> {
+        let Some(deploy) = self.deploys.remove(name) else {
+            return Err(Broken::new(ENDS, format!("a deploy of {name} ends twice")));
+        };
+        let last = state.stack(name).and_then(|stack| stack.revisions.last());
+        let (outcome, expected) = match last.map(|last| last.state) {
+            None => ("stacks removed", deploy.asked),
+            Some(StackState::Deployed) => ("deploys completed", deploy.asked),
+            Some(StackState::RolledBack) => ("deploys undone", deploy.before),
+            Some(_) => ("deploys that could not be undone", deploy.before),
+        };
+        self.count(outcome);
+        let live = live(state, name);
+        // The one exception, which the user is told of: a service that failed in its earlier form too.
+        let problems = last.and_then(|last| last.message.split_once("rolling back failed too"));
+        let is_reported = |service: &str| {
+            problems.is_some_and(|(_, problems)| problems.contains(&format!("service {service}:")))
+        };
+        if let Some(what) = difference(&live, &expected, is_reported) {
+            return Err(Broken::new(ENDS, format!("{what} ({outcome})")));
+        }
+        self.ended.insert(name.to_owned(), live);
+        Ok(())
+    }
+
+    /// Why the stacks are not as their last deploys left them.
+    pub(crate) fn unsettled(&self, state: &State) -> Option<String> {
+        if let Some(name) = self.deploys.keys().next() {
+            return Some(format!("the deploy of stack {name} has not ended"));
+        }
+        self.ended.iter().find_map(|(name, specs)| difference(&live(state, name), specs, |_| false))
+    }
+
+    /// The services of all stacks, as their last deploys left them.
+    pub(crate) fn services(&self) -> impl Iterator<Item = &ServiceSpec> {
+        self.ended.values().flat_map(BTreeMap::values)
+    }
+
+    /// Whether clients could ever reach this task.
+    pub(crate) fn has_served(&self, task: &str) -> bool {
+        self.served.contains(task)
+    }
+
+    /// Something that is judged has happened once more.
+    pub(crate) fn count(&mut self, what: &'static str) {
+        *self.counts.entry(what).or_default() += 1;
+    }
+}
+
+fn by_name<'a>(specs: impl Iterator<Item = &'a ServiceSpec>) -> Specs {
+    specs.map(|spec| (spec.name.clone(), spec.clone())).collect()
+}
+
+fn live(state: &State, stack: &str) -> Specs {
+    by_name(state.services_of_stack(stack).map(|service| &service.spec))
+}
+
+fn difference(live: &Specs, expected: &Specs, may_differ: impl Fn(&str) -> bool) -> Option<String> {
+    let mut names = live.keys().chain(expected.keys());
+    let name = names.find(|name| live.get(*name) != expected.get(*name) && !may_differ(name))?;
+    let words = |specs: &Specs| specs.get(name).map_or_else(|| format!("no {name}"), describe);
+    Some(format!("there is {} instead of {}", words(live), words(expected)))
+}
+
+/// Judges a plan by the state that the leader made it from, so by what the leader could know. Agents refuse an overlap
+/// too, and would hide a leader that asks for one.
+pub(super) fn check_starts(state: &State, command: &Command, changes: &[Change]) -> Result<(), Broken> {
+    let started = changes.iter().filter_map(|change| match change {
+        Change::Place { task, .. } | Change::Desire { task, desired: Desired::Running } => Some(task),
+        _ => None,
+    });
+    let mut after = None;
+    for id in started {
+        let after = after.get_or_insert_with(|| {
+            let mut after = state.clone();
+            apply(&mut after, command);
+            after
+        });
+        let Some(task) = after.task(id).filter(|task| task.desired == Desired::Running) else { continue };
+        let neighbours = task.node.iter().flat_map(|node| after.tasks_on_node(node));
+        for other in neighbours.filter(|other| other.id != task.id && !other.state.is_finished()) {
+            // One that is only to be prepared never ran.
+            if let Some(volume) = common_volume(task, other).filter(|_| other.desired != Desired::Ready) {
+                let (name, slot) = (&task.spec.service_name, task.slot);
+                let what =
+                    format!("task {id} ({name}.{slot}) is to run while {} may write {volume}", other.id);
+                return Err(Broken::new(
+                    "no task is wanted running beside its predecessor on one volume",
+                    what,
+                ));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// A volume that two tasks of one slot of a stack are known to write.
+fn common_volume(one: &Task, other: &Task) -> Option<String> {
+    let slot = |task: &Task| {
+        let labels = &task.spec.container.labels;
+        Some((labels.get(STACK_LABEL)?.clone(), labels.get(ROLE_LABEL)?.clone(), task.slot))
+    };
+    slot(one).filter(|own| Some(own) == slot(other).as_ref())?;
+    let volumes = |task: &Task| -> BTreeSet<String> {
+        task.spec.options.mounts.iter().map(|mount| volume_name(&mount.source, task.slot)).collect()
+    };
+    let is_inherited =
+        one.spec.container.image.ends_with(WITH_VOLUME) && one.spec.service_name == other.spec.service_name;
+    let anonymous = other.slot_volumes.first().filter(|_| is_inherited);
+    volumes(one).intersection(&volumes(other)).next().or(anonymous).cloned()
+}
