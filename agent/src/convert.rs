@@ -4,6 +4,7 @@
 pub mod network;
 
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -155,8 +156,15 @@ pub fn service_ports(containers: &[Arc<Container>], leaving: &BTreeSet<String>) 
                 ports.push(PublishedPort { protocol, address, port, count, targets: Vec::new() });
                 ports.len() - 1
             });
-            if let (true, Some(address)) = (serves, container.address) {
-                ports[at].targets.push((address.into(), mapping.target));
+            let address = match mapping.address {
+                // The agent relays ::1 to IPv4; the kernel translates within one family only.
+                Some(IpAddr::V6(host)) if !host.is_loopback() => {
+                    container.endpoints.first().and_then(|first| first.ipv6).map(|own| own.addr().into())
+                }
+                _ => container.address.map(IpAddr::from),
+            };
+            if let (true, Some(address)) = (serves, address) {
+                ports[at].targets.push((address, mapping.target));
             }
         }
     }

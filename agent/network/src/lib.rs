@@ -325,7 +325,7 @@ impl Network {
     /// Whether a port of the host could lead to a container with these addresses.
     ///
     /// # Errors
-    /// [`NetworkError::NoWay`] with the reason.
+    /// [`NetworkError::PortHold`] if the port's address is not one of this host, or [`NetworkError::NoWay`] with the reason.
     pub fn check_way(&self, ports: HostPorts, own: &[IpAddr]) -> Result<(), NetworkError> {
         let reason = match ports.address {
             _ if own.is_empty() => return Ok(()),
@@ -341,7 +341,11 @@ impl Network {
             Some(address) if address == Ipv6Addr::LOCALHOST && sysctl::bridges_filter_ipv6() => {
                 "on this host the kernel drops replies to ::1 (net.bridge.bridge-nf-call-ip6tables is 1); publish on 127.0.0.1"
             }
-            _ => return Ok(()),
+            Some(address) => {
+                let bound = std::net::UdpSocket::bind((address, 0));
+                return bound.map(drop).map_err(|source| NetworkError::PortHold { ports, source });
+            }
+            None => return Ok(()),
         };
         Err(NetworkError::NoWay { ports, reason })
     }

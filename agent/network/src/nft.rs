@@ -28,6 +28,7 @@ use super::{
 mod attribute;
 mod base;
 mod batch;
+mod connections;
 mod entry;
 mod expression;
 mod firewall;
@@ -41,6 +42,8 @@ mod state;
 mod track;
 mod turns;
 
+pub(crate) use connections::{Orphan, Tuple, orphans, untrack};
+pub(crate) use entry::octets;
 pub use networks::{BridgeRules, OverlayRules};
 pub use spoof::Sender;
 pub(super) use track::stale;

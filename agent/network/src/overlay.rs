@@ -8,6 +8,7 @@
 //! | `kernel` | reading entries back, and changing them |
 //! | `device` | the interfaces that they belong to |
 //! | `plug` | a container's place on a network |
+//! | `reset` | ends the connections of tasks that are gone |
 //! | `watcher` | puts back what somebody else takes away |
 //!
 //! Lifecycle: a new handle touches nothing. `set` with the whole wanted set reads the kernel's tables and makes the difference, so
@@ -16,7 +17,7 @@
 //!
 //! Deliberately absent: who gets which address (the controller knows), the packet filter, names.
 
-use std::{collections::BTreeMap, os::fd::BorrowedFd, path::Path, sync::Arc};
+use std::{collections::BTreeMap, net::IpAddr, os::fd::BorrowedFd, path::Path, sync::Arc};
 
 use tokio::sync::Mutex;
 
@@ -25,6 +26,7 @@ use self::{
     entry::{Family, Key, Value},
     kernel::Kernel,
     message::Interfaces,
+    reset::Resetter,
     wanted::Entries,
     watcher::Watcher,
 };
@@ -35,6 +37,7 @@ mod entry;
 mod kernel;
 mod message;
 mod plug;
+mod reset;
 mod wanted;
 mod watcher;
 
@@ -55,6 +58,7 @@ pub struct Overlay {
     /// Held by whoever changes something. None before the first [`Overlay::set`].
     state: Arc<Mutex<Option<State>>>,
     watcher: Arc<std::sync::OnceLock<Watcher>>,
+    resetter: Arc<std::sync::OnceLock<Resetter>>,
 }
 
 /// What is wanted, and what the kernel has of it.
@@ -80,7 +84,12 @@ impl Overlay {
             let _ = self.watcher.set(Watcher::start(&self.state)?);
         }
         let mut state = self.state.lock().await;
-        State::renew(&mut state, wanted).await
+        let before = state.iter().flat_map(|state| &state.wanted.tasks);
+        let gone = before.filter(|(address, node)| wanted.tasks.get(address) != Some(node));
+        let gone = gone.map(|(address, _)| *address).collect();
+        let changed = State::renew(&mut state, wanted).await;
+        self.reset_connections(gone);
+        changed
     }
 
     /// Changes what the host knows since [`Overlay::set`], before which it does nothing; answers as that does.
@@ -90,8 +99,21 @@ impl Overlay {
     pub async fn change(&self, change: OverlayChange) -> Result<usize, NetworkError> {
         let mut state = self.state.lock().await;
         let Some(state) = state.as_mut() else { return Ok(0) };
+        let gone = change.tasks.iter().filter(|(address, node)| {
+            state.wanted.tasks.get(address).is_some_and(|before| Some(*before) != **node)
+        });
+        let gone = gone.map(|(address, _)| *address).collect();
         let changes = state.wanted.change(change);
-        state.apply(changes).await
+        let changed = state.apply(changes).await;
+        self.reset_connections(gone);
+        changed
+    }
+
+    /// Of tasks whose routes have just been removed. Does not wait for it.
+    fn reset_connections(&self, gone: Vec<IpAddr>) {
+        if !gone.is_empty() {
+            self.resetter.get_or_init(Resetter::start).reset(gone);
+        }
     }
 
     /// Puts a container, by its network namespace, on a network with an interface of the host called `name`, which begins

@@ -135,14 +135,15 @@ fn hold_one(port: HostPorts) -> Result<(Option<OwnedFd>, Option<OwnedFd>), Errno
     if port.first == 0 {
         return Err(Errno::INVAL);
     }
+    let listen_if_there = || match listen(port.first) {
+        // This host has no IPv6, or none there.
+        Err(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL) => Ok(None),
+        listener => listener.map(Some),
+    };
     let loopback = match (port.protocol, port.address) {
-        (Protocol::Tcp, None) => match listen(port.first) {
-            // This host has no IPv6, or none there.
-            Err(Errno::AFNOSUPPORT | Errno::ADDRNOTAVAIL) => None,
-            listener => Some(listener?),
-        },
+        (Protocol::Tcp, None) => listen_if_there()?,
         (Protocol::Tcp, Some(address)) if address == Ipv6Addr::LOCALHOST => {
-            return listen(port.first).map(|listener| (None, Some(listener)));
+            return Ok((None, listen_if_there()?));
         }
         _ => None,
     };
@@ -163,11 +164,16 @@ fn hold_one(port: HostPorts) -> Result<(Option<OwnedFd>, Option<OwnedFd>), Errno
         Some(address @ IpAddr::V6(_)) => (address, open(AddressFamily::INET6)),
     };
     let socket = match socket {
-        Err(Errno::PROTONOSUPPORT) => return Ok((None, None)),
+        Err(Errno::PROTONOSUPPORT | Errno::AFNOSUPPORT) => return Ok((None, None)),
         socket => socket?,
     };
     if address.is_ipv6() {
         sockopt::set_ipv6_v6only(&socket, port.address.is_some())?;
+    }
+    // A service's address may be another node's, or move between nodes. The packet filter serves it while it is this host's.
+    match address {
+        IpAddr::V4(_) => sockopt::set_ip_freebind(&socket, true)?,
+        IpAddr::V6(_) => sockopt::set_ipv6_freebind(&socket, true)?,
     }
     // No SO_REUSEADDR: with it a server that sets it too could bind beside a socket that does not listen.
     let address = SocketAddr::new(address, port.first);

@@ -50,6 +50,9 @@ impl Publisher {
         let mut refused = Vec::new();
         let mut fresh = BTreeMap::new();
         let own = self.own();
+        // A port that changes its address is free for the new one.
+        self.held
+            .retain(|old, _| wanted.contains_key(old) || !wanted.keys().any(|new| is_same_port(*old, *new)));
         wanted.retain(|ports, _| {
             if self.held.contains_key(ports) {
                 return true;
@@ -76,7 +79,9 @@ impl Publisher {
 
     /// Whether the ports could be published now, or are.
     pub(super) fn check(&self, ports: HostPorts) -> Result<(), NetworkError> {
-        if self.held.contains_key(&ports) { Ok(()) } else { hold(ports, &self.own()).map(drop) }
+        let is_held =
+            self.held.contains_key(&ports) || self.held.keys().any(|held| is_same_port(*held, ports));
+        if is_held { Ok(()) } else { hold(ports, &self.own()).map(drop) }
     }
 
     /// The ranges of all networks, on which this host answers for names.
@@ -179,4 +184,10 @@ impl Publisher {
         self.held.clear();
         Ok(())
     }
+}
+
+/// Whether both are one port, on addresses that overlap. When an update changes a port's address, new tasks start while
+/// the old address is still held.
+fn is_same_port(one: HostPorts, other: HostPorts) -> bool {
+    one.count == 1 && other.count == 1 && one.conflicts(&other)
 }

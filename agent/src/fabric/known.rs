@@ -2,7 +2,7 @@
 //! data out.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::ops::RangeInclusive;
 
 use agent_engine::network::overlay::{OverlayChange, OverlaySet, gateway, node_mac, return_mark};
@@ -231,7 +231,11 @@ impl Known {
                 let (Some(key), Ok(target)) = (host_ports(port), u16::try_from(port.target)) else {
                     continue;
                 };
-                ports.entry(key).or_default().extend(at.iter().map(|address| (*address, target)));
+                // The kernel takes no answers to ::1 from other hosts, so the agent relays that port, over IPv4.
+                let is_relayed =
+                    key.address == Some(Ipv6Addr::LOCALHOST.into()) && at.iter().any(IpAddr::is_ipv4);
+                let at = at.iter().filter(|address| address.is_ipv4() || !is_relayed);
+                ports.entry(key).or_default().extend(at.map(|address| (*address, target)));
             }
         }
         let port = |(ports, targets): (HostPorts, BTreeSet<_>)| PublishedPort {
@@ -378,7 +382,9 @@ fn host_ports(port: &v1::PublishedPort) -> Option<HostPorts> {
         v1::Protocol::Tcp | v1::Protocol::Unspecified => Protocol::Tcp,
     };
     let (first, count) = (u16::try_from(port.published).ok()?, u16::try_from(port.count.max(1)).ok()?);
-    (port.mode() == Mode::Mesh).then_some(HostPorts { protocol, address: None, first, count })
+    // Nowhere rather than everywhere, if it cannot be read.
+    let address = if port.address.is_empty() { None } else { Some(port.address.parse().ok()?) };
+    (port.mode() == Mode::Mesh).then_some(HostPorts { protocol, address, first, count })
 }
 
 #[cfg(test)]

@@ -91,6 +91,12 @@ impl<'h> Cluster<'h> {
         tasks
     }
 
+    /// Runs `ctl`, which must succeed; its words are separated by spaces.
+    #[track_caller]
+    pub(crate) fn run(&self, line: &str) -> String {
+        self.controller.ctl(&line.split(' ').collect::<Vec<_>>())
+    }
+
     /// Runs `ctl`, which may fail.
     #[track_caller]
     pub(crate) fn attempt(&self, arguments: &[&str]) -> Output {

@@ -102,7 +102,7 @@ pub(super) fn decode(set: Set, element: &[u8]) -> Option<(Key, Value)> {
 }
 
 /// An address as in a packet.
-pub(super) fn octets(address: IpAddr) -> Vec<u8> {
+pub(crate) fn octets(address: IpAddr) -> Vec<u8> {
     match address {
         IpAddr::V4(address) => address.octets().to_vec(),
         IpAddr::V6(address) => address.octets().to_vec(),

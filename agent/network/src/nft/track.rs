@@ -15,10 +15,10 @@ use super::{
 };
 use crate::port::{HostPorts, Protocol, Targets};
 
-const TCP: u8 = 6;
+pub(super) const TCP: u8 = 6;
 const UDP: u8 = 17;
-const TUPLE_ORIGINAL: u16 = 1;
-const TUPLE_REPLY: u16 = 2;
+pub(super) const TUPLE_ORIGINAL: u16 = 1;
+pub(super) const TUPLE_REPLY: u16 = 2;
 const STATUS: u16 = 3;
 const ZONE: u16 = 18;
 const FILTER: u16 = 25;

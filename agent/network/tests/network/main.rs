@@ -1,6 +1,7 @@
 //! The network layer on the real kernel. Every test runs on a thread of its own in a fresh network namespace, which
 //! plays the host; nothing of it survives the thread. Needs root and the `nft` program (to look, never to change).
 
+mod addresses;
 mod adopt;
 mod attach;
 mod filter;

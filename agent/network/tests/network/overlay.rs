@@ -199,6 +199,35 @@ fn tasks_of_three_hosts_reach_each_other_by_their_own_addresses() {
 }
 
 #[test]
+fn the_hosts_idle_connections_end_with_their_task_unless_it_has_closed_them() {
+    on_fresh_host(async |lab| {
+        let hosts = hosts(&lab, 2).await;
+        let container = hosts[1].container(2);
+        // An agent's own rules turn connection tracking on.
+        let track = "add table inet t; add chain inet t c { type filter hook output priority 0; }; \
+                     add rule inet t c ct state new";
+        let nft = move || std::process::Command::new("nft").arg(track).status().unwrap();
+        assert!(within(&hosts[0].namespace, nft).success());
+        for address in addresses(2) {
+            let server = within(&container, move || TcpListener::bind((address, PORT)).unwrap());
+            let connect =
+                || within(&hosts[0].namespace, move || TcpStream::connect((address, PORT)).unwrap());
+            let mut answered = connect();
+            server.accept().unwrap().0.write_all(b"not read yet").unwrap();
+            let mut idle = connect();
+            let (mut open, _) = server.accept().unwrap();
+            open.write_all(b"x").and_then(|()| idle.read_exact(&mut [0])).unwrap();
+
+            let gone = OverlayChange { tasks: [(address, None)].into(), ..OverlayChange::default() };
+            hosts[0].run(async |overlay| overlay.change(gone).await.unwrap());
+            idle.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+            assert_eq!(idle.read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::ConnectionAborted);
+            assert_eq!(std::io::read_to_string(&mut answered).unwrap(), "not read yet");
+        }
+    });
+}
+
+#[test]
 fn the_next_agent_finds_everything_in_order_and_repairs_what_is_not() {
     on_fresh_host(async |lab| {
         let mut hosts = hosts(&lab, 2).await;

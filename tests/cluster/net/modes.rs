@@ -1,0 +1,50 @@
+//! Tasks on their node's own network, and on none.
+
+use itest::host::{Host, Lan};
+use itest::{programs, wait};
+
+use super::hosts::Cluster;
+use crate::{SOON, scratch};
+
+#[test]
+fn tasks_run_on_the_network_of_their_node_or_on_none() {
+    let (lan, dir) = (Lan::new(), scratch());
+    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let cluster = Cluster::start(&hosts, dir.path());
+    let image = cluster.image();
+    let file = dir.path().join("compose.yaml");
+    let text = format!(
+        "name: modes
+services:
+  web:
+    image: roadstead/hello
+    ports: ['127.0.0.1:3000:80']
+    deploy: {{placement: {{constraints: [node.hostname == n0]}}}}
+  proxy:
+    image: {image}
+    init: true
+    network_mode: host
+    command: busybox nc -ll -p 80 -e busybox nc 127.0.0.1 3000
+    deploy: {{mode: global}}
+  offline:
+    image: {image}
+    init: true
+    network_mode: none
+"
+    );
+    std::fs::write(&file, text).expect("/tmp is writable");
+    cluster.run(&format!("deploy --yes --file {}", file.display()));
+
+    for host in &hosts {
+        wait::until("the proxy reaches the port on its node's loopback", SOON, || {
+            let mut curl = hosts[0].command("curl");
+            let said = programs::said(&programs::output(curl.args(["-sS", "-m", "5", host.address()])));
+            if said.contains("task ") { Ok(()) } else { Err(said) }
+        });
+    }
+    let offline = cluster.tasks("modes_offline").remove(0);
+    let interfaces = programs::said(&cluster.inside(&offline, &["busybox", "ip", "-4", "-o", "address"]));
+    assert!(interfaces.trim().lines().count() == 1 && interfaces.contains("127.0.0.1"), "{interfaces}");
+    cluster.run("stack rm --force modes");
+    cluster.end();
+}
