@@ -75,8 +75,11 @@ impl Cluster {
         }
         let told = Arc::new(Notify::new());
         let duties = Duties { tasks: self.tasks, fabric: Some(self.fabric), router: Router::default() };
-        let router =
-            Box::pin(duties.router.clone().supervise(self.config.clone(), self.api.shutdown.clone()));
+        let router = Box::pin(duties.router.clone().supervise(
+            self.config.clone(),
+            self.api.link.clone(),
+            self.api.shutdown.clone(),
+        ));
         let again =
             Again { token: self.config.token, name: self.node.name.clone(), duties: Some(duties.clone()) };
         let session = Session {

@@ -18,6 +18,7 @@ use tracing::{info, warn};
 pub use self::config::Options;
 use crate::config::Config;
 use crate::error::describe;
+use crate::session::Link;
 use crate::shutdown::Shutdown;
 
 /// The control socket, in the agent's run directory.
@@ -66,12 +67,13 @@ impl Router {
     }
 
     /// Keeps the router as it was told, until the agent ends. It is stopped then only if the containers are.
-    pub async fn supervise(self, config: Config, shutdown: Shutdown) {
+    pub async fn supervise(self, config: Config, link: watch::Receiver<Link>, shutdown: Shutdown) {
         let supervisor = Supervisor {
             client: Client::new(config.run_dir.join(SOCKET)),
             // Now: once the file has been replaced, the kernel names it differently.
             program: std::env::current_exe().unwrap_or_default(),
             config: &config,
+            link,
             started: false,
             configured: None,
         };
@@ -97,6 +99,7 @@ struct Supervisor<'a> {
     client: Client,
     program: PathBuf,
     config: &'a Config,
+    link: watch::Receiver<Link>,
     /// Whether this agent has started a router. That one is not replaced, even if the program's file has changed.
     started: bool,
     /// The process that has all of the wanted configuration.
@@ -141,6 +144,8 @@ impl Supervisor<'_> {
         if let Some(wanted) = wanted.filter(|_| self.configured != Some(pid)) {
             self.client.configure(wanted).await?;
             self.configured = Some(pid);
+        } else if wanted.is_some() && self.link.borrow().connected {
+            self.client.confirm().await?;
         }
         Ok(())
     }

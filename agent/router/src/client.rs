@@ -55,6 +55,14 @@ impl Client {
         done(self.call(&Request::Configure(Box::new(config.clone()))).await?)
     }
 
+    /// Tells the router that its configuration is still up to date; see [`Config::stale_after_ms`].
+    ///
+    /// # Errors
+    /// As [`Client::configure`], if the router had closed its ports.
+    pub async fn confirm(&self) -> Result<(), Error> {
+        done(self.call(&Request::Confirm).await?)
+    }
+
     /// The router's status, or `None` if none is running.
     ///
     /// # Errors

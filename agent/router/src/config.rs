@@ -30,6 +30,9 @@ pub struct Config {
     pub routes: Vec<Route>,
     /// How long to wait for clients and backends.
     pub timeouts: Timeouts,
+    /// After this long without [`Client::confirm`](crate::Client::confirm), the router closes its ports while no task
+    /// of any route accepts connections. `None`: never.
+    pub stale_after_ms: Option<u32>,
 }
 
 /// Where the access log goes: one JSON object per line.

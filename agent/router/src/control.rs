@@ -30,6 +30,8 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 #[serde(rename_all = "snake_case")]
 pub(crate) enum Request {
     Configure(Box<Config>),
+    /// The configuration is still up to date.
+    Confirm,
     Status,
     Stop,
     /// From a new router. It gets [`Reply::Handover`] and the sockets, and sends one byte once it serves.

@@ -17,6 +17,7 @@ mod listener;
 mod pool;
 mod process;
 mod proxy;
+mod stale;
 mod table;
 mod tls;
 mod workers;

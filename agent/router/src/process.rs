@@ -10,12 +10,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
+use futures::future::{LocalBoxFuture, pending};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use crate::control::{self, MAX_LISTENERS, Reply, Request};
 use crate::listener::{self, Listener, Port};
+use crate::stale::Check;
 use crate::table::Table;
 use crate::workers::Workers;
 use crate::{Config, Error, Status};
@@ -33,7 +36,13 @@ pub fn run(control_socket: &Path) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(Error::io("start the router"))?;
     let (workers, _threads) = Workers::start().map_err(Error::io("start the router's threads"))?;
-    let mut router = Router { workers, config: None, listeners: BTreeMap::new() };
+    let mut router = Router {
+        workers,
+        config: None,
+        listeners: BTreeMap::new(),
+        is_stale: false,
+        staleness_changes: pending().boxed_local(),
+    };
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::io("handle SIGTERM"))?;
         let control = router.start(control_socket).await?;
@@ -59,6 +68,10 @@ struct Router {
     workers: Arc<Workers>,
     config: Option<Box<Config>>,
     listeners: BTreeMap<Port, Listener>,
+    /// Whether the ports are closed because the table is stale.
+    is_stale: bool,
+    /// Returns when `is_stale` is no longer right.
+    staleness_changes: LocalBoxFuture<'static, ()>,
 }
 
 enum End {
@@ -105,8 +118,15 @@ impl Router {
     /// Answers the control socket until the end, closes all ports, and returns how long to drain.
     async fn obey(&mut self, control: UnixListener, path: &Path, terminate: &mut Signal) -> Duration {
         let end = loop {
-            let Some(accepted) = terminate_or(terminate, control.accept()).await else {
-                break End::Stopped(None);
+            let accepted = tokio::select! {
+                accepted = control.accept() => accepted,
+                () = &mut self.staleness_changes => {
+                    for problem in self.set_stale(!self.is_stale).await {
+                        tracing::warn!("{problem}");
+                    }
+                    continue;
+                }
+                _ = terminate.recv() => break End::Stopped(None),
             };
             match async { control::in_time(self.answer(accepted?.0, &control)).await }.await {
                 Ok(Some(end)) => break end,
@@ -117,9 +137,7 @@ impl Router {
                 }
             }
         };
-        while let Some((_, listener)) = self.listeners.pop_first() {
-            listener.close().await;
-        }
+        self.close_ports().await;
         let End::Stopped(asker) = end else {
             return Duration::from_millis(self.workers.table.get().timeouts.drain_ms.into());
         };
@@ -140,6 +158,7 @@ impl Router {
             Ok(Request::Configure(config)) => {
                 Reply::Done { problems: self.configure(config, BTreeMap::new()).await }
             }
+            Ok(Request::Confirm) => Reply::Done { problems: self.set_stale(false).await },
             Ok(Request::Stop) => return Ok(Some(End::Stopped(Some(stream)))),
             Ok(Request::TakeOver) => return self.hand_over(stream, control).await.map(Some),
             Err(error) => Reply::Refused(error.to_string()),
@@ -189,7 +208,38 @@ impl Router {
             }
         }
         self.config = Some(config);
+        self.watch_staleness(false);
         problems
+    }
+
+    /// Closes the ports, or opens them again. Returns what is wrong then.
+    async fn set_stale(&mut self, is_stale: bool) -> Vec<String> {
+        if is_stale {
+            tracing::warn!(
+                "closing the ports: no task accepts connections, and the routes may be out of date"
+            );
+            self.close_ports().await;
+        } else if let Some(config) = self.config.take_if(|_| self.is_stale) {
+            return self.configure(config, BTreeMap::new()).await;
+        }
+        self.watch_staleness(is_stale);
+        Vec::new()
+    }
+
+    fn watch_staleness(&mut self, is_stale: bool) {
+        self.is_stale = is_stale;
+        let check = self.config.as_ref().and_then(|config| Check::new(config, self.workers.table.get()));
+        self.staleness_changes = match check {
+            Some(check) if is_stale => check.until_usable().boxed_local(),
+            Some(check) => check.until_stale().boxed_local(),
+            None => pending().boxed_local(),
+        };
+    }
+
+    async fn close_ports(&mut self) {
+        while let Some((_, listener)) = self.listeners.pop_first() {
+            listener.close().await;
+        }
     }
 
     fn status(&self) -> Status {

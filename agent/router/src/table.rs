@@ -8,6 +8,7 @@ mod route;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use ipnet::IpNet;
@@ -45,6 +46,8 @@ pub(crate) struct Table {
     pub(crate) https_port: Option<u16>,
     pub(crate) timeouts: Timeouts,
     pub(crate) log: Option<Log>,
+    /// Set when a request finds no task that accepts it.
+    pub(crate) has_failed: AtomicBool,
 }
 
 impl Table {
@@ -84,6 +87,7 @@ impl Table {
             https_port: config.https.first().map(std::net::SocketAddr::port),
             timeouts: config.timeouts,
             log,
+            has_failed: AtomicBool::new(false),
         }
     }
 

@@ -7,6 +7,9 @@ use agent_router::{AccessLog, Backend, Certificate, Config, Protocol, RateLimit,
 use ipnet::IpNet;
 use proto::v1;
 
+/// The agent confirms the routes every second, while it has a controller.
+const STALE_AFTER_MS: u32 = 5_000;
+
 /// The agent's options for its router.
 #[derive(Debug, Clone, clap::Args)]
 #[group(id = "router")]
@@ -38,6 +41,7 @@ impl Options {
             http_challenges: routing.http_challenges,
             tls_challenges: routing.tls_challenges.into_iter().map(certificate).collect(),
             routes: routing.routes.into_iter().map(route).collect(),
+            stale_after_ms: Some(STALE_AFTER_MS),
             ..Config::default()
         }
     }

@@ -178,6 +178,7 @@ async fn send<'a>(
             next = route.balancer.pick(&tried).filter(|_| tried.len() < MAX_TASKS);
         }
     }
+    table.has_failed.store(true, Relaxed);
     Err(if tried.is_empty() { Page::NoTask } else { Page::BackendFailed })
 }
 

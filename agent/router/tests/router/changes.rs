@@ -11,7 +11,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::backends::echo;
+use crate::backends::{echo, refusing};
 use crate::harness::{HOST, Router, certificate, eventually, rest, route, spawn};
 use crate::protocols::{assert_echoes, websocket};
 
@@ -138,6 +138,30 @@ async fn what_is_wrong_in_a_configuration_is_reported_and_the_rest_applied() {
     router.config.http = vec![address];
     eventually("the port is taken", async || router.client.configure(&router.config).await.is_ok()).await;
     assert_eq!(router.client.status().await.unwrap().unwrap().http, [address]);
+}
+
+#[tokio::test]
+async fn a_router_whose_unconfirmed_tasks_are_all_gone_refuses_connections() {
+    let (task, gone) = refusing();
+    let other = Route { host: "other.test".into(), ..route(&[echo("a").await]) };
+    let mut router = Router::start(vec![route(&[gone]), other]).await;
+    // A port of its own, which it gets back after closing it.
+    let (_reserved, http) = refusing();
+    router.http = http;
+    router.change(|config| (config.http, config.stale_after_ms) = (vec![http], Some(0))).await;
+    for _ in 0..6 {
+        assert_eq!(router.codes(&["http://shop.test/"]).await, "502", "another route still works");
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+    }
+
+    router.change(|config| config.routes.truncate(1)).await;
+    let is_refused = async || router.codes(&["http://shop.test/"]).await.starts_with("000");
+    eventually("it closes its ports", is_refused).await;
+    router.client.confirm().await.unwrap();
+    assert_eq!(router.codes(&["http://shop.test/"]).await, "502", "the agent is back");
+    eventually("it closes them again", is_refused).await;
+    let _listening = task.listen(8).unwrap();
+    eventually("it opens them once a task is back", async || TcpStream::connect(http).await.is_ok()).await;
 }
 
 #[tokio::test]
