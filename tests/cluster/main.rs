@@ -6,6 +6,7 @@ mod bad_input;
 mod control;
 mod deploy;
 mod dev;
+mod endurance;
 mod faults;
 mod local_images;
 mod net;

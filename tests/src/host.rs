@@ -161,14 +161,30 @@ impl Lan {
     pub fn host(&self, label: &str) -> Host {
         let number = self.hosts.fetch_add(1, Ordering::Relaxed) + 1;
         let mut host = Host::new(label);
-        let (switch, name) = (&self.switch.name, &host.name);
-        ip(&format!("-n {switch} link add port{number} type veth peer name eth0 netns {name}"));
-        ip(&format!("-n {switch} link set port{number} master lan up"));
-        let address = format!("192.0.2.{number}");
-        ip(&format!("-n {name} addr add {address}/24 dev eth0"));
-        ip(&format!("-n {name} link set eth0 up"));
-        host.address = Some(address);
+        host.address = Some(format!("192.0.2.{number}"));
+        self.connect(&host);
         host
+    }
+
+    fn connect(&self, host: &Host) {
+        let (switch, name, port) = (&self.switch.name, &host.name, port(host));
+        ip(&format!("-n {switch} link add {port} type veth peer name eth0 netns {name}"));
+        ip(&format!("-n {switch} link set {port} master lan up"));
+        ip(&format!("-n {name} addr add {}/24 dev eth0", host.address()));
+        ip(&format!("-n {name} link set eth0 up"));
+    }
+
+    /// As [`Host::restart`]; the host is on this network again afterwards, with the same hardware address.
+    ///
+    /// # Panics
+    /// When the host is not on this network.
+    pub fn restart(&self, host: &Host) {
+        let link = programs::succeed(host.command("ip").args(["-brief", "link", "show", "eth0"]));
+        let mac = link.split_whitespace().nth(2).expect("it follows name and state");
+        ip(&format!("-n {} link del {}", self.switch.name, port(host)));
+        host.restart();
+        self.connect(host);
+        ip(&format!("-n {} link set eth0 address {mac}", host.name));
     }
 
     /// Where all its packets pass, and nothing else.
@@ -181,8 +197,12 @@ impl Lan {
     /// # Panics
     /// When the host is not on this network.
     pub fn plug(&self, host: &Host, is_in: bool) {
-        let number = host.address().rsplit('.').next().expect("an address has dots");
         let state = if is_in { "up" } else { "down" };
-        ip(&format!("-n {} link set port{number} {state}", self.switch.name));
+        ip(&format!("-n {} link set {} {state}", self.switch.name, port(host)));
     }
+}
+
+/// The switch's interface to a host.
+fn port(host: &Host) -> String {
+    format!("port{}", host.address().rsplit('.').next().expect("an address has dots"))
 }
