@@ -213,6 +213,8 @@ fn network_settings(engine: &Engine, container: &Container, image: Option<&Image
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
