@@ -323,8 +323,9 @@ mod tests {
             let cli = super::parse(&line).and_then(|matches| super::Cli::from_arg_matches(&matches));
             cli.map(|cli| format!("{:?}", cli.command)).map_err(|error| error.to_string())
         };
-        let with = shown("ctl run --rm=true --init=false -it image sh --login=x").expect("it parses");
-        assert_eq!(with, shown("ctl run --rm -it image sh --login=x").expect("it parses"));
+        let with = shown("ctl run --rm=true --publish-all=false --init=true -it image sh --login=x")
+            .expect("it parses");
+        assert_eq!(with, shown("ctl run --rm --init -it image sh --login=x").expect("it parses"));
         for bad in ["ctl run --rm=maybe image", "ctl run --name=a=b --rm=1x image"] {
             assert!(shown(bad).is_err(), "{bad}");
         }

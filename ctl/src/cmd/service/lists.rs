@@ -170,7 +170,7 @@ mod tests {
     use crate::cmd::service::update::Changes;
 
     #[derive(Parser)]
-    struct Update {
+    struct Line {
         #[command(flatten)]
         changes: Changes,
     }
@@ -181,12 +181,12 @@ mod tests {
                     --sysctl net.ipv4.ip_forward=1 --ulimit nofile=5 --device /dev/null --container-label k=v \
                     --constraint node.id==x --placement-pref spread=node.labels.zone --generic-resource gpu=2";
         let mut spec = ServiceSpec::default();
-        Update::parse_from(line.split_whitespace()).changes.make(&mut spec).unwrap();
+        Line::parse_from(line.split_whitespace()).changes.make(&mut spec).unwrap();
         let line = "update --mount-add type=volume,source=b,target=/a --host-rm db --dns-rm 1.1.1.1 --group-rm g \
                     --sysctl-rm net.ipv4.ip_forward --ulimit-rm nofile --device-rm /dev/null \
                     --container-label-rm k --constraint-rm node.id==x --placement-pref-rm spread=node.labels.zone \
                     --generic-resource-rm gpu";
-        Update::parse_from(line.split_whitespace()).changes.make(&mut spec).unwrap();
+        Line::parse_from(line.split_whitespace()).changes.make(&mut spec).unwrap();
         let options = spec.options.take().unwrap();
         assert_eq!((options.mounts.len(), options.mounts[0].source.as_str()), (1, "b"));
         assert_eq!(options.isolation, None);
