@@ -27,16 +27,9 @@ fn run(host: &Host, line: &str) {
     programs::succeed(host.command("sh").args(["-ec", line]));
 }
 
-#[test]
-fn a_port_with_an_address_answers_there_and_nowhere_else() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
-    let outside = lan.host("outside");
-    let cluster = Cluster::start(&hosts, dir.path());
-    let image = cluster.image();
-    let first = hosts[0].address();
-    let file = dir.path().join("compose.yaml");
-    let text = format!(
+/// `first` is the address of the node that has no task.
+fn compose_file(image: &str, first: &str) -> String {
+    format!(
         "name: local
 networks: {{default: {{enable_ipv6: true}}}}
 services:
@@ -61,7 +54,18 @@ services:
       - '[2001:db8::1]:3006:80'
       - {{host_ip: '2001:db8::2', published: 3007, target: 80, mode: host}}
 "
-    );
+    )
+}
+
+#[test]
+fn a_port_with_an_address_answers_there_and_nowhere_else() {
+    let (lan, dir) = (Lan::new(), scratch());
+    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let outside = lan.host("outside");
+    let cluster = Cluster::start(&hosts, dir.path());
+    let first = hosts[0].address();
+    let file = dir.path().join("compose.yaml");
+    let text = compose_file(&cluster.image(), first);
     for text in [text.clone(), text.replace("3005:80", "127.0.0.1:3005:80")] {
         std::fs::write(&file, text).expect("/tmp is writable");
         cluster.run(&format!("deploy --yes --file {}", file.display()));
