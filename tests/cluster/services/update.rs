@@ -13,7 +13,7 @@ fn a_task_serves_once_it_is_healthy_and_one_that_never_is_replaces_nothing() {
     let hosts = hosts(&lan, 2);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
-    let create = "service create --name db --replicas 2 --update-order start-first --update-monitor 1s \
+    let create = "service create --name db --replicas 2 --update-order start-first --allow-overlap --update-monitor 1s \
                   --hostname db-{{.Task.Slot}} --env NODE={{.Node.Hostname}} --read-only --cap-drop ALL \
                   --mount type=volume,source=data-{{.Task.Slot}},target=/data --mount type=tmpfs,target=/tmp \
                   --health-cmd 'test -e /data/good' --health-interval 200ms --health-retries 1000 --detach";

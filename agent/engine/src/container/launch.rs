@@ -94,9 +94,7 @@ impl Launcher {
         let mut record = entry.live().record.clone();
         self.networking.add_link_variables(&mut record).await?;
         let files = std::mem::take(&mut entry.live().files);
-        let secrets = secret_env::among(&files);
-        record.config.secret_env.extend_from_slice(&secrets);
-        entry.live().secret_env = Some(secrets);
+        record.config.secret_env.extend(secret_env::remember(entry, &files));
         let mounts = self.directories(entry, &record).await?;
         step("snapshot", since);
         let place = Place {

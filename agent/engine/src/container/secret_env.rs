@@ -21,9 +21,10 @@ impl MemoryFile {
     }
 }
 
-/// The variables among the files that a container is started with.
-pub(super) fn among(files: &[MemoryFile]) -> Vec<String> {
-    files.iter().filter(|file| file.path == PATH).flat_map(|file| parse(&file.content)).collect()
+/// The variables among the files that a container is started with, which its entry keeps for exec.
+pub(super) fn remember(entry: &Entry, files: &[MemoryFile]) -> Vec<String> {
+    let variables = files.iter().filter(|file| file.path == PATH).flat_map(|file| parse(&file.content));
+    entry.live().secret_env.insert(variables.collect()).clone()
 }
 
 /// The variables of a running container.
