@@ -4,6 +4,7 @@
 use std::time::{Duration, Instant};
 
 use controller_core::rollout::step::{self, Deployer};
+use controller_core::volume::survey::Survey;
 use controller_core::{
     Clock, Command, Login, Refusal, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
 };
@@ -44,6 +45,14 @@ pub(crate) async fn run(context: Context) {
             changed = settled(&mut changes) => if changed.is_err() { return },
         }
     }
+}
+
+/// Records where a survey found a stack's data. That is the nodes' word and nobody's change, so it is not audited.
+pub(crate) async fn record_volumes(context: &Context, survey: Survey) -> Result<(), ApiError> {
+    if !survey.records.is_empty() {
+        context.store.propose_checked(Command::LocateVolumes { volumes: survey.records }).await?;
+    }
+    Ok(())
 }
 
 /// See [`step::make`].

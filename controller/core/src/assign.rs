@@ -51,8 +51,6 @@ pub struct StackRules {
     pub strict: bool,
     /// Until it has been healthy once, failed checks do not end it.
     pub waits_for_health: bool,
-    /// Its service has one slot.
-    pub is_only_replica: bool,
     /// The names of its service, on all of its networks, by which it is to reach itself.
     pub names: Vec<String>,
 }
@@ -126,7 +124,6 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
     Some(StackRules {
         strict: state.cluster().is_some_and(|cluster| cluster.strict_defaults),
         waits_for_health: !is_awaited && !is_monitored,
-        is_only_replica: service.is_some_and(|service| service.spec.replicas == 1),
         names: names.into_iter().collect(),
     })
 }

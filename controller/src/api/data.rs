@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use container_spec::mount::{Kind, Mount};
 use controller_core::volume::survey::{self, Answers, Found, Survey};
-use controller_core::{Command, Node, Order, ServiceSpec, State, volume};
+use controller_core::{Node, Order, ServiceSpec, State, volume};
 use proto::v1::{self, volumes_client::VolumesClient};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -53,14 +53,6 @@ pub(super) async fn survey(
     survey::survey(state, stack, specs, &answers).map_err(ApiError::Precondition)
 }
 
-/// Writes what a survey found.
-pub(super) async fn record(context: &Context, survey: Survey) -> Result<(), ApiError> {
-    if !survey.records.is_empty() {
-        context.store.propose_checked(Command::LocateVolumes { volumes: survey.records }).await?;
-    }
-    Ok(())
-}
-
 /// For a change of one service of a stack by hand: finds data that it mounts and the cluster has no record of.
 pub(super) async fn locate(context: &Context, state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
     let Some(stack) = state.stack_of(&spec.container) else { return Ok(()) };
@@ -71,7 +63,7 @@ pub(super) async fn locate(context: &Context, state: &State, spec: &ServiceSpec)
     let others =
         state.services_of_stack(&stack.name).map(|other| &other.spec).filter(|other| other.name != spec.name);
     let specs: Vec<&ServiceSpec> = others.chain([spec]).collect();
-    record(context, survey(context, state, &stack.name, &specs).await?).await
+    crate::stack::record_volumes(context, survey(context, state, &stack.name, &specs).await?).await
 }
 
 async fn ask(context: &Context, state: &State, sources: BTreeSet<String>) -> Answers {

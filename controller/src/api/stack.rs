@@ -73,7 +73,7 @@ impl Stacks for StacksApi {
         }
         let (revision, warnings) = (plan.revision.number, plan.warnings.clone());
         // Where data is stays true, whatever becomes of the deploy.
-        super::data::record(&self.context, std::mem::take(&mut plan.data)).await?;
+        crate::stack::record_volumes(&self.context, std::mem::take(&mut plan.data)).await?;
         let Some(command) = plan.into_command() else {
             return Ok(Response::new(v1::ChangeStackResponse { revision: 0, warnings }));
         };

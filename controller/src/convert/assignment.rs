@@ -59,13 +59,8 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         addresses: network::addresses(&assignment.addresses),
         options: options::to_wire(&spec.options),
         generic_resources: generic::to_wire(&assignment.generic),
-        stack: assignment.stack.clone().map(
-            |StackRules { strict, waits_for_health, is_only_replica, names }| v1::StackRules {
-                strict,
-                waits_for_health,
-                is_only_replica,
-                names,
-            },
-        ),
+        stack: assignment.stack.clone().map(|StackRules { strict, waits_for_health, names }| {
+            v1::StackRules { strict, waits_for_health, names }
+        }),
     }
 }
