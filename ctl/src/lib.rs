@@ -63,7 +63,7 @@ pub fn run() -> ExitCode {
     let outcome = runtime.block_on(async {
         let telemetry = telemetry::start();
         let span = telemetry::command_span(&name);
-        let outcome = dispatch::run(cli).instrument(span.clone()).await;
+        let outcome = Box::pin(dispatch::run(cli).instrument(span.clone())).await;
         if let Err(error) = &outcome {
             telemetry::record_failure(&span, &error.to_string());
         }

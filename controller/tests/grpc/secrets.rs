@@ -48,6 +48,7 @@ async fn a_node_gets_the_values_of_its_own_tasks_until_they_run() {
         mode: 0o444,
         value: value("one"),
         template: None,
+        archive_id: String::new(),
     };
     assert_eq!(task.files, [told]);
     agent.report(&task.task_id, v1::TaskState::Running).await;

@@ -47,7 +47,7 @@ fn a_slot_keeps_its_anonymous_volumes_until_the_stack_is_removed_with_them() {
             )
         };
         let has_rows = |round: &str| {
-            app.task_prints("app_db.1", "echo $ROUND $(cat /data/row /uploads/row)", &format!("{round} a b"))
+            app.task_prints("app_db.1", "echo $ROUND $(cat /data/row /uploads/row)", &format!("{round} a b"));
         };
         app.deploy_text(&file(1));
         app.task_prints("app_db.1", "echo a > /data/row && echo b > /uploads/row", "");

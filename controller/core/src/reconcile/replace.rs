@@ -75,7 +75,7 @@ pub(super) fn advance(
             outcome.changes.push(desire(old, Desired::Shutdown));
         }
         None if !slot.is_stopping() && !awaits_writer(&view.state, new) => {
-            outcome.changes.push(desire(new, Desired::Running))
+            outcome.changes.push(desire(new, Desired::Running));
         }
         _ => {}
     }

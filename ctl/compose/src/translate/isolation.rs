@@ -66,7 +66,7 @@ fn confinement(keys: &Keys<'_>, stack: &Stack<'_>) -> Confinement {
                 SecurityOption::NoNewPrivileges(is_set) => confinement.no_new_privileges = Some(is_set),
                 SecurityOption::SeccompUnconfined => confinement.seccomp = Seccomp::Unconfined,
                 SecurityOption::SeccompProfile(file) => {
-                    confinement.seccomp = Seccomp::Profile(profile(&file, stack)?)
+                    confinement.seccomp = Seccomp::Profile(profile(&file, stack)?);
                 }
                 SecurityOption::SystemPathsUnconfined => confinement.system_paths_unconfined = true,
                 SecurityOption::NoChange => {}

@@ -90,10 +90,10 @@ fn is_device(mount: &Mount, privileged: bool) -> bool {
     };
     let names: Vec<&str> = path.split('/').filter(|name| !name.is_empty()).collect();
     let Some(first) = names.first() else { return false };
-    mount.target.starts_with("/dev/")
-        && !NO_DEVICE_TREES.contains(first)
-        && !(LINK_DIRECTORIES.contains(first) && names.len() < 3)
-        && !(HOTPLUG_DIRECTORIES.contains(first) && privileged)
+    let stays_a_bind = NO_DEVICE_TREES.contains(first)
+        || LINK_DIRECTORIES.contains(first) && names.len() < 3
+        || HOTPLUG_DIRECTORIES.contains(first) && privileged;
+    mount.target.starts_with("/dev/") && !stays_a_bind
 }
 
 /// The binds among a service's volumes that show files of the project.
