@@ -95,6 +95,12 @@ impl World {
             Fault::PowerCut(hosts) => hosts.into_iter().for_each(|host| self.power_on(host)),
             Fault::Holiday(_) => (0..self.plan.hosts).for_each(|host| self.power_on(host)),
             Fault::FullHost(host) => self.fill(host, false),
+            // The removal may still be on its way into the log.
+            Fault::Remove(host)
+                if self.leader().is_some() && !self.judge.is_removed(&self.hosts[host].node) =>
+            {
+                self.queue.put(self.now + SECOND, Event::Heal(number));
+            }
             Fault::Remove(host) => self.join_again(host)?,
             Fault::Twin(_) => {
                 let twin = self.plan.hosts;
