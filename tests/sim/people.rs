@@ -113,7 +113,7 @@ impl World {
                 return Ok(());
             }
             Answer::Declined(why) => {
-                self.tell(|| format!("person {} is refused {}: {why}", person + 1, call.words()))
+                self.tell(|| format!("person {} is refused {}: {why}", person + 1, call.words()));
             }
             Answer::Unconfirmed => {}
         }

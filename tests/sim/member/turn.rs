@@ -200,7 +200,7 @@ impl World {
                 self.queue.put(self.now + MS, Event::Located { member, life, person, ask, then });
             }
             Purpose::Call { person, ask } | Purpose::Locate { person, ask, .. } => {
-                self.reply(member, person, ask, answer)
+                self.reply(member, person, ask, answer);
             }
         }
     }
