@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 
+use compose::STACK_LABEL;
 use proto::v1::stack_change::To;
 use proto::v1::volumes_client::VolumesClient;
 use proto::v1::{ChangeStackRequest, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest, StackChange};
 
 use super::follow;
 use crate::cmd::image::ship;
-use crate::cmd::volume::records::{self, STACK_LABEL};
+use crate::cmd::volume::records;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::{output, terminal};

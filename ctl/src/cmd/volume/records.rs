@@ -11,8 +11,6 @@ use crate::client::Cluster;
 use crate::error::CommandError;
 use crate::global::Global;
 
-/// The label that names the stack of a volume.
-pub(crate) const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// The largest list of records that is accepted, in bytes.
 const MAX_MESSAGE: usize = 64 << 20;
 

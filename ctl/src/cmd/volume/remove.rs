@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use compose::STACK_LABEL;
 use proto::v1::{GetVolumeRequest, RemoveVolumeRequest, StackVolume};
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::records::{self, STACK_LABEL};
+use super::records;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
