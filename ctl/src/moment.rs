@@ -1,5 +1,8 @@
 //! Moments as people give them: how long ago, a date, or seconds since 1970.
 
+use std::time::Duration;
+
+use container_spec::notation;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
@@ -32,9 +35,18 @@ pub fn parse(text: &str, now_ns: u64) -> Result<u64, String> {
     if let Ok(local) = text.parse::<DateTime>() {
         return since_epoch(local.to_zoned_datetime(TimeZone::system()).map_err(|_| wrong())?.timestamp());
     }
-    let ago: SignedDuration = text.parse().map_err(|_| wrong())?;
+    let ago = age(text).map_err(|_| wrong())?;
     let ago = u64::try_from(ago.as_nanos()).map_err(|_| wrong())?;
     now_ns.checked_sub(ago).ok_or_else(wrong)
+}
+
+/// Reads how long ago something was: a duration as in any other option, or spelled out (`2 hours`, `PT2H`).
+///
+/// # Errors
+/// With the notation of durations.
+pub fn age(text: &str) -> Result<Duration, String> {
+    let spelled_out = || Duration::try_from(text.parse::<SignedDuration>().ok()?).ok();
+    notation::duration(text).or_else(|error| spelled_out().ok_or(error))
 }
 
 /// `1700000000` or `1700000000.123456789`; the inner `None` is too much.
@@ -59,6 +71,8 @@ mod tests {
     fn moments_are_durations_dates_or_seconds() {
         assert_eq!(parse("10m", NOW), Ok(NOW - 600_000_000_000));
         assert_eq!(parse("2h30m", NOW), Ok(NOW - 9_000_000_000_000));
+        assert_eq!(parse("2d", NOW), Ok(NOW - 172_800_000_000_000));
+        assert_eq!(parse("2 hours", NOW), Ok(NOW - 7_200_000_000_000));
         assert_eq!(parse("1700000000", 0), Ok(NOW));
         assert_eq!(parse("1700000000.5", 0), Ok(NOW + 500_000_000));
         assert_eq!(parse("2023-11-14T22:13:20Z", 0), Ok(NOW));

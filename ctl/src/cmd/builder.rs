@@ -9,6 +9,7 @@ use serde::Serialize;
 use crate::cmd::service::spec::size;
 use crate::error::CommandError;
 use crate::global::Global;
+use crate::moment;
 use crate::output::{self, Row, time};
 
 /// Manage the build cache
@@ -38,8 +39,7 @@ pub struct PruneArgs {
 }
 
 fn seconds(text: &str) -> Result<u64, String> {
-    let time = text.parse::<jiff::SignedDuration>().ok().and_then(|time| u64::try_from(time.as_secs()).ok());
-    time.ok_or_else(|| format!("{text:?} is not a duration; expected for example 24h or 30m"))
+    moment::age(text).map(|age| age.as_secs())
 }
 
 /// One of them.
