@@ -138,7 +138,8 @@ impl NodeControl for Api {
         &self,
         request: Request<Streaming<v1::AttachContainerRequest>>,
     ) -> Result<Response<Self::AttachContainerStream>, Status> {
-        let (is_local, reach) = (attach::is_local(&request), Reach::of(&request));
+        let is_local = attach::is_local(&request);
+        let reach = Reach::of(&request);
         traced("AttachContainer", request, async |requests| {
             attach::attach(self, requests, is_local, reach).await
         })

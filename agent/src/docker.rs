@@ -45,7 +45,9 @@ impl FromStr for DockerSocket {
     fn from_str(text: &str) -> Result<Self, String> {
         let mut words = text.split(',');
         let place = words.next().filter(|place| !place.is_empty()).ok_or("a socket needs a path")?;
-        let (mut scope, mut optional, mut keys) = (Scope::All, false, None);
+        let mut scope = Scope::All;
+        let mut optional = false;
+        let mut keys = None;
         for word in words {
             match word {
                 "optional" => optional = true,
@@ -150,7 +152,8 @@ impl DockerSockets {
     /// When one cannot be opened that must be.
     pub fn open(config: &Config, node: ThisNode) -> Result<Self, ServerError> {
         let group = group(&config.docker_group);
-        let (mut open, mut paths) = (Vec::new(), Vec::new());
+        let mut open = Vec::new();
+        let mut paths = Vec::new();
         for socket in wanted(config) {
             let door = match &socket.place {
                 Place::File(path) => server::bind_unix(path).map(Door::File),
@@ -189,7 +192,9 @@ impl DockerSockets {
     pub async fn serve(mut self, engine: Engine, builder: agent_build::Builder, stop: CancellationToken) {
         let serve = std::mem::take(&mut self.open).into_iter().map(|(scope, door)| {
             let settings = Settings { scope, ..self.settings.clone() };
-            let (engine, builder, stop) = (engine.clone(), builder.clone(), stop.clone());
+            let engine = engine.clone();
+            let builder = builder.clone();
+            let stop = stop.clone();
             async move {
                 let told = stop.clone().cancelled_owned();
                 match door {

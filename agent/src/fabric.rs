@@ -63,7 +63,8 @@ struct State {
 impl Fabric {
     /// Goes on with what the last agent in this data directory knew.
     pub async fn open(engine: Engine, publisher: Publisher, config: &Config) -> Self {
-        let (file, port) = (config.data_dir.join(FILE), config.data_port);
+        let file = config.data_dir.join(FILE);
+        let port = config.data_port;
         let names = engine.names().clone();
         let key = config.data_dir.join("identity").join(KEY);
         let inner = Inner { engine, port, names, publisher, file, key, state: tokio::sync::Mutex::default() };
@@ -130,8 +131,8 @@ impl Inner {
     async fn apply(&self, state: &mut State, message: proto::v1::Fabric) {
         let mut touched = state.known.apply(message);
         self.save(state).await;
-        let (names, removed) =
-            (std::mem::take(&mut touched.names), std::mem::take(&mut touched.removed_networks));
+        let names = std::mem::take(&mut touched.names);
+        let removed = std::mem::take(&mut touched.removed_networks);
         if touched.nodes || state.is_behind {
             self.renew(state).await;
         } else if let Err(error) = self.change(&state.known, touched).await {
@@ -172,8 +173,11 @@ impl Inner {
         let mut routes = known.routes(&state.own, self.port);
         routes.own_key = if routes.encrypted.is_empty() { None } else { self.key() };
         let routed = self.engine.host_network().overlay().set(routes).await;
-        let (rules, marks, balance) = (known.rules(), known.marks(), known.balance());
-        let (balance, hosts): (Vec<_>, _) = (balance.into_iter().collect(), known.hosts());
+        let rules = known.rules();
+        let marks = known.marks();
+        let balance = known.balance();
+        let balance: Vec<_> = balance.into_iter().collect();
+        let hosts = known.hosts();
         let leading = known.leading(&state.own);
         let filtered = self.engine.host_network().filter(move |filter| {
             filter.set_overlays(&rules)?;

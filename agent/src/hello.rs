@@ -74,7 +74,8 @@ mod tests {
     fn segments(elf: &[u8]) -> Vec<u32> {
         let number = |at: usize| usize::from(u16::from_le_bytes([elf[at], elf[at + 1]]));
         let table = usize::try_from(u64::from_le_bytes(elf[32..40].try_into().unwrap())).unwrap();
-        let (size, count) = (number(54), number(56));
+        let size = number(54);
+        let count = number(56);
         let headers = (0..count).map(|index| &elf[table + index * size..][..4]);
         headers.map(|header| u32::from_le_bytes(header.try_into().unwrap())).collect()
     }

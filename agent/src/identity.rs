@@ -112,7 +112,8 @@ impl Identity {
         if leaf.public_key().raw != ours.as_slice() {
             return Err(IdentityError::OtherKey);
         }
-        let (controllers, joined_with) = (Vec::new(), String::new());
+        let controllers = Vec::new();
+        let joined_with = String::new();
         Ok(Self { node_id, cluster_id, controller, controllers, joined_with, chain, key })
     }
 

@@ -160,7 +160,8 @@ impl Supervisor<'_> {
         // In a group of its own, Ctrl-C for the agent does not reach it. While the agent lives, tokio reaps it.
         let mut child =
             command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).spawn()?;
-        let (pid, begun) = (child.id(), tokio::time::Instant::now());
+        let pid = child.id();
+        let begun = tokio::time::Instant::now();
         while child.try_wait()?.is_none() && begun.elapsed() < START_TIMEOUT {
             if let Ok(Some(status)) = self.client.status().await
                 && Some(status.pid) == pid

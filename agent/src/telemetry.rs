@@ -165,7 +165,9 @@ macro_rules! work_span {
 /// The span of one piece of work on a task; preparing and starting belong to the
 /// trace of the request that caused the task.
 pub fn task_span(action: &Action, task: &TaskAssignment) -> Span {
-    let (id, service, slot) = (&task.task_id, &task.service_name, task.slot);
+    let id = &task.task_id;
+    let service = &task.service_name;
+    let slot = task.slot;
     let span = match action {
         Action::Prepare => work_span!("prepare task", id, service, slot),
         Action::Start => work_span!("start task", id, service, slot),

@@ -57,7 +57,8 @@ async fn propose(store: Store, proposer: u32, begun: Instant) -> anyhow::Result<
     let mut commits = 0;
     while begun.elapsed() < RUN {
         // A few hundred bytes, and each replaces the one before: the state does not grow.
-        let (hash, expires) = (format!("{proposer:0200}"), Timestamp(u64::MAX));
+        let hash = format!("{proposer:0200}");
+        let expires = Timestamp(u64::MAX);
         store.propose(Command::CreateToken { hash, role: Role::Agent, expires, at: Timestamp(1) }).await?;
         commits += 1;
     }

@@ -109,8 +109,10 @@ mod tests {
         let scratch = tempfile::tempdir().unwrap();
         let authority = Ca::open_or_create(scratch.path()).unwrap().export();
         let mut state = State::new();
-        let (name, address) = ("one".to_owned(), "a:1".to_owned());
-        let (root, at) = (String::new(), Timestamp(1));
+        let name = "one".to_owned();
+        let address = "a:1".to_owned();
+        let root = String::new();
+        let at = Timestamp(1);
         apply(
             &mut state,
             &Command::DescribeController { number: 1, name, address, root, release: Release::default(), at },

@@ -160,8 +160,11 @@ impl Ca {
     }
 
     fn new(dir: &Path, cluster_id: String, root: Root, sealing: SealingKey) -> Self {
-        let (root, dir, lock) = (RwLock::new(Arc::new(root)), dir.to_owned(), RwLock::default());
-        let (absence, following) = (AtomicU64::new(ABSENCE.as_secs()), Mutex::new(()));
+        let root = RwLock::new(Arc::new(root));
+        let dir = dir.to_owned();
+        let lock = RwLock::default();
+        let absence = AtomicU64::new(ABSENCE.as_secs());
+        let following = Mutex::new(());
         Self(Arc::new(Inner { cluster_id, sealing, root, dir, lock, absence, following }))
     }
 
@@ -277,7 +280,8 @@ mod tests {
     /// The state of a cluster that was just made with these keys.
     pub(super) fn founded(ca: &Ca) -> State {
         let mut state = State::new();
-        let (cluster_id, at) = (ca.cluster_id().parse().unwrap(), Timestamp(1));
+        let cluster_id = ca.cluster_id().parse().unwrap();
+        let at = Timestamp(1);
         apply(&mut state, &Command::Bootstrap { cluster_id, root_der: ca.root_der().to_vec(), at });
         state
     }

@@ -192,7 +192,9 @@ impl Manager {
     }
 
     async fn provide(&mut self, state: &State, host: &str, tls: &Tls) -> Result<(), Error> {
-        let (wanted, now, nothing) = (routes::issuer(state, tls), clock(), HostCertificate::default());
+        let wanted = routes::issuer(state, tls);
+        let now = clock();
+        let nothing = HostCertificate::default();
         let kept = state.routing().hosts.get(host).map_or(&nothing, AsRef::as_ref);
         let is_current = |issued: &Issued| {
             issued.issuer == wanted && (now < issued.renew_at || matches!(wanted, Issuer::Secret(_)))

@@ -162,8 +162,10 @@ mod tests {
 
     #[test]
     fn a_role_that_is_too_low_has_its_reason_and_the_words_that_older_clients_match() {
-        let (method, user) = ("UpdateService".to_owned(), "dora".to_owned());
-        let (needed, role) = (UserRole::Operator, UserRole::Viewer);
+        let method = "UpdateService".to_owned();
+        let user = "dora".to_owned();
+        let needed = UserRole::Operator;
+        let role = UserRole::Viewer;
         let status = Status::from(ApiError::RoleTooLow { method, needed, user, role });
         assert_eq!(status.code(), Code::PermissionDenied);
         assert_eq!(status.metadata().get("roadstead-reason").unwrap(), "ERROR_REASON_ROLE_TOO_LOW");

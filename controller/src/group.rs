@@ -38,7 +38,8 @@ const ADDRESS: &str = "roadstead-address";
 /// Keeps up a link to every other controller that the State names.
 pub(crate) async fn keep_links(store: Store, own: Own, clients: NodeClients) {
     let mut links: BTreeMap<u64, (Destination, AbortHandle)> = BTreeMap::new();
-    let (mut changes, mut heard) = (store.changes(), own.heard.subscribe());
+    let mut changes = store.changes();
+    let mut heard = own.heard.subscribe();
     let me = store.status().id;
     loop {
         changes.borrow_and_update();

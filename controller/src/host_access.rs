@@ -169,7 +169,8 @@ mod tests {
     fn user(role: UserRole, services: &[&str], allowed: &[&str]) -> User {
         let texts = |texts: &[&str]| texts.iter().map(|text| (*text).to_owned()).collect();
         let id: UserId = "a".repeat(25).parse().unwrap();
-        let (name, created_at) = ("dora".to_owned(), Timestamp::default());
+        let name = "dora".to_owned();
+        let created_at = Timestamp::default();
         User {
             id,
             name,

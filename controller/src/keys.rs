@@ -189,7 +189,8 @@ pub fn run(command: &Command) -> Result<(), KeysError> {
             if make.print { keys.print(&make.secrets) } else { keys.keep(&make.secrets) }
         }
         Command::Renew(renew) => {
-            let (dir, root) = (renew.data_dir.join("ca"), renew.data_dir.join("ca/root.pem"));
+            let dir = renew.data_dir.join("ca");
+            let root = renew.data_dir.join("ca/root.pem");
             std::fs::metadata(&root).map_err(|source| KeysError::File { path: root, source })?;
             Keys::of(&Ca::open_or_create(&dir)?)?.print(&renew.secrets)
         }
@@ -273,7 +274,8 @@ mod tests {
     #[test]
     fn an_administrators_certificate_is_made_from_the_file() {
         let scratch = tempfile::tempdir().unwrap();
-        let (file, out) = (scratch.path().join(KEYS), scratch.path().join("admin"));
+        let file = scratch.path().join(KEYS);
+        let out = scratch.path().join("admin");
         let keys = Keys::make("c-0", scratch.path(), Timestamp(0)).unwrap();
         std::fs::write(&file, serde_json::to_string(&keys).unwrap()).unwrap();
         run(&Command::Admin(Admin { keys: file, out: out.clone() })).unwrap();

@@ -76,7 +76,8 @@ async fn perform(cli: Cli, begun: Instant) -> anyhow::Result<()> {
     let (config, join) = match cli.command {
         None => (cli.config.context("--data-dir is missing")?, None),
         Some(Begin::Init(config)) => {
-            let (ca, raft) = (config.ca_dir(), config.raft_dir());
+            let ca = config.ca_dir();
+            let raft = config.raft_dir();
             anyhow::ensure!(
                 !ca.exists() && !raft.exists(),
                 "{} holds a cluster already: start it without `init`",
@@ -155,7 +156,8 @@ async fn control(
         consensus::start_in_group(&settings, SnapshotPolicy::default(), Arc::new(log), own.outbox.clone())?;
     opened.send_replace(Some(store.clone()));
     let cluster = ca.cluster_id().parse().context("the cluster's keys contain no cluster id")?;
-    let (ids, pools) = (SharedIds::random()?, NetworkPools::new(&config.network_pool, &cluster));
+    let ids = SharedIds::random()?;
+    let pools = NetworkPools::new(&config.network_pool, &cluster);
     if is_alone(&store, number, &mut raft).await? {
         lead(&store, &mut raft).await?;
         same_cluster(&store.state(), cluster)?;
@@ -302,7 +304,9 @@ async fn found(
             .await?;
         tracing::info!(cluster = %cluster_id, "created a new cluster");
     }
-    let (number, name, address) = (store.status().id, own.name.clone(), own.address.clone());
+    let number = store.status().id;
+    let name = own.name.clone();
+    let address = own.address.clone();
     let root = fingerprint(&ca.root_der());
     let release = Release::own();
     store.propose_checked(Command::DescribeController { number, name, address, root, release, at }).await?;
@@ -311,7 +315,8 @@ async fn found(
 
 /// Waits until this controller knows its leader and the cluster, and checks that keys and state belong together.
 async fn follow(store: &Store, cluster_id: ClusterId) -> anyhow::Result<()> {
-    let (mut status, mut changes) = (store.status_changes(), store.changes());
+    let mut status = store.status_changes();
+    let mut changes = store.changes();
     while store.state().cluster().is_none() {
         changes.changed().await?;
     }

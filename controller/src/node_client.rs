@@ -85,7 +85,8 @@ impl Destination {
     /// Where this controller is.
     #[must_use]
     pub fn of_controller(controller: &controller_core::Controller) -> Self {
-        let (name, address) = (controller.name.clone(), controller.address.clone());
+        let name = controller.name.clone();
+        let address = controller.address.clone();
         Self { role: Role::Controller, id: controller.number.to_string(), name, address }
     }
 }

@@ -127,7 +127,8 @@ pub async fn recover(
     unlock_key_file: Option<&Path>,
     own: (&str, &str),
 ) -> Result<Kept, RebirthError> {
-    let (raft, next) = (data_dir.join("raft"), data_dir.join("raft.new"));
+    let raft = data_dir.join("raft");
+    let next = data_dir.join("raft.new");
     if !data_dir.join("ca").is_dir() || !(raft.is_dir() || next.is_dir()) {
         return Err(RebirthError::Empty(data_dir.to_owned()));
     }
@@ -216,7 +217,8 @@ fn begin_anew(
     let number =
         (FOUNDER..).find(|n| state.controller(*n).is_none() && !state.controller_left(*n)).unwrap_or(FOUNDER);
     let at = clock();
-    let (name, address) = (name.to_owned(), address.to_owned());
+    let name = name.to_owned();
+    let address = address.to_owned();
     let leave = state.controllers().map(|old| Command::RemoveController { number: old.number });
     // It says which root it has, and what it understands, when it starts.
     let describe = Command::DescribeController {
@@ -233,7 +235,8 @@ fn begin_anew(
             return Err(RebirthError::Refused(refusal));
         }
     }
-    let (raft, next) = (data_dir.join("raft"), data_dir.join("raft.new"));
+    let raft = data_dir.join("raft");
+    let next = data_dir.join("raft.new");
     if next.exists() {
         fs::remove_dir_all(&next).map_err(|source| RebirthError::File { path: next.clone(), source })?;
     }
@@ -246,7 +249,8 @@ fn begin_anew(
         rename(&raft, &data_dir.join(format!("raft.before-{}", at.0)))?;
     }
     rename(&next, &raft)?;
-    let (nodes, services) = (state.nodes().count(), state.services().count());
+    let nodes = state.nodes().count();
+    let services = state.services().count();
     Ok(Kept { number, index, term, nodes, services, tasks: state.tasks().count() })
 }
 

@@ -54,7 +54,9 @@ async fn follow(
     own: &OwnCertificate,
     admin_dir: Option<PathBuf>,
 ) -> Result<(), TlsError> {
-    let (store, files, now) = (store.clone(), ca.clone(), SystemTime::now());
+    let store = store.clone();
+    let files = ca.clone();
+    let now = SystemTime::now();
     let written = tokio::task::spawn_blocking(move || {
         if files.follow(|| store.state())? {
             tracing::info!(root = fingerprint(&files.root_der()), "the cluster's roots have changed");

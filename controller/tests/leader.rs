@@ -37,7 +37,9 @@ async fn rig() -> Result<Rig, Box<dyn Error>> {
     store.propose_checked(Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at }).await?;
     let nodes = [ids.node(), ids.node()];
     for (node, name) in nodes.into_iter().zip(["n1", "n2"]) {
-        let (hash, role, expires) = (format!("{name:0>64}"), Role::Agent, Timestamp(u64::MAX));
+        let hash = format!("{name:0>64}");
+        let role = Role::Agent;
+        let expires = Timestamp(u64::MAX);
         store.propose_checked(Command::CreateToken { hash: hash.clone(), role, expires, at }).await?;
         store
             .propose_checked(Command::AdmitNode { id: node, name: name.into(), token_hash: hash, at })

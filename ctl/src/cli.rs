@@ -410,7 +410,8 @@ mod tests {
     fn no_command_has_an_option_that_is_called_like_a_global_one() {
         fn walk(command: &clap::Command, globals: &[&str]) {
             for argument in command.get_arguments().filter(|argument| !argument.is_global_set()) {
-                let (name, id) = (command.get_name(), argument.get_id().as_str());
+                let name = command.get_name();
+                let id = argument.get_id().as_str();
                 assert!(!globals.contains(&id), "{name} has an --{id} of its own");
             }
             command.get_subcommands().for_each(|command| walk(command, globals));

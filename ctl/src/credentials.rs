@@ -242,7 +242,8 @@ impl DockerConfig {
 /// An entry of Docker's list.
 fn decode(registry: &str, entry: &Value) -> Option<RegistryAuth> {
     let text = |member: &str| entry.get(member).and_then(Value::as_str).unwrap_or_default().to_owned();
-    let (mut username, mut password) = (text("username"), text("password"));
+    let mut username = text("username");
+    let mut password = text("password");
     let identity_token = text("identitytoken");
     if let Some(plain) =
         STANDARD.decode(text("auth").trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok())

@@ -119,7 +119,8 @@ pub fn warnings(warnings: &[String]) {
 
 /// Reports a command line that makes no sense.
 pub fn misread(error: &clap::Error) {
-    let (mut stderr, text) = (std::io::stderr(), error.render());
+    let mut stderr = std::io::stderr();
+    let text = error.render();
     let text = if is_coloured(&stderr) { text.ansi().to_string() } else { text.to_string() };
     // What the standard library says of a number.
     let text = text.replace("invalid digit found in string", "expected a whole number");

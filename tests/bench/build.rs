@@ -70,8 +70,9 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
     };
     println!("\nfrom the command to the image's id");
     measure::head();
-    let (ten, small, copy) =
-        (context("ten", TEN, 0), context("small", SMALL, 0), context("copy", COPY, MANY));
+    let ten = context("ten", TEN, 0);
+    let small = context("small", SMALL, 0);
+    let copy = context("copy", COPY, MANY);
     let stages = context("stages", STAGES, 0);
     compare("ten steps, all done before", (&own, &peers), |side| side.build("", &ten));
     compare("one step that runs `true`", (&own, &peers), |side| side.build("--no-cache", &small));

@@ -49,7 +49,8 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
     for (what, image) in [("pull 1 layer", "one:1"), ("pull 20 layers", "many:1")] {
         pulls(what, &mut sides, &named(image));
     }
-    let (before, after) = (named("many:1"), named("many:2"));
+    let before = named("many:1");
+    let after = named("many:2");
     sides.iter_mut().for_each(|side| side.run(side.verbs.pull, &before));
     pulls("pull after 1 of 20 layers changed", &mut sides, &after);
     let saved = turns(&mut sides, |side| {

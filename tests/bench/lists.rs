@@ -20,7 +20,8 @@ pub(crate) fn print(solo: &Solo<'_>) {
     let socket = solo.root().join("data/run/docker.sock");
     let group = Group::new("lists");
     group.add(solo.agent_pid());
-    let (mut answer, begun) = (Vec::new(), Instant::now());
+    let mut answer = Vec::new();
+    let begun = Instant::now();
     for _ in 0..LISTS {
         let mut stream = UnixStream::connect(&socket).expect("the agent listens");
         stream.write_all(b"GET /containers/json HTTP/1.0\r\n\r\n").expect("it reads");

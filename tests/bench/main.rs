@@ -48,7 +48,8 @@ fn main() {
     if is_wanted("raft") {
         quorum::print(dir.path());
     }
-    let (ours, theirs) = (Host::new("ours"), Host::new("peers"));
+    let ours = Host::new("ours");
+    let theirs = Host::new("peers");
     let registry = Registry::start(&ours, dir.path());
     let busybox = image::busybox(&["sleep", "1000000"]);
     registry.push("bench", "1", &busybox);
@@ -62,7 +63,8 @@ fn main() {
         println!("{}", solo.ctl(&["--version"]).trim());
         if is_wanted("run") {
             let podman = podman::Podman::new(&theirs, dir.path(), &busybox);
-            let (runc, floor) = (runc::Runc::new(dir.path(), &busybox), floor::Floor::new(dir.path()));
+            let runc = runc::Runc::new(dir.path(), &busybox);
+            let floor = floor::Floor::new(dir.path());
             println!("\none container that runs `true`; ratios to the first row");
             run::print(&run::Sides {
                 dir: dir.path(),

@@ -46,7 +46,8 @@ pub(crate) fn head() {
 
 /// Prints a row; a ratio of 2 means that the peer takes twice as long.
 pub(crate) fn print(row: &Row) {
-    let (ours, theirs) = (least_and_middle(&row.ours), least_and_middle(&row.theirs));
+    let ours = least_and_middle(&row.ours);
+    let theirs = least_and_middle(&row.theirs);
     println!(
         "{:<44} {:>10} {:>10}   {:<22} {:>10} {:>10}   {:>7.2}x {:>7.2}x",
         row.what,
@@ -71,8 +72,10 @@ pub(crate) fn head_of_sides() {
 /// Prints a side: its times, how many times those of the reference they are, what it used of the processors, and
 /// its system calls per life.
 pub(crate) fn print_side(name: &str, side: &Samples, reference: &Samples, calls: &Calls, lives: u64) {
-    let (wall, cpu) = (least_and_middle(&side.wall), least_and_middle(&side.cpu));
-    let (of_wall, of_cpu) = (least_and_middle(&reference.wall), least_and_middle(&reference.cpu));
+    let wall = least_and_middle(&side.wall);
+    let cpu = least_and_middle(&side.cpu);
+    let of_wall = least_and_middle(&reference.wall);
+    let of_cpu = least_and_middle(&reference.cpu);
     let per_life = |count: u64| count as f64 / lives as f64;
     println!(
         "{:<24} {:>9} {:>9} {:>6.1}x {:>6.1}x   {:>9} {:>6.1}x   {:>7.0} {:>6.1} {:>5.1} {:>6.1}",

@@ -66,14 +66,16 @@ pub(crate) fn print_ways(dev: &Dev<'_>, hosts: (&Host, &Host), docker: &Docker<'
     docker.must(&["run", "-d", "--name", "net", "-p", &published, crate::IMAGE]);
     let place = dev.json(&["inspect", "net"]);
     let place = place.get(0).unwrap_or(&place);
-    let (pid, address) = (&place["state"]["pid"], &place["network"]["address"]);
+    let pid = &place["state"]["pid"];
+    let address = &place["network"]["address"];
     let format = "{{.State.Pid}} {{.NetworkSettings.IPAddress}}";
     let theirs = docker.must(&["inspect", "--format", format, "net"]);
     let (their_pid, their_address) = theirs.trim().split_once(' ').expect("both");
     answer(&network_of(pid.as_u64().expect("a number")), PORT);
     answer(&network_of(their_pid.parse().expect("a number")), PORT);
 
-    let (here, there) = (hosts.0.namespace(), hosts.1.namespace());
+    let here = hosts.0.namespace();
+    let there = hosts.1.namespace();
     let parse = |text: &str| text.parse::<IpAddr>().expect("an address");
     let address = parse(address.as_str().expect("an address"));
     head();
@@ -81,7 +83,8 @@ pub(crate) fn print_ways(dev: &Dev<'_>, hosts: (&Host, &Host), docker: &Docker<'
     let [ours, theirs] = direct;
     compare("container", ours, "docker", theirs);
     let local = Ipv4Addr::LOCALHOST;
-    let (ours, theirs) = (Side::new(&here, local, PUBLISHED), Side::new(&there, local, PUBLISHED));
+    let ours = Side::new(&here, local, PUBLISHED);
+    let theirs = Side::new(&there, local, PUBLISHED);
     compare("published port", ours, "docker", theirs);
     dev.ctl(&["rm", "--force", "net"]);
     docker.must(&["rm", "--force", "net"]);
@@ -126,7 +129,8 @@ pub(crate) fn print_services(dev: &Dev<'_>) {
         dev.ctl(&["service", "create", "--name", name, &image]);
     }
     let place = |name: &str| dev.json(&["service", "ps", name])[0].clone();
-    let (asking, asked) = (place("asking"), place("asked"));
+    let asking = place("asking");
+    let asked = place("asked");
     let network = |task: &serde_json::Value| network_of(task["pid"].as_u64().expect("a number"));
     answer(&network(&asked), PORT);
     let service = dev.json(&["service", "inspect", "asked"]);

@@ -76,7 +76,8 @@ fn row(
     let before = side.processor_time();
     let begun = Instant::now();
     let writes = runtime.block_on(side.calls(call, clients, RUN));
-    let (seconds, processor) = (begun.elapsed().as_secs_f64(), side.processor_time() - before);
+    let seconds = begun.elapsed().as_secs_f64();
+    let processor = side.processor_time() - before;
     // Tracing slows everything down, so it has a run of its own.
     let pids: Vec<u32> = side.children.iter().map(Child::id).collect();
     let attached = Attached::to(dir, &pids);
@@ -96,7 +97,8 @@ impl Side {
     async fn calls(&self, call: &Call, clients: usize, time: Duration) -> u64 {
         let until = Instant::now() + time;
         let client = |number: usize| {
-            let (call, channel) = (Arc::clone(call), self.channels[number % CONNECTIONS].clone());
+            let call = Arc::clone(call);
+            let channel = self.channels[number % CONNECTIONS].clone();
             tokio::spawn(async move {
                 let mut done = 0;
                 while Instant::now() < until {

@@ -57,7 +57,8 @@ impl Client {
         let work = async {
             let workers: Vec<_> = (0..at_a_time)
                 .map(|_| {
-                    let (node, image) = (self.node.clone(), self.image.clone());
+                    let node = self.node.clone();
+                    let image = self.image.clone();
                     tokio::spawn(async move {
                         let mut lives = Vec::new();
                         for _ in 0..count / at_a_time {

@@ -34,8 +34,10 @@ impl Shell {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).env_remove("RUST_LOG");
         let mut child = command.spawn().expect("nsenter starts");
         group.add(child.id());
-        let (to, from) = (child.stdin.take(), child.stdout.take());
-        let (to, from) = (to.expect("it is piped"), BufReader::new(from.expect("it is piped")));
+        let to = child.stdin.take();
+        let from = child.stdout.take();
+        let to = to.expect("it is piped");
+        let from = BufReader::new(from.expect("it is piped"));
         Self { child, to, from }
     }
 

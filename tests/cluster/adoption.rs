@@ -25,7 +25,8 @@ fn command_line(pid: u32) -> Vec<String> {
 
 #[test]
 fn containers_outlive_a_killed_agent_and_are_adopted() {
-    let (host, dir) = (Host::new("adopt"), scratch());
+    let host = Host::new("adopt");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut cluster = Cluster::start(&host, dir.path());
@@ -67,7 +68,8 @@ fn containers_outlive_a_killed_agent_and_are_adopted() {
 
 #[test]
 fn a_terminal_goes_on_when_the_agent_is_replaced() {
-    let (host, dir) = (Host::new("term"), scratch());
+    let host = Host::new("term");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut cluster = Cluster::start(&host, dir.path());
@@ -109,7 +111,8 @@ impl<'h> Cluster<'h> {
     fn start(host: &'h Host, root: &std::path::Path) -> Self {
         let cluster = crate::two_nodes::Controller::start(host, root, "127.0.0.1:7443");
         let agent = crate::two_nodes::agent(host, root, "one", "127.0.0.1:7443", "127.0.0.1:7444");
-        let (root, controller) = (root.to_owned(), cluster.into_child());
+        let root = root.to_owned();
+        let controller = cluster.into_child();
         let cluster = Self { host, root, controller, agent };
         wait::until("the agent has joined", SOON, || {
             let nodes = cluster.json(&["node", "ls"]);
@@ -181,7 +184,8 @@ impl Drop for Cluster<'_> {
 
 #[test]
 fn a_dev_cluster_starts_what_was_killed_again() {
-    let (host, dir) = (Host::new("devkill"), scratch());
+    let host = Host::new("devkill");
+    let dir = scratch();
     let mut dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&["service", "create", "--name", "web", "--publish", "8080:80", "roadstead/hello"]);
     answers_from(&dev, "localhost:8080", 1);

@@ -37,7 +37,8 @@ fn nothing_left(dev: &Dev<'_>, host: &Host, before: &BTreeSet<String>) {
 
 #[test]
 fn a_service_that_cannot_be_is_refused_and_leaves_nothing() {
-    let (host, dir) = (Host::new("bad"), scratch());
+    let host = Host::new("bad");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);
@@ -66,7 +67,8 @@ fn a_service_that_cannot_be_is_refused_and_leaves_nothing() {
 
 #[test]
 fn names_and_ports_that_are_taken_are_named() {
-    let (host, dir) = (Host::new("taken"), scratch());
+    let host = Host::new("taken");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let before = inventory::of(&host, dir.path());
     dev.ctl(&["service", "create", "--name", "web", "--publish", "8080:80", "roadstead/hello"]);
@@ -90,7 +92,8 @@ fn names_and_ports_that_are_taken_are_named() {
 
 #[test]
 fn a_container_that_cannot_run_says_why_and_leaves_nothing() {
-    let (host, dir) = (Host::new("run"), scratch());
+    let host = Host::new("run");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);
@@ -118,7 +121,8 @@ fn a_container_that_cannot_run_says_why_and_leaves_nothing() {
 
 #[test]
 fn a_failed_update_is_rolled_back_and_the_old_tasks_go_on() {
-    let (host, dir) = (Host::new("roll"), scratch());
+    let host = Host::new("roll");
+    let dir = scratch();
     let _registry = Registry::start(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&create_web("2"));
@@ -140,7 +144,8 @@ fn a_failed_update_is_rolled_back_and_the_old_tasks_go_on() {
 
 #[test]
 fn a_controller_that_is_down_is_named_with_its_address() {
-    let (host, dir) = (Host::new("down"), scratch());
+    let host = Host::new("down");
+    let dir = scratch();
     let mut dev = Dev::start(&host, dir.path(), &[]);
     dev.stop();
     let output = itest::programs::output(&mut dev::ctl(&host, dir.path(), &["service", "ls"]));

@@ -12,7 +12,8 @@ use crate::{SOON, answers_from, failure, scratch};
 
 #[test]
 fn ctrl_c_stops_everything_and_keeps_the_data() {
-    let (host, dir) = (Host::new("dev"), scratch());
+    let host = Host::new("dev");
+    let dir = scratch();
     let before = inventory::of(&host, dir.path());
     let mut dev = Dev::start(&host, dir.path(), &["--demo"]);
     assert!(dev.wait_for_note("Ctrl-C").is_ok());
@@ -40,7 +41,8 @@ fn ctrl_c_stops_everything_and_keeps_the_data() {
 
 #[test]
 fn tasks_come_back_at_once_however_often_the_cluster_is_stopped() {
-    let (host, dir) = (Host::new("again"), scratch());
+    let host = Host::new("again");
+    let dir = scratch();
     let mut dev = Dev::start(&host, dir.path(), &["--demo"]);
     for _ in 0..3 {
         answers_from(&dev, "localhost:8080", 3);
@@ -56,7 +58,8 @@ fn tasks_come_back_at_once_however_often_the_cluster_is_stopped() {
 
 #[test]
 fn a_ctrl_c_that_is_delivered_twice_still_stops_the_containers() {
-    let (host, dir) = (Host::new("twice"), scratch());
+    let host = Host::new("twice");
+    let dir = scratch();
     let mut dev = Dev::start(&host, dir.path(), &["--demo"]);
     answers_from(&dev, "localhost:8080", 3);
     dev::kill(dev.pid_of("ctl", "dev"), "INT");
@@ -65,7 +68,8 @@ fn a_ctrl_c_that_is_delivered_twice_still_stops_the_containers() {
 
 #[test]
 fn nothing_outlives_a_killed_ctl_dev() {
-    let (host, dir) = (Host::new("orphan"), scratch());
+    let host = Host::new("orphan");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &["--demo"]);
     answers_from(&dev, "localhost:8080", 1);
     dev::kill(dev.pid_of("ctl", "dev"), "KILL");
@@ -77,7 +81,8 @@ fn nothing_outlives_a_killed_ctl_dev() {
 
 #[test]
 fn what_stands_in_the_way_is_said_within_ten_seconds() {
-    let (host, dir) = (Host::new("wrong"), scratch());
+    let host = Host::new("wrong");
+    let dir = scratch();
     let mut listener =
         host.command("busybox").args(["nc", "-l", "-p", "7443"]).spawn().expect("busybox starts");
     wait::until("the port is taken", SOON, || {

@@ -81,9 +81,11 @@ struct Site<'h> {
 
 #[test]
 fn nothing_acknowledged_is_lost_in_twenty_rounds_of_updates_and_faults() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = ["n0", "n1", "n2"].map(|name| lan.host(name));
-    let (manager, laptop) = (lan.host("controller"), lan.host("laptop"));
+    let manager = lan.host("controller");
+    let laptop = lan.host("laptop");
     let address = format!("{}:7443", manager.address());
     let controller = Controller::start(&manager, dir.path(), &address);
     let token = controller.ctl(&["cluster", "token"]);
@@ -221,7 +223,8 @@ impl Site<'_> {
                 self.lan.plug(host, true);
             }
             Event::Reboot(service) => {
-                let (node, before) = (self.node_of(service), self.task(service));
+                let node = self.node_of(service);
+                let before = self.task(service);
                 self.nodes[node].power_off(self.lan);
                 self.controller.wait_for_nodes(2);
                 self.nodes[node].power_on(self.lan);

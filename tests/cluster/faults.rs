@@ -35,7 +35,8 @@ fn meanwhile<T: Send>(watch: impl Fn() -> T + Sync, work: impl FnOnce()) -> Vec<
 
 #[test]
 fn two_hundred_tasks_start_and_end_with_the_node_alive_and_leave_nothing() {
-    let (host, dir) = (Host::new("many"), scratch());
+    let host = Host::new("many");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&["service", "create", "--name", "web", "--replicas", "0", "roadstead/hello"]);
     let before = inventory::of(&host, dev.root());
@@ -54,7 +55,8 @@ fn two_hundred_tasks_start_and_end_with_the_node_alive_and_leave_nothing() {
 
 #[test]
 fn no_request_is_refused_while_all_tasks_are_replaced() {
-    let (host, dir) = (Host::new("drain"), scratch());
+    let host = Host::new("drain");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let create =
         ["service", "create", "--name", "web", "--replicas", "3", "-p", "8080:80", "roadstead/hello"];
@@ -74,7 +76,8 @@ fn no_request_is_refused_while_all_tasks_are_replaced() {
 
 #[test]
 fn a_killed_keeper_is_replaced_and_so_are_its_tasks() {
-    let (host, dir) = (Host::new("keeper"), scratch());
+    let host = Host::new("keeper");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let before = inventory::of(&host, dev.root());
     dev.ctl(&["service", "create", "--name", "web", "--replicas", "3", "-p", "8080:80", "roadstead/hello"]);
@@ -97,7 +100,9 @@ fn a_killed_keeper_is_replaced_and_so_are_its_tasks() {
 
 #[test]
 fn whoever_waits_finds_a_controller_that_was_killed_and_started_again() {
-    let (host, dir, address) = (Host::new("again"), scratch(), "127.0.0.1:7443");
+    let host = Host::new("again");
+    let dir = scratch();
+    let address = "127.0.0.1:7443";
     let controller = Controller::start(&host, dir.path(), address);
     // Ends, with its containers, when its standard input is dropped.
     let mut agent = two_nodes::agent(&host, dir.path(), "one", address, "127.0.0.1:7444");

@@ -37,8 +37,8 @@ impl<'h> Rig<'h> {
     }
 
     fn join(&mut self, host: &Host, name: &str) {
-        let (controller, listen) =
-            (format!("{}:7443", self.front.address()), format!("{}:7444", host.address()));
+        let controller = format!("{}:7443", self.front.address());
+        let listen = format!("{}:7444", host.address());
         let agent = agent_with(host, self.root, name, &controller, &listen, &["--network-pool", "0"]);
         self.agents.insert(name.to_owned(), agent);
         self.wait_for(name, "ready");
@@ -83,7 +83,8 @@ impl<'h> Rig<'h> {
             if is_so { Ok(tasks) } else { Err(all.to_string()) }
         });
         for task in tasks {
-            let (node, id) = (text(&task, "node"), text(&task, "id"));
+            let node = text(&task, "node");
+            let id = text(&task, "id");
             let read = self.controller.ctl(&["container", "exec", "--node", &node, &id, "cat", "/version"]);
             assert_eq!(read.trim(), version, "on {node}");
         }
@@ -135,8 +136,10 @@ fn moved(sent: &Value) -> Vec<(String, u64, u64)> {
 
 #[test]
 fn an_image_built_on_one_node_runs_on_all_and_outlives_that_node() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (front, hosts) = (lan.host("front"), [(); 4].map(|()| lan.host("node")));
+    let lan = Lan::new();
+    let dir = scratch();
+    let front = lan.host("front");
+    let hosts = [(); 4].map(|()| lan.host("node"));
     let mut rig = Rig::start(&front, dir.path());
     (0..3).for_each(|number| rig.join(&hosts[number], &format!("n{number}")));
     let builder = ["--node", "n1"];
@@ -183,8 +186,11 @@ fn an_image_built_on_one_node_runs_on_all_and_outlives_that_node() {
 
 #[test]
 fn a_machine_outside_the_cluster_sends_each_layer_once() {
-    let (lan, dir, own) = (Lan::new(), scratch(), scratch());
-    let (front, hosts) = (lan.host("front"), [(); 3].map(|()| lan.host("node")));
+    let lan = Lan::new();
+    let dir = scratch();
+    let own = scratch();
+    let front = lan.host("front");
+    let hosts = [(); 3].map(|()| lan.host("node"));
     let mut rig = Rig::start(&front, dir.path());
     let mut laptop = Solo::start(&front, own.path());
     let socket = own.path().join("data/run/agent.sock").display().to_string();

@@ -71,7 +71,8 @@ fn answer(path: &str) -> (&'static str, Vec<u8>) {
     let mut tree = image::Tree::default();
     tree.file("a", 0o644, b"promised");
     let promised = tree.image(&["a"]);
-    let (layer, config) = (image::digest(&promised.layer), image::digest(&promised.config));
+    let layer = image::digest(&promised.layer);
+    let config = image::digest(&promised.config);
     if path.ends_with(&layer) {
         let mut bytes = promised.layer.clone();
         bytes[20] ^= 1;
@@ -91,7 +92,8 @@ fn answer(path: &str) -> (&'static str, Vec<u8>) {
 
 #[test]
 fn a_registry_that_fails_or_lies_is_named_and_nothing_is_kept() {
-    let (host, dir) = (Host::new("faults"), scratch());
+    let host = Host::new("faults");
+    let dir = scratch();
     let mut registry = start(&host);
     let dev = Dev::start(&host, dir.path(), &[]);
     let cases = [("broken", "500"), ("liar", "digest")];

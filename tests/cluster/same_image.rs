@@ -55,7 +55,8 @@ impl<'h> Rig<'h> {
     }
 
     fn agent(&self, number: usize) -> Child {
-        let (host, registry) = (&self.hosts[number], self.image().replace("/big:1", ""));
+        let host = &self.hosts[number];
+        let registry = self.image().replace("/big:1", "");
         let options = ["--network-pool", "0", "--insecure-registry", &registry];
         let options = [options.as_slice(), self.options].concat();
         let listen = format!("{}:7444", host.address());
@@ -68,7 +69,8 @@ impl<'h> Rig<'h> {
 
     /// Has one task made for each host.
     fn create(&self, more: &[&str]) {
-        let (count, image) = (self.hosts.len().to_string(), self.image());
+        let count = self.hosts.len().to_string();
+        let image = self.image();
         let create = ["service", "create", "--name", "big", "--replicas", &count, "--timeout", "90"];
         self.controller.ctl(&[create.as_slice(), more, &[image.as_str()]].concat());
     }
@@ -105,7 +107,8 @@ fn push(registry: &Registry<'_>) -> u64 {
     let base = image::busybox(&["sleep", "1000"]);
     let mut random = std::fs::File::open("/dev/urandom").expect("every Linux has it");
     let mut noise = |number: usize| {
-        let (mut bytes, mut tree) = (vec![0; LAYER], Tree::default());
+        let mut bytes = vec![0; LAYER];
+        let mut tree = Tree::default();
         random.read_exact(&mut bytes).expect("it never ends");
         tree.file(&format!("noise{number}"), 0o644, &bytes);
         tree.image(&[])
@@ -125,8 +128,10 @@ fn push(registry: &Registry<'_>) -> u64 {
 
 #[test]
 fn eight_hosts_that_start_one_new_image_cost_its_registry_little_more_than_one_copy() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (front, hosts) = (lan.host("front"), (0..HOSTS).map(|_| lan.host("node")).collect::<Vec<_>>());
+    let lan = Lan::new();
+    let dir = scratch();
+    let front = lan.host("front");
+    let hosts = (0..HOSTS).map(|_| lan.host("node")).collect::<Vec<_>>();
     let rig = Rig::start(&front, &hosts, dir.path(), &[]);
     rig.create(&[]);
     assert_eq!(rig.all_run(), HOSTS, "one task on each host");
@@ -138,8 +143,10 @@ fn eight_hosts_that_start_one_new_image_cost_its_registry_little_more_than_one_c
 
 #[test]
 fn hosts_that_are_told_to_share_nothing_fetch_a_copy_each() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (front, hosts) = (lan.host("front"), [lan.host("node"), lan.host("node")]);
+    let lan = Lan::new();
+    let dir = scratch();
+    let front = lan.host("front");
+    let hosts = [lan.host("node"), lan.host("node")];
     let rig = Rig::start(&front, &hosts, dir.path(), &["--peer-streams", "0"]);
     rig.create(&[]);
     assert_eq!((rig.all_run(), rig.copies().round()), (2, 2.0), "{} copies", rig.copies());
@@ -152,7 +159,8 @@ fn receiving(front: &Host, hosts: &[Host]) -> Result<usize, String> {
     // state, received, to be sent, here, there
     let waiting = |line: &str| {
         let mut words = line.split_whitespace().skip(2);
-        let (bytes, there) = (words.next()?.parse::<u64>().ok()?, words.nth(1)?);
+        let bytes = words.next()?.parse::<u64>().ok()?;
+        let there = words.nth(1)?;
         let host = hosts.iter().position(|host| there.starts_with(&format!("{}:", host.address())))?;
         Some((bytes, host))
     };
@@ -162,8 +170,10 @@ fn receiving(front: &Host, hosts: &[Host]) -> Result<usize, String> {
 
 #[test]
 fn a_host_that_is_lost_while_others_have_layers_from_it_keeps_no_task_from_running() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (front, hosts) = (lan.host("front"), (0..HOSTS).map(|_| lan.host("node")).collect::<Vec<_>>());
+    let lan = Lan::new();
+    let dir = scratch();
+    let front = lan.host("front");
+    let hosts = (0..HOSTS).map(|_| lan.host("node")).collect::<Vec<_>>();
     let mut rig = Rig::start(&front, &hosts, dir.path(), &[]);
     // Six seconds for the image: time to lose somebody in the middle.
     let slow =

@@ -102,8 +102,10 @@ fn version(text: &str) -> image::Image {
 
 #[test]
 fn all_tasks_run_one_digest_and_credentials_go_where_a_task_is() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (first, second) = (lan.host("one"), lan.host("two"));
+    let lan = Lan::new();
+    let dir = scratch();
+    let first = lan.host("one");
+    let second = lan.host("two");
     let address = format!("{}:5000", first.address());
     let name = format!("{address}/team/app:1");
     let registry = Registry::start_guarded(&first, dir.path(), &address);

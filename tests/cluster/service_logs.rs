@@ -24,7 +24,8 @@ fn files_called(dir: &Path, end: &str) -> Vec<PathBuf> {
 
 #[test]
 fn a_service_says_how_its_logs_are_kept() {
-    let (host, dir) = (Host::new("slog"), scratch());
+    let host = Host::new("slog");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let logging = ["--log-driver", "json-file", "--log-opt", "max-size=2m", "--log-opt", "tag={{.Name}}!"];
     let create = ["service", "create", "--name", "web", "--replicas", "2", "--publish", "8080:80"];
@@ -59,7 +60,8 @@ fn a_service_says_how_its_logs_are_kept() {
 
 #[test]
 fn who_follows_a_service_goes_on_when_its_controller_was_replaced() {
-    let (host, dir) = (Host::new("slof"), scratch());
+    let host = Host::new("slof");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&create_web("2"));
     let asked = |path: &str| {

@@ -12,7 +12,8 @@ use crate::scratch;
 
 #[test]
 fn bash_runs_in_a_container_with_a_terminal() {
-    let (host, dir) = (Host::new("tty"), scratch());
+    let host = Host::new("tty");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("debian", "12", &image::debian_bash());
     let dev = Dev::start(&host, dir.path(), &[]);
@@ -56,7 +57,8 @@ fn bash_runs_in_a_container_with_a_terminal() {
 
 #[test]
 fn input_output_and_exit_codes_pass_through_pipes() {
-    let (host, dir) = (Host::new("pipe"), scratch());
+    let host = Host::new("pipe");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);

@@ -11,7 +11,8 @@ use crate::{SOON, answers_from, scratch};
 
 #[test]
 fn a_service_is_created_scaled_healed_updated_and_removed() {
-    let (host, dir) = (Host::new("one"), scratch());
+    let host = Host::new("one");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push(
         "other",
@@ -133,7 +134,8 @@ fn remove(dev: &Dev<'_>, host: &Host, before: &std::collections::BTreeSet<String
 
 #[test]
 fn followed_logs_carry_new_lines_of_all_tasks() {
-    let (host, dir) = (Host::new("logs"), scratch());
+    let host = Host::new("logs");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&create_web("2"));
     let mut command = dev::ctl(&host, dir.path(), &["service", "logs", "--follow", "web"]);

@@ -137,8 +137,10 @@ pub(crate) fn killed(child: &mut Child) {
 
 #[test]
 fn tasks_spread_over_two_nodes_and_leave_a_lost_one() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (first, second) = (lan.host("one"), lan.host("two"));
+    let lan = Lan::new();
+    let dir = scratch();
+    let first = lan.host("one");
+    let second = lan.host("two");
     let address = format!("{}:7443", first.address());
     let controller = Controller::start(&first, dir.path(), &address);
     let mut agents: Vec<Child> = [(&first, "one"), (&second, "two")]

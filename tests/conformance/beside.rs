@@ -92,7 +92,9 @@ impl Drop for Dockerd {
 
 #[test]
 fn the_same_requests_have_the_same_answers() {
-    let (dir, ours, theirs) = (scratch(), Host::new("ours"), Host::new("theirs"));
+    let dir = scratch();
+    let ours = Host::new("ours");
+    let theirs = Host::new("theirs");
     let registries = [("r1", &ours), ("r2", &theirs)].map(|(name, host)| {
         let root = dir.path().join(name);
         std::fs::create_dir_all(&root).expect("the test's directory is writable");
@@ -105,7 +107,8 @@ fn the_same_requests_have_the_same_answers() {
     let (docker, mut dockerd) = Dockerd::start(&theirs, dir.path());
     // Every agent brings this along.
     http::ask(&roadstead.socket, "DELETE", "/images/roadstead/hello", "");
-    let (mut count, mut allowance) = (0, Allowance::read("docker-api.md"));
+    let mut count = 0;
+    let mut allowance = Allowance::read("docker-api.md");
     for step in requests::all() {
         let request = match step {
             Step::Wait(time) => {
@@ -115,7 +118,8 @@ fn the_same_requests_have_the_same_answers() {
             Step::Ask(request) => request,
         };
         count += 1;
-        let (one, other) = (roadstead.ask(&request), dockerd.ask(&request));
+        let one = roadstead.ask(&request);
+        let other = dockerd.ask(&request);
         allowance.judge(&format!("{} {}", request.method, request.path), &shape::differences(&one, &other));
     }
     drop((docker, registries));

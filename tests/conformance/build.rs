@@ -89,7 +89,8 @@ fn archive() -> Vec<u8> {
 impl Case {
     /// Its options as a project of compose.
     fn compose_file(&self, context: &Path) -> Value {
-        let (mut build, mut secrets) = (json!({"context": context}), json!({}));
+        let mut build = json!({"context": context});
+        let mut secrets = json!({});
         for [flag, text] in self.options.as_chunks().0 {
             let (key, value) = text.rsplit_once('=').unwrap_or_default();
             match flag.as_str() {
@@ -170,7 +171,8 @@ impl Docker {
         let mut export =
             self.command(&["export", id.trim()]).stdout(Stdio::piped()).spawn().expect("docker starts");
         let mut archive = tar::Archive::new(export.stdout.take().expect("a pipe"));
-        let (mut found, mut contents) = (BTreeMap::new(), BTreeMap::new());
+        let mut found = BTreeMap::new();
+        let mut contents = BTreeMap::new();
         for entry in archive.entries().expect("an archive") {
             let mut entry = entry.expect("it is whole");
             let path = entry.path().expect("a path").to_string_lossy().trim_matches(['.', '/']).to_owned();
@@ -181,11 +183,9 @@ impl Docker {
             }
             let link = entry.link_name().expect("a link").map(|link| link.to_string_lossy().into_owned());
             let header = entry.header().clone();
-            let (mode, uid, gid) = (
-                header.mode().expect("a mode") & 0o7777,
-                header.uid().expect("a user"),
-                header.gid().expect("a group"),
-            );
+            let mode = header.mode().expect("a mode") & 0o7777;
+            let uid = header.uid().expect("a user");
+            let gid = header.gid().expect("a group");
             let what = match header.entry_type() {
                 tar::EntryType::Directory => "a directory".to_owned(),
                 tar::EntryType::Symlink => format!("a link to {}", link.unwrap_or_default()),
@@ -288,14 +288,16 @@ impl Beside<'_> {
             others.push(("classic", build(&self.here, "classic", "0")));
         }
         if self.here.config.join("cli-plugins").exists() {
-            let (tag, compose) = (name("buildx"), case.compose_file(context).to_string());
+            let tag = name("buildx");
+            let compose = case.compose_file(context).to_string();
             let words = [&["buildx", "build", "--tag", &tag], &options[..], &["."]].concat();
             others.push(("buildx", programs::output(self.here.command(&words).current_dir(context))));
             let mut command = self.here.command(&["compose", "--file", "-", "build"]);
             others.push(("compose", programs::output_of(command.current_dir(context), compose.as_bytes())));
         }
         let layers = |by: &str| self.here.identity(&name(by));
-        let (first, mut broken) = (layers("kit"), Vec::new());
+        let first = layers("kit");
+        let mut broken = Vec::new();
         for (by, output) in others {
             match fault(by, &output) {
                 Some(fault) => broken.push(fault),
@@ -323,7 +325,8 @@ impl Beside<'_> {
     }
 
     fn compare(&self, image: &str) -> BTreeMap<String, String> {
-        let (ours, theirs) = (self.here.config(image), self.there.config(image));
+        let ours = self.here.config(image);
+        let theirs = self.there.config(image);
         let mut found = differences(&self.here.files(image), &self.there.files(image));
         // Our containers have directories for them as soon as they are made.
         if let Some(Value::Object(volumes)) = ours.get("Volumes") {
@@ -336,7 +339,9 @@ impl Beside<'_> {
 
 #[test]
 fn dockerfiles_become_what_they_become_in_docker() {
-    let (dir, ours, theirs) = (scratch(), Host::new("bldo"), Host::new("bldt"));
+    let dir = scratch();
+    let ours = Host::new("bldo");
+    let theirs = Host::new("bldt");
     let solo = Solo::start(&ours, dir.path());
     let (_dockerd, engine) = Dockerd::start(&theirs, dir.path());
     let config = dir.path().join("config");
@@ -354,7 +359,8 @@ fn dockerfiles_become_what_they_become_in_docker() {
     let beside = Beside { here, there, solo: &solo };
 
     let only = std::env::var("ROADSTEAD_BUILD").unwrap_or_default();
-    let (mut count, mut broken) = (0, Vec::new());
+    let mut count = 0;
+    let mut broken = Vec::new();
     for case in cases().iter().filter(|case| only.is_empty() || case.name == only) {
         count += 1;
         let context = dir.path().join("contexts").join(&case.name);

@@ -21,7 +21,8 @@ fn populate(dev: &Dev<'_>) {
 
 #[test]
 fn clients_show_what_ctl_shows() {
-    let (host, dir) = (Host::new("docker"), scratch());
+    let host = Host::new("docker");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     populate(&dev);
     for docker in Docker::all(&dev) {

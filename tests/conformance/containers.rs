@@ -13,7 +13,8 @@ use crate::{Docker, scratch, text};
 
 #[test]
 fn docker_runs_containers() {
-    let (host, dir) = (Host::new("drun"), scratch());
+    let host = Host::new("drun");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);

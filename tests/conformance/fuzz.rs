@@ -53,7 +53,8 @@ impl Dice {
     }
 
     fn damage(&mut self, text: &mut Vec<u8>) {
-        let (at, length) = (self.roll(text.len() + 1), self.roll(9));
+        let at = self.roll(text.len() + 1);
+        let length = self.roll(9);
         let end = (at + length).min(text.len());
         match self.roll(5) {
             0 => drop(text.drain(at..end)),
@@ -79,8 +80,8 @@ impl Dice {
 }
 
 fn damaged(dice: &mut Dice, request: &requests::Request) -> Vec<u8> {
-    let (mut path, mut body) =
-        (request.path.replace(' ', "%20").into_bytes(), request.body.clone().into_bytes());
+    let mut path = request.path.replace(' ', "%20").into_bytes();
+    let mut body = request.body.clone().into_bytes();
     for _ in 0..=dice.roll(3) {
         let part = if body.is_empty() || dice.roll(2) == 0 { &mut path } else { &mut body };
         dice.damage(part);
@@ -120,7 +121,8 @@ fn memory(pid: u32) -> u64 {
 fn damaged_requests_are_answered_and_leave_nothing() {
     let count: usize =
         std::env::var("ROADSTEAD_FUZZ").ok().and_then(|text| text.parse().ok()).unwrap_or(3000);
-    let (host, dir) = (Host::new("fuzz"), scratch());
+    let host = Host::new("fuzz");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     let socket = solo.root().join("data/run/docker.sock");
     let all: Vec<requests::Request> = requests::all()

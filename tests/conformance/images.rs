@@ -25,7 +25,8 @@ fn path(path: &Path) -> &str {
 
 #[test]
 fn docker_handles_images_as_ctl_does() {
-    let (host, dir) = (Host::new("dimg"), scratch());
+    let host = Host::new("dimg");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     for docker in Docker::all(&dev) {
         names_come_and_go(&dev, &docker);
@@ -98,7 +99,8 @@ fn archives_go_both_ways(dev: &Dev<'_>, docker: &Docker, dir: &Path) {
 }
 
 fn files_become_an_image(dev: &Dev<'_>, docker: &Docker, dir: &Path) {
-    let (tree, archive) = (dir.join("tree"), dir.join("tree.tar"));
+    let tree = dir.join("tree");
+    let archive = dir.join("tree.tar");
     std::fs::create_dir_all(tree.join("etc")).unwrap();
     std::fs::write(tree.join("etc/said"), "hello").unwrap();
     let mut tar = std::process::Command::new("tar");

@@ -135,7 +135,8 @@ fn fill(docker: &Docker, folder: &Path) {
 
 fn printed_files_have_everything_or_name_it(docker: &Docker) {
     let output = import(docker, &[]);
-    let (said, printed) = (programs::said(&output), String::from_utf8_lossy(&output.stdout));
+    let said = programs::said(&output);
+    let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{said}");
     let files: Vec<Value> =
         printed.split("\n---\n").map(|file| serde_norway::from_str(file).expect("YAML")).collect();
@@ -173,7 +174,8 @@ fn printed_files_have_everything_or_name_it(docker: &Docker) {
 
 #[test]
 fn an_imported_stack_deploys_to_the_same_services() {
-    let (dir, host) = (scratch(), Host::new("swarm"));
+    let dir = scratch();
+    let host = Host::new("swarm");
     let (_dockerd, engine) = Dockerd::start(&host, dir.path());
     let program = clients().pop().expect("a client is installed");
     let docker = Docker {

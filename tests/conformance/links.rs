@@ -13,7 +13,8 @@ fn words(line: &str) -> Vec<&str> {
 
 #[test]
 fn linked_containers_find_each_other() {
-    let (host, dir) = (Host::new("link"), scratch());
+    let host = Host::new("link");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);

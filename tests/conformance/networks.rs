@@ -14,7 +14,8 @@ const SERVE: &str = "trap exit TERM; while :; do hostname | nc -l -p 80 & wait; 
 
 #[test]
 fn docker_makes_networks_and_puts_containers_on_them() {
-    let (host, dir) = (Host::new("dnet"), scratch());
+    let host = Host::new("dnet");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);
@@ -87,7 +88,8 @@ networks:
 #[test]
 fn compose_brings_a_project_up_and_down() {
     programs::need("docker-compose", "docker-compose");
-    let (host, dir) = (Host::new("compose"), scratch());
+    let host = Host::new("compose");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);

@@ -46,7 +46,8 @@ fn message(answer: &Answer) -> String {
 
 #[test]
 fn the_wire_is_dockers() {
-    let (host, dir) = (Host::new("raw"), scratch());
+    let host = Host::new("raw");
+    let dir = scratch();
     let mut dev = Dev::start(&host, dir.path(), &[]);
     let mode = std::fs::metadata(socket(&dev)).expect("the socket is there").permissions().mode();
     assert_eq!(mode & 0o777, 0o660);

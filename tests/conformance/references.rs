@@ -52,7 +52,8 @@ fn accepts(image: &str) -> (bool, bool) {
 
 #[test]
 fn controller_and_agent_accept_the_same_names_of_images() {
-    let (short, long) = ("0a".repeat(32), "0a".repeat(64));
+    let short = "0a".repeat(32);
+    let long = "0a".repeat(64);
     let digests = [
         String::new(),
         format!("@sha256:{short}"),

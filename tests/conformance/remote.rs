@@ -30,7 +30,8 @@ fn certificates(folder: &Path) {
 #[test]
 fn clients_of_other_machines_need_a_certificate() {
     programs::need("openssl", "openssl");
-    let (host, dir) = (Host::new("remote"), scratch());
+    let host = Host::new("remote");
+    let dir = scratch();
     certificates(dir.path());
     let socket = format!("tcp://127.0.0.1:2376,certs={}", dir.path().display());
     let solo = Solo::start_with(&host, dir.path(), &["--docker-socket", &socket]);

@@ -28,7 +28,8 @@ fn client(socket: &Path) -> Docker {
 
 /// Runs a test against `ctl dev`, with the name of an image of busybox.
 fn with_cluster(label: &str, test: impl FnOnce(&Dev<'_>, &Docker, &str)) {
-    let (host, dir) = (Host::new(label), scratch());
+    let host = Host::new(label);
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);

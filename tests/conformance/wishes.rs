@@ -61,7 +61,8 @@ fn results_arrive_as_files() {
     let text = "FROM busybox:1 AS a\nRUN mkdir -p /out/deep && echo one > /out/deep/file && chmod 751 /out/deep/file && ln -s deep/file /out/link\n\
                 FROM scratch\nCOPY --from=a /out /\n";
     let context = bench.context("files", &[("Dockerfile", text)]);
-    let (target, images) = (bench.dir.path().join("results"), bench.solo.ctl(&["image", "ls", "--quiet"]));
+    let target = bench.dir.path().join("results");
+    let images = bench.solo.ctl(&["image", "ls", "--quiet"]);
     bench.said(&["--output", &target.display().to_string(), &context]);
     assert_eq!(std::fs::read_to_string(target.join("link")).expect("a link to a file"), "one\n");
     let mode = std::os::unix::fs::PermissionsExt::mode(
@@ -102,7 +103,8 @@ fn steps_reach_the_keys_of_whoever_builds() {
     let host = Host::new("wisk");
     let bench = Bench::new(&host);
     programs::need("ssh-agent", "openssh-client");
-    let (socket, key) = (bench.dir.path().join("agent"), bench.dir.path().join("key"));
+    let socket = bench.dir.path().join("agent");
+    let key = bench.dir.path().join("key");
     let mut agent = Command::new("ssh-agent");
     let mut agent =
         agent.args(["-D", "-a"]).arg(&socket).stdout(Stdio::null()).spawn().expect("it is installed");
@@ -261,7 +263,8 @@ fn one_build_makes_a_variant_for_each_platform() {
     let _registry = itest::registry::Registry::start(&host, bench.dir.path());
     let text = "FROM --platform=$BUILDPLATFORM busybox:1 AS cross\nARG BUILDARCH TARGETARCH\n\
                 RUN echo $BUILDARCH $TARGETARCH > /made\nFROM scratch\nCOPY --from=cross / /\n";
-    let (context, image) = (bench.context("cross", &[("Dockerfile", text)]), "localhost:5000/cross:1");
+    let context = bench.context("cross", &[("Dockerfile", text)]);
+    let image = "localhost:5000/cross:1";
     bench.solo.ctl(&["build", "--platform", "linux/amd64,linux/386", "--tag", image, &context]);
     bench.solo.ctl(&["image", "push", image]);
     bench.solo.ctl(&["image", "rm", image]);

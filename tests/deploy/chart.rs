@@ -55,7 +55,8 @@ pub(crate) fn all_objects() -> Vec<Value> {
 #[test]
 fn the_manifests_are_those_that_were_reviewed() {
     for set in SETS {
-        let (rendered, path) = (manifests(set), root().join(format!("tests/deploy/golden/{set}.yaml")));
+        let rendered = manifests(set);
+        let path = root().join(format!("tests/deploy/golden/{set}.yaml"));
         if std::env::var_os("UPDATE_EXPECT").is_some() {
             fs::write(&path, &rendered).expect("the golden file can be written");
         }

@@ -117,7 +117,8 @@ fn renew_secrets(place: &Place, release: &Release, controller: &Pod<'_>) {
 #[test]
 fn a_cluster_is_founded_lost_and_begun_anew_by_the_charts_commands() {
     let scratch = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
-    let (lan, place) = (Lan::new(), Place::new(scratch.path()));
+    let lan = Lan::new();
+    let place = Place::new(scratch.path());
     let hosts: Vec<_> = (0..4).map(|number| lan.host(&format!("k{number}"))).collect();
     let release = Release::new("controllers.replicas=3");
     release.install(&place, &hosts[3]);

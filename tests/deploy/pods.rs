@@ -35,7 +35,9 @@ pub(crate) struct Pod<'h> {
 impl Place {
     /// With an image of the programs that were built for the tests.
     pub(crate) fn new(root: &Path) -> Self {
-        let (stripped, archive, image) = (root.join("programs"), root.join("image.tar"), root.join("image"));
+        let stripped = root.join("programs");
+        let archive = root.join("image.tar");
+        let image = root.join("image");
         fs::create_dir_all(&stripped).expect("the test's directory is writable");
         fs::create_dir_all(&image).expect("the test's directory is writable");
         for name in ["controller", "agent", "ctl"] {
@@ -181,7 +183,8 @@ impl<'h> Pod<'h> {
             let claimed = serde_json::json!({ "name": mount["name"] });
             let volume = volumes.find(|volume| volume["name"] == mount["name"]).unwrap_or(&claimed);
             let mode = if mount["readOnly"] == true { "ro" } else { "rw" };
-            let (source, target) = (self.place.source(&self.name, volume), text(&mount["mountPath"]));
+            let source = self.place.source(&self.name, volume);
+            let target = text(&mount["mountPath"]);
             mounts.push_str(&format!("{} {target} {mode}\n", source.display()));
         }
         fs::write(folder.join("mounts"), mounts).expect("the test's directory is writable");

@@ -33,7 +33,8 @@ impl Daemon {
 
 #[test]
 fn every_line_arrives_once_whoever_was_away() {
-    let (host, dir) = (Host::new("sink"), scratch());
+    let host = Host::new("sink");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());
@@ -48,7 +49,8 @@ fn every_line_arrives_once_whoever_was_away() {
     // Nobody listens yet.
     run(&solo, &["--name", "early"], "echo one; sleep 0.1; echo two >&2");
     let daemon = Daemon::listen(&path);
-    let (one, two) = (daemon.next(), daemon.next());
+    let one = daemon.next();
+    let two = daemon.next();
     assert!(one.starts_with("<30>") && one.contains(" early[") && one.ends_with("]: one"), "{one}");
     assert!(two.starts_with("<27>") && two.ends_with(": two"), "an error: {two}");
     assert_eq!(solo.ctl(&["logs", "early"]), "one\n", "they are kept here as well");
@@ -71,7 +73,8 @@ fn every_line_arrives_once_whoever_was_away() {
 
 #[test]
 fn fluentd_gets_records_and_an_agent_that_stands_still_for_nobody() {
-    let (host, dir) = (Host::new("flu"), scratch());
+    let host = Host::new("flu");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     let path = dir.path().join("fluent");
     let address = format!("fluentd-address=unix://{}", path.display());
@@ -105,7 +108,8 @@ fn fluentd_gets_records_and_an_agent_that_stands_still_for_nobody() {
 fn answer(listener: &TcpListener, status: u16, body: &str) -> (String, serde_json::Value) {
     let (stream, _) =
         wait::until("a request comes", SOON, || listener.accept().map_err(|error| error.to_string()));
-    let (mut reader, mut head) = (BufReader::new(&stream), String::new());
+    let mut reader = BufReader::new(&stream);
+    let mut head = String::new();
     while reader.read_line(&mut head).expect("a head") > 2 {}
     let head = head.to_lowercase();
     let length = head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
@@ -121,7 +125,8 @@ fn answer(listener: &TcpListener, status: u16, body: &str) -> (String, serde_jso
 
 #[test]
 fn hosted_services_get_lines_with_credentials_and_again_after_an_error() {
-    let (host, dir) = (Host::new("cloud"), scratch());
+    let host = Host::new("cloud");
+    let dir = scratch();
     let service = host.listen("127.0.0.1:8088");
     service.set_nonblocking(true).expect("a socket");
     let home = dir.path().display().to_string();
@@ -144,7 +149,8 @@ fn hosted_services_get_lines_with_credentials_and_again_after_an_error() {
     let line = "listening on 0.0.0.0:80";
 
     run("splunk", &["splunk-url=http://127.0.0.1:8088", "splunk-token=t0"]);
-    let (refused, (head, body)) = (answer(&service, 503, ""), answer(&service, 200, "{}"));
+    let refused = answer(&service, 503, "");
+    let (head, body) = answer(&service, 200, "{}");
     assert!(head.contains("authorization: splunk t0") && body["event"]["line"] == line, "{head}{body}");
     assert_eq!(refused.1, body);
 

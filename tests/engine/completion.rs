@@ -25,7 +25,8 @@ fn offered(host: &Host, solo: &Solo<'_>, line: &str, socket: &str) -> Vec<String
 
 #[test]
 fn a_shell_is_told_the_names_that_make_sense() {
-    let (host, dir) = (Host::new("compl"), scratch());
+    let host = Host::new("compl");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());

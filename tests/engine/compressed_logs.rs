@@ -28,7 +28,8 @@ fn expected(from: usize) -> String {
 
 #[test]
 fn old_files_of_a_log_are_compressed_and_read_as_before() {
-    let (host, dir) = (Host::new("logz"), scratch());
+    let host = Host::new("logz");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());

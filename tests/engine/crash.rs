@@ -65,9 +65,11 @@ fn stride(mode: &str) -> Option<(usize, usize)> {
 /// All calls of a verb, or a few of them.
 fn sweep(verb: Verb, fates: &[Fate]) {
     let mode = std::env::var("ROADSTEAD_CRASH").unwrap_or_default();
-    let (stride, is_enough) = (stride(&mode), mode == "first");
+    let stride = stride(&mode);
+    let is_enough = mode == "first";
     let mut random = Random::new();
-    let (scratch, host) = (scratch(), Host::new("crash"));
+    let scratch = scratch();
+    let host = Host::new("crash");
     let mut bench = Bench::new(&host, scratch.path(), fates == [Fate::Host]);
     bench.one_is_enough = is_enough;
     let mut tries = 0;

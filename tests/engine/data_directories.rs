@@ -59,7 +59,8 @@ fn holds_containers(host: &Host, root: &Path) {
 #[test]
 fn xfs_btrfs_and_memory_hold_containers() {
     for kind in ["xfs", "btrfs", "tmpfs"] {
-        let (host, dir) = (Host::new(kind), scratch());
+        let host = Host::new(kind);
+        let dir = scratch();
         let mounted = match kind {
             "tmpfs" => Mounted::new(dir.path(), &["-t", "tmpfs", "tmpfs"]),
             other => Mounted::made(dir.path(), other),
@@ -71,7 +72,8 @@ fn xfs_btrfs_and_memory_hold_containers() {
 /// The root directory of a container, as in jobs of CI services.
 #[test]
 fn an_overlay_is_refused_before_the_agent_is_ready() {
-    let (host, dir) = (Host::new("overlay"), scratch());
+    let host = Host::new("overlay");
+    let dir = scratch();
     let [lower, upper, work] = ["lower", "upper", "work"].map(|name| {
         std::fs::create_dir(dir.path().join(name)).expect("a directory");
         dir.path().join(name).display().to_string()

@@ -22,7 +22,8 @@ fn actions(events: &[serde_json::Value]) -> Vec<&str> {
 
 #[test]
 fn a_life_is_told_in_dockers_words() {
-    let (host, dir) = (Host::new("evnt"), scratch());
+    let host = Host::new("evnt");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());
@@ -60,7 +61,8 @@ fn a_life_is_told_in_dockers_words() {
 
 #[test]
 fn who_follows_hears_of_it_at_once() {
-    let (host, dir) = (Host::new("evnf"), scratch());
+    let host = Host::new("evnf");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -85,7 +87,8 @@ fn who_follows_hears_of_it_at_once() {
 
 #[test]
 fn what_is_done_to_containers_and_volumes_is_told() {
-    let (host, dir) = (Host::new("evnx"), scratch());
+    let host = Host::new("evnx");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());

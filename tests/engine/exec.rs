@@ -13,7 +13,8 @@ use crate::{SOON, scratch};
 
 /// An agent with a container `c` that sleeps.
 fn with_container(label: &str, test: impl FnOnce(&mut Solo<'_>)) {
-    let (host, dir) = (Host::new(label), scratch());
+    let host = Host::new(label);
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());
@@ -166,7 +167,8 @@ fn a_terminal_is_left_by_its_keys_and_come_back_to() {
 
 #[test]
 fn a_running_container_is_attached_to_and_left() {
-    let (host, dir) = (Host::new("attach"), scratch());
+    let host = Host::new("attach");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -184,7 +186,8 @@ fn a_running_container_is_attached_to_and_left() {
 
 #[test]
 fn what_happens_on_terminals_is_told() {
-    let (host, dir) = (Host::new("termev"), scratch());
+    let host = Host::new("termev");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());

@@ -20,7 +20,8 @@ use crate::scratch;
 
 /// An agent, and an image of busybox.
 fn with_agent(label: &str, test: impl FnOnce(&Solo<'_>, &str, &Path)) {
-    let (host, dir) = (Host::new(label), scratch());
+    let host = Host::new(label);
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sleep", "1000"]));
     let solo = Solo::start(&host, dir.path());

@@ -27,7 +27,8 @@ struct Bench<'h> {
 
 /// Runs a test on a host of its own.
 fn on_a_host(name: &str, test: impl FnOnce(&Bench<'_>)) {
-    let (host, dir) = (Host::new(name), scratch());
+    let host = Host::new(name);
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let bench = Bench { solo: Solo::start(&host, dir.path()), image: format!("{ADDRESS}/busybox:1") };
@@ -103,8 +104,9 @@ fn cgroup_of(cgroup: &str, controller: &str) -> (PathBuf, bool) {
     };
     for line in cgroup.lines() {
         let mut parts = line.splitn(3, ':');
-        let (_, names, path) =
-            (parts.next(), parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+        let _ = parts.next();
+        let names = parts.next().unwrap_or_default();
+        let path = parts.next().unwrap_or_default();
         if !names.is_empty() && names.split(',').any(|name| name == controller) {
             let has =
                 |kind: &str, options: &str| kind == "cgroup" && options.split(',').any(|o| o == controller);

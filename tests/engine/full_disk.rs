@@ -54,7 +54,8 @@ fn work(solo: &Solo<'_>, round: u64) -> BTreeSet<String> {
         let script = "dd if=/dev/zero of=/big bs=1k count=200; sleep 1000";
         attempt(format!("container {name}"), &["run", "-d", "--name", &name, &busybox, "sh", "-c", script]);
         attempt(format!("image mine:{name}"), &["container", "commit", &name, &format!("mine:{name}")]);
-        let (context, built) = (scratch(), format!("built:{name}"));
+        let context = scratch();
+        let built = format!("built:{name}");
         let dockerfile =
             format!("FROM {busybox}\nCOPY . /{name}\nRUN dd if=/dev/urandom of=/big bs=1k count=20");
         std::fs::write(context.path().join("Dockerfile"), dockerfile).expect("another disk has room");
@@ -67,7 +68,8 @@ fn work(solo: &Solo<'_>, round: u64) -> BTreeSet<String> {
 
 #[test]
 fn what_a_full_disk_interrupts_starts_again_with_all_that_was_acknowledged() {
-    let (host, dir) = (Host::new("full"), scratch());
+    let host = Host::new("full");
+    let dir = scratch();
     let root = dir.path().join("disk");
     // Too small for a reserve.
     let disk = Disk::make(&dir.path().join("image"), &root, 200);
@@ -106,7 +108,8 @@ fn what_a_full_disk_interrupts_starts_again_with_all_that_was_acknowledged() {
 
 #[test]
 fn a_full_disk_is_freed_by_the_agent_whose_images_fill_it() {
-    let (host, dir) = (Host::new("free"), scratch());
+    let host = Host::new("free");
+    let dir = scratch();
     let root = dir.path().join("disk");
     let disk = Disk::make(&dir.path().join("image"), &root, 1024);
     let registry = Registry::start(&host, dir.path());
@@ -126,7 +129,8 @@ fn a_full_disk_is_freed_by_the_agent_whose_images_fill_it() {
 /// Such a disk refuses writes while it still counts tens of megabytes as free.
 #[test]
 fn an_agent_starts_on_a_full_disk_of_real_size() {
-    let (host, dir) = (Host::new("large"), scratch());
+    let host = Host::new("large");
+    let dir = scratch();
     let root = dir.path().join("disk");
     let disk = Disk::make(&dir.path().join("image"), &root, 12 << 10);
     let mut solo = Solo::start(&host, &root);

@@ -22,7 +22,8 @@ fn until_status(solo: &Solo<'_>, wanted: &str) {
 
 #[test]
 fn a_container_is_found_healthy_and_unhealthy_across_a_killed_agent() {
-    let (host, dir) = (Host::new("health"), scratch());
+    let host = Host::new("health");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());
@@ -49,7 +50,8 @@ fn a_container_is_found_healthy_and_unhealthy_across_a_killed_agent() {
 
 #[test]
 fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
-    let (host, dir) = (Host::new("hangs"), scratch());
+    let host = Host::new("hangs");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -92,7 +94,8 @@ fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
 /// The first process of the container reaps nobody.
 #[test]
 fn a_check_that_hangs_leaves_neither_what_it_started_nor_zombies() {
-    let (host, dir) = (Host::new("left"), scratch());
+    let host = Host::new("left");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());
@@ -123,7 +126,8 @@ fn a_check_that_hangs_leaves_neither_what_it_started_nor_zombies() {
 
 #[test]
 fn an_unhealthy_container_is_brought_back_by_its_policy() {
-    let (host, dir) = (Host::new("unwell"), scratch());
+    let host = Host::new("unwell");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());

@@ -81,7 +81,8 @@ impl<'h> Field<'h> {
         let solo = Solo::start(host, dir);
         // The one that the agent brings.
         solo.ctl(&["image", "prune", "--all", "--force"]);
-        let (store, around) = (contents(dir), around(dir));
+        let store = contents(dir);
+        let around = around(dir);
         Self { solo, canary, store, around }
     }
 
@@ -89,7 +90,8 @@ impl<'h> Field<'h> {
     fn attack(&mut self, case: &Case) -> Result<(), String> {
         let root = self.solo.root().to_owned();
         let output = programs::output_of(&mut self.solo.command(&["image", "load", "--quiet"]), &case.image);
-        let (taken, said) = (output.status.success(), programs::said(&output));
+        let taken = output.status.success();
+        let said = programs::said(&output);
         self.canary.check(&case.name);
         let now = around(&root);
         if now != self.around {
@@ -185,7 +187,8 @@ fn listing(root: &Path) -> Vec<String> {
 
 fn line(path: &Path) -> String {
     let file = path.symlink_metadata().expect("it is there");
-    let (kind, mode) = (file.file_type(), file.mode() & 0o7777);
+    let kind = file.file_type();
+    let mode = file.mode() & 0o7777;
     let device = (rustix::fs::major(file.rdev()), rustix::fs::minor(file.rdev()));
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let mut words = match () {
@@ -222,7 +225,8 @@ fn crafted_images_reach_nothing_and_leave_nothing() {
     let names: BTreeSet<&str> = cases.iter().map(|case| case.name.as_str()).collect();
     assert!(names.len() == cases.len() && cases.len() >= 500, "{} names of {}", names.len(), cases.len());
     let attack = |host: &str, cases: &[Case]| {
-        let (host, dir) = (Host::new(host), scratch());
+        let host = Host::new(host);
+        let dir = scratch();
         Field::new(&host, dir.path()).attack_all(cases)
     };
     let (some, others) = cases.split_at(cases.len() / 2);
@@ -241,7 +245,8 @@ const LIMITS: peak::Peak = peak::Peak { memory: 128 << 20, disk: 512 << 20 };
 fn bombs_stay_small() {
     let cases = bombs::cases();
     assert!(cases.len() >= 30, "{}", cases.len());
-    let (host, dir) = (Host::new("bombs"), scratch());
+    let host = Host::new("bombs");
+    let dir = scratch();
     let mut field = Field::new(&host, dir.path());
     crate::images::load(&field.solo, "box:1", &["sleep", "1000"]);
     field.solo.ctl(&["run", "--detach", "--name", "neighbour", "box:1"]);

@@ -77,7 +77,8 @@ fn names(solo: &Solo<'_>) -> Vec<String> {
 
 #[test]
 fn an_image_lives_from_its_archive_to_its_last_name() {
-    let (host, dir) = (Host::new("imgl"), scratch());
+    let host = Host::new("imgl");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     let before = contents(dir.path());
     load(&solo, "box:1", &["echo", "hello"]);
@@ -113,7 +114,8 @@ fn an_image_lives_from_its_archive_to_its_last_name() {
 
 #[test]
 fn what_containers_use_goes_with_the_last_of_them() {
-    let (host, dir) = (Host::new("imgu"), scratch());
+    let host = Host::new("imgu");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     let before = contents(dir.path());
     load(&solo, "box:1", &["sleep", "1000"]);
@@ -137,7 +139,8 @@ fn what_containers_use_goes_with_the_last_of_them() {
 
 #[test]
 fn a_mounted_image_is_kept_for_the_container_that_has_it() {
-    let (host, dir) = (Host::new("imgm"), scratch());
+    let host = Host::new("imgm");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["sleep", "1000"]);
     let mut files = itest::image::Tree::default();
@@ -154,7 +157,8 @@ fn a_mounted_image_is_kept_for_the_container_that_has_it() {
 
 #[test]
 fn archives_go_from_host_to_host_by_files_and_by_pipes() {
-    let (host, dirs) = (Host::new("imga"), [scratch(), scratch()]);
+    let host = Host::new("imga");
+    let dirs = [scratch(), scratch()];
     let one = Solo::start(&host, dirs[0].path());
     load(&one, "box:1", &["echo", "moved"]);
     load(&one, "other:1", &["echo", "other"]);
@@ -209,7 +213,8 @@ fn archives_go_from_host_to_host_by_files_and_by_pipes() {
 
 #[test]
 fn files_become_an_image_and_its_history_is_told() {
-    let (host, dir) = (Host::new("imgi"), scratch());
+    let host = Host::new("imgi");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["true"]);
     solo.ctl(&["run", "--name", "made", "box:1", "sh", "-c", "echo found > /mark"]);
@@ -242,7 +247,8 @@ fn files_become_an_image_and_its_history_is_told() {
 
 #[test]
 fn what_takes_the_disk_is_shown_and_what_is_unused_goes() {
-    let (host, dir) = (Host::new("imgd"), scratch());
+    let host = Host::new("imgd");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     let kind = |rows: &Value, kind: &str| {
         rows.as_array().unwrap().iter().find(|row| row["kind"] == kind).cloned().unwrap()
@@ -255,8 +261,8 @@ fn what_takes_the_disk_is_shown_and_what_is_unused_goes() {
     let usage = solo.json(&["system", "df"]);
     let images = kind(&usage, "images");
     assert_eq!((&images["total"], &images["active"]), (&json!(3), &json!(1)), "{images}");
-    let (size, free) =
-        (images["size_bytes"].as_u64().unwrap(), images["reclaimable_bytes"].as_u64().unwrap());
+    let size = images["size_bytes"].as_u64().unwrap();
+    let free = images["reclaimable_bytes"].as_u64().unwrap();
     assert!(free > 1000 && free < size, "the two share their layer: {images}");
     let containers = kind(&usage, "containers");
     assert!(containers["reclaimable_bytes"].as_u64().unwrap() >= 300_000, "{containers}");
@@ -274,7 +280,8 @@ fn what_takes_the_disk_is_shown_and_what_is_unused_goes() {
 
 #[test]
 fn images_are_told_in_dockers_words() {
-    let (host, dir) = (Host::new("imge"), scratch());
+    let host = Host::new("imge");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["true"]);
     solo.ctl(&["image", "tag", "box:1", "box:2"]);

@@ -9,7 +9,8 @@ use crate::scratch;
 
 #[test]
 fn a_host_is_shown_with_what_it_lacks() {
-    let (host, dir) = (Host::new("info"), scratch());
+    let host = Host::new("info");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -38,8 +39,8 @@ fn a_host_is_shown_with_what_it_lacks() {
     let log = std::fs::read_to_string(dir.path().join("data/agent.log")).expect("the agent's log");
     let table = solo.ctl(&["info"]);
     for lack in &missing {
-        let (name, detail) =
-            (lack["name"].as_str().expect("a name"), lack["detail"].as_str().expect("words"));
+        let name = lack["name"].as_str().expect("a name");
+        let detail = lack["detail"].as_str().expect("words");
         assert_eq!(
             log.matches(&format!("this host has no {name}:")).count(),
             1,
@@ -60,7 +61,8 @@ fn a_host_is_shown_with_what_it_lacks() {
 /// The kernel itself says what is refused: this test fails where the two disagree.
 #[test]
 fn what_the_host_lacks_is_refused_by_name() {
-    let (host, dir) = (Host::new("info-r"), scratch());
+    let host = Host::new("info-r");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());

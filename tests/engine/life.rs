@@ -9,7 +9,8 @@ use crate::{SOON, scratch};
 
 #[test]
 fn a_container_lives_without_a_controller_and_leaves_nothing() {
-    let (host, dir) = (Host::new("life"), scratch());
+    let host = Host::new("life");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());

@@ -52,7 +52,8 @@ fn state_dir(solo: &Solo<'_>, name: &str) -> PathBuf {
 
 #[test]
 fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
-    let (lab, dir) = (Lab::new("logr"), scratch());
+    let lab = Lab::new("logr");
+    let dir = scratch();
     let (_registry, mut solo) = lab.start(dir.path());
     // What is written to both at the same time has no order.
     let script = "echo one; sleep 0.5; echo two >&2; sleep 1; echo three; sleep 0.5; echo four >&2; sleep 0.5; printf five";
@@ -104,7 +105,8 @@ fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
 
 #[test]
 fn a_json_file_log_is_what_dockers_own_reader_takes() {
-    let (lab, dir) = (Lab::new("logj"), scratch());
+    let lab = Lab::new("logj");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     let options = [
         ["--name", "web"],
@@ -122,7 +124,8 @@ fn a_json_file_log_is_what_dockers_own_reader_takes() {
     names.retain(|name| name != "exit.json");
     names.sort();
     assert_eq!(names, [format!("{id}-json.log"), format!("{id}-json.log.1"), format!("{id}-json.log.2")]);
-    let (mut text, mut last) = (String::new(), String::new());
+    let mut text = String::new();
+    let mut last = String::new();
     for name in names.iter().rev() {
         let file = std::fs::read_to_string(state.join(name)).expect("it is text");
         assert!(file.len() <= 20_000 + 20_000 && file.ends_with('\n'), "{name}: {}", file.len());
@@ -157,7 +160,8 @@ fn a_json_file_log_is_what_dockers_own_reader_takes() {
 
 #[test]
 fn what_is_not_kept_or_not_taken_is_said() {
-    let (lab, dir) = (Lab::new("logn"), scratch());
+    let lab = Lab::new("logn");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     assert_eq!(lab.run(&solo, &["--name", "quiet", "--log-driver", "none"], "echo hello"), "hello");
     let (code, said) = solo.refused(&["logs", "quiet"]);
@@ -185,7 +189,8 @@ fn what_is_not_kept_or_not_taken_is_said() {
 #[test]
 fn whoever_follows_sees_each_line_once_through_every_rotation() {
     const LINES: usize = 20_000;
-    let (lab, dir) = (Lab::new("logf"), scratch());
+    let lab = Lab::new("logf");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     for (driver, size) in [("local", "16k"), ("json-file", "100k")] {
         // Bursts of a hundred lines, with rests in which a reader on a busy machine can come after.
@@ -213,7 +218,8 @@ fn whoever_follows_sees_each_line_once_through_every_rotation() {
 
 #[test]
 fn a_dead_keeper_leaves_all_that_it_had_read_and_the_log_goes_on_behind_it() {
-    let (lab, dir) = (Lab::new("logk"), scratch());
+    let lab = Lab::new("logk");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     for driver in ["local", "json-file"] {
         let script = "i=0; while :; do echo line $i; i=$((i+1)); done";
@@ -249,7 +255,8 @@ fn a_dead_keeper_leaves_all_that_it_had_read_and_the_log_goes_on_behind_it() {
 
 #[test]
 fn a_container_that_never_ends_its_line_takes_no_memory_of_the_keeper() {
-    let (lab, dir) = (Lab::new("logm"), scratch());
+    let lab = Lab::new("logm");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     let resident = || {
         let status =
@@ -274,7 +281,8 @@ fn a_container_that_never_ends_its_line_takes_no_memory_of_the_keeper() {
 
 #[test]
 fn logs_from_before_there_were_drivers_are_read_first() {
-    let (lab, dir) = (Lab::new("logo"), scratch());
+    let lab = Lab::new("logo");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     solo.ctl(&["container", "create", "--name", "old", &lab.image, "echo", "new"]);
     let log = state_dir(&solo, "old").join("log");

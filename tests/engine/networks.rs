@@ -23,7 +23,8 @@ fn asked(solo: &Solo<'_>, from: &str, name: &str) -> String {
 
 #[test]
 fn containers_find_each_other_by_name_on_their_networks_only() {
-    let (host, dir) = (Host::new("networks"), scratch());
+    let host = Host::new("networks");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -78,7 +79,8 @@ fn containers_find_each_other_by_name_on_their_networks_only() {
 
 #[test]
 fn a_full_host_name_is_known_inside_and_outside() {
-    let (host, dir) = (Host::new("hostnames"), scratch());
+    let host = Host::new("hostnames");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -98,7 +100,8 @@ fn a_full_host_name_is_known_inside_and_outside() {
 
 #[test]
 fn a_question_that_comes_while_the_agent_is_restarted_is_answered_late() {
-    let (host, dir) = (Host::new("late"), scratch());
+    let host = Host::new("late");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sleep", "100000"]));
     let mut solo = Solo::start(&host, dir.path());
@@ -118,7 +121,8 @@ fn a_question_that_comes_while_the_agent_is_restarted_is_answered_late() {
 
 #[test]
 fn what_makes_no_network_is_refused_with_the_reason() {
-    let (host, dir) = (Host::new("nonets"), scratch());
+    let host = Host::new("nonets");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     solo.ctl(&["network", "create", "--subnet", "10.5.0.0/16", "taken"]);
     for (line, words) in [

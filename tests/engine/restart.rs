@@ -35,7 +35,8 @@ fn runs(seen: &Value) -> bool {
 
 #[test]
 fn policies_hold_across_kills_of_agent_and_keeper() {
-    let (scratch, host) = (scratch(), Host::new("restart"));
+    let scratch = scratch();
+    let host = Host::new("restart");
     let mut solo = Solo::start(&host, scratch.path());
     run(&solo, "kept", "always");
     run(&solo, "plain", "no");
@@ -68,7 +69,8 @@ fn policies_hold_across_kills_of_agent_and_keeper() {
 
 #[test]
 fn a_command_waits_for_the_keeper_that_replaces_a_lost_one() {
-    let (scratch, host) = (scratch(), Host::new("replaced"));
+    let scratch = scratch();
+    let host = Host::new("replaced");
     let solo = Solo::start(&host, scratch.path());
     for _ in 0..5 {
         let keeper = solo.keeper_pid();
@@ -84,7 +86,8 @@ fn a_command_waits_for_the_keeper_that_replaces_a_lost_one() {
 
 #[test]
 fn a_pause_is_shown_and_a_stop_ends_it() {
-    let (scratch, host) = (scratch(), Host::new("pause"));
+    let scratch = scratch();
+    let host = Host::new("pause");
     let solo = Solo::start(&host, scratch.path());
     let words = ["container", "run", "-d", "--name", "failing", "--restart", "always"];
     solo.ctl(&[&words[..], &["--env", "PORT=none", "roadstead/hello"]].concat());
@@ -119,7 +122,8 @@ fn cut_power(solo: &mut Solo<'_>, root: &Path) {
 #[test]
 fn after_a_reboot_what_is_to_run_has_everything_made_anew() {
     let scratch = scratch();
-    let (before, after) = (Host::new("boot1"), Host::new("boot2"));
+    let before = Host::new("boot1");
+    let after = Host::new("boot2");
     let mut solo = Solo::start_in_boot(&before, scratch.path(), "11111111-1111-1111-1111-111111111111");
     run(&solo, "kept", "unless-stopped");
     run(&solo, "plain", "no");
@@ -153,7 +157,8 @@ fn after_a_reboot_what_is_to_run_has_everything_made_anew() {
 /// What a killed keeper had just cloned has its socket and its lock a little longer than it lived itself.
 #[test]
 fn an_agent_waits_until_nothing_is_left_of_a_killed_keeper() {
-    let (scratch, host) = (scratch(), Host::new("remains"));
+    let scratch = scratch();
+    let host = Host::new("remains");
     let mut solo = Solo::start(&host, scratch.path());
     run(&solo, "kept", "always");
     let data = solo.root().join("data");

@@ -44,7 +44,8 @@ fn states(solo: &Solo<'_>) -> Vec<(String, String)> {
 
 #[test]
 fn a_host_that_goes_down_stops_all_at_once_and_has_them_again_after_its_boot() {
-    let (host, dir) = (Host::new("down"), scratch());
+    let host = Host::new("down");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());

@@ -41,7 +41,8 @@ fn look(solo: &Solo<'_>) -> Footprint {
 fn descriptors_threads_memory_and_files_do_not_grow_with_use() {
     let cycles = std::env::var("SOAK_CYCLES").ok().and_then(|text| text.parse().ok()).unwrap_or(FEW);
     let rounds = if cycles > 1000 { 10 } else { 1 };
-    let (scratch, host) = (scratch(), Host::new("soak"));
+    let scratch = scratch();
+    let host = Host::new("soak");
     let solo = Solo::start(&host, scratch.path());
     let client = Client::new(&solo);
     client.cycles(BEFORE.0, BEFORE.1);
@@ -50,7 +51,8 @@ fn descriptors_threads_memory_and_files_do_not_grow_with_use() {
     let empty = inventory::of(&host, scratch.path());
     eprintln!("{:>6} cycles: {before}", 0);
     for attempt in 1.. {
-        let (mut wrong, mut done) = (Vec::new(), 0);
+        let mut wrong = Vec::new();
+        let mut done = 0;
         let mut now = before.clone();
         for _ in 0..rounds {
             let begun = Instant::now();
@@ -86,7 +88,8 @@ fn sleeps(pid: u32) -> u64 {
 #[test]
 fn nobody_wakes_up_while_nothing_happens() {
     const SECONDS: u64 = 5;
-    let (scratch, host) = (scratch(), Host::new("idle"));
+    let scratch = scratch();
+    let host = Host::new("idle");
     let solo = Solo::start(&host, scratch.path());
     solo.ctl(&["container", "run", "-d", "roadstead/hello"]);
     // Records are written half a second later, threads that were needed end after ten.

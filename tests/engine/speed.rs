@@ -61,7 +61,8 @@ fn count(solo: &Solo<'_>, programs: &[u32], command: &[&str]) -> Calls {
 
 #[test]
 fn a_throw_away_container_costs_one_clone_one_exec_and_no_wait_for_the_disk() {
-    let (dir, host) = (scratch(), Host::new("speed"));
+    let dir = scratch();
+    let host = Host::new("speed");
     let registry = Registry::start(&host, dir.path());
     registry.push("speed", "1", &image::busybox(&["true"]));
     let solo = Solo::start_with(&host, dir.path(), &["--network-pool", "4"]);
@@ -91,7 +92,8 @@ fn networks(host: &Host, solo: &Solo<'_>) -> Vec<String> {
 
 #[test]
 fn networks_in_stock_are_named_swept_after_a_crash_and_gone_with_the_agent() {
-    let (dir, host) = (scratch(), Host::new("stock"));
+    let dir = scratch();
+    let host = Host::new("stock");
     let mut solo = Solo::start_with(&host, dir.path(), &["--network-pool", "3"]);
     assert_eq!(networks(&host, &solo), Vec::<String>::new(), "an agent that starts nothing keeps nothing");
     solo.ctl(&["container", "run", "--detach", "--name", "one", "roadstead/hello"]);
@@ -116,7 +118,8 @@ fn networks_in_stock_are_named_swept_after_a_crash_and_gone_with_the_agent() {
 
 #[test]
 fn a_throw_away_container_outlives_a_crash_of_the_agent_that_comes_at_once() {
-    let (dir, host) = (scratch(), Host::new("fleeting"));
+    let dir = scratch();
+    let host = Host::new("fleeting");
     let mut solo = Solo::start(&host, dir.path());
     // Faster than the records' writer, which comes round every half second.
     solo.ctl(&["container", "run", "--detach", "--rm", "--name", "one", "roadstead/hello"]);
@@ -134,7 +137,8 @@ fn a_throw_away_container_outlives_a_crash_of_the_agent_that_comes_at_once() {
 
 #[test]
 fn a_throw_away_container_that_was_renamed_has_its_new_name_after_a_crash() {
-    let (dir, host) = (scratch(), Host::new("renamed"));
+    let dir = scratch();
+    let host = Host::new("renamed");
     let mut solo = Solo::start(&host, dir.path());
     solo.ctl(&["container", "run", "--detach", "--rm", "--name", "one", "roadstead/hello"]);
     solo.ctl(&["container", "rename", "one", "two"]);

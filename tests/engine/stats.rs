@@ -13,7 +13,8 @@ use crate::{SOON, scratch};
 
 #[test]
 fn processor_memory_network_and_block_devices_are_those_of_the_container() {
-    let (host, dir) = (Host::new("stat"), scratch());
+    let host = Host::new("stat");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -51,7 +52,9 @@ fn processor_memory_network_and_block_devices_are_those_of_the_container() {
         let is_so = number(&row, "memory_bytes") > 8 << 20 && number(&row, "network_sent_bytes") > 2_000;
         if is_so { Ok(()) } else { Err(row.to_string()) }
     });
-    let (busy, writer, onhost) = (row("busy"), row("writer"), row("onhost"));
+    let busy = row("busy");
+    let writer = row("writer");
+    let onhost = row("onhost");
     assert!(busy["cpu_percent"].as_f64().is_some_and(|percent| (5.0..115.0).contains(&percent)), "{busy}");
     assert_eq!(number(&busy, "memory_limit_bytes"), 64 << 20);
     assert!(busy["memory_percent"].as_f64().is_some_and(|percent| percent > 0.0 && percent < 50.0), "{busy}");
@@ -82,7 +85,8 @@ fn processor_memory_network_and_block_devices_are_those_of_the_container() {
 
 #[test]
 fn rounds_go_on_until_they_are_interrupted() {
-    let (host, dir) = (Host::new("stas"), scratch());
+    let host = Host::new("stas");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());

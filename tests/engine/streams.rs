@@ -21,12 +21,14 @@ fn lines(text: &str) -> Vec<&str> {
 
 #[test]
 fn streams_are_opened_by_name_whoever_the_program_has_become() {
-    let (host, dir) = (Host::new("names"), scratch());
+    let host = Host::new("names");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
-    let (root, user) = (["changed 65534"; 3], ["direct 1000"; 3]);
+    let root = ["changed 65534"; 3];
+    let user = ["direct 1000"; 3];
     let root = [&root[..], &["direct 0"; 3]].concat();
 
     for (options, wanted) in
@@ -50,7 +52,8 @@ fn streams_are_opened_by_name_whoever_the_program_has_become() {
 
 #[test]
 fn input_is_opened_by_name_too() {
-    let (host, dir) = (Host::new("input"), scratch());
+    let host = Host::new("input");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());

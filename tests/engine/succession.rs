@@ -16,7 +16,8 @@ fn state(solo: &Solo<'_>) -> String {
 
 #[test]
 fn every_verb_finds_done_what_the_last_one_answered() {
-    let (host, dir) = (Host::new("next"), scratch());
+    let host = Host::new("next");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());
@@ -63,7 +64,8 @@ fn every_verb_finds_done_what_the_last_one_answered() {
 /// A signal that ends it for good does so while it waits for its next start, too.
 #[test]
 fn a_container_that_keeps_failing_is_killed_between_two_starts() {
-    let (host, dir) = (Host::new("between"), scratch());
+    let host = Host::new("between");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     solo.ctl(&["run", "-d", "--name", "c", "--restart", "always", "--env", "PORT=none", "roadstead/hello"]);
     itest::wait::until("it waits for its next start", crate::SOON, || {

@@ -49,7 +49,8 @@ fn caught(agent: u32) -> i32 {
 
 #[test]
 fn layers_are_unpacked_by_a_process_that_sees_the_layer_and_nothing_else() {
-    let (dir, host) = (scratch(), Host::new("unpack"));
+    let dir = scratch();
+    let host = Host::new("unpack");
     let registry = Registry::start(&host, dir.path());
     let mut tree = Tree::default();
     tree.file("zeros", 0o644, &vec![0; ZEROS]);
@@ -101,7 +102,8 @@ fn layers_are_unpacked_by_a_process_that_sees_the_layer_and_nothing_else() {
 
 #[test]
 fn a_pull_whose_unpacking_is_killed_fails_leaves_nothing_and_can_be_repeated() {
-    let (dir, host) = (scratch(), Host::new("unpackkill"));
+    let dir = scratch();
+    let host = Host::new("unpackkill");
     let registry = Registry::start(&host, dir.path());
     let mut tree = Tree::default();
     tree.file("zeros", 0o644, &vec![0; ZEROS]);

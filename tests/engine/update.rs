@@ -43,7 +43,8 @@ fn weights(solo: &Solo<'_>) {
 
 #[test]
 fn limits_change_at_once_wholly_or_not_at_all_and_stay_changed() {
-    let (host, dir) = (Host::new("updt"), scratch());
+    let host = Host::new("updt");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());

@@ -53,7 +53,8 @@ fn until_logged(solo: &Solo<'_>, name: &str, text: &str) {
 
 #[test]
 fn a_container_is_made_started_restarted_and_stopped() {
-    let (lab, dir) = (Lab::new("verb"), scratch());
+    let lab = Lab::new("verb");
+    let dir = scratch();
     let (_registry, mut solo) = lab.start(dir.path());
     let made = ["container", "create", "--name", "web", &lab.image, "sh", "-c"];
     let script = "echo up; trap 'echo bye; exit 3' TERM; while :; do sleep 0.1; done";
@@ -98,7 +99,8 @@ fn a_container_is_made_started_restarted_and_stopped() {
 
 #[test]
 fn a_paused_container_stays_so_when_the_agent_is_killed() {
-    let (lab, dir) = (Lab::new("paus"), scratch());
+    let lab = Lab::new("paus");
+    let dir = scratch();
     let (_registry, mut solo) = lab.start(dir.path());
     run(&solo, &lab.image, &["--name", "one"], "sleep 1000");
     run(&solo, &lab.image, &["--name", "two"], "sleep 1000");
@@ -118,7 +120,8 @@ fn a_paused_container_stays_so_when_the_agent_is_killed() {
 
 #[test]
 fn several_containers_are_treated_each_for_itself() {
-    let (lab, dir) = (Lab::new("many"), scratch());
+    let lab = Lab::new("many");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     let one = run(&solo, &lab.image, &["--name", "one"], "sleep 1000");
     run(&solo, &lab.image, &["--name", "two"], "sleep 1000");
@@ -136,7 +139,8 @@ fn several_containers_are_treated_each_for_itself() {
 
 #[test]
 fn names_are_unique_and_are_kept_by_a_killed_agent() {
-    let (lab, dir) = (Lab::new("name"), scratch());
+    let lab = Lab::new("name");
+    let dir = scratch();
     let (_registry, mut solo) = lab.start(dir.path());
     for name in ["one", "two"] {
         solo.ctl(&["container", "create", "--name", name, &lab.image, "true"]);
@@ -154,7 +158,8 @@ fn names_are_unique_and_are_kept_by_a_killed_agent() {
 
 #[test]
 fn lists_show_what_is_asked_for() {
-    let (lab, dir) = (Lab::new("list"), scratch());
+    let lab = Lab::new("list");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     run(
         &solo,
@@ -199,7 +204,8 @@ fn lists_show_what_is_asked_for() {
 
 #[test]
 fn inspecting_and_top_tell_what_the_host_sees_and_no_container_can_steer_a_terminal() {
-    let (lab, dir) = (Lab::new("look"), scratch());
+    let lab = Lab::new("look");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     let options = ["--name", "web", "-e", "MINE=yes", "-m", "64m", "--hostname", "box"];
     let id = run(&solo, &lab.image, &options, "sleep $(printf '1000\\033[2J') & sleep 1000");
@@ -225,7 +231,8 @@ fn inspecting_and_top_tell_what_the_host_sees_and_no_container_can_steer_a_termi
 
 #[test]
 fn pruning_asks_first_and_takes_only_what_does_not_run() {
-    let (lab, dir) = (Lab::new("prun"), scratch());
+    let lab = Lab::new("prun");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     run(&solo, &lab.image, &["--name", "runs"], "sleep 1000");
     solo.ctl(&["container", "create", "--name", "made", &lab.image, "true"]);
@@ -247,7 +254,8 @@ fn pruning_asks_first_and_takes_only_what_does_not_run() {
 /// What Docker's users bring along, and what they get wrong.
 #[test]
 fn habits_from_docker_work() {
-    let (lab, dir) = (Lab::new("habit"), scratch());
+    let lab = Lab::new("habit");
+    let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     run(
         &solo,

@@ -9,7 +9,8 @@ use crate::{SOON, scratch};
 
 #[test]
 fn what_a_throw_away_container_had_is_free_as_soon_as_it_has_ended() {
-    let (host, dir) = (Host::new("throwaway"), scratch());
+    let host = Host::new("throwaway");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     for _ in 0..10 {
         solo.ctl(&["volume", "create", "data"]);
@@ -25,7 +26,8 @@ fn what_a_throw_away_container_had_is_free_as_soon_as_it_has_ended() {
 
 #[test]
 fn volumes_are_made_shared_inspected_and_removed() {
-    let (host, dir) = (Host::new("volumes"), scratch());
+    let host = Host::new("volumes");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());
@@ -92,7 +94,8 @@ fn volumes_are_made_shared_inspected_and_removed() {
 
 #[test]
 fn wrong_mounts_are_refused_before_anything_is_made() {
-    let (host, dir) = (Host::new("mounts"), scratch());
+    let host = Host::new("mounts");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let solo = Solo::start(&host, dir.path());

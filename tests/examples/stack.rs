@@ -29,7 +29,8 @@ pub(crate) fn run(example: &str, images: &[&str], steps: impl FnOnce(&Stack<'_>)
     let lan = Lan::new();
     let host = lan.host("example");
     let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
-    let (controller, agent) = (format!("{}:7443", host.address()), format!("{}:7444", host.address()));
+    let controller = format!("{}:7443", host.address());
+    let agent = format!("{}:7444", host.address());
     let dev = Dev::start(&host, dir.path(), &["--controller", &controller, "--agent", &agent]);
     for image in images {
         stand_ins::provide(&dev, &[], image);
@@ -90,8 +91,8 @@ impl Stack<'_> {
     /// Joins another host that has these images.
     pub(crate) fn add_node(&self, name: &str, images: &[&str]) -> Node<'_> {
         let host = self.lan.host(name);
-        let (controller, listen) =
-            (format!("{}:7443", self.host.address()), format!("{}:7444", host.address()));
+        let controller = format!("{}:7443", self.host.address());
+        let listen = format!("{}:7444", host.address());
         let agent = node::agent(&host, self.dev.root(), name, &controller, &listen);
         let node = Node { dev: &self.dev, name: name.to_owned(), host, agent };
         wait::until("the node is ready", PATIENCE, || {

@@ -16,7 +16,8 @@ fn scratch() -> tempfile::TempDir {
 fn on_a_host(name: &str, test: impl FnOnce(&itest::solo::Solo<'_>, &str)) {
     let only = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default();
     assert!(only.contains("pids"), "no version 2 of cgroups with its controllers: use tests/guest/run");
-    let (host, dir) = (itest::host::Host::new(name), scratch());
+    let host = itest::host::Host::new(name);
+    let dir = scratch();
     let registry = itest::registry::Registry::start(&host, dir.path());
     registry.push("busybox", "1", &itest::image::busybox(&["sh"]));
     let solo = itest::solo::Solo::start(&host, dir.path());

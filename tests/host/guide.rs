@@ -50,7 +50,8 @@ fn are_as_shown(said: &[&str], shown: &[String]) -> bool {
 
 fn is_as_shown(line: &str, shown: &str) -> bool {
     let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let (line, shown) = (words(line), words(shown));
+    let line = words(line);
+    let shown = words(shown);
     let mut rest = line.as_str();
     let all = shown.split("...").all(|piece| match rest.find(piece.trim()) {
         Some(at) => {

@@ -55,7 +55,8 @@ impl Clients {
     }
 
     pub(super) fn start(&self, host: &Host) -> Load {
-        let ((stop, stopped), clients) = (oneshot::channel(), self.clone());
+        let (stop, stopped) = oneshot::channel();
+        let clients = self.clone();
         let thread = host.spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             runtime.expect("a runtime").block_on(clients.send(stopped))

@@ -24,7 +24,8 @@ fn under_load(operations: impl FnOnce(&mut Site<'_>)) {
     let lan = Lan::new();
     let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
     let hosts: Vec<Host> = (0..NODES.end).map(|place| lan.host(&format!("h{place}"))).collect();
-    let (clients, rate) = (setting("ROADSTEAD_CLIENTS", 4), setting("ROADSTEAD_RATE", 40));
+    let clients = setting("ROADSTEAD_CLIENTS", 4);
+    let rate = setting("ROADSTEAD_RATE", 40);
     let mut site = Site::start(&lan, &hosts, dir.path(), clients, rate);
     operations(&mut site);
     assert!(site.faults.is_empty(), "{}", site.faults.join("\n"));

@@ -67,7 +67,9 @@ impl<'h> Site<'h> {
         let address = |place: usize| format!("{}:8080", hosts[place].address()).parse().expect("an address");
         let nodes = NODES.map(|place| (place, address(place))).collect();
         let clients = Clients::new(&outside, clients, nodes, per_second);
-        let (group, agents, faults) = (Controllers::start(&hosts[..3], root), BTreeMap::new(), Vec::new());
+        let group = Controllers::start(&hosts[..3], root);
+        let agents = BTreeMap::new();
+        let faults = Vec::new();
         let mut site = Self { group, root, lan, hosts, outside, clients, agents, outage: None, faults };
         NODES.for_each(|place| site.start_agent(place));
         let create = dev::create_web("4");
@@ -78,11 +80,13 @@ impl<'h> Site<'h> {
 
     /// Does one operation under load, and prints its row of the table. Requests sent to a lost node itself do not count.
     pub(super) fn measure(&mut self, name: &str, operation: impl FnOnce(&mut Self)) {
-        let (load, begun) = (self.clients.start(&self.outside), Instant::now());
+        let load = self.clients.start(&self.outside);
+        let begun = Instant::now();
         operation(self);
         let seconds = begun.elapsed().as_secs_f32();
         std::thread::sleep(Duration::from_secs(1));
-        let (mut requests, outage) = (load.finish(), self.outage.take());
+        let mut requests = load.finish();
+        let outage = self.outage.take();
         requests.retain(|request| outage.as_ref().is_none_or(|outage| outage.node != request.node));
         assert!(!requests.is_empty(), "{name}: no request was sent");
         let (excused, failed): (Vec<&Request>, Vec<&Request>) = (requests.iter())
@@ -108,7 +112,8 @@ impl<'h> Site<'h> {
     }
 
     pub(super) fn start_agent(&mut self, place: usize) {
-        let (host, name) = (&self.hosts[place], format!("n{place}"));
+        let host = &self.hosts[place];
+        let name = format!("n{place}");
         let listen = format!("{}:7444", host.address());
         self.agents.insert(place, node::agent(host, self.root, &name, &self.group.address(0), &listen));
         wait::until("the agent answers", crate::SOON, || self.group.json(&["ps", "--node", &name]));

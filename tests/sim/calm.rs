@@ -37,7 +37,8 @@ impl World {
         let applied = |member: &Member| member.process.as_ref().map(|process| process.applied);
         let last = applied(&self.members[leader]);
         for member in self.members.iter().filter(|member| member.allowed || member.process.is_some()) {
-            let (number, has) = (member.id, applied(member));
+            let number = member.id;
+            let has = applied(member);
             if state.controller(number).is_none() {
                 return Some(format!("controller number {number} runs and was removed"));
             }
@@ -57,11 +58,14 @@ impl World {
         let process = self.leader().and_then(|leader| self.members[leader].process.as_ref());
         let Some(state) = process.map(|process| process.state.clone()) else { return };
         for task in state.tasks() {
-            let (service, version) = (&task.spec.service_name, task.spec_version);
+            let service = &task.spec.service_name;
+            let version = task.spec_version;
             self.tell(|| {
                 let image = &task.spec.container.image;
                 let node = task.node.and_then(|id| state.node(&id)).map_or("-", |node| &node.name);
-                let (is, to_be, made) = (task.state, task.desired, task.made_in);
+                let is = task.state;
+                let to_be = task.desired;
+                let made = task.made_in;
                 let words = [task.message.as_str(), task.error.as_str()].concat();
                 format!(
                     "{} {service}.{} {image} r{version} made {made} on {node}: {is}, to be {to_be} {words}",

@@ -175,7 +175,8 @@ impl Judge {
         let Some(task) = state.task(task).filter(|task| task.is_wanted() && !task.moves) else {
             return false;
         };
-        let (node, service) = (task.node.and_then(|id| state.node(&id)), state.service(&task.service));
+        let node = task.node.and_then(|id| state.node(&id));
+        let service = state.service(&task.service);
         let is_away = node.is_some_and(|node| {
             node.status == NodeStatus::Down
                 && node.status_since < light
@@ -254,7 +255,8 @@ fn history(before: &State, after: &State, command: Option<&Command>) -> Result<(
     let Some(Command::ReportTasks { reports, .. }) = command else { return Ok(()) };
     for report in reports {
         for status in &report.statuses {
-            let (old, new) = (before.task(&status.task), after.task(&status.task));
+            let old = before.task(&status.task);
+            let new = after.task(&status.task);
             if old != new && old.is_some_and(|old| old.node != Some(report.node)) {
                 let what = format!("node {} changed task {}", report.node, status.task);
                 return Err(Broken::new("a node speaks for its own tasks only", what));

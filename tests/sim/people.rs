@@ -67,14 +67,16 @@ impl World {
     }
 
     fn ask(&mut self, person: usize, call: Call) {
-        let (floor, members) = (self.judge.floor, self.members.len());
+        let floor = self.judge.floor;
+        let members = self.members.len();
         let somebody = &mut self.people[person];
         if self.rng.percent(25) {
             // They know several addresses, not who leads.
             somebody.member = self.rng.index(members);
         }
         somebody.asks += 1;
-        let (ask, member) = (somebody.asks, somebody.member);
+        let ask = somebody.asks;
+        let member = somebody.member;
         somebody.waits = Some((ask, call.clone(), floor));
         if self.network.connects(Place::Person(person), Place::Member(member)) {
             let at = self.now + self.network.delay(&mut self.rng);

@@ -147,7 +147,8 @@ impl Plan {
 
     fn fault(&self, rng: &mut Rng) -> Fault {
         let machines = self.members + self.spares;
-        let (member, host) = (rng.index(machines), rng.index(self.hosts));
+        let member = rng.index(machines);
+        let host = rng.index(self.hosts);
         match rng.between(0, 35) {
             0..=3 => Fault::Crash(member),
             4 => Fault::Blackout,

@@ -24,7 +24,8 @@ fn two_hundred_clusters_keep_every_rule() {
 #[test]
 fn a_seed_replays_exactly() {
     for seed in ["1", "2", "3"] {
-        let (one, other) = (text(&sim(&["story", seed])), text(&sim(&["story", seed])));
+        let one = text(&sim(&["story", seed]));
+        let other = text(&sim(&["story", seed]));
         assert_eq!(one, other);
         assert!(one.lines().count() > 10, "{one}");
     }

@@ -12,7 +12,8 @@ impl World {
     /// A fault of the plan begins.
     pub(crate) fn strike(&mut self, number: usize) -> Result<(), Broken> {
         let strike = self.plan.strikes[number].clone();
-        let (until, fault) = (strike.until, strike.fault);
+        let until = strike.until;
+        let fault = strike.fault;
         self.tell(|| format!("--- {}: {fault:?}", fault.kind()));
         self.queue.put(until, Event::Heal(number));
         match fault {

@@ -28,7 +28,9 @@ pub(crate) struct Line {
 
 impl Line {
     pub(crate) fn new(host: usize, member: usize, member_life: u32, node: NodeId) -> Self {
-        let (member_listens, host_listens, broken) = (true, true, false);
+        let member_listens = true;
+        let host_listens = true;
+        let broken = false;
         Self { host, member, member_life, node, member_listens, host_listens, broken, last: (0, 0) }
     }
 }

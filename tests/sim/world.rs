@@ -251,12 +251,15 @@ impl World {
         while self.leader().is_none() {
             self.run(self.now + TICK)?;
         }
-        let (leader, at) = (self.leader().unwrap_or(0), Timestamp(0));
+        let leader = self.leader().unwrap_or(0);
+        let at = Timestamp(0);
         let mut ids = Ids::new(self.rng.next());
         let range = "10.64.0.0/16".parse::<Subnet>().map_err(|error| Broken::new("a range is one", error))?;
         let spec = NetworkSpec { name: INGRESS.into(), pools: vec![range.into()], ..NetworkSpec::default() };
-        let (hash, expires) = ("token".to_owned(), Timestamp(u64::MAX));
-        let (controllers, root) = ("controllers".to_owned(), String::new());
+        let hash = "token".to_owned();
+        let expires = Timestamp(u64::MAX);
+        let controllers = "controllers".to_owned();
+        let root = String::new();
         let mut commands = vec![
             Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at },
             Command::CreateNetwork { id: ids.network(), spec, at },
@@ -264,12 +267,15 @@ impl World {
             Command::CreateToken { hash: controllers, role: Role::Controller, expires, at },
         ];
         for number in (1..).take(self.plan.members) {
-            let (name, address, root) = (format!("c{number}"), format!("c{number}"), root.clone());
+            let name = format!("c{number}");
+            let address = format!("c{number}");
+            let root = root.clone();
             let release = Release::own();
             commands.push(Command::DescribeController { number, name, address, root, release, at });
         }
         for host in 0..self.plan.hosts {
-            let (id, name) = (self.hosts[host].node, format!("n{}", host + 1));
+            let id = self.hosts[host].node;
+            let name = format!("n{}", host + 1);
             commands.push(Command::AdmitNode { id, name, token_hash: hash.clone(), at });
             self.power_on(host);
         }

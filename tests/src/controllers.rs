@@ -117,7 +117,8 @@ impl<'h> Controllers<'h> {
     /// When the cluster gives no token.
     #[track_caller]
     pub fn agent(&self, place: usize) -> Child {
-        let (host, name) = (&self.hosts[place], format!("n{place}"));
+        let host = &self.hosts[place];
+        let name = format!("n{place}");
         let listen = format!("{}:7444", host.address());
         node::agent_with(host, &self.root, &name, &self.address(place), &listen, &["--network-pool", "0"])
     }
@@ -182,7 +183,8 @@ impl<'h> Controllers<'h> {
     /// When the founder does not write it.
     #[track_caller]
     pub fn keep_admin(&self) {
-        let (from, to) = (self.data(0).join("admin"), self.root.join("admin"));
+        let from = self.data(0).join("admin");
+        let to = self.root.join("admin");
         std::fs::create_dir_all(&to).expect("the test's directory is writable");
         wait::until("the founder writes the administrator's certificate", SOON, || {
             // The certificate comes last.

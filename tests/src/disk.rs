@@ -57,7 +57,8 @@ impl Disk {
     /// # Panics
     /// When the process cannot be traced.
     pub fn fill_before_write(&self, process: u32, at: usize) -> Trace {
-        let (device, filler) = (fs::metadata(&self.at).expect("it is mounted").dev(), self.filler());
+        let device = fs::metadata(&self.at).expect("it is mounted").dev();
+        let filler = self.filler();
         Trace::start(process, Counted::Writes(device), Some(at), move || fill(&filler, 0))
     }
 

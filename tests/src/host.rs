@@ -167,7 +167,9 @@ impl Lan {
     }
 
     fn connect(&self, host: &Host) {
-        let (switch, name, port) = (&self.switch.name, &host.name, port(host));
+        let switch = &self.switch.name;
+        let name = &host.name;
+        let port = port(host);
         ip(&format!("-n {switch} link add {port} type veth peer name eth0 netns {name}"));
         ip(&format!("-n {switch} link set {port} master lan up"));
         ip(&format!("-n {name} addr add {}/24 dev eth0", host.address()));

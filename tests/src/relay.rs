@@ -56,7 +56,8 @@ impl Relay {
             heads: Mutex::default(),
             over: AtomicBool::new(false),
         });
-        let (listener, accepted) = (host.listen(address), Arc::clone(&state));
+        let listener = host.listen(address);
+        let accepted = Arc::clone(&state);
         listener.set_nonblocking(true).expect("a socket of ours");
         let accepting = host.spawn(move || accept(&listener, &accepted));
         Self { state, accepting: Some(accepting) }
@@ -109,7 +110,8 @@ fn serve(mut client: TcpStream, state: &State) -> std::io::Result<()> {
         Some(to) => TcpStream::connect(to)?,
         None => introduce(&mut client, state)?,
     };
-    let (mut from, mut to) = (client.try_clone()?, server.try_clone()?);
+    let mut from = client.try_clone()?;
+    let mut to = server.try_clone()?;
     let up = std::thread::spawn(move || {
         let _ = std::io::copy(&mut from, &mut to);
         to.shutdown(Shutdown::Write)
@@ -136,7 +138,8 @@ fn serve(mut client: TcpStream, state: &State) -> std::io::Result<()> {
 
 /// Reads where a proxy's client wants to go, and connects it.
 fn introduce(client: &mut TcpStream, state: &State) -> std::io::Result<TcpStream> {
-    let (mut head, mut byte) = (Vec::new(), [0]);
+    let mut head = Vec::new();
+    let mut byte = [0];
     while !head.ends_with(b"\r\n\r\n") && head.len() < MAX_HEAD {
         client.read_exact(&mut byte)?;
         head.push(byte[0]);

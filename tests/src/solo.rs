@@ -65,7 +65,8 @@ impl<'h> Solo<'h> {
     pub fn start_in_boot(host: &'h Host, root: &Path, boot: &str) -> Self {
         let agent = spawn(host, root, Some(boot), &[], &[]);
         let boot = Some(boot.to_owned());
-        let (flags, variables) = (Vec::new(), Vec::new());
+        let flags = Vec::new();
+        let variables = Vec::new();
         let solo = Self { host, root: root.to_owned(), agent, boot, flags, variables };
         solo.wait_until_it_answers();
         solo

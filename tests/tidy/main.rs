@@ -36,7 +36,8 @@ fn versions_stand_in_the_root_manifest_only() {
 
 #[test]
 fn every_dependency_is_used() {
-    let (manifests, sources) = (tree::manifests(), tree::sources());
+    let manifests = tree::manifests();
+    let sources = tree::sources();
     check("a dependency that nobody uses", &manifests, |file| manifests::unused(file, &manifests, &sources));
     check("a version that no crate takes", &tree::root_manifest(), |file| {
         manifests::untaken(file, &manifests)
@@ -63,7 +64,8 @@ fn files_and_functions_fit() {
 fn the_tree_as_a_whole_stays_small() {
     let mut lengths: Vec<usize> = tree::sources().iter().map(|file| file.text.lines().count()).collect();
     lengths.sort_unstable();
-    let (median, ninth_decile) = (lengths[lengths.len() / 2], lengths[lengths.len() * 9 / 10]);
+    let median = lengths[lengths.len() / 2];
+    let ninth_decile = lengths[lengths.len() * 9 / 10];
     assert!(median <= 160, "the median file has {median} lines; about 100 is meant");
     assert!(ninth_decile <= 350, "one file in ten has more than {ninth_decile} lines; 350 is a lot");
 }

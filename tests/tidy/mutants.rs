@@ -67,7 +67,8 @@ fn tests(file: &File) -> Vec<(usize, String)> {
 /// Names of the attacks in a file's tables: the first text of each entry.
 fn rows(file: &File) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    let (mut inside, mut opened) = (false, false);
+    let mut inside = false;
+    let mut opened = false;
     for (index, line) in file.text.lines().enumerate() {
         inside = (inside || TABLES.iter().any(|table| line.starts_with(table))) && line != "];";
         if !inside {

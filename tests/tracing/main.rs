@@ -90,7 +90,8 @@ fn the_service_is_one_trace(collector: &Collector) -> String {
 
 #[test]
 fn a_service_is_one_trace_from_ctl_to_the_keeper() {
-    let (host, dir) = (Host::new("trace"), scratch());
+    let host = Host::new("trace");
+    let dir = scratch();
     let collector = Collector::start(&host);
     let _dev = Dev::start_with(&host, dir.path(), &[], &collector.variables(PROMPT));
     let line = ["service", "create", "--name", "web", "roadstead/hello"];
@@ -102,7 +103,8 @@ fn a_service_is_one_trace_from_ctl_to_the_keeper() {
 
 #[test]
 fn a_container_is_one_trace_from_ctl_to_the_keeper() {
-    let (host, dir) = (Host::new("trace"), scratch());
+    let host = Host::new("trace");
+    let dir = scratch();
     let collector = Collector::start(&host);
     let _dev = Dev::start_with(&host, dir.path(), &[], &collector.variables(PROMPT));
     // It ends at once and is removed, so its start can't be asked for afterwards.
@@ -120,7 +122,8 @@ fn a_container_is_one_trace_from_ctl_to_the_keeper() {
 
 #[test]
 fn spans_say_what_failed() {
-    let (host, dir) = (Host::new("trace"), scratch());
+    let host = Host::new("trace");
+    let dir = scratch();
     let collector = Collector::start(&host);
     let _dev = Dev::start_with(&host, dir.path(), &[], &collector.variables(PROMPT));
     let line = ["container", "run", "--entrypoint", "/nothing", "roadstead/hello"];
@@ -140,7 +143,8 @@ fn spans_say_what_failed() {
 
 #[test]
 fn the_last_spans_are_sent_at_the_end() {
-    let (host, dir) = (Host::new("trace"), scratch());
+    let host = Host::new("trace");
+    let dir = scratch();
     let collector = Collector::start(&host);
     let mut dev = Dev::start_with(&host, dir.path(), &[], &collector.variables(LATE));
     let line = ["service", "create", "--name", "web", "roadstead/hello"];

@@ -82,7 +82,8 @@ fn an_endpoint_that_makes_no_sense_stops_nobody() {
 
 #[test]
 fn without_a_collector_the_keepers_log_still_has_the_trace() {
-    let (host, dir) = (Host::new("none"), scratch());
+    let host = Host::new("none");
+    let dir = scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     dev.ctl(&CREATE);
     dev.ctl(&["container", "run", "-d", "roadstead/hello"]);
@@ -96,7 +97,8 @@ fn without_a_collector_the_keepers_log_still_has_the_trace() {
 
 #[test]
 fn logs_in_files_are_plain_and_to_the_point() {
-    let (host, dir) = (Host::new("logs"), scratch());
+    let host = Host::new("logs");
+    let dir = scratch();
     for _ in 0..2 {
         Dev::start(&host, dir.path(), &[]).stop();
     }

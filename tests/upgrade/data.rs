@@ -25,7 +25,8 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
 
 #[test]
 fn an_agent_has_its_images_volumes_networks_containers_and_logs() {
-    let (host, dir) = (Host::new("data"), tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp"));
+    let host = Host::new("data");
+    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
     let dir = dir.expect("/tmp is writable");
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sleep", "100000"]));
@@ -57,7 +58,8 @@ fn upgrade_an_agent(host: &Host, root: &Path) {
     let lists = ["image ls --quiet mine", "volume ls --quiet", "network ls --quiet", "ps --all --quiet"];
     let lines = lists.into_iter().chain(["logs --timestamps local", "logs --timestamps json-file"]);
     let stored = |solo: &Solo<'_>| lines.clone().map(|line| solo.ctl(&words(line))).collect::<Vec<_>>();
-    let (expected, keeper) = (stored(&solo), solo.keeper_pid());
+    let expected = stored(&solo);
+    let keeper = solo.keeper_pid();
     assert!(expected.iter().all(|listed| !listed.is_empty()), "{expected:?}");
 
     take_all(None);
@@ -90,7 +92,8 @@ fn upgrade_an_agent(host: &Host, root: &Path) {
 /// All agents first, then the controller.
 #[test]
 fn a_controller_has_its_services_secrets_users_and_backups() {
-    let (lan, dir) = (Lan::new(), tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp"));
+    let lan = Lan::new();
+    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
     let dir = dir.expect("/tmp is writable");
     let hosts = [lan.host("d0"), lan.host("d1")];
     take_all(Some(&before()));
@@ -121,7 +124,9 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
     let lists = ["secret ls", "config ls", "user ls", "service revisions web", "service ls --quiet"];
     let stored =
         |group: &Controllers<'_>| lists.map(|line| group.ctl(&words(&format!("--output json {line}"))));
-    let (expected, tasks, audit) = (stored(&group), ids(&group, "web"), group.json(&["audit", "ls"]));
+    let expected = stored(&group);
+    let tasks = ids(&group, "web");
+    let audit = group.json(&["audit", "ls"]);
 
     take_all(None);
     (0..2).for_each(|place| replace_agent(&group, &mut agents, place));
@@ -134,7 +139,8 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
     assert_eq!((stored(&group), ids(&group, "web")), (expected.clone(), tasks));
     let entries =
         |audit: Result<serde_json::Value, String>| audit.ok().and_then(|all| all.as_array().cloned());
-    let (then, now) = (entries(audit), entries(group.json(&["audit", "ls"])));
+    let then = entries(audit);
+    let now = entries(group.json(&["audit", "ls"]));
     assert!(then.zip(now).is_some_and(|(then, now)| !then.is_empty() && now.ends_with(&then)));
     let mut dora = dev::ctl(&hosts[0], dir.path(), &words("node inspect n0"));
     assert!(

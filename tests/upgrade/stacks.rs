@@ -32,7 +32,8 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
         eprintln!("the earlier programs have no stacks");
         return;
     }
-    let (lan, dir) = (Lan::new(), tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp"));
+    let lan = Lan::new();
+    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
     let dir = dir.expect("/tmp is writable");
     let hosts = [lan.host("s0"), lan.host("s1")];
     take_all(Some(&before()));

@@ -47,7 +47,8 @@ impl<'a> Client<'a> {
         if output.status.success() {
             return Ok(output.stdout);
         }
-        let (said, code) = (programs::said(&output), output.status.code().unwrap_or(-1));
+        let said = programs::said(&output);
+        let code = output.status.code().unwrap_or(-1);
         Err(format!("{} {}: {code}: {}", self.name, arguments.join(" "), said.trim()))
     }
 

@@ -64,7 +64,8 @@ fn software_works_as_its_users_use_it() {
     programs::need("docker", "docker.io");
     let mut all = chosen();
     build(&mut all);
-    let (host, dir) = (Host::new("zoo"), tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp"));
+    let host = Host::new("zoo");
+    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
     let dir = dir.expect("/tmp is writable");
     let solo = Solo::start(&host, dir.path());
     let socket = solo.root().join("data/run/docker.sock");
@@ -75,7 +76,8 @@ fn software_works_as_its_users_use_it() {
     if let Ok(name) = std::env::var("ROADSTEAD_ZOO_CLIENT") {
         clients.retain(|client| client.name == name);
     }
-    let (queue, done) = (Mutex::new(all.iter()), Mutex::new(Vec::new()));
+    let queue = Mutex::new(all.iter());
+    let done = Mutex::new(Vec::new());
     let at_once = PER_CORE * std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..at_once.min(all.len()) {

@@ -124,7 +124,8 @@ impl Trial<'_> {
 
     /// The same with its data wherever `mount` says.
     fn run_on(&self, name: &str, tag: u8, options: &[&str], mount: Option<&str>) -> Done {
-        let (software, image) = (self.software, self.tagged(tag));
+        let software = self.software;
+        let image = self.tagged(tag);
         let ready = given(software.ready.as_ref())?;
         let mount = mount.map_or_else(Vec::new, |mount| vec!["-v", mount]);
         let line = [
@@ -184,9 +185,11 @@ impl Trial<'_> {
 
     /// Another container of the same image asks for the ship.
     fn ask(&self, network: &str, host: &str, port: &str) -> Done {
-        let (software, image) = (self.software, self.tagged(1));
+        let software = self.software;
+        let image = self.tagged(1);
         let ask = given(software.ask.as_ref())?;
-        let (host, port) = (format!("HOST={host}"), format!("PORT={port}"));
+        let host = format!("HOST={host}");
+        let port = format!("PORT={port}");
         let shell = words(&software.shell);
         let (program, rest) = shell.split_first().ok_or(Not::There)?;
         let line = [

@@ -117,7 +117,9 @@ impl Events {
         let at_ns = u64::try_from(since.as_nanos()).unwrap_or(u64::MAX);
         let mut kept = self.kept();
         kept.last += 1;
-        let (number, action, actor) = (kept.last, action.into(), actor.into());
+        let number = kept.last;
+        let action = action.into();
+        let actor = actor.into();
         let event = Arc::new(Event { number, at_ns, subject, action, actor, attributes });
         kept.keep(Arc::clone(&event));
         // Under the lock, so that who begins to listen misses nothing and gets nothing twice. Nobody may listen.

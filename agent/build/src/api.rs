@@ -31,8 +31,8 @@ impl Builder {
     /// Takes a connection as a client's session, until it closes.
     pub fn open_session(&self, id: String, shared_key: String, connection: Box<dyn Connection>) {
         self.0.sessions.open(id, shared_key, |ours| async {
-            let ((mut requests, mut to_us), (mut replies, mut to_client)) =
-                (tokio::io::split(ours), tokio::io::split(connection));
+            let (mut requests, mut to_us) = tokio::io::split(ours);
+            let (mut replies, mut to_client) = tokio::io::split(connection);
             tokio::select! {
                 _ = tokio::io::copy(&mut requests, &mut to_client) => {}
                 _ = tokio::io::copy(&mut replies, &mut to_us) => {}

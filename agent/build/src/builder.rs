@@ -140,8 +140,9 @@ impl Builder {
             id => Client::Session(self.0.sessions.wait_for(id).await?),
         };
         let build = Build::new(self, request, client, running.progress.clone())?;
-        let (exports, bridge, request) =
-            (Exports::of(&build)?, Arc::new(Bridge::new(Arc::clone(&build))), &build.request);
+        let exports = Exports::of(&build)?;
+        let bridge = Arc::new(Bridge::new(Arc::clone(&build)));
+        let request = &build.request;
         running.announce(Arc::downgrade(&bridge));
         let result = if request.frontend.is_empty() && request.definition.is_none() {
             // The client is the frontend, and calls the gateway.
@@ -227,7 +228,9 @@ impl<'a> Running<'a> {
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.progress.close();
-        let (shared, record, events) = (&self.builder.0, &mut self.entry.record, self.progress.events());
+        let shared = &self.builder.0;
+        let record = &mut self.entry.record;
+        let events = self.progress.events();
         match self.outcome.clone().map_or(Err(Status::cancelled("context canceled")), |outcome| Ok(outcome?))
         {
             Ok(response) => record.exporter_response = response,
@@ -252,7 +255,8 @@ impl Drop for Running<'_> {
         }
         self.announce(Weak::new());
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let (jobs, id) = (shared.jobs.clone(), self.entry.record.r#ref.clone());
+        let jobs = shared.jobs.clone();
+        let id = self.entry.record.r#ref.clone();
         runtime.spawn(async move {
             tokio::time::sleep(ARRIVAL_TIMEOUT).await;
             jobs.send_modify(|jobs| jobs.retain(|known, job| *known != id || job.bridge.strong_count() > 0));

@@ -68,13 +68,15 @@ impl Classic {
     }
 
     async fn steps(&self) -> Result<Response> {
-        let (build, started) = (&self.bridge.build, jiff::Timestamp::now());
+        let build = &self.bridge.build;
+        let started = jiff::Timestamp::now();
         let exports = Exports::of(build)?;
         build.import_caches(&[]).boxed().await;
         let (_, plan) =
             dockerfile::plans(contexts(&self.bridge), &self.project).await?.pop().unwrap_or_default();
-        let (graph, log, mut seen) =
-            (Graph::load(&plan.definition)?, build.progress.task("steps"), HashSet::new());
+        let graph = Graph::load(&plan.definition)?;
+        let log = build.progress.task("steps");
+        let mut seen = HashSet::new();
         for (number, (instruction, edge)) in (1..).zip(&plan.steps) {
             log.say(&format!("Step {number}/{} : {instruction}", plan.steps.len()));
             let Some(output) = graph.state(edge)? else { continue };

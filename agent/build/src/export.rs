@@ -102,7 +102,8 @@ impl Exports {
         result: gateway::Result,
         started: jiff::Timestamp,
     ) -> Result<Response> {
-        let (build, metadata) = (&bridge.build, &result.metadata);
+        let build = &bridge.build;
+        let metadata = &result.metadata;
         let passed_on =
             metadata.iter().filter(|(key, _)| key.starts_with("frontend.") || key.starts_with("result."));
         let mut response: Response =
@@ -150,7 +151,8 @@ async fn variant(
     one: Ref,
     started: jiff::Timestamp,
 ) -> Result<Variant> {
-    let (build, state) = (&bridge.build, bridge.state(&one.id)?);
+    let build = &bridge.build;
+    let state = bridge.state(&one.id)?;
     let config = metadata.get(&format!("{CONFIG}/{platform}")).or(metadata.get(CONFIG));
     let mut config = Config(serde_json::from_slice(config.map_or(b"{}", Vec::as_slice))?);
     if !config.platform().is_known() {
@@ -186,7 +188,9 @@ impl Output {
         is_map: bool,
         vertex: &Vertex,
     ) -> Result<Response> {
-        let (options, names, staging) = (&self.options, &self.names, build.staging());
+        let options = &self.options;
+        let names = &self.names;
+        let staging = build.staging();
         let is_pushed = options.is_on("push");
         let format = Format {
             build,
@@ -245,7 +249,8 @@ impl Output {
         variants: &[Variant],
         is_map: bool,
     ) -> Result<()> {
-        let (mut trees, is_split) = (Vec::new(), self.options.flag("platform-split").unwrap_or(is_map));
+        let mut trees = Vec::new();
+        let is_split = self.options.flag("platform-split").unwrap_or(is_map);
         for variant in variants {
             let directory = if is_split {
                 variant.config.platform().to_string().replace('/', "_")

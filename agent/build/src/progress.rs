@@ -126,7 +126,8 @@ impl Vertex {
 
     /// A part of the work that is done, with its bytes if it has any.
     pub(crate) fn done(&self, id: String, bytes: u64) {
-        let (time, current) = (now(), bytes.cast_signed());
+        let time = now();
+        let current = bytes.cast_signed();
         let status = VertexStatus {
             id,
             vertex: self.id(),

@@ -43,7 +43,8 @@ impl Sessions {
         F: Future<Output = ()> + Send + 'static,
     {
         let (ours, theirs) = tokio::io::duplex(4 * buildkit::CHUNK);
-        let (relay, open) = (tokio::spawn(relay(theirs)), self.0.clone());
+        let relay = tokio::spawn(relay(theirs));
+        let open = self.0.clone();
         tokio::spawn(async move {
             match connect(ours).await {
                 Ok(channel) => {

@@ -134,7 +134,8 @@ impl Build {
         let options = Options::new(&request.frontend_attrs);
         let epoch = options.parse::<u32>("build-arg:SOURCE_DATE_EPOCH")?.map(i64::from);
         let (cache, materials, solved, recipes, images) = Default::default();
-        let (building, builder) = (builder.0.engine.building(), builder.clone());
+        let building = builder.0.engine.building();
+        let builder = builder.clone();
         Ok(Arc::new(Self {
             builder,
             building,
@@ -181,7 +182,8 @@ impl Build {
     }
 
     pub(crate) fn node(self: &Arc<Self>, node: &Arc<Node>) -> BoxFuture<'static, Result<Solved>> {
-        let (build, node) = (Arc::clone(self), Arc::clone(node));
+        let build = Arc::clone(self);
+        let node = Arc::clone(node);
         self.solved.get(node.id.clone(), async move {
             build.evaluate(&node).await.map_err(|error| error.at(node.location.clone()))
         })
@@ -228,7 +230,8 @@ impl Build {
 
     /// One layer of whole trees, each at a path.
     pub(crate) async fn pack(&self, trees: Vec<(String, Tree)>) -> Result<DraftLayer> {
-        let (rewrite, now) = (self.rewrite(), self.now());
+        let rewrite = self.rewrite();
+        let now = self.now();
         let written = self.staging().layer(move |sink| {
             let mut writer = LayerWriter::new(sink, None, rewrite, now);
             trees.iter().try_for_each(|(path, tree)| writer.copy(tree, b"", path.as_bytes(), &|_| true))?;

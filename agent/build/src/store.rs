@@ -142,8 +142,8 @@ impl Store {
             Self::Client(id) => id,
         };
         let wanted = ReadRequest { digest: digest.to_string(), ..ReadRequest::default() };
-        let (mut replies, (sender, chunks)) =
-            (client(build)?.read(request(wanted, STORE, id)).await?.into_inner(), mpsc::channel(8));
+        let mut replies = client(build)?.read(request(wanted, STORE, id)).await?.into_inner();
+        let (sender, chunks) = mpsc::channel(8);
         let relay = async move {
             while let Some(reply) = replies.message().await?
                 && sender.send(reply.data.into()).await.is_ok()
@@ -178,11 +178,13 @@ impl Store {
 }
 
 async fn write(build: &Build, store: &str, blob: &Blob) -> Result<()> {
-    let (mut client, digest) = (client(build)?, blob.digest.to_string());
+    let mut client = client(build)?;
+    let digest = blob.digest.to_string();
     if client.info(request(InfoRequest { digest: digest.clone() }, STORE, store)).await.is_ok() {
         return Ok(());
     }
-    let (mut chunks, (messages, stream)) = (build.staging().chunks(&blob.digest)?, mpsc::channel(4));
+    let mut chunks = build.staging().chunks(&blob.digest)?;
+    let (messages, stream) = mpsc::channel(4);
     let r#ref = format!("{}-{digest}", build.request.r#ref);
     let mut next = WriteRequest {
         action: WriteAction::Write.into(),

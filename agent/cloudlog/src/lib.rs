@@ -122,7 +122,8 @@ impl Sink {
 pub fn batches<'a>(mut lines: &'a [Line<'a>]) -> Vec<&'a [Line<'a>]> {
     let mut batches = Vec::new();
     while let [first, ..] = lines {
-        let (mut bytes, latest) = (first.text.len(), first.time_ns.saturating_add(BATCH_SPAN_NS));
+        let mut bytes = first.text.len();
+        let latest = first.time_ns.saturating_add(BATCH_SPAN_NS);
         let fitting = lines.windows(2).take_while(|pair| {
             bytes += pair[1].text.len();
             bytes <= BATCH_BYTES && (pair[0].time_ns..latest).contains(&pair[1].time_ns)
@@ -176,7 +177,8 @@ fn unavailable(error: impl std::error::Error) -> Error {
 
 /// Judges an answer. `bad_data` is what the service says when the lines themselves are at fault.
 async fn check(mut response: Response, bad_data: &str) -> Result<(), Error> {
-    let (status, mut body) = (response.status(), Vec::new());
+    let status = response.status();
+    let mut body = Vec::new();
     while body.len() < 1024
         && let Ok(Some(piece)) = response.chunk().await
     {

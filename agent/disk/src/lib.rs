@@ -41,7 +41,8 @@ impl Room {
     pub fn on(path: &Path) -> io::Result<Self> {
         let found = statvfs(path)?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
-        let (free, last) = (bytes(found.f_bavail), bytes(found.f_bfree));
+        let free = bytes(found.f_bavail);
+        let last = bytes(found.f_bfree);
         Ok(Self { total: bytes(found.f_blocks).saturating_sub(last.saturating_sub(free)), free, last })
     }
 

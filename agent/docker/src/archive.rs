@@ -35,7 +35,8 @@ pub(crate) async fn stat(
     Path(name): Path<String>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let (name, path) = (name.trim_start_matches('/'), path(&params)?);
+    let name = name.trim_start_matches('/');
+    let path = path(&params)?;
     let found = engine.stat_file(name, path.clone(), false).await?;
     Ok(headers(&engine, name, &path, &found).await.into_response())
 }
@@ -46,7 +47,8 @@ pub(crate) async fn read(
     Path(name): Path<String>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let (name, path) = (name.trim_start_matches('/'), path(&params)?);
+    let name = name.trim_start_matches('/');
+    let path = path(&params)?;
     // The content of a directory that is asked for with "/." goes by that name.
     let inside = if path.ends_with(b"/.") { b".".to_vec() } else { Vec::new() };
     let mut steps = engine.read_files(name, path.clone(), false, inside, false)?;
@@ -93,7 +95,8 @@ pub(crate) async fn write(
     params: Params,
     archive: Body,
 ) -> Result<StatusCode, ApiError> {
-    let (name, path) = (name.trim_start_matches('/'), path(&params)?);
+    let name = name.trim_start_matches('/');
+    let path = path(&params)?;
     let container = engine.inspect(name)?;
     if container.config.read_only_root && !is_mounted(&container, &path) {
         return Err(ApiError::Forbidden("container rootfs is marked read-only".to_owned()));
@@ -136,7 +139,8 @@ async fn headers(engine: &Engine, container: &str, path: &[u8], found: &FileInfo
     } else {
         String::new()
     };
-    let (seconds, nanoseconds) = (found.mtime.0, i32::try_from(found.mtime.1).unwrap_or(0));
+    let seconds = found.mtime.0;
+    let nanoseconds = i32::try_from(found.mtime.1).unwrap_or(0);
     let time = jiff::Timestamp::new(seconds, nanoseconds).unwrap_or_default();
     let stat = json!({
         "name": String::from_utf8_lossy(&found.name),
@@ -151,7 +155,8 @@ async fn headers(engine: &Engine, container: &str, path: &[u8], found: &FileInfo
 
 /// Where a link leads in the end, from the root.
 async fn followed(engine: &Engine, container: &str, path: &[u8], found: &FileInfo) -> String {
-    let (mut at, mut link) = (String::from_utf8_lossy(path).into_owned(), found.link.clone());
+    let mut at = String::from_utf8_lossy(path).into_owned();
+    let mut link = found.link.clone();
     for _ in 0..LINKS {
         at = joined(&at, &String::from_utf8_lossy(&link));
         match engine.stat_file(container, at.clone().into_bytes(), false).await {

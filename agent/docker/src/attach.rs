@@ -94,8 +94,8 @@ pub(crate) async fn websocket(
 
 /// Messages both ways until one side leaves.
 async fn pass(socket: WebSocket, client: tokio::io::DuplexStream) {
-    let ((mut to_browser, mut from_browser), (mut output, mut input)) =
-        (socket.split(), tokio::io::split(client));
+    let (mut to_browser, mut from_browser) = socket.split();
+    let (mut output, mut input) = tokio::io::split(client);
     let typed = async {
         while let Some(Ok(message)) = from_browser.next().await {
             if input.write_all(&message.into_data()).await.is_err() {
@@ -121,7 +121,8 @@ pub(crate) async fn logs(
     params: Params,
 ) -> Result<Response, ApiError> {
     let container = engine.inspect(name.trim_start_matches('/'))?;
-    let (stdout, stderr) = (flag(&params, "stdout"), flag(&params, "stderr"));
+    let stdout = flag(&params, "stdout");
+    let stderr = flag(&params, "stderr");
     if !stdout && !stderr {
         return Err(ApiError::BadRequest("Bad parameters: you must choose at least one stream".to_owned()));
     }
@@ -135,7 +136,8 @@ pub(crate) async fn logs(
         true => details(engine.log_attributes(&container.id)?),
         false => String::new(),
     };
-    let (terminal, timestamps) = (container.config.terminal, flag(&params, "timestamps"));
+    let terminal = container.config.terminal;
+    let timestamps = flag(&params, "timestamps");
     let lines = engine.logs(&container.id, options)?;
     let lines = lines.filter(move |entry| {
         let is_wanted = if entry.stderr { stderr } else { stdout };

@@ -39,8 +39,9 @@ pub(crate) async fn build(
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let (request, has_session, quiet) =
-        (request::read(&params), text(&params, "version") == Some("2"), flag(&params, "q"));
+    let request = request::read(&params);
+    let has_session = text(&params, "version") == Some("2");
+    let quiet = flag(&params, "q");
     let context =
         if !has_session && request.as_ref().is_ok_and(|it| !it.frontend_attrs.contains_key("context")) {
             let building = engine.building();
@@ -73,7 +74,8 @@ pub(crate) async fn build(
 pub(crate) async fn cancel() {}
 
 fn with_session(builder: Builder, request: SolveRequest, quiet: bool) -> Response {
-    let (follower, id) = (builder.clone(), request.r#ref.clone());
+    let follower = builder.clone();
+    let id = request.r#ref.clone();
     let events = stream::once(async move { follower.progress(&id).await }).try_flatten();
     let trace = events.map(|event| json!({"id": "moby.buildkit.trace", "aux": BASE64_STANDARD.encode(event.unwrap_or_default().encode_to_vec())}));
     let work = async move {

@@ -47,7 +47,8 @@ pub(crate) fn of(headers: &HeaderMap, image: &Reference) -> Option<Credentials> 
 pub(crate) fn for_cluster(headers: &HeaderMap, image: &Reference) -> Option<RegistryAuth> {
     let sent = sent(headers, image)?;
     let (username, password) = sent.login().unwrap_or_default();
-    let (registry, identity_token) = (image.domain().to_owned(), sent.identitytoken);
+    let registry = image.domain().to_owned();
+    let identity_token = sent.identitytoken;
     match (identity_token.is_empty(), username.is_empty()) {
         (false, _) => Some(RegistryAuth { registry, identity_token, ..RegistryAuth::default() }),
         (true, false) => Some(RegistryAuth { registry, username, password, identity_token }),

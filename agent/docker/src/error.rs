@@ -196,7 +196,8 @@ fn of_cluster(code: Code) -> StatusCode {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let (status, mut message) = (self.status(), self.message());
+        let status = self.status();
+        let mut message = self.message();
         if let Self::Engine(EngineError::Start { exit_code, .. }) = &self {
             message.push_str(verdict(*exit_code));
         }

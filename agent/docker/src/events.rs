@@ -43,7 +43,8 @@ pub(crate) async fn events(State(engine): State<Engine>, params: Params) -> Resu
             .map(|ms| Some(ms.saturating_mul(1_000_000)))
             .map_err(|error| ApiError::BadRequest(format!("{name}: {error}"))),
     };
-    let (since, until) = (moment("since")?, moment("until")?);
+    let since = moment("since")?;
+    let until = moment("until")?;
     let listening = engine.listen();
     let past =
         listening.past.into_iter().filter(move |event| since.is_some_and(|since| event.at_ns >= since));

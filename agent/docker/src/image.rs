@@ -18,7 +18,8 @@ const KNOWN: [&str; 7] = ["before", "dangling", "label", "label!", "reference", 
 
 /// `GET /images/json`: one row for each id, with all its names; with `manifests` also what each consists of.
 pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
-    let (filter, with_manifests) = (filter(&params)?, flag(&params, "manifests"));
+    let filter = filter(&params)?;
+    let with_manifests = flag(&params, "manifests");
     let images = engine.images().summaries(&filter, with_manifests).await?;
     if !with_manifests {
         return Ok(Json(images.iter().map(row).collect()));

@@ -100,7 +100,8 @@ pub(crate) async fn rename(State(engine): State<Engine>, Path(name): Path<String
 
 /// `POST /containers/{name}/resize`.
 pub(crate) async fn resize(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
-    let (container, size) = (find(&engine, &name)?, size(&params)?);
+    let container = find(&engine, &name)?;
+    let size = size(&params)?;
     // Without a terminal there is nothing to do, and clients ask all the same.
     if container.config.terminal || !container.state.is_alive() {
         engine.resize(&container.id, size).await?;

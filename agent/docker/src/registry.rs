@@ -51,7 +51,8 @@ pub(crate) async fn search(
         })?,
     };
     let filters = Filters::of(&params, &["is-automated", "is-official", "stars"], &[])?;
-    let (official, automated) = (filters.boolean("is-official")?, filters.boolean("is-automated")?);
+    let official = filters.boolean("is-official")?;
+    let automated = filters.boolean("is-automated")?;
     let stars = filters.values("stars").iter().filter_map(|count| count.parse().ok()).max().unwrap_or(0);
     let is_wanted = |one: &FoundRepository| {
         official.is_none_or(|wanted| one.is_official == wanted)

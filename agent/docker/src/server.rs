@@ -313,7 +313,8 @@ async fn connection(stream: Box<dyn Connection>, router: Routers, scope: Scope) 
 
 /// Answers one request, with what every answer carries.
 async fn answer(routers: Routers, scope: Scope, request: Request) -> Response {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let method = request.method().clone();
+    let uri = request.uri().clone();
     let mut response = match unversioned(&uri) {
         Ok((_, target)) if !scope.admits(&method, target.path()) => {
             discard(request.into_body().into_data_stream()).await;

@@ -27,7 +27,8 @@ pub(crate) async fn stats(
 ) -> Result<Response, ApiError> {
     let container = engine.inspect(name.trim_start_matches('/'))?;
     let flag = |name: &str, otherwise: bool| text(&params, name).map_or(otherwise, is_true);
-    let (goes_on, one_shot) = (flag("stream", true), flag("one-shot", false));
+    let goes_on = flag("stream", true);
+    let one_shot = flag("one-shot", false);
     let mut before = Reading::default();
     if !goes_on && !one_shot && container.state.is_alive() {
         before = Reading::take(&engine, &container).await;

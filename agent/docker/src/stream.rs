@@ -216,7 +216,8 @@ async fn copy_frames(
     mut to: impl AsyncWrite + Unpin,
     wanted: &Wanted,
 ) -> std::io::Result<()> {
-    let (mut head, mut piece) = ([0; HEAD], vec![0; PIECE]);
+    let mut head = [0; HEAD];
+    let mut piece = vec![0; PIECE];
     loop {
         match from.read_exact(&mut head).await {
             Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return to.flush().await,

@@ -100,7 +100,8 @@ pub(crate) async fn info(
 fn containers(engine: &Engine) -> Value {
     let containers = engine.list();
     let count = |state| containers.iter().filter(|container| container.state == state).count();
-    let (running, paused) = (count(ContainerState::Running), count(ContainerState::Paused));
+    let running = count(ContainerState::Running);
+    let paused = count(ContainerState::Paused);
     json!({
         "Containers": containers.len(),
         "ContainersRunning": running,
@@ -140,7 +141,8 @@ fn identity(engine: &Engine) -> Value {
 fn abilities(engine: &Engine, socket: &Settings) -> Value {
     let settings = &engine.config().registries;
     let registry = |name: &str, secure: bool| {
-        let (official, mirrors) = (name == "docker.io", settings.mirrors(name));
+        let official = name == "docker.io";
+        let mirrors = settings.mirrors(name);
         (name.to_owned(), json!({ "Name": name, "Mirrors": mirrors, "Secure": secure, "Official": official }))
     };
     let insecure = settings.insecure().map(|name| registry(name, false));

@@ -71,9 +71,11 @@ fn own(processes: &[Process]) -> Value {
         let spent = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
         let started = container::rfc3339(process.started_at_ms);
         let started = started.get(11..16).unwrap_or_default().to_owned();
-        let (user, pid, parent) =
-            (process.user.to_string(), process.pid.to_string(), process.parent.to_string());
-        let (share, terminal) = ("0".to_owned(), "?".to_owned());
+        let user = process.user.to_string();
+        let pid = process.pid.to_string();
+        let parent = process.parent.to_string();
+        let share = "0".to_owned();
+        let terminal = "?".to_owned();
         [user, pid, parent, share, started, terminal, spent, process.command.clone()]
     };
     let rows: Vec<_> = processes.iter().map(row).collect();

@@ -36,11 +36,13 @@ pub(crate) async fn create(
     params: &Params,
     headers: &HeaderMap,
 ) -> Result<Response, ApiError> {
-    let (name, tag) = (text(params, "fromImage").unwrap_or_default(), text(params, "tag"));
+    let name = text(params, "fromImage").unwrap_or_default();
+    let tag = text(params, "tag");
     let image = reference(name, tag)?;
     // As `docker pull --all-tags` asks.
     let all_tags = tag.is_none_or(str::is_empty) && Reference::is_repository(name);
-    let (platform, login) = (platform(params)?, credentials::of(headers, &image));
+    let platform = platform(params)?;
+    let login = credentials::of(headers, &image);
     let options = PullOptions { platform, login, ..PullOptions::default() };
     let (lines, received) = mpsc::channel(WAITING);
     let work = async move {
@@ -128,7 +130,9 @@ async fn push_one(
         }
     };
     let pushed = engine.images().push(image, options, progress).await?;
-    let (tag, digest, size) = (image.tag().unwrap_or_default(), pushed.digest.to_string(), pushed.size);
+    let tag = image.tag().unwrap_or_default();
+    let digest = pushed.digest.to_string();
+    let size = pushed.size;
     if pushed.instead_of.is_some() {
         let note = "Not all multiplatform-content is present and only the available single-platform image was pushed";
         let _ = lines.send(json!({ "status": note })).await;

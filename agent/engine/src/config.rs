@@ -162,7 +162,8 @@ mod tests {
 
     #[test]
     fn engines_with_different_data_directories_use_different_cgroups() {
-        let (one, two) = (config("/data/one"), config("/data/two"));
+        let one = config("/data/one");
+        let two = config("/data/two");
         assert_eq!(one.instance().len(), 8);
         assert_ne!(one.cgroup("abc"), two.cgroup("abc"));
         assert_eq!(one.cgroup("abc"), config("/data/one").cgroup("abc"));

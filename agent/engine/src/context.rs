@@ -101,7 +101,8 @@ impl Context {
 
 /// What this host has, where containers can be kept at all.
 async fn look(config: &EngineConfig) -> Result<Host, EngineError> {
-    let (data_dir, program) = (config.data_dir.clone(), config.keeper_program.clone());
+    let data_dir = config.data_dir.clone();
+    let program = config.keeper_program.clone();
     blocking(move || {
         let trial = trial::ask(&program, &data_dir)
             .map_err(|error| EngineError::file("try layers in", &data_dir, error))?;
@@ -133,7 +134,8 @@ async fn open_networks(
         run_dir: config.run_dir.clone(),
         pool: PoolConfig { size: config.network_pool, new_id: agent_base::new_id },
     });
-    let (network, names) = (network.await?, Directory::default());
+    let network = network.await?;
+    let names = Directory::default();
     let networks = Networks::open(known, network.clone(), names.clone(), told, &config.instance()).await?;
     let dns = dns::serve(names, DnsConfig { keeper: Some(config.keeper_socket()), ..DnsConfig::default() })
         .map_err(|error| EngineError::file("start", "the DNS server", std::io::Error::other(error)))?;

@@ -148,7 +148,8 @@ impl Engine {
         traceparent: Option<String>,
     ) -> Result<Vec<(String, u64)>, EngineError> {
         self.context.registry.check_open()?;
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move {
             entry.live().files = files;
             let started = engine.duties.lifecycle.start(&entry, traceparent).await;
@@ -164,7 +165,8 @@ impl Engine {
     /// # Errors
     /// When it was never started.
     pub async fn stop(&self, container: &str, grace: Option<Duration>) -> Result<Exit, EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(
             async move { engine.duties.lifecycle.stop(&entry, StopOptions { grace, signal: None }).await },
         )
@@ -177,7 +179,8 @@ impl Engine {
     /// # Errors
     /// When it does not run, or the keeper cannot be reached.
     pub async fn end_unhealthy(&self, container: &str) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.handle(&entry, Event::Unhealthy).await }).await
     }
 
@@ -186,7 +189,8 @@ impl Engine {
     /// # Errors
     /// When it does not run, or there is no such signal.
     pub async fn kill(&self, container: &str, signal: i32) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.handle(&entry, Event::Kill(signal)).await }).await
     }
 
@@ -204,7 +208,8 @@ impl Engine {
     /// # Errors
     /// When it runs and is not to be forced, or the host refuses; try again then.
     pub async fn remove(&self, container: &str, force: bool) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.remove(&entry, force).await }).await
     }
 

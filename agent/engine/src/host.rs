@@ -157,7 +157,8 @@ const QUOTAS: &str = "project quotas";
 
 /// Option, whether it is asked for, and what it needs.
 fn needs(config: &ContainerConfig) -> Vec<(&'static str, bool, &'static str)> {
-    let (limits, isolation) = (&config.limits, &config.isolation);
+    let limits = &config.limits;
+    let isolation = &config.isolation;
     let resources = &isolation.resources;
     let own_users = isolation.own_users();
     let filtered = !isolation.confinement.privileged && isolation.confinement.seccomp != Seccomp::Unconfined;

@@ -192,7 +192,8 @@ impl Keeper {
         requests: impl FnOnce(&mut Client) -> Result<T, E> + Send + 'static,
     ) -> Result<Result<T, E>, EngineError> {
         let pooled = lock(&self.pool).pop();
-        let (socket, lost) = (self.socket.clone(), Arc::clone(&self.lost));
+        let socket = self.socket.clone();
+        let lost = Arc::clone(&self.lost);
         let work = move || {
             let mut client = match pooled {
                 Some(client) => client,

@@ -241,7 +241,8 @@ impl Recovery {
         };
         if !matches!(last, LastRun::Ended(_)) {
             self.registry.note(entry, Event::Lost { reason: lost.reason(), with_host: lost == Lost::Host });
-            let (dir, exit) = (self.config.container_dir(&entry.id), exit.clone());
+            let dir = self.config.container_dir(&entry.id);
+            let exit = exit.clone();
             blocking(move || exit.settle(&dir).map_err(|error| EngineError::file("write", dir, error)))
                 .await?;
         }
@@ -286,7 +287,8 @@ impl Recovery {
         let running: BTreeSet<String> =
             self.registry.entries().values().filter(is_running).map(|entry| entry.id.clone()).collect();
         // All lists before the first removal: one that cannot be read sweeps nothing.
-        let (cgroups, snapshots) = (self.cgroups().await?, self.snapshots.list().await?);
+        let cgroups = self.cgroups().await?;
+        let snapshots = self.snapshots.list().await?;
         let states = names(&self.config.containers_dir())?;
         self.mounter.unmount_volumes().await?;
         for name in cgroups {

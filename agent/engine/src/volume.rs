@@ -184,7 +184,8 @@ impl Volumes {
                 Phase::Ready => {}
                 Phase::Making | Phase::Removing => self.erase(&name, &entry, Durability::Volatile).await?,
                 Phase::Filling => {
-                    let (this, of) = (self.clone(), name.clone());
+                    let this = self.clone();
+                    let of = name.clone();
                     record.filled = blocking(move || directory::finish_filling(&this, &of)).await?;
                     record.phase = Phase::Ready;
                     self.store(&name, &entry, record, Durability::Volatile).await?;
@@ -271,7 +272,8 @@ impl Volumes {
         };
         // Losing this one loses nothing: what it announces is then found to be in no record.
         self.store(&config.name, entry, record.clone(), Durability::Volatile).await?;
-        let (this, name) = (self.clone(), config.name.clone());
+        let this = self.clone();
+        let name = config.name.clone();
         let limit = size.zip(record.project);
         blocking(move || directory::make(&this, &name, limit)).await?;
         record.phase = Phase::Ready;
@@ -302,14 +304,18 @@ impl Volumes {
         let _work = entry.work.lock().await;
         let mut record = entry.usable().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
         let options = options::parse(name, &record.options)?;
-        let (is_plain, limit) = (!options.is_elsewhere(), options.size.zip(record.project));
-        let (this, of) = (self.clone(), name.to_owned());
+        let is_plain = !options.is_elsewhere();
+        let limit = options.size.zip(record.project);
+        let this = self.clone();
+        let of = name.to_owned();
         if record.filled || !is_plain || !blocking(move || directory::is_empty(&this, &of)).await? {
             return Ok(());
         }
         record.phase = Phase::Filling;
         self.store(name, &entry, record.clone(), Durability::Volatile).await?;
-        let (this, of, target) = (self.clone(), name.to_owned(), target.to_owned());
+        let this = self.clone();
+        let of = name.to_owned();
+        let target = target.to_owned();
         let copied = blocking(move || {
             let done = directory::fill(&this, &of, &layers, &target, limit);
             if done.is_err() {
@@ -350,7 +356,8 @@ impl Volumes {
             record.phase = Phase::Removing;
             self.store(name, entry, record, Durability::Volatile).await?;
         }
-        let (this, of) = (self.clone(), name.to_owned());
+        let this = self.clone();
+        let of = name.to_owned();
         let project = record.and_then(|record| record.project);
         let trash = blocking(move || directory::discard(&this, &of, project)).await?;
         self.inner.table.delete(name, durability).await?;

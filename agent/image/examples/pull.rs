@@ -17,7 +17,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let (Some(name), Some(dir)) = (arguments.next(), arguments.next()) else {
         return Err("usage: pull REFERENCE DIRECTORY".into());
     };
-    let (name, dir): (Reference, _) = (name.parse()?, PathBuf::from(dir));
+    let name: Reference = name.parse()?;
+    let dir = PathBuf::from(dir);
     let records = Records::open(dir.join("records")).await?;
     let content = LocalContent::open(dir.join("content"))?;
     let snapshots = Snapshots::open(dir.join("snapshots"))?;

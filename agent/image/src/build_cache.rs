@@ -127,7 +127,8 @@ impl Images {
     /// # Errors
     /// When the records cannot be written.
     pub async fn forget_steps(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, PullError> {
-        let (mut kept, mut gone) = (0_u64, Vec::new());
+        let mut kept = 0_u64;
+        let mut gone = Vec::new();
         for (key, step) in self.cached_steps().await? {
             let size = step.layer.as_ref().map_or(0, DraftLayer::size);
             let is_recent = filter.unused_since_ms.is_some_and(|since| step.used_ms >= since);

@@ -106,7 +106,8 @@ impl Images {
             let found = find::find(records.clone(), text)?;
             Ok(Some(found.record().map_or(0, |record| record.created_at_ms)))
         };
-        let (before, since) = (made(&filter.before)?, made(&filter.since)?);
+        let before = made(&filter.before)?;
+        let since = made(&filter.since)?;
         let inner = Arc::clone(&self.inner);
         let all = tokio::task::spawn_blocking(move || all(&inner, records, variants)).await??;
         let admitted = all.into_iter().filter_map(|image| filter.admit(image)).filter(|image| {

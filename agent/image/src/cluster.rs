@@ -62,9 +62,11 @@ impl Images {
         })?;
         let reference = reference(record.name.as_ref(), &found.id)?;
         let is_from_registry = record.origin == Origin::Registry && !is_distributed(record);
-        let (inner, id) = (Arc::clone(&self.inner), found.id.clone());
+        let inner = Arc::clone(&self.inner);
+        let id = found.id.clone();
         let list = move || -> Result<Vec<Blob>, ContentError> {
-            let (mut digests, mut blobs) = (BTreeSet::new(), Vec::new());
+            let mut digests = BTreeSet::new();
+            let mut blobs = Vec::new();
             graph::reach(inner.content.as_ref(), &id, &mut digests)?;
             for digest in digests {
                 blobs.extend(inner.content.size(&digest)?.map(|size| Blob { digest, size }));
@@ -87,7 +89,8 @@ impl Images {
         if !self.shipment(image).await?.blobs.iter().any(|blob| blob.digest == digest) {
             return Err(PullError::Malformed(format!("{digest} is not a blob of image {image}")));
         }
-        let (content, wanted) = (Arc::clone(&self.inner.content), digest.clone());
+        let content = Arc::clone(&self.inner.content);
+        let wanted = digest.clone();
         let mut file = tokio::task::spawn_blocking(move || content.open_blob(&wanted)).await??;
         let (sink, pieces) = mpsc::channel(WAITING);
         tokio::task::spawn_blocking(move || {
@@ -138,7 +141,8 @@ pub(crate) async fn is_shared(
     }
     // A record lists the blobs of one platform only.
     records.retain(|record| *record.id() != record.manifest);
-    let (content, digest) = (Arc::clone(&inner.content), digest.clone());
+    let content = Arc::clone(&inner.content);
+    let digest = digest.clone();
     tokio::task::spawn_blocking(move || {
         let mut all = BTreeSet::new();
         records.iter().try_for_each(|record| graph::reach(content.as_ref(), record.id(), &mut all))?;

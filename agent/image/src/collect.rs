@@ -81,7 +81,8 @@ pub(super) async fn collect(
     let _alone = inner.collecting.lock().await;
     let _collecting = inner.leases.collecting();
     let things = {
-        let (records, mut awaited) = (inner.store.records().await?, inner.unfinished.kept().await?);
+        let records = inner.store.records().await?;
+        let mut awaited = inner.unfinished.kept().await?;
         awaited.extend(inner.builds.kept().await?);
         let inner = Arc::clone(inner);
         tokio::task::spawn_blocking(move || candidates(&inner, &records, awaited, &scope)).await??
@@ -96,7 +97,8 @@ pub(super) async fn collect(
         let taken = {
             // No container comes to be here while what they use is counted and the step is done.
             let _no_containers = inner.gate.write().await;
-            let (worker, in_use) = (Arc::clone(inner), in_use());
+            let worker = Arc::clone(inner);
+            let in_use = in_use();
             tokio::task::spawn_blocking(move || take(&worker, step, &in_use)).await??
         };
         spared |= taken.spared;

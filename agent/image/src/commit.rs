@@ -49,7 +49,8 @@ pub(super) async fn commit(
     write: impl FnOnce(&mut dyn Write) -> Result<(), PullError> + Send + 'static,
     caller: Caller,
 ) -> Result<Digest, PullError> {
-    let (worker, lease) = (Arc::clone(inner), inner.leases.begin());
+    let worker = Arc::clone(inner);
+    let lease = inner.leases.begin();
     let built = tokio::task::spawn_blocking(move || {
         let record = build(&worker, &new, edit, write, (&lease, &caller));
         (record, lease)
@@ -187,7 +188,8 @@ fn take_in(
     let mut plain = io::BufWriter::with_capacity(256 << 10, plain);
     write(&mut plain)?;
     let Plain { gzip, hasher, .. } = plain.into_inner().map_err(|fault| failed(fault.into_error()))?;
-    let (stored, diff_id) = (gzip.finish().map_err(failed)?, hasher.finish());
+    let stored = gzip.finish().map_err(failed)?;
+    let diff_id = hasher.finish();
     lease.hold(&diff_id);
     let size = stored.written;
     let layer = finish(inner, stored.ingest, lease)?;

@@ -138,7 +138,9 @@ impl ImageConfig {
 
     /// What it is built for, as far as it says.
     pub fn platform(&self) -> Platform {
-        let (os, architecture, variant) = (self.os.clone(), self.architecture.clone(), self.variant.clone());
+        let os = self.os.clone();
+        let architecture = self.architecture.clone();
+        let variant = self.variant.clone();
         Platform { os, architecture, variant }
     }
 

@@ -56,7 +56,9 @@ impl Images {
         let all = self.summaries(&ImageFilter::default(), true).await?;
         let summary = all.into_iter().find(|image| image.id == found.id);
         let summary = summary.ok_or_else(|| PullError::Absent { image: text.to_owned() })?;
-        let (inner, id, wanted) = (Arc::clone(&self.inner), found.id.clone(), platform.cloned());
+        let inner = Arc::clone(&self.inner);
+        let id = found.id.clone();
+        let wanted = platform.cloned();
         let manifest = summary.manifest.clone();
         let text = text.to_owned();
         tokio::task::spawn_blocking(move || {
@@ -98,7 +100,8 @@ impl Images {
         platform: Option<&Platform>,
     ) -> Result<Vec<HistoryLine>, PullError> {
         let description = self.describe(text, platform).await?;
-        let (inner, manifest) = (Arc::clone(&self.inner), description.manifest.clone());
+        let inner = Arc::clone(&self.inner);
+        let manifest = description.manifest.clone();
         let layers = tokio::task::spawn_blocking(move || {
             let run = variant::read(inner.content.as_ref(), &manifest).ok();
             let layers = run.map(|run| run.layers).unwrap_or_default();

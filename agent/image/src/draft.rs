@@ -114,7 +114,9 @@ impl Images {
     /// # Errors
     /// When it is not whole.
     pub async fn draft_of(&self, image: &Image, hold: &Hold) -> Result<Draft, PullError> {
-        let (inner, hold, image) = (Arc::clone(&self.inner), hold.clone(), image.clone());
+        let inner = Arc::clone(&self.inner);
+        let hold = hold.clone();
+        let image = image.clone();
         let read = move || {
             let name = image.name.to_string();
             let refuse = |reason| PullError::Import { image: name.clone(), reason };

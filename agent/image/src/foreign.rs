@@ -17,7 +17,9 @@ impl Images {
         platform: &Platform,
         hold: &Hold,
     ) -> Result<Option<Image>, PullError> {
-        let (inner, platform, hold) = (Arc::clone(&self.inner), platform.clone(), hold.clone());
+        let inner = Arc::clone(&self.inner);
+        let platform = platform.clone();
+        let hold = hold.clone();
         let (caller, _waiting) = Caller::new();
         tokio::task::spawn_blocking(move || {
             let variants = variant::all(inner.content.as_ref(), &image.id)?;

@@ -116,7 +116,8 @@ pub(super) fn reach(
     root: &Digest,
     into: &mut BTreeSet<Digest>,
 ) -> Result<(), ContentError> {
-    let (mut waiting, mut walked) = (vec![(root.clone(), 0)], BTreeSet::new());
+    let mut waiting = vec![(root.clone(), 0)];
+    let mut walked = BTreeSet::new();
     while let Some((digest, depth)) = waiting.pop() {
         if !walked.insert(digest.clone()) {
             continue;
@@ -146,7 +147,8 @@ pub(super) fn manifests(
     content: &dyn ContentStore,
     root: &Link,
 ) -> Result<Vec<(Link, Option<Node>)>, ContentError> {
-    let (mut found, mut walked) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut walked = BTreeSet::new();
     let mut waiting = vec![(root.clone(), 0)];
     while let Some((link, depth)) = waiting.pop() {
         if !walked.insert(link.digest.clone()) {

@@ -23,7 +23,8 @@ pub(super) async fn import(
     layers: Vec<Vec<u8>>,
     config: Value,
 ) -> Result<Image, PullError> {
-    let (worker, reference) = (Arc::clone(inner), name.clone());
+    let worker = Arc::clone(inner);
+    let reference = name.clone();
     let lease = inner.leases.begin();
     let built = tokio::task::spawn_blocking(move || {
         let record = build(&worker, &reference, &layers, config, &lease);

@@ -126,8 +126,10 @@ mod tests {
 
     #[test]
     fn what_is_held_stays_and_what_is_let_go_stays_until_the_collection_is_over() {
-        let (leases, digest) = (Leases::default(), Digest::of(b"x"));
-        let (one, two) = (leases.begin(), leases.begin());
+        let leases = Leases::default();
+        let digest = Digest::of(b"x");
+        let one = leases.begin();
+        let two = leases.begin();
         one.hold(&digest);
         one.hold(&digest);
         two.hold(&digest);

@@ -259,7 +259,8 @@ impl Images {
         options: &PullOptions,
         progress: impl Fn(PullProgress) + Send + Sync,
     ) -> Result<Image, PullError> {
-        let (known, progress) = (Mutex::new(Standing::default()), &progress);
+        let known = Mutex::new(Standing::default());
+        let progress = &progress;
         let hear = |now: &Standing| {
             let news = known.lock().unwrap_or_else(PoisonError::into_inner).catch_up(now);
             news.into_iter().for_each(progress);
@@ -349,7 +350,8 @@ impl Images {
         write: impl FnOnce(&mut dyn std::io::Write) -> Result<(), PullError> + Send + 'static,
         caller: Caller,
     ) -> Result<Digest, PullError> {
-        let (name, action) = (new.name.clone(), if new.base.is_some() { "tag" } else { "import" });
+        let name = new.name.clone();
+        let action = if new.base.is_some() { "tag" } else { "import" };
         let id = Box::pin(commit::commit(&self.inner, new, edit, write, caller)).await?;
         let name = name.map_or_else(String::new, |name| name.to_string());
         self.tell(action, &id.to_string(), &name);

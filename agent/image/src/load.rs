@@ -60,7 +60,8 @@ impl Images {
         caller: Caller,
     ) -> Result<Vec<Loaded>, PullError> {
         let lease = Arc::new(self.inner.leases.begin());
-        let (worker, held) = (Arc::clone(&self.inner), Arc::clone(&lease));
+        let worker = Arc::clone(&self.inner);
+        let held = Arc::clone(&lease);
         let taking = tokio::task::spawn_blocking(move || {
             take_in(&worker, Received::new(archive), platform.as_ref(), &progress, (&held, &caller))
         });
@@ -115,7 +116,8 @@ fn take_in(
         let reason = format!("it holds {} images, the limit is {MAX_IMAGES}", roots.len());
         return Err(PullError::Archive { reason });
     }
-    let (is_alone, mut records) = (roots.len() == 1, Vec::new());
+    let is_alone = roots.len() == 1;
+    let mut records = Vec::new();
     for (root, names) in roots {
         let root = match platform {
             Some(platform) => of_platform(inner, &root, &names, platform)?,

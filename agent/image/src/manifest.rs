@@ -227,7 +227,8 @@ mod tests {
     }
 
     fn manifest_with(layer: &str) -> String {
-        let (config, layer) = (descriptor(OWN_CONFIG), descriptor(layer));
+        let config = descriptor(OWN_CONFIG);
+        let layer = descriptor(layer);
         format!(r#"{{"schemaVersion":2,"mediaType":"{OCI_MANIFEST}","config":{config},"layers":[{layer}]}}"#)
     }
 

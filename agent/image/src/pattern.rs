@@ -4,8 +4,10 @@
 /// character but `/`, `[a-z]` and `[^a-z]` one of a class, `\` takes the next as it is.
 /// A pattern that is none matches nothing.
 pub fn matches(pattern: &str, text: &str) -> bool {
-    let (pattern, text): (Vec<char>, Vec<char>) = (pattern.chars().collect(), text.chars().collect());
-    let (mut at, mut position) = (0, 0);
+    let pattern: Vec<char> = pattern.chars().collect();
+    let text: Vec<char> = text.chars().collect();
+    let mut at = 0;
+    let mut position = 0;
     // Where to go on after the last star, one character further than before.
     let mut retry = None;
     loop {

@@ -52,7 +52,8 @@ impl Platform {
         if self.os != offered.os || self.architecture != offered.architecture {
             return None;
         }
-        let (wanted, offered) = (variant(self), variant(offered));
+        let wanted = variant(self);
+        let offered = variant(offered);
         if wanted == offered {
             return Some(0);
         }

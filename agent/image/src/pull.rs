@@ -113,7 +113,8 @@ async fn bring(inner: &Arc<Inner>, asked: Asked<'_>, lease: &Lease) -> Result<Im
     lease.hold_all(manifest.layers.iter().map(|(layer, _)| &layer.digest));
     let (config, diff_ids) = configuration(inner, asked, &manifest.config).await?;
     lease.hold_all(&diff_ids);
-    let (layers, named) = (manifest.layers.len(), diff_ids.len());
+    let layers = manifest.layers.len();
+    let named = diff_ids.len();
     if layers != named {
         let reason = format!("its manifest has {layers} layers, but its configuration has {named}");
         return Err(PullError::Unusable { image: name.to_string(), reason });
@@ -165,7 +166,9 @@ async fn of_another_platform(
     target: Digest,
     platform: &Platform,
 ) -> Result<ImageRecord, PullError> {
-    let (worker, name, platform) = (Arc::clone(inner), name.clone(), platform.clone());
+    let worker = Arc::clone(inner);
+    let name = name.clone();
+    let platform = platform.clone();
     tokio::task::spawn_blocking(move || {
         let record = super::variant::describe(&worker, &target, &platform, Origin::Registry)?;
         Ok(ImageRecord { name: Some(name), ..record })
@@ -191,7 +194,8 @@ async fn bring_all(
     mut layers: Vec<Layer>,
     lease: &Lease,
 ) -> Result<(), PullError> {
-    let (asked, peers) = (Asked { since: Instant::now(), ..asked }, &asked.options.peers);
+    let peers = &asked.options.peers;
+    let asked = Asked { since: Instant::now(), ..asked };
     // That hosts never wait for each other in a circle rests on this order; see `peer`.
     layers.sort_by_cached_key(|layer| Reverse(peers.place(&layer.blob.digest)));
     let worker = Arc::clone(inner);
@@ -268,7 +272,8 @@ async fn named_document(
     lease: &Lease,
 ) -> Result<Fetched, PullError> {
     lease.hold(digest);
-    let (content, wanted) = (Arc::clone(&inner.content), digest.clone());
+    let content = Arc::clone(&inner.content);
+    let wanted = digest.clone();
     let read = move || match content.read_all(&wanted, MAX_MANIFEST) {
         Ok(bytes) => Ok(Some(bytes)),
         // The disk has damaged it: it comes anew.
@@ -316,7 +321,8 @@ async fn configuration(
         return Err(unusable(format!("its configuration is longer than {MAX_CONFIG} bytes")));
     }
     small::ensure(inner, asked, "configuration", &blob.digest, blob.size).await?;
-    let (content, digest) = (Arc::clone(&inner.content), blob.digest.clone());
+    let content = Arc::clone(&inner.content);
+    let digest = blob.digest.clone();
     let bytes = tokio::task::spawn_blocking(move || content.read_all(&digest, MAX_CONFIG)).await??;
     let (config, diff_ids) = ImageConfig::parse(&bytes).map_err(unusable)?;
     let platform = asked.platform();

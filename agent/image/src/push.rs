@@ -99,7 +99,8 @@ pub(super) async fn push(
     options: &PushOptions,
     listener: &(dyn Fn(PushProgress) + Send + Sync),
 ) -> Result<Pushed, PullError> {
-    let (store, (caller, _waiting)) = (&images.inner.store, Caller::new());
+    let store = &images.inner.store;
+    let (caller, _waiting) = Caller::new();
     let record = store.record(name).await?;
     let record = record.ok_or_else(|| PullError::Absent { image: name.to_string() })?;
     let staging = Staging { images: images.clone(), hold: images.hold(), caller };
@@ -125,8 +126,10 @@ pub(super) async fn upload(
     listener: &(dyn Fn(PushProgress) + Send + Sync),
 ) -> Result<Pushed, PullError> {
     let elsewhere = elsewhere(inner, name).await?;
-    let (worker, shown) = (Arc::clone(inner), name.to_string());
-    let (platform, lease) = (options.platform.clone(), inner.leases.begin());
+    let worker = Arc::clone(inner);
+    let shown = name.to_string();
+    let platform = options.platform.clone();
+    let lease = inner.leases.begin();
     let gathering = move || {
         let gathered =
             Gather { inner: &worker, lease: &lease }.all(&shown, &root, &manifest, platform.as_ref())?;
@@ -158,7 +161,8 @@ async fn send(
     blob: Sent<'_>,
     listener: &(dyn Fn(PushProgress) + Send + Sync),
 ) -> Result<(), PullError> {
-    let (digest, total) = (blob.digest.clone(), blob.size);
+    let digest = blob.digest.clone();
+    let total = blob.size;
     let tell = |step| listener(PushProgress::Blob { digest: digest.clone(), step });
     tell(PushStep::Waiting);
     let progress = |done| tell(PushStep::Sending { done, total });

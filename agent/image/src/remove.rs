@@ -79,7 +79,8 @@ impl Images {
             let found = find::find(self.inner.store.records().await?, text)?;
             let names = found.names();
             let others = found.name.is_some() && names.len() > 1;
-            let (worker, id) = (Arc::clone(&self.inner), found.id.clone());
+            let worker = Arc::clone(&self.inner);
+            let id = found.id.clone();
             let all = tokio::task::spawn_blocking(move || reach(worker.content.as_ref(), &id)).await??;
             let users = if others { Vec::new() } else { users(&all, &names) };
             refuse(text, &found, force, &users)?;
@@ -159,7 +160,8 @@ impl Images {
         named: bool,
         users: Users<'_>,
     ) -> Result<(Vec<Removal>, BTreeSet<Digest>), PullError> {
-        let (worker, root) = (Arc::clone(&self.inner), id.clone());
+        let worker = Arc::clone(&self.inner);
+        let root = id.clone();
         let reached = tokio::task::spawn_blocking(move || reach(worker.content.as_ref(), &root)).await??;
         let _writing = self.inner.store.exclusively().await;
         let records: Vec<ImageRecord> = self.inner.store.records().await?;

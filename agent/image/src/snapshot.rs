@@ -235,7 +235,8 @@ impl Snapshots {
     /// # Errors
     /// When the system refuses.
     pub(crate) fn discard_layer(&self, layer: &DiffId) -> Result<Option<Discarded>, SnapshotError> {
-        let (path, trash) = (self.layer_path(layer), self.fresh("trash"));
+        let path = self.layer_path(layer);
+        let trash = self.fresh("trash");
         match fs::rename(&path, &trash) {
             Ok(()) => {
                 self.sizes().remove(layer);
@@ -286,7 +287,9 @@ impl Snapshots {
         layers: &[DiffId],
         owner: IdRange,
     ) -> Result<Mounts, SnapshotError> {
-        let (snapshots, id, layers) = (self.clone(), container_id.to_owned(), layers.to_vec());
+        let snapshots = self.clone();
+        let id = container_id.to_owned();
+        let layers = layers.to_vec();
         blocking(move || container::prepare(&snapshots, &id, &layers, owner)).await
     }
 
@@ -316,7 +319,8 @@ impl Snapshots {
     /// # Errors
     /// When the system refuses.
     pub async fn remove(&self, container_id: &str) -> Result<(), SnapshotError> {
-        let (snapshots, id) = (self.clone(), container_id.to_owned());
+        let snapshots = self.clone();
+        let id = container_id.to_owned();
         blocking(move || container::remove(&snapshots, &id)).await
     }
 

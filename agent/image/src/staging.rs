@@ -149,7 +149,8 @@ impl Staging {
 
     /// Makes a manifest or index an image of this host, with these names or with none.
     pub async fn register(&self, root: &Digest, names: &[Reference]) -> Result<(), PullError> {
-        let (record, store) = (self.record(root).await?, &self.images.inner.store);
+        let record = self.record(root).await?;
+        let store = &self.images.inner.store;
         if names.is_empty() {
             store.put(record.clone()).await?;
         }

@@ -189,7 +189,9 @@ impl ImageStore {
             .into_iter()
             .filter(|other| other.id() == record.id() && other.name.is_some() && other.name != record.name)
         {
-            let (name, origin, named_at_ms) = (other.name, other.origin, other.named_at_ms);
+            let name = other.name;
+            let origin = other.origin;
+            let named_at_ms = other.named_at_ms;
             let other = ImageRecord { name, origin, named_at_ms, ..record.clone() };
             batch.put(&self.table, &other.key(), &other)?;
         }

@@ -81,7 +81,8 @@ pub(super) fn read(content: &dyn ContentStore, manifest: &Digest) -> Result<Run,
     let bytes = content.read_all(&manifest.config.digest, MAX_CONFIG).map_err(words)?;
     let (config, diff_ids) = ImageConfig::parse(&bytes)?;
     if manifest.layers.len() != diff_ids.len() {
-        let (layers, named) = (manifest.layers.len(), diff_ids.len());
+        let layers = manifest.layers.len();
+        let named = diff_ids.len();
         return Err(format!("its manifest has {layers} layers, but its configuration has {named}"));
     }
     let layers = manifest.layers.into_iter().zip(diff_ids);
@@ -102,7 +103,9 @@ pub(super) fn all(content: &dyn ContentStore, root: &Digest) -> Result<Vec<Varia
 
 fn look(content: &dyn ContentStore, mut link: Link, node: Option<&Node>) -> Result<Variant, PullError> {
     let is_attestation = link.annotation(ABOUT).is_some();
-    let (mut is_whole, mut is_as_said, mut bytes) = (node.is_some(), true, 0);
+    let mut is_whole = node.is_some();
+    let mut is_as_said = true;
+    let mut bytes = 0;
     if let Some(node) = node {
         let own = content.size(&link.digest)?.unwrap_or_default();
         (link.size, bytes) = (own, own);

@@ -206,7 +206,8 @@ mod tests {
     #[test]
     fn addresses_of_ipv6_are_as_good() {
         let addresses = Addresses::new(&pool("fd00:1::/64"));
-        let (one, two) = (take(&addresses), take(&addresses));
+        let one = take(&addresses);
+        let two = take(&addresses);
         assert_eq!((text(one.as_ref()), text(two.as_ref())), ("fd00:1::2".into(), "fd00:1::3".into()));
         assert!(addresses.claim("c", "fd00:1::ffff:ffff:ffff:ffff".parse().unwrap()).is_ok());
     }

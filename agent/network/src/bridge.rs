@@ -55,8 +55,8 @@ impl Links {
             request(|| format!("create bridge '{name}'"), add).await?;
         }
         let index = self.index(name).await?;
-        let (setting, has_ipv6) =
-            (bridge.clone(), bridge.addresses.iter().any(|(address, _)| address.is_ipv6()));
+        let setting = bridge.clone();
+        let has_ipv6 = bridge.addresses.iter().any(|(address, _)| address.is_ipv6());
         let set = tokio::task::spawn_blocking(move || set_up(&setting.name, has_ipv6));
         set.await.map_err(|_| NetworkError::Stopped)??;
         if is_there {
@@ -135,7 +135,8 @@ impl Links {
         if let Some((_, found)) = last.as_ref().filter(|(since, _)| *since >= asked) {
             return Ok(found.clone());
         }
-        let (since, mut found) = (Instant::now(), Vec::new());
+        let since = Instant::now();
+        let mut found = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut message = RouteMessage::default();
             message.header.address_family = family;

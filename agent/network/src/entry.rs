@@ -33,7 +33,8 @@ pub struct Entry {
 impl Entry {
     pub(super) fn new(id: String, record: Record, interface: Option<String>, usable: bool) -> Arc<Self> {
         let addresses = record.spec.pools.iter().map(Addresses::new).collect();
-        let (usable, shown) = (usable.into(), usable.into());
+        let shown = usable.into();
+        let usable = usable.into();
         Arc::new(Self { id, record, interface, addresses, usable, shown })
     }
 

@@ -94,7 +94,8 @@ impl Inside {
 
     /// Does these in order; what is so already is fine. After an error the others are done as far as they can be.
     pub(super) fn tell(&self, steps: Vec<Step>) -> Result<(), NetworkError> {
-        let (mut bytes, mut actions) = (Vec::new(), Vec::new());
+        let mut bytes = Vec::new();
+        let mut actions = Vec::new();
         let count = steps.len();
         for Step(action, message) in steps {
             actions.push(action);
@@ -119,7 +120,8 @@ impl Inside {
     fn exchange(&self, bytes: &[u8], count: usize) -> Result<(), (usize, io::Error)> {
         let other = |errno: Errno| (count, errno.into());
         send(&self.0, bytes, SendFlags::empty()).map_err(other)?;
-        let (mut refused, mut buffer) = (None, [0; ANSWER]);
+        let mut refused = None;
+        let mut buffer = [0; ANSWER];
         loop {
             // Everything was answered within the send.
             let (length, _) = recv(&self.0, &mut buffer[..], RecvFlags::DONTWAIT).map_err(other)?;

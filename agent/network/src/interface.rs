@@ -124,7 +124,8 @@ impl Notes {
 
     /// Writes down what a container has; whoever reads sees the old or the new.
     pub(super) fn write(&self, container: &str, interfaces: &[Interface]) -> Result<(), NetworkError> {
-        let (path, beside) = (self.path(container), self.dir.join(format!("{container}~")));
+        let path = self.path(container);
+        let beside = self.dir.join(format!("{container}~"));
         let text = serde_json::to_vec(interfaces).map_err(|error| failed("write", &path, error.into()))?;
         std::fs::write(&beside, text).map_err(|error| failed("write", &beside, error))?;
         std::fs::rename(&beside, &path).map_err(|error| failed("write", &path, error))

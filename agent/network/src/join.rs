@@ -363,7 +363,8 @@ impl Interface {
         for address in addresses {
             let spec = entry.spec();
             let Some(pool) = spec.pools.iter().find(|pool| pool.subnet.contains(address)) else { continue };
-            let (prefix, gateway) = (pool.subnet.prefix_len(), pool.gateway.filter(|_| !spec.internal));
+            let prefix = pool.subnet.prefix_len();
+            let gateway = pool.gateway.filter(|_| !spec.internal);
             match address {
                 IpAddr::V4(address) => {
                     self.ipv4 = ipnet::Ipv4Net::new(*address, prefix).ok();

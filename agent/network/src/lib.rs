@@ -210,7 +210,8 @@ impl Network {
             }
             self.detach(id).await?;
         }
-        let (network, id) = (self.clone(), id.to_owned());
+        let network = self.clone();
+        let id = id.to_owned();
         spawned(async move {
             let lock = network.lock(&id);
             let _busy = lock.lock().await;
@@ -250,7 +251,8 @@ impl Network {
     /// As [`Network::detach`], with what else the container has.
     async fn detach_with(&self, id: &str, rest: Plug) -> Result<(), NetworkError> {
         check_id(id)?;
-        let (network, id) = (self.clone(), id.to_owned());
+        let network = self.clone();
+        let id = id.to_owned();
         spawned(async move {
             let lock = network.lock(&id);
             let _busy = lock.lock().await;

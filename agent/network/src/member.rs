@@ -57,7 +57,9 @@ impl Networks {
             return if addresses.is_empty() { Err(refused) } else { Ok(addresses) };
         };
         let (answer, answered) = oneshot::channel();
-        let (container, network, aliases) = (container.to_owned(), entry.id.clone(), spec.aliases.clone());
+        let container = container.to_owned();
+        let network = entry.id.clone();
+        let aliases = spec.aliases.clone();
         // Without a receiver the answer is dropped, too.
         let _ = cluster.send(AddressRequest { container, network, addresses, aliases, answer }).await;
         let answered = answered.await.unwrap_or_else(|_| Err("the agent is stopping".to_owned()));

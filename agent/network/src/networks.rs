@@ -87,7 +87,8 @@ impl Networks {
             entries.insert(id.clone(), Entry::new(id, record, interface, true));
         }
         let notes = Notes::open(&host.inner.config.run_dir)?;
-        let (entries, joined) = (Counted::new(entries), Counted::default());
+        let entries = Counted::new(entries);
+        let joined = Counted::default();
         let disposal = Disposal::start(Arc::clone(&host.inner.links));
         let inner = Inner {
             host,
@@ -286,7 +287,8 @@ impl Networks {
             return Err(entry.refused(format!("this host already has an interface {}", bridge.name)));
         }
         // The rules are in place before anything is forwarded.
-        let (interface, rules) = (bridge.name.clone(), filter_rules(&entry.record.spec)?);
+        let interface = bridge.name.clone();
+        let rules = filter_rules(&entry.record.spec)?;
         self.inner.host.filter(move |filter| filter.set_bridge(&interface, Some(rules))).await?;
         self.inner.host.inner.links.ensure_network(&bridge, is_there).await
     }

@@ -97,7 +97,9 @@ impl Filter {
             source,
         })?;
         let state = State::default();
-        let (has_overlays, removed, tells_unanswered) = (false, false, None);
+        let has_overlays = false;
+        let removed = false;
+        let tells_unanswered = None;
         let mut filter = Self { socket, sees, table, state, has_overlays, removed, tells_unanswered };
         filter.read_back().map_err(|error| filter.failed("list the existing rules", error))?;
         Ok(filter)
@@ -149,7 +151,8 @@ impl Filter {
         if self.removed {
             return Ok(());
         }
-        let (mut rules, table) = (0u32, (self.sees, self.table.as_str()));
+        let mut rules = 0u32;
+        let table = (self.sees, self.table.as_str());
         let list = |sequence| batch::list_rules(table, Some(base::NEVER_EMPTY), sequence);
         let listed = self.socket.request(list, |_| rules += 1);
         let restored = match listed {
@@ -287,7 +290,8 @@ impl Filter {
 
     /// For kernels that cannot delete by a filter, such as Linux 6.1.
     fn forget_one_by_one(&mut self, flows: track::Stale) -> io::Result<()> {
-        let (family, mut found) = (flows.family(), Vec::new());
+        let family = flows.family();
+        let mut found = Vec::new();
         // Their filter is trusted to shorten lists of IPv4 only.
         let filter = if family == expression::Family::Ipv4 { flows.attributes() } else { Default::default() };
         let list = |sequence| batch::list_flows(family, &filter, sequence);
@@ -302,7 +306,8 @@ impl Filter {
     }
 
     fn read_back(&mut self) -> io::Result<()> {
-        let (table, state) = ((self.sees, self.table.as_str()), &mut self.state);
+        let table = (self.sees, self.table.as_str());
+        let state = &mut self.state;
         let mut is_there = false;
         self.socket.request(
             |sequence| batch::list_rules(table, None, sequence),

@@ -226,7 +226,8 @@ mod tests {
 
     #[test]
     fn nothing_is_made_before_somebody_asks_and_without_a_size_never() {
-        let (none, some) = (pool(0), pool(1));
+        let none = pool(0);
+        let some = pool(1);
         assert!(!some.is_short());
         assert!(some.lend().is_none() && some.is_short());
         assert!(none.lend().is_none() && !none.is_short());

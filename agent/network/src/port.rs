@@ -322,7 +322,9 @@ mod tests {
             assert_eq!(one.conflicts(&other), other.conflicts(&one));
             one.conflicts(&other)
         };
-        let (local, other, v6) = (Some("127.0.0.1"), Some("10.0.0.5"), Some("::1"));
+        let local = Some("127.0.0.1");
+        let other = Some("10.0.0.5");
+        let v6 = Some("::1");
         assert!(conflicts(ports(None, 80, 1), ports(local, 80, 1)));
         assert!(conflicts(ports(Some("0.0.0.0"), 80, 1), ports(local, 80, 1)));
         assert!(!conflicts(ports(Some("0.0.0.0"), 80, 1), ports(v6, 80, 1)));

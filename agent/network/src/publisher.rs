@@ -37,8 +37,11 @@ pub struct Publisher {
 impl Publisher {
     /// The packet filter of the agent whose first bridge this is.
     pub(super) fn open(bridge: &str) -> Result<Self, NetworkError> {
-        let (filter, name) = (Filter::open(bridge)?, bridge.to_owned());
-        let (held, bridges, overlays) = (BTreeMap::new(), BTreeMap::new(), Vec::new());
+        let filter = Filter::open(bridge)?;
+        let name = bridge.to_owned();
+        let held = BTreeMap::new();
+        let bridges = BTreeMap::new();
+        let overlays = Vec::new();
         let mut publisher = Self { filter, held, published: None, bridges, overlays, watch: None, name };
         publisher.restore()?;
         Ok(publisher)

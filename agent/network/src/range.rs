@@ -113,7 +113,8 @@ mod tests {
 
     #[test]
     fn each_engine_has_private_addresses_of_its_own() {
-        let (one, other) = (own_ipv6("one"), own_ipv6("other"));
+        let one = own_ipv6("one");
+        let other = own_ipv6("other");
         assert_ne!(one, other);
         assert_eq!((one.prefix_len(), one.addr().octets()[0]), (48, 0xfd));
         let first = free_ipv6(one, &[]).unwrap();

@@ -115,7 +115,8 @@ pub(super) fn is_of(pool: &AddressPool, ipv6: bool) -> bool {
 
 fn complete_pool(pool: &mut AddressPool) -> Result<(), String> {
     let subnet = pool.subnet;
-    let (address, longest) = (subnet.addr(), subnet.max_prefix_len() - 2);
+    let address = subnet.addr();
+    let longest = subnet.max_prefix_len() - 2;
     if subnet.trunc() != subnet {
         return Err(format!("subnet {subnet} has host bits set: did you mean {}?", subnet.trunc()));
     }

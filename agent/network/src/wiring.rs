@@ -66,7 +66,8 @@ impl Network {
     }
 
     async fn make_interface(&self, wire: &Wire, netns: &Netns, is_new: bool) -> Result<(), NetworkError> {
-        let (Wire { interface, medium, mtu }, links) = (wire, &self.inner.links);
+        let Wire { interface, medium, mtu } = wire;
+        let links = &self.inner.links;
         if let Medium::Macvlan(parent) = medium {
             return links.create_macvlan(interface, parent, *mtu, netns.descriptor()).await;
         }
@@ -81,7 +82,8 @@ impl Network {
         match *medium {
             Medium::Bridge { index, group, isolated } => {
                 if !is_there {
-                    let (address, peer) = (interface.ipv4.map(|net| net.addr()), &interface.name);
+                    let address = interface.ipv4.map(|net| net.addr());
+                    let peer = &interface.name;
                     let pair = Pair { name, bridge: index, address, peer, mac: interface.mac, mtu, group };
                     links.create_pair(&pair, netns.descriptor()).await?;
                 }

@@ -81,7 +81,8 @@ impl Records {
         let writer = tokio::task::spawn_blocking(move || Writer::open(&opening))
             .await
             .map_err(|fault| RecordsError::Open { dir: dir.clone(), reason: fault.to_string() })??;
-        let (database, syncs) = (writer.database(), writer.syncs());
+        let database = writer.database();
+        let syncs = writer.syncs();
         let (queue, messages) = std::sync::mpsc::channel();
         std::thread::Builder::new()
             .name("records".into())

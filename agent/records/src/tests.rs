@@ -59,7 +59,8 @@ async fn a_second_opener_is_told_which_directory_is_in_use() {
 async fn a_batch_over_two_tables_is_applied_whole_and_a_large_value_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let records = Records::open(dir.path()).await.unwrap();
-    let (left, right) = (records.table("left"), records.table("right"));
+    let left = records.table("left");
+    let right = records.table("right");
     left.put("old", &0_u8, Durability::Synced).await.unwrap();
     let mut batch = Batch::default();
     batch.put(&right, "new", &1_u8).unwrap();

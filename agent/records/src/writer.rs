@@ -89,7 +89,8 @@ impl Writer {
         let reserve = Reserve::open(dir.join("reserve"), RESERVE);
         let database = open_database(dir).map_err(|fault| failed(fault.to_string()))?;
         let syncer = Syncer::new(&dir.join("sled")).map_err(|fault| failed(fault.to_string()))?;
-        let (slot, unsynced) = (Arc::new(RwLock::new(Some(database))), BTreeMap::new());
+        let slot = Arc::new(RwLock::new(Some(database)));
+        let unsynced = BTreeMap::new();
         Ok(Self { dir: dir.to_path_buf(), slot, syncer, reserve, due: None, unsynced, failed: None, lock })
     }
 

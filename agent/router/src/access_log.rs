@@ -70,7 +70,8 @@ impl Log {
         }
         let (queue, entries) = sync_channel(QUEUE);
         let dropped = Arc::new(AtomicU64::new(0));
-        let (to, count) = (target.clone(), dropped.clone());
+        let to = target.clone();
+        let count = dropped.clone();
         let thread = std::thread::Builder::new().name("access-log".into());
         let thread = thread.spawn(move || write_all(&entries, &to, &count));
         let thread = thread.map_err(Error::io("start the access log"))?;

@@ -60,7 +60,8 @@ pub(crate) async fn serve(accepted: Accepted, workers: Arc<Workers>, pool: Arc<P
         let source = timeout_at(deadline, proxy_protocol::read(&mut stream, &mut unread)).await??;
         peer = source.map_or(peer, |source| source.to_canonical());
     }
-    let (peer, table) = (Peer::new(peer, tls), workers.table.clone());
+    let peer = Peer::new(peer, tls);
+    let table = workers.table.clone();
     let connection = Arc::new(Connection { peer, table, pool, activity, drain, _slot: slot });
     let stream = Rewind::new(Stream::new(stream, connection.clone()), unread.into());
     // The boxes keep what only TLS needs out of the memory of plain connections.

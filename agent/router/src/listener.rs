@@ -38,7 +38,9 @@ impl Listener {
     pub(crate) fn start(socket: TcpListener, tls: bool, workers: &Arc<Workers>) -> io::Result<Self> {
         let socket = Arc::new(Socket::from_std(socket)?);
         let drain = CancellationToken::new();
-        let (from, token, workers) = (socket.clone(), drain.clone(), workers.clone());
+        let from = socket.clone();
+        let token = drain.clone();
+        let workers = workers.clone();
         let accepting = tokio::spawn(async move {
             token.run_until_cancelled(accept(&from, tls, &workers, &token)).await;
         });
@@ -74,7 +76,8 @@ async fn accept(socket: &Socket, tls: bool, workers: &Arc<Workers>, drain: &Canc
         match accepted.and_then(|(stream, peer)| Ok((stream.into_std()?, peer))) {
             Ok((stream, peer)) => {
                 let worker = workers.next();
-                let (peer, drain) = (peer.ip().to_canonical(), drain.child_token());
+                let peer = peer.ip().to_canonical();
+                let drain = drain.child_token();
                 let accepted = Accepted { stream, peer, tls, slot, drain };
                 worker.runtime.spawn(connection::serve(accepted, workers.clone(), worker.pool.clone()));
             }

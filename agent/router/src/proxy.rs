@@ -45,7 +45,8 @@ pub(crate) async fn handle(
     let table = connection.table.get();
     let origin = Origin::of(&connection.peer, request.headers(), &table);
     let mut exchange = Exchange::begin(connection, &request, origin, table.log.as_ref());
-    let (version, is_head) = (request.version(), request.method() == Method::HEAD);
+    let version = request.version();
+    let is_head = request.method() == Method::HEAD;
     let request = request.map(|body| Upload::new(body, &exchange.connection));
     let mut response = match Target::of(&request) {
         Ok(target) => answer(request, &target, origin, &table, &mut exchange).await,

@@ -51,7 +51,8 @@ impl Workers {
         let mut all = Vec::new();
         for _ in 0..std::thread::available_parallelism().map_or(1, usize::from).min(MAX_THREADS) {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-            let (pool, stop) = (Arc::new(Pool::default()), threads.stop.clone());
+            let pool = Arc::new(Pool::default());
+            let stop = threads.stop.clone();
             all.push(Worker { runtime: runtime.handle().clone(), pool: pool.clone() });
             let work = move || {
                 runtime.block_on(stop.run_until_cancelled(pool.close_idle()));

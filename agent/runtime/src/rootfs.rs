@@ -83,7 +83,8 @@ impl RootFd {
     /// The filesystem of the kernel's that `path` is directly in, and its name there: a name that no image and no
     /// mount on the way to it has a say in.
     pub(crate) fn in_kernel<'a>(&'a self, path: &'a Path) -> Option<(BorrowedFd<'a>, &'a Path)> {
-        let (parent, name) = (path.parent()?, path.file_name()?);
+        let parent = path.parent()?;
+        let name = path.file_name()?;
         let (_, mount) = self.kernel.iter().find(|(at, _)| at == parent)?;
         Some((mount.as_fd(), Path::new(name)))
     }
@@ -109,7 +110,8 @@ impl RootFd {
 
     /// The fresh filesystem that `path` is directly in, and its name there.
     fn in_fresh<'a>(&'a self, path: &'a Path) -> Option<(&'a OwnedFd, &'a OsStr)> {
-        let (parent, name) = (path.parent()?, path.file_name()?);
+        let parent = path.parent()?;
+        let name = path.file_name()?;
         let (_, mount) = self.fresh.iter().find(|(at, _)| at == parent)?;
         Some((mount, name))
     }

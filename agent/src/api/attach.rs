@@ -89,7 +89,8 @@ pub(super) async fn attach(
             .try_send(Ok(v1::AttachContainerResponse { opened: Some(opened), ..Default::default() }));
     }
     let work = async move {
-        let (output, gone) = (Output { to: to_client.clone(), say: said }, to_client);
+        let output = Output { to: to_client.clone(), say: said };
+        let gone = to_client;
         let input = async {
             let left = input_up(&engine, &container.id, requests, to, &gone).await;
             gone.closed().await;

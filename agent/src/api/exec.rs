@@ -29,7 +29,8 @@ impl Exec for Api {
         &self,
         request: Request<Streaming<v1::ExecSessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let (is_local, reach) = (attach::is_local(&request), Reach::of(&request));
+        let is_local = attach::is_local(&request);
+        let reach = Reach::of(&request);
         traced("ExecSession", request, async |requests| session(self, requests, is_local, reach).await).await
     }
 
@@ -118,7 +119,8 @@ async fn session(
     let work = async move {
         let raw = attachment.raw;
         let (from, input) = tokio::io::split(attachment);
-        let (output, gone) = (Output { to: to.clone(), say: said }, to);
+        let output = Output { to: to.clone(), say: said };
+        let gone = to;
         let input = async {
             let left = input_up(&engine, &id, requests, input).await;
             gone.closed().await;

@@ -49,7 +49,8 @@ pub(super) async fn get(api: &Api) -> Result<v1::GetInfoResponse, Status> {
     for container in engine.list() {
         *containers.entry(container.state.to_string()).or_insert(0) += 1;
     }
-    let (link, attested) = (api.link.borrow().clone(), engine.attestations());
+    let link = api.link.borrow().clone();
+    let attested = engine.attestations();
     let capacity = host::capacity();
     let hierarchy = |(path, controllers): &(String, Vec<String>)| v1::CgroupHierarchy {
         path: path.clone(),

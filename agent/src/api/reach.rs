@@ -41,7 +41,8 @@ impl Reach {
 
 fn leads_to_the_host(config: &ContainerConfig) -> bool {
     let isolation = &config.isolation;
-    let (confinement, modes) = (&isolation.confinement, &isolation.namespaces);
+    let confinement = &isolation.confinement;
+    let modes = &isolation.namespaces;
     let has_mounts = config.mounts.iter().any(|mount| mount.kind == Kind::Bind);
     let is_trusted = confinement.privileged
         || confinement.system_paths_unconfined

@@ -69,8 +69,9 @@ mod tests {
 
     /// Whether a withdrawn task is ready after one more message; `None` when it is gone.
     fn after(next: Fabric, delay: Duration) -> Option<bool> {
-        let (mut known, mut draining, now) =
-            (Known::new(serving("old")), Draining::default(), Instant::now());
+        let mut known = Known::new(serving("old"));
+        let mut draining = Draining::default();
+        let now = Instant::now();
         let withdrawal = Fabric { removed_tasks: vec!["old".into()], ..Fabric::default() };
         for (mut message, at) in [(withdrawal, now), (next, now + delay)] {
             assert_eq!(draining.rewrite(&known, &mut message, at), at == now);

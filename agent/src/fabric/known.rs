@@ -113,7 +113,8 @@ impl Known {
     }
 
     fn take_tasks(&mut self, tasks: Vec<FabricTask>, removed: &[String], touched: &mut Touched) {
-        let (routes, names) = (&mut touched.routes, &mut touched.names);
+        let routes = &mut touched.routes;
+        let names = &mut touched.names;
         let known = removed.iter().chain(tasks.iter().map(|task| &task.task_id));
         for task in known.filter_map(|id| self.tasks.get(id)) {
             routes.tasks.extend(addresses(&task.addresses).map(|(_, address)| (address, None)));
@@ -313,7 +314,8 @@ fn names(
     let leads_to = if own.is_empty() { ready.clone() } else { own };
     let mut names = vec![(format!("tasks.{}", service.name), ready)];
     for task in tasks {
-        let (slot, id) = (task.slot, &task.task_id);
+        let slot = task.slot;
+        let id = &task.task_id;
         names.push((format!("{slot}.{}", service.name), on(task)));
         names.push((format!("{}.{slot}.{id}", service.name), on(task)));
     }
@@ -381,7 +383,8 @@ fn host_ports(port: &v1::PublishedPort) -> Option<HostPorts> {
         v1::Protocol::Sctp => Protocol::Sctp,
         v1::Protocol::Tcp | v1::Protocol::Unspecified => Protocol::Tcp,
     };
-    let (first, count) = (u16::try_from(port.published).ok()?, u16::try_from(port.count.max(1)).ok()?);
+    let first = u16::try_from(port.published).ok()?;
+    let count = u16::try_from(port.count.max(1)).ok()?;
     // Nowhere rather than everywhere, if it cannot be read.
     let address = if port.address.is_empty() { None } else { Some(port.address.parse().ok()?) };
     (port.mode() == Mode::Mesh).then_some(HostPorts { protocol, address, first, count })

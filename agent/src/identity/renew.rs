@@ -140,7 +140,8 @@ async fn renew(current: &Identity) -> Result<Identity, RenewError> {
         key,
     )?;
     current.vouches_for(&renewed)?;
-    let (controllers, joined_with) = (current.controllers.clone(), current.joined_with.clone());
+    let controllers = current.controllers.clone();
+    let joined_with = current.joined_with.clone();
     Ok(Identity { controllers, joined_with, ..renewed })
 }
 
@@ -249,7 +250,8 @@ mod tests {
     async fn a_removed_node_joins_again_with_a_token_that_it_has_not_used() {
         let cluster = Arc::new(Authority::new());
         let address = serve(&cluster, &cluster).await;
-        let (old, new) = (cluster.token("old"), cluster.token("new"));
+        let old = cluster.token("old");
+        let new = cluster.token("new");
         let removed = Identity { joined_with: old.fingerprint(), ..cluster.node("gone", &address) };
         for useless in [None, Some(old)] {
             let error = after_a_turn(&removed, useless).await.unwrap_err();
@@ -262,7 +264,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_joins_the_cluster_that_took_the_place_of_its_own() {
-        let (cluster, before) = (Arc::new(Authority::new()), Authority::new());
+        let cluster = Arc::new(Authority::new());
+        let before = Authority::new();
         let old = before.node("n1", &serve(&cluster, &cluster).await);
         assert_eq!(after_a_turn(&old, Some(cluster.token("new"))).await.unwrap(), "n2");
         let error = after_a_turn(&old, Some(before.token("own"))).await.unwrap_err();

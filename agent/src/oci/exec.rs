@@ -59,7 +59,8 @@ fn given(runtime: &Runtime, arguments: &Executing) -> Result<Process, OciError> 
     if let Some(user) = &arguments.user {
         let wrong = || OciError::Usage(format!("--user {user}: expected a numeric UID or UID:GID"));
         let (uid, gid) = user.split_once(':').unwrap_or((user, "0"));
-        let (uid, gid) = (uid.parse().map_err(|_| wrong())?, gid.parse().map_err(|_| wrong())?);
+        let uid = uid.parse().map_err(|_| wrong())?;
+        let gid = gid.parse().map_err(|_| wrong())?;
         process.user_mut().set_uid(uid).set_gid(gid);
     }
     if !arguments.additional_gids.is_empty() {

@@ -23,11 +23,14 @@ pub(super) fn list(runtime: &Runtime, format: Format, quiet: bool) -> Result<Exi
     }
     let width =
         |of: &dyn Fn(&View) -> usize, least: usize| views.iter().map(of).max().unwrap_or(0).max(least);
-    let (ids, bundles) = (width(&|view| view.id.len(), 2), width(&|view| view.bundle.as_os_str().len(), 6));
+    let ids = width(&|view| view.id.len(), 2);
+    let bundles = width(&|view| view.bundle.as_os_str().len(), 6);
     let mut table =
         format!("{:<ids$}  {:<8}  {:<8}  {:<bundles$}  CREATED\n", "ID", "PID", "STATUS", "BUNDLE");
     for view in &views {
-        let (pid, status, bundle) = (view.pid, view.status.to_string(), view.bundle.display().to_string());
+        let pid = view.pid;
+        let status = view.status.to_string();
+        let bundle = view.bundle.display().to_string();
         // Writing to a string cannot fail.
         let _ =
             writeln!(table, "{:<ids$}  {pid:<8}  {status:<8}  {bundle:<bundles$}  {}", view.id, view.created);

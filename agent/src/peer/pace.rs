@@ -34,7 +34,8 @@ impl Pace {
 
 #[tokio::test]
 async fn streams_share_the_rate() {
-    let (pace, began) = (Pace::new(10_000), Instant::now());
+    let pace = Pace::new(10_000);
+    let began = Instant::now();
     let takes = (0..10).map(|_| pace.take(200));
     futures::future::join_all(takes).await;
     pace.take(0).await;

@@ -32,7 +32,8 @@ fn joined(authority: &Authority, role: &str, id: &str) -> watch::Receiver<Arc<Id
 
 #[test]
 fn the_others_of_a_service_are_those_named_last() {
-    let (neighbours, authority) = (Neighbours::default(), Authority::new());
+    let neighbours = Neighbours::default();
+    let authority = Authority::new();
     neighbours.tell(vec![service("web", &["n1", "n2"]), service("db", &["n2", "n3"])]);
     assert!(neighbours.of("web").others.is_empty(), "it is in no cluster");
     neighbours.join(joined(&authority, "node", "n1"));
@@ -63,8 +64,9 @@ async fn serve(directory: &std::path::Path, authority: &Authority, stop: &Cancel
 
 #[tokio::test]
 async fn only_nodes_are_answered_and_only_the_node_that_is_meant_is_asked() {
-    let (authority, directory, stop) =
-        (Authority::new(), tempfile::tempdir().unwrap(), CancellationToken::new());
+    let authority = Authority::new();
+    let directory = tempfile::tempdir().unwrap();
+    let stop = CancellationToken::new();
     let address = serve(directory.path(), &authority, &stop).await;
     let ask = async |role: &str, meant: &str, address: &str| {
         let remote = Remote::new(node(meant, address), joined(&authority, role, "n2"));

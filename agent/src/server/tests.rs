@@ -47,7 +47,8 @@ async fn call(address: &str, identity: &Identity) -> Result<(), Code> {
 #[tokio::test]
 async fn controllers_and_administrators_are_let_in_and_nobody_else() {
     let stop = CancellationToken::new();
-    let (ours, theirs) = (Authority::new(), Authority::new());
+    let ours = Authority::new();
+    let theirs = Authority::new();
     let address = serve(&ours, &stop).await;
     assert_eq!(call(&address, &ours.identity("controller", "1", "")).await, Ok(()));
     assert_eq!(call(&address, &ours.identity("user", "admin", "")).await, Ok(()));

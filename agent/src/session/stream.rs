@@ -66,7 +66,8 @@ impl SessionError {
 pub(super) async fn hold(session: &Session) -> Result<(), SessionError> {
     let identity = std::sync::Arc::clone(&session.identity.borrow());
     let stream = identity.dial().await?;
-    let (local, peer) = (stream.get_ref().0.local_addr().ok(), stream.get_ref().0.peer_addr().ok());
+    let local = stream.get_ref().0.local_addr().ok();
+    let peer = stream.get_ref().0.peer_addr().ok();
     let address = advertised(&session.node.address, local);
     let data_address = session.node.data_address.or_else(|| data_address(&address, local));
     let mut client = DispatchClient::new(tls::channel(stream).await?).max_decoding_message_size(MESSAGE_MAX);

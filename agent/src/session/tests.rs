@@ -149,7 +149,8 @@ impl Bench {
         let reports = Reports::default();
         let (link, link_seen) = watch::channel(Link::default());
         let (_, identity) = watch::channel(Arc::new(authority.node("n1", &address)));
-        let (name, address) = ("host".into(), ":7444".into());
+        let name = "host".into();
+        let address = ":7444".into();
         let labels = BTreeMap::new();
         let node = Node {
             name,
@@ -161,7 +162,8 @@ impl Bench {
         };
         let tasks = supervisor::start(Arc::new(Instant::default()), reports.clone(), stop.clone());
         let neighbours = Neighbours::default();
-        let (fabric, ended) = (None, stop.clone());
+        let fabric = None;
+        let ended = stop.clone();
         let renew = Arc::default();
         let session = Session {
             identity,

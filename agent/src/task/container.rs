@@ -192,7 +192,8 @@ impl World for Containers {
             }),
             (ContainerState::Exited | ContainerState::Restarting, None) => {
                 let at_ms = container.started_at_ms.unwrap_or(container.created_at_ms);
-                let (reason, taken_down) = (container.error, container.taken_down);
+                let reason = container.error;
+                let taken_down = container.taken_down;
                 Seen::Exited(Ended { code: 255, out_of_memory: false, reason, taken_down, at_ms })
             }
         }

@@ -42,7 +42,8 @@ impl Fetcher {
     /// # Errors
     /// As [`Fetcher::ensure`].
     pub async fn pull(&self, image: &Reference, options: PullOptions) -> Result<(), PullError> {
-        let (engine, image) = (self.engine.clone(), image.clone());
+        let engine = self.engine.clone();
+        let image = image.clone();
         let pull = async move {
             let pulled = engine.images().pull(&image, &options, |_| {}).await?;
             info!(image = image.full(), digest = %pulled.manifest_digest, "pulled");

@@ -322,7 +322,8 @@ impl<W: World> Supervisor<W> {
             entry.busy = Some((action.clone(), cancel.clone()));
         }
         let span = telemetry::task_span(&action, &task);
-        let (world, places) = (Arc::clone(&self.world), Arc::clone(&self.preparations));
+        let world = Arc::clone(&self.world);
+        let places = Arc::clone(&self.preparations);
         let work = perform(world, places, task, action.clone(), cancel).instrument(span);
         let begun = self.work.spawn(work);
         self.begun.insert(begun.id(), (id, action));
@@ -384,7 +385,8 @@ async fn perform<W: World>(
 
 fn log_status(id: &str, task: &TaskAssignment, status: &Status) {
     let state = status.state.as_str_name().trim_start_matches("TASK_STATE_").to_ascii_lowercase();
-    let (service, slot) = (&task.service_name, task.slot);
+    let service = &task.service_name;
+    let slot = task.slot;
     if status.error.is_empty() {
         info!(task = id, service, slot, "{state}");
     } else {

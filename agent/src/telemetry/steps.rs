@@ -60,7 +60,9 @@ fn layout(timings: &[Timing]) -> Vec<Stretch<'_>> {
     let mut laid = Vec::with_capacity(timings.len());
     place(&mut laid, None, ours, 0, u64::MAX);
     let Some(keeper) = keeper else { return laid };
-    let (mut parent, mut from, mut to) = (keeper, laid[keeper].from, laid[keeper].to);
+    let mut parent = keeper;
+    let mut from = laid[keeper].from;
+    let mut to = laid[keeper].to;
     let mut steps = theirs;
     if let Some(total) = theirs.iter().position(|(name, _)| name == CREATE) {
         // What follows the keeper's total is the engine's again: it compares, then lets the program run.

@@ -127,7 +127,8 @@ mod tests {
     }
 
     fn part(from: &str, to: &str, update: Vec<TaskAssignment>, remove: Vec<String>) -> Assignments {
-        let (applies_to, results_in) = (from.into(), to.into());
+        let applies_to = from.into();
+        let results_in = to.into();
         Assignments { applies_to, results_in, update, remove, ..Assignments::default() }
     }
 

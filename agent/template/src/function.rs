@@ -51,7 +51,8 @@ pub(super) fn call(name: &str, arguments: &[Value]) -> Result<Value, String> {
         ("pad", [value, before, after]) => {
             let blanks = |count: &Value| count.as_u64().filter(|count| *count <= 1_000).ok_or_else(wrong);
             let blank = |count| " ".repeat(usize::try_from(count).unwrap_or(0));
-            let (before, after) = (blank(blanks(before)?), blank(blanks(after)?));
+            let before = blank(blanks(before)?);
+            let after = blank(blanks(after)?);
             Ok(Value::String(format!("{before}{}{after}", text(value))))
         }
         ("print", all) => Ok(Value::String(all.iter().map(text).collect())),

@@ -20,7 +20,8 @@ struct Verb {
 /// Puts values into the places that a format has for them.
 pub(super) fn printf(format: &str, values: &[Value]) -> Result<String, String> {
     let mut out = String::new();
-    let (mut rest, mut values) = (format, values.iter());
+    let mut rest = format;
+    let mut values = values.iter();
     while let Some((before, behind)) = rest.split_once('%') {
         out.push_str(before);
         let (verb, letter, behind) = verb(behind)?;

@@ -30,9 +30,13 @@ struct Cluster {
 
 impl Cluster {
     fn new(nodes: usize) -> Self {
-        let (state, control, now) = (State::new(), Control::new(), Timestamp(1_000_000));
+        let state = State::new();
+        let control = Control::new();
+        let now = Timestamp(1_000_000);
         let mut cluster = Self { state, control, ids: Ids::new(1), now, entries: 0 };
-        let (cluster_id, hash, at) = (cluster.ids.cluster(), "t".to_owned(), now);
+        let cluster_id = cluster.ids.cluster();
+        let hash = "t".to_owned();
+        let at = now;
         cluster.apply(&Change::Bootstrap { cluster_id, root_der: vec![1], at });
         let pools = "10.0.0.0/8".parse::<Subnet>().into_iter().map(Into::into).collect();
         let spec = NetworkSpec { name: INGRESS.into(), pools, ..NetworkSpec::default() };
@@ -42,7 +46,9 @@ impl Cluster {
         cluster.apply(&Change::CreateToken { hash: hash.clone(), role: Role::Agent, expires, at });
         let capacity = Resources { nano_cpus: 64_000_000_000, memory_bytes: 256 << 30, pids: 0 };
         for number in 0..nodes {
-            let (id, name, token_hash) = (cluster.ids.node(), format!("n{number}"), hash.clone());
+            let id = cluster.ids.node();
+            let name = format!("n{number}");
+            let token_hash = hash.clone();
             cluster.apply(&Change::AdmitNode { id, name, token_hash, at });
             let description = NodeDescription { capacity, os: "linux".into(), ..NodeDescription::default() };
             cluster.apply(&Change::RegisterNode { id, description, at });
@@ -74,7 +80,9 @@ impl Cluster {
             let container = ContainerSpec { image: "web:1".into(), reservations, ..ContainerSpec::default() };
             let spec =
                 ServiceSpec { name: format!("s{number}"), replicas, container, ..ServiceSpec::default() };
-            let (id, source, at) = (self.ids.service(), ImageSource::default(), self.now);
+            let id = self.ids.service();
+            let source = ImageSource::default();
+            let at = self.now;
             self.apply(&Change::CreateService { id, spec, source, trace: None, at });
         }
         self.input(Input::Changed);
@@ -148,19 +156,23 @@ fn measure(nodes: usize, tasks: u32) {
     let empty = memory();
     let mut cluster = Cluster::new(nodes);
     let with_nodes = memory();
-    let (begun, entries) = (busy(), cluster.entries);
+    let begun = busy();
+    let entries = cluster.entries;
     cluster.create(tasks);
     let placed = busy() - begun;
     cluster.report();
-    let (up, up_entries) = (busy() - begun, cluster.entries - entries);
+    let up = busy() - begun;
+    let up_entries = cluster.entries - entries;
     assert_eq!(cluster.running(), usize::try_from(tasks).unwrap_or(0), "everything runs");
     let full = memory();
     let lost = cluster.state.nodes().step_by(10).map(|node| (node.id, ())).collect();
-    let (begun, entries) = (busy(), cluster.entries);
+    let begun = busy();
+    let entries = cluster.entries;
     cluster.pass(LEASE + 3 * HEARTBEAT, &lost);
     cluster.pass(3 * HEARTBEAT, &lost);
     cluster.report();
-    let (healed, heal_entries) = (busy() - begun, cluster.entries - entries);
+    let healed = busy() - begun;
+    let heal_entries = cluster.entries - entries;
     let down = cluster.state.nodes().filter(|node| node.status == NodeStatus::Down).count();
     assert_eq!((down, cluster.running()), (lost.len(), usize::try_from(tasks).unwrap_or(0)), "healed");
     let rate = f64::from(tasks) / placed.as_secs_f64();

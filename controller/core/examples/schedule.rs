@@ -43,7 +43,9 @@ struct Cluster {
 
 impl Cluster {
     fn new(nodes: u32) -> Self {
-        let (mut state, mut ids, at) = (State::new(), Ids::new(1), Timestamp(0));
+        let mut state = State::new();
+        let mut ids = Ids::new(1);
+        let at = Timestamp(0);
         let mut commands = vec![
             Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at },
             Command::CreateToken { hash: "t".into(), role: Role::Agent, expires: Timestamp(u64::MAX), at },
@@ -84,7 +86,8 @@ impl Cluster {
             placement,
             ..ServiceSpec::default()
         };
-        let (id, at) = (self.ids.service(), Timestamp(0));
+        let id = self.ids.service();
+        let at = Timestamp(0);
         apply(
             &mut self.state,
             &Command::CreateService { id, spec, source: ImageSource::default(), trace: None, at },
@@ -93,8 +96,10 @@ impl Cluster {
 
     /// Placements per second: choosing alone, and all that the leader and the State do.
     fn measure(&mut self) -> (f64, f64) {
-        let (mut control, now) = (Control::new(), Timestamp(0));
-        let (mut seconds, mut placed) = (0.0, 0);
+        let mut control = Control::new();
+        let now = Timestamp(0);
+        let mut seconds = 0.0;
+        let mut placed = 0;
         let mut inputs = vec![Input::BecameLeader];
         let mut waiting = None;
         while let Some(input) = inputs.pop() {

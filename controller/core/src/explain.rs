@@ -97,7 +97,9 @@ pub fn explain(state: &State, id: &ServiceId, now: Timestamp) -> Option<Explanat
         })
         .collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
-    let (mut wanted, mut running, mut slots) = (0, 0, Vec::new());
+    let mut wanted = 0;
+    let mut running = 0;
+    let mut slots = Vec::new();
     for number in view.slot_numbers() {
         wanted += 1;
         let tasks: Vec<&Task> = state.tasks_in_slot(id, number).map(AsRef::as_ref).collect();

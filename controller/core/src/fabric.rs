@@ -109,7 +109,8 @@ impl FabricDiff {
 /// Everything that a node has to know.
 #[must_use]
 pub fn fabric(state: &State, node: &NodeId) -> FabricDiff {
-    let (nothing, now) = (Sight::nothing(state), Sight::of(state, *node));
+    let nothing = Sight::nothing(state);
+    let now = Sight::of(state, *node);
     compare(
         &nothing,
         &now,
@@ -120,7 +121,8 @@ pub fn fabric(state: &State, node: &NodeId) -> FabricDiff {
 /// What a node that knows its part of `old` has to learn to know its part of `new`, a later version.
 #[must_use]
 pub fn fabric_diff(old: &State, new: &State, node: &NodeId) -> FabricDiff {
-    let (was, is) = (Sight::of(old, *node), Sight::of(new, *node));
+    let was = Sight::of(old, *node);
+    let is = Sight::of(new, *node);
     let touched = Touched::since(old, new).unwrap_or_else(|| Touched::all(&was, &is));
     compare(&was, &is, touched)
 }
@@ -136,7 +138,8 @@ struct Touched {
 impl Touched {
     /// `None` when the State does not remember that long.
     fn since(old: &State, new: &State) -> Option<Self> {
-        let (index, version) = (&new.index, old.version());
+        let index = &new.index;
+        let version = old.version();
         Some(Self {
             nodes: index.nodes.all_since(version)?.collect(),
             services: index.services.all_since(version)?.collect(),
@@ -186,7 +189,8 @@ fn compare(was: &Sight<'_>, is: &Sight<'_>, mut touched: Touched) -> FabricDiff 
     for id in touched.nodes {
         sort(was.node(&id).as_ref(), is.node(&id), id, &mut diff.nodes, &mut diff.removed_nodes);
     }
-    let (known, needed) = (was.networks(), is.networks());
+    let known = was.networks();
+    let needed = is.networks();
     diff.networks = needed.difference(&known).filter_map(|id| is.state.network(id).cloned()).collect();
     diff.removed_networks = known.difference(&needed).copied().collect();
     for id in touched.services {

@@ -118,7 +118,8 @@ impl Future {
 
     /// What agents do: each task gets where it is wanted.
     fn act(&mut self, services: &BTreeSet<ServiceId>, wave: u32) -> Vec<Move> {
-        let (mut moves, mut reports) = (Vec::new(), Vec::new());
+        let mut moves = Vec::new();
+        let mut reports = Vec::new();
         for task in services.iter().flat_map(|service| self.state.tasks_of_service(service)) {
             let Some(node) = task.node.filter(|_| !task.state.is_finished() && !self.state.is_lost(task))
             else {

@@ -233,14 +233,17 @@ mod tests {
 
     #[test]
     fn ids_are_a_function_of_the_seed() {
-        let (mut a, mut b, mut c) = (Ids::new(7), Ids::new(7), Ids::new(8));
+        let mut a = Ids::new(7);
+        let mut b = Ids::new(7);
+        let mut c = Ids::new(8);
         assert_eq!(a.task(), b.task());
         assert_ne!(a.task(), c.task());
     }
 
     #[test]
     fn one_kind_does_not_shift_another() {
-        let (mut a, mut b) = (Ids::new(7), Ids::new(7));
+        let mut a = Ids::new(7);
+        let mut b = Ids::new(7);
         a.task();
         assert_eq!(a.node(), b.node());
     }

@@ -92,7 +92,8 @@ mod tests {
 
     #[test]
     fn networks_get_ranges_of_their_own() {
-        let (mut state, mut ids) = (State::new(), Ids::new(1));
+        let mut state = State::new();
+        let mut ids = Ids::new(1);
         let pools = NetworkPools::new(&[], &ids.cluster());
         let ingress = create(&mut state, &mut ids, &pools, INGRESS).unwrap();
         assert_eq!(ingress[0], "10.64.0.0/16");
@@ -106,7 +107,8 @@ mod tests {
 
     #[test]
     fn a_small_pool_is_shared_and_its_end_is_said() {
-        let (mut state, mut ids) = (State::new(), Ids::new(1));
+        let mut state = State::new();
+        let mut ids = Ids::new(1);
         let pools = NetworkPools::new(&["192.168.8.0/24".parse().unwrap()], &ids.cluster());
         assert_eq!(create(&mut state, &mut ids, &pools, INGRESS).unwrap()[0], "192.168.8.0/25");
         for number in 8..16 {

@@ -76,7 +76,8 @@ pub struct Cores(pub u64);
 
 impl fmt::Display for Cores {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (whole, milli) = (self.0 / 1_000_000_000, self.0 % 1_000_000_000 / 1_000_000);
+        let whole = self.0 / 1_000_000_000;
+        let milli = self.0 % 1_000_000_000 / 1_000_000;
         let digits = format!("{milli:03}");
         match digits.trim_end_matches('0') {
             "" => write!(f, "{whole} cores"),

@@ -61,7 +61,8 @@ pub enum Next<'a> {
 /// `None` when no revision is in progress.
 #[must_use]
 pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<'a>> {
-    let (rollout, revision) = (stack.rollout.as_ref()?, stack.revisions.last()?);
+    let rollout = stack.rollout.as_ref()?;
+    let revision = stack.revisions.last()?;
     let is_undo = revision.state == StackState::RollingBack;
     let content = stack.wanted()?;
     let removals = removals(state, &stack.name, content, now);

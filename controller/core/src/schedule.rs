@@ -134,7 +134,8 @@ fn say(task: &Task, message: &str) -> Option<Change> {
 /// given, last those that have no room for it now.
 #[must_use]
 pub fn candidates(state: &State, spec: &TaskSpec) -> Vec<NodeId> {
-    let (problem, need) = (Problem::of(state), Need::of(spec, None));
+    let problem = Problem::of(state);
+    let need = Need::of(spec, None);
     let place = |(ordinal, row): (usize, &problem::Row<'_>)| {
         let is_full = match first_reason(row, &need) {
             None => false,

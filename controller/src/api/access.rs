@@ -28,7 +28,9 @@ pub(super) fn check_spec(
     if refused.is_empty() || is_as_before() {
         return Ok(());
     }
-    let (name, service, all) = (&user.name, &wanted.name, refused.join(" "));
+    let name = &user.name;
+    let service = &wanted.name;
+    let all = refused.join(" ");
     Err(ApiError::Denied(format!(
         "user {name} may not use {all} in service {service}, because it gives access beyond the \
          service's containers; an administrator can allow it: ctl user allow {name} {all}"

@@ -8,7 +8,8 @@ use proto::v1;
 use crate::context::Context;
 
 pub(super) fn get(context: &Context) -> v1::GetClusterResponse {
-    let (state, raft) = (context.store.state(), context.store.status());
+    let state = context.store.state();
+    let raft = context.store.status();
     let lease = state.cluster().map_or(LEASE, Cluster::lease);
     let absence = state.cluster().map_or(ABSENCE, Cluster::absence);
     let count = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);

@@ -82,7 +82,8 @@ impl Controllers for ControllersApi {
             return Err(ApiError::NotLeading.into());
         }
         // The index may be older than the state, never newer; what begins from it has a log of its own.
-        let (status, state) = (store.status(), store.state());
+        let status = store.status();
+        let state = store.state();
         let authority = self.context.ca.export();
         let saved = Saved { authority, state, term: status.term, index: status.applied };
         let passphrase = request.into_inner().passphrase;
@@ -103,7 +104,9 @@ impl Controllers for ControllersApi {
 
 /// What the State wants and what Raft's group is, side by side.
 fn list(context: &Context) -> Vec<v1::Controller> {
-    let (state, group, status) = (context.store.state(), context.store.group(), context.store.status());
+    let state = context.store.state();
+    let group = context.store.group();
+    let status = context.store.status();
     let of = |number: u64, wanted: Option<&Controller>| {
         let member = group.members.iter().find(|member| member.id == number);
         let now = match member {

@@ -71,7 +71,8 @@ async fn ask(context: &Context, state: &State, sources: BTreeSet<String>) -> Ans
     let mut calls = JoinSet::new();
     for node in state.nodes().filter(|node| node.is_ready()) {
         let Ok(channel) = context.nodes.channel(&Destination::of(node)) else { continue };
-        let (id, sources) = (node.id, sources.clone());
+        let id = node.id;
+        let sources = sources.clone();
         calls.spawn(async move {
             Some((id, timeout(TIMEOUT, find(VolumesClient::new(channel), &sources)).await.ok()??))
         });

@@ -89,7 +89,8 @@ async fn create(
     caller: &Caller,
     request: v1::CreateFileRequest,
 ) -> Result<v1::CreateFileResponse, ApiError> {
-    let (id, at) = (context.ids.file(), clock());
+    let id = context.ids.file();
+    let at = clock();
     let kind = convert::file_kind("kind", request.kind)?;
     let missing = || SpecError { field: "value".to_owned(), rule: "must be given".to_owned() };
     let value = request.value.ok_or_else(missing)?;

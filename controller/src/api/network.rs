@@ -20,10 +20,12 @@ pub(super) async fn create(
     request: v1::CreateNetworkRequest,
 ) -> Result<v1::CreateNetworkResponse, ApiError> {
     let wanted = request.spec.unwrap_or_default();
-    let (ipv4, ipv6) = (!wanted.no_ipv4, wanted.ipv6);
+    let ipv4 = !wanted.no_ipv4;
+    let ipv6 = wanted.ipv6;
     let asked = convert::network_spec(wanted)?;
     for attempt in 1.. {
-        let (mut spec, id) = (asked.clone(), context.ids.network());
+        let mut spec = asked.clone();
+        let id = context.ids.network();
         context
             .pools
             .complete(&context.store.state(), &mut spec, ipv4, ipv6)

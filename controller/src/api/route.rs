@@ -33,9 +33,11 @@ impl Routes for RoutesApi {
         &self,
         request: Request<v1::ListRoutesRequest>,
     ) -> Result<Response<v1::ListRoutesResponse>, Status> {
-        let (state, name) = (self.context.store.state(), request.into_inner().service);
+        let state = self.context.store.state();
+        let name = request.into_inner().service;
         let only = (!name.is_empty()).then(|| super::service::find(&state, &name)).transpose()?;
-        let (hosts, mut listed) = (routes::secure_hosts(&state), Vec::new());
+        let hosts = routes::secure_hosts(&state);
+        let mut listed = Vec::new();
         for shares in routes::addresses(&state) {
             let total: u32 = shares.iter().map(|share| share.weight).sum();
             for share in shares.iter().filter(|share| only.is_none_or(|only| only.id == share.service.id)) {
@@ -63,7 +65,8 @@ impl Routes for RoutesApi {
         &self,
         request: Request<v1::UpdateRouteSettingsRequest>,
     ) -> Result<Response<v1::RouteSettings>, Status> {
-        let (caller, store) = (Caller::of(request.extensions())?, &self.context.store);
+        let caller = Caller::of(request.extensions())?;
+        let store = &self.context.store;
         let old = store.state().routing().settings.clone();
         let new = changed(old, request.into_inner()).map_err(ApiError::from)?;
         let proposed = store.propose_as(&caller, Command::Routing(RoutingChange::Settings(new))).await;
@@ -78,7 +81,8 @@ impl Routes for RoutesApi {
 
 /// The fields about a host's certificate.
 fn certificate(state: &State, host: &str, tls: &Tls) -> v1::RouteStatus {
-    let (wanted, kept) = (routes::issuer(state, tls), state.routing().hosts.get(host));
+    let wanted = routes::issuer(state, tls);
+    let kept = state.routing().hosts.get(host);
     let issued = kept.and_then(|kept| kept.issued.as_ref());
     let failure = kept.and_then(|kept| kept.failure_of(&wanted));
     let condition = match issued {

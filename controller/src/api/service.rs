@@ -57,7 +57,8 @@ pub(super) async fn update(
     warnings.extend(port_warning(&state, &spec));
     // Scaling replaces no task.
     warnings.extend(start_first_warning(&state, &spec).filter(|_| spec.replicas == before.spec.replicas));
-    let (version, trace) = (request.version, current_traceparent());
+    let version = request.version;
+    let trace = current_traceparent();
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })

@@ -71,7 +71,8 @@ impl Stacks for StacksApi {
                 format!("stack {} was changed by somebody else meanwhile; look at the new plan", plan.stack);
             return Err(Status::aborted(why));
         }
-        let (revision, warnings) = (plan.revision.number, plan.warnings.clone());
+        let revision = plan.revision.number;
+        let warnings = plan.warnings.clone();
         // Where data is stays true, whatever becomes of the deploy.
         crate::stack::record_volumes(&self.context, std::mem::take(&mut plan.data)).await?;
         let Some(command) = plan.into_command() else {
@@ -133,7 +134,8 @@ impl Stacks for StacksApi {
         &self,
         request: Request<v1::WatchStackRequest>,
     ) -> Result<Response<Self::WatchStackStream>, Status> {
-        let (context, name) = (self.context.clone(), request.into_inner().stack);
+        let context = self.context.clone();
+        let name = request.into_inner().stack;
         find(&context.store.state(), &name)?;
         let (sender, answers) = mpsc::channel(1);
         tokio::spawn(async move {
@@ -165,7 +167,8 @@ async fn cancel(context: &Context, caller: &Caller, name: &str) -> Result<u64, S
             return Err(Status::failed_precondition(format!("stack {name} has no deploy in progress")));
         };
         let step = StackStep::Undo { reason: format!("cancelled by {}", plan::user_name(&state, caller)) };
-        let (name, version) = (name.to_owned(), stack.version);
+        let name = name.to_owned();
+        let version = stack.version;
         let command = Command::ChangeStack { name, version, step, commands: Vec::new(), at: clock() };
         match context.store.propose_as(caller, command).await {
             Err(ProposeError::Refused(Refusal::Stale { .. })) => {}
@@ -181,7 +184,8 @@ async fn watch(
     name: &str,
     sender: &mpsc::Sender<Result<v1::WatchStackResponse, Status>>,
 ) -> ApiError {
-    let (mut changes, mut sent) = (context.store.changes(), None);
+    let mut changes = context.store.changes();
+    let mut sent = None;
     loop {
         changes.borrow_and_update();
         let state = context.store.state();

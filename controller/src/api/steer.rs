@@ -136,7 +136,8 @@ impl Steer for SteerApi {
         let availability = request.availability.map(convert::availability).transpose();
         let removed = request.remove_labels.into_iter().map(|name| (name, None));
         let set = request.set_labels.into_iter().map(|(name, value)| (name, Some(value)));
-        let (availability, labels) = (availability.map_err(ApiError::from)?, removed.chain(set).collect());
+        let availability = availability.map_err(ApiError::from)?;
+        let labels = removed.chain(set).collect();
         let command = Command::UpdateNode { id, availability, labels, at: clock() };
         store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         let state = store.state();
@@ -210,7 +211,9 @@ async fn planned(
     state: &State,
     request: v1::PlanServiceRequest,
 ) -> Result<Command, Status> {
-    let (source, trace, at) = (controller_core::ImageSource::default(), None, clock());
+    let source = controller_core::ImageSource::default();
+    let trace = None;
+    let at = clock();
     Ok(match request.change {
         Some(Change::Create(create)) => {
             let spec = convert::service_spec(state, create.spec, None).map_err(ApiError::from)?;
@@ -218,14 +221,16 @@ async fn planned(
         }
         Some(Change::Update(update)) => {
             let service = find_service(state, &update.service)?;
-            let (id, version) = (service.id, service.version);
+            let id = service.id;
+            let version = service.version;
             let spec =
                 convert::service_spec(state, update.spec, Some(&service.spec)).map_err(ApiError::from)?;
             Command::UpdateService { id, version, spec, source, trace, at }
         }
         Some(Change::RollBack(request)) => roll_back(state, &request)?.1,
         Some(Change::Drain(node)) => {
-            let (id, labels) = (find_node(state, &node)?.id, std::collections::BTreeMap::new());
+            let id = find_node(state, &node)?.id;
+            let labels = std::collections::BTreeMap::new();
             Command::UpdateNode { id, availability: Some(Availability::Drain), labels, at }
         }
         Some(Change::Rebalance(name)) => {

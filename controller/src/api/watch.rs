@@ -27,7 +27,9 @@ pub(super) fn open(
 ) -> Result<Answers<v1::WatchServiceResponse>, ApiError> {
     let id = task::service_id(&context.store.state(), &request.service)?;
     let (sender, answers) = mpsc::channel(1);
-    let (context, name, since) = (context.clone(), request.service.clone(), Timestamp(request.since_ms));
+    let context = context.clone();
+    let name = request.service.clone();
+    let since = Timestamp(request.since_ms);
     let watch = async move {
         let end = tokio::select! {
             end = run(&context, (id, &name, since), &sender) => end,
@@ -49,7 +51,8 @@ async fn run(
     sender: &Sender,
 ) -> Option<ApiError> {
     let mut changes = context.store.changes();
-    let (mut sent, mut again) = (None, None);
+    let mut sent = None;
+    let mut again = None;
     loop {
         // The state is read only when there is room, so a snapshot is never old when it is read.
         let place = sender.reserve().await.ok()?;
@@ -87,7 +90,8 @@ async fn passed(at: Option<Timestamp>) {
 
 /// The service as it is, and when to look again though nothing changes.
 fn snapshot(state: &State, id: ServiceId, since: Timestamp) -> (v1::WatchServiceResponse, Option<Timestamp>) {
-    let (now, mut until) = (clock(), None);
+    let now = clock();
+    let mut until = None;
     let service = state.service(&id).map(|known| {
         let since = if since == Timestamp(0) { known.updated_at } else { since };
         let judged = convergence(state, known, since, now);

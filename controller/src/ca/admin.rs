@@ -32,7 +32,9 @@ impl Ca {
             move |source| CaError::File { path, source }
         };
         private_dir(dir).map_err(file(dir))?;
-        let (root_path, cert_path, key_path) = (at("root.pem"), at("cert.pem"), at("key.pem"));
+        let root_path = at("root.pem");
+        let cert_path = at("cert.pem");
+        let key_path = at("key.pem");
         if read_if_there(&root_path).map_err(file(&root_path))?.as_deref() != Some(&self.roots_pem()) {
             write_private(&root_path, self.roots_pem().as_bytes()).map_err(file(&root_path))?;
         }

@@ -153,7 +153,8 @@ impl Ca {
         if let Some(known) = Authority::read(dir, None)? {
             let known = Self::of(dir, &known)?;
             if known.cluster_id() != imported.cluster_id() {
-                let (dir, cluster) = (dir.to_owned(), known.cluster_id().to_owned());
+                let dir = dir.to_owned();
+                let cluster = known.cluster_id().to_owned();
                 return Err(CaError::OtherCluster { dir, cluster });
             }
         }
@@ -168,7 +169,8 @@ mod tests {
 
     #[test]
     fn keys_that_are_being_replaced_are_the_old_or_the_new_ones() {
-        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let old = Ca::open_or_create(dir.path()).unwrap();
         let new = Ca::open_or_create(other.path()).unwrap().export();
         // Killed after the first step, and in the middle of the second.

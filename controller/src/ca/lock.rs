@@ -149,7 +149,8 @@ mod tests {
     fn locked_keys_are_on_no_disk_and_open_with_their_key_only() {
         let dir = tempfile::tempdir().unwrap();
         let ca = Ca::open_or_create(dir.path()).unwrap();
-        let (mut state, keys) = (founded(&ca), ca.export());
+        let mut state = founded(&ca);
+        let keys = ca.export();
         let secrets = [keys.state_key.as_str(), keys.root_key.lines().nth(1).unwrap()];
         let key = UnlockKey::make().unwrap();
         apply(&mut state, &ca.lock_keys(Some(&key)).unwrap());

@@ -90,7 +90,8 @@ impl Root {
     /// Reads what [`Root::to_text`] wrote and the key, and the id of the cluster that they are of. An error is what is
     /// wrong with which.
     pub(super) fn read(text: &str, key: &str) -> Result<(Self, String), (&'static str, String)> {
-        let (of_root, of_key) = (|why: String| (super::authority::ROOT, why), super::authority::ROOT_KEY);
+        let of_root = |why: String| (super::authority::ROOT, why);
+        let of_key = super::authority::ROOT_KEY;
         let key = KeyPair::from_pem(key).map_err(|error| (of_key, error.to_string()))?;
         let ders: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
         let mut ders = ders.map_err(|error| of_root(error.to_string()))?.into_iter();

@@ -108,7 +108,8 @@ impl Ca {
 
     /// Roots that were retired less than a day ago: their certificates can be renewed, and nothing else done with them.
     pub(crate) fn retired(&self) -> Vec<CertificateDer<'static>> {
-        let (root, now) = (self.root(), SystemTime::now());
+        let root = self.root();
+        let now = SystemTime::now();
         root.late.iter().filter(|(_, ends)| *ends > now).map(|(der, _)| der.clone()).collect()
     }
 }
@@ -160,12 +161,14 @@ mod tests {
 
     #[test]
     fn who_knows_any_root_of_the_past_trusts_the_newest_and_old_certificates_end() {
-        let (dir, now) = (tempfile::tempdir().unwrap(), SystemTime::now());
+        let dir = tempfile::tempdir().unwrap();
+        let now = SystemTime::now();
         let ca = Ca::open_or_create(dir.path()).unwrap();
         let mut state = founded(&ca);
         let name = PeerName::new(ca.cluster_id(), Role::Node, "n");
         let issue = || ca.issue_with_key(&name, SystemTime::now()).unwrap().issued.chain;
-        let (first, old) = (ca.root_der(), issue());
+        let first = ca.root_der();
+        let old = issue();
         let elsewhere = tempfile::tempdir().unwrap();
         let away = Ca::import(elsewhere.path(), &ca.export()).unwrap();
         for _ in 0..2 {

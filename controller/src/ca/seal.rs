@@ -55,7 +55,8 @@ impl SealingKey {
         let mut nonce = [0; NONCE_LEN];
         let random = rustls::crypto::ring::default_provider().secure_random;
         random.fill(&mut nonce).map_err(|_| CaError::Random)?;
-        let (mut text, unique) = (plain.to_vec(), Nonce::assume_unique_for_key(nonce));
+        let mut text = plain.to_vec();
+        let unique = Nonce::assume_unique_for_key(nonce);
         let sealed = self.key.seal_in_place_append_tag(unique, Aad::from(purpose), &mut text);
         sealed.map_err(|_| CaError::Seal)?;
         Ok(hex::encode([&[VERSION], nonce.as_slice(), &text].concat()))
@@ -66,7 +67,8 @@ impl SealingKey {
         let bytes = hex::decode(sealed).ok()?;
         let rest = bytes.strip_prefix(&[VERSION])?;
         let (nonce, text) = rest.split_first_chunk::<NONCE_LEN>()?;
-        let (mut text, nonce) = (text.to_vec(), Nonce::assume_unique_for_key(*nonce));
+        let mut text = text.to_vec();
+        let nonce = Nonce::assume_unique_for_key(*nonce);
         let plain = self.key.open_in_place(nonce, Aad::from(purpose), &mut text);
         plain.ok().map(|plain| plain.to_vec())
     }
@@ -94,7 +96,8 @@ mod tests {
 
     #[test]
     fn only_the_same_authority_opens_it_and_only_for_its_purpose() {
-        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let sealed = Ca::open_or_create(dir.path()).unwrap().seal("web", b"secret").unwrap();
         let again = Ca::open_or_create(dir.path()).unwrap();
         assert_eq!(again.unseal("web", &sealed).as_deref(), Some(b"secret".as_slice()));

@@ -131,7 +131,8 @@ mod tests {
 
     #[test]
     fn no_two_tokens_are_alike_and_debug_hides_the_secret() {
-        let (one, two) = (token(), token());
+        let one = token();
+        let two = token();
         assert_ne!(one, two);
         assert!(!format!("{one:?}").contains(one.secret()));
     }

@@ -63,8 +63,8 @@ impl Acme {
 
     /// Orders a certificate after so many failures in a row, and stores it or the failure.
     pub(super) async fn obtain(self, host: String, settings: RouteSettings, failures: u32) {
-        let (kind, issuer) =
-            (choose(&settings, &host, failures), Issuer::Acme(settings.acme_directory.clone()));
+        let kind = choose(&settings, &host, failures);
+        let issuer = Issuer::Acme(settings.acme_directory.clone());
         let ordered = Box::pin(async {
             let pair = self.order(&host, &settings, kind).await?;
             self.vault.keep(&host, issuer.clone(), pair).await
@@ -123,7 +123,8 @@ impl Acme {
         let https =
             Https::new(&settings.acme_ca).map_err(|why| Error::Other(format!("cannot set up TLS: {why}")))?;
         let builder = Account::builder_with_http(Box::new(https));
-        let (directory, email) = (settings.acme_directory.clone(), settings.acme_email.clone());
+        let directory = settings.acme_directory.clone();
+        let email = settings.acme_email.clone();
         let stored = self.vault.store.state().routing().account.clone();
         let credentials = stored
             .filter(|stored| stored.directory == directory && stored.email == email)

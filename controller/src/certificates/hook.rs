@@ -32,7 +32,9 @@ impl Record {
 
 impl Drop for Record {
     fn drop(&mut self) {
-        let (hook, name, value) = (self.hook.clone(), self.name.clone(), self.value.clone());
+        let hook = self.hook.clone();
+        let name = self.name.clone();
+        let value = self.value.clone();
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         runtime.spawn(async move {
             if let Err(error) = call(&hook, ["cleanup", &name, &value]).await {

@@ -98,7 +98,8 @@ fn params(names: &[&str], days: u32) -> Result<CertificateParams, Error> {
 
 /// A new internal CA.
 pub(super) fn authority() -> Result<Pair, Error> {
-    let (key, mut params) = (KeyPair::generate()?, params(&[], AUTHORITY_DAYS)?);
+    let key = KeyPair::generate()?;
+    let mut params = params(&[], AUTHORITY_DAYS)?;
     let mark: String = hex::encode(Sha256::digest(key.public_key_raw())).chars().take(16).collect();
     params.distinguished_name.push(DnType::CommonName, format!("Roadstead routes CA {mark}"));
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
@@ -109,7 +110,8 @@ pub(super) fn authority() -> Result<Pair, Error> {
 /// A server's certificate from the internal CA.
 pub(super) fn issue(authority: &Pair, host: &str) -> Result<Pair, Error> {
     let issuer = Issuer::from_ca_cert_pem(&authority.chain, KeyPair::from_pem(&authority.key)?)?;
-    let (key, mut params) = (KeyPair::generate()?, params(&[host], LEAF_DAYS)?);
+    let key = KeyPair::generate()?;
+    let mut params = params(&[host], LEAF_DAYS)?;
     params.distinguished_name.push(DnType::OrganizationName, "Roadstead route");
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -119,7 +121,8 @@ pub(super) fn issue(authority: &Pair, host: &str) -> Result<Pair, Error> {
 
 /// The answer to a TLS-ALPN-01 challenge, from the SHA-256 of its key authorization.
 pub(super) fn challenge(host: &str, digest: &[u8]) -> Result<Pair, Error> {
-    let (key, mut params) = (KeyPair::generate()?, params(&[host], 1)?);
+    let key = KeyPair::generate()?;
+    let mut params = params(&[host], 1)?;
     params.distinguished_name.push(DnType::OrganizationName, "ACME challenge");
     params.custom_extensions = vec![CustomExtension::new_acme_identifier(digest)];
     Ok(Pair { chain: params.self_signed(&key)?.pem(), key: key.serialize_pem() })

@@ -65,7 +65,8 @@ mod tests {
     use crate::consensus::{MemoryLog, RaftSettings, SnapshotPolicy, start};
 
     fn describe(number: u64) -> Command {
-        let (name, address) = (format!("c{number}"), format!("c{number}:1"));
+        let name = format!("c{number}");
+        let address = format!("c{number}:1");
         Command::DescribeController {
             number,
             name,

@@ -208,7 +208,8 @@ impl Consensus {
             Ok(message) => message,
             Err(error) => return tracing::warn!(%error, "dropped a message"),
         };
-        let (from, kind) = (message.from, message.get_msg_type());
+        let from = message.from;
+        let kind = message.get_msg_type();
         if message.to != self.raw.raft.id || self.was_removed(from) {
             return tracing::debug!(
                 from,
@@ -295,7 +296,8 @@ impl Consensus {
             debug_assert_eq!(entry.index, self.applied + 1, "applied out of order");
             (self.applied, self.applied_term) = (entry.index, entry.term);
             let id = self.proposed(&entry);
-            let (index, term) = (entry.index, entry.term);
+            let index = entry.index;
+            let term = entry.term;
             let bytes = if self.is_member_change(&entry) { Vec::new() } else { entry.data.to_vec() };
             out.push(RaftOutput::Apply { index, term, id, bytes });
         }

@@ -31,7 +31,8 @@ pub(super) fn founding(settings: &RaftSettings, log: &dyn LogStore) -> Result<()
         log.append(&Batch { voters: Some(voters), ..Batch::default() })?;
         return Ok(());
     }
-    let (voters, learners) = (&contents.voters.voters, &contents.voters.learners);
+    let voters = &contents.voters.voters;
+    let learners = &contents.voters.learners;
     // Who joined later is not in a log that has no snapshot yet.
     let joined = !settings.founders.contains(&settings.id);
     if joined || voters.contains(&settings.id) || learners.contains(&settings.id) {

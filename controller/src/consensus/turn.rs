@@ -52,8 +52,10 @@ impl Turn {
         let mut ticks = interval(TICK);
         // After a stall, time goes on; made-up ticks would only start elections.
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut asked, mut letters) = (Vec::with_capacity(BATCH), Vec::new());
-        let (mut applied, mut announce_at) = (self.driver.applied(), None);
+        let mut asked = Vec::with_capacity(BATCH);
+        let mut letters = Vec::new();
+        let mut applied = self.driver.applied();
+        let mut announce_at = None;
         loop {
             let mut inputs = Vec::new();
             tokio::select! {
@@ -170,7 +172,9 @@ impl Turn {
                 self.waiting.serve(id, served);
             }
             RaftOutput::Standing(standing) => {
-                let (term, leader, leading) = (standing.term, standing.leader, standing.leading);
+                let term = standing.term;
+                let leader = standing.leader;
+                let leading = standing.leading;
                 tracing::debug!(term, leader, leading, "raft");
             }
             RaftOutput::Send { to, message, snapshot } => {

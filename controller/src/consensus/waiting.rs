@@ -29,7 +29,9 @@ impl Waiting {
 
     /// Makes inputs of requests: one for all proposals, one for all reads. Says whether the thread is to end.
     pub(super) fn take(&mut self, requests: &mut Vec<Request>, inputs: &mut Vec<RaftInput>) -> bool {
-        let (mut proposals, mut readers, mut stop) = (Vec::new(), Vec::new(), false);
+        let mut proposals = Vec::new();
+        let mut readers = Vec::new();
+        let mut stop = false;
         for request in requests.drain(..) {
             match request {
                 Request::Propose { bytes, reply } => {

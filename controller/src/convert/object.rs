@@ -143,7 +143,8 @@ fn status_message(node: &Node) -> String {
     if !node.is_ready() || !node.status_message.is_empty() {
         return node.status_message.clone();
     }
-    let (disk, clock) = (node.description.disk_percent, node.description.clock_ahead_minutes);
+    let disk = node.description.disk_percent;
+    let clock = node.description.clock_ahead_minutes;
     let disk = match disk {
         0 => None,
         DISK_FULL => Some("its disk is full: it gets no more tasks".to_owned()),

@@ -48,7 +48,8 @@ pub(super) async fn run(
 
 /// Notes that the clock of a node was set since it registered.
 async fn follow_clock(context: &Context, id: NodeId, clock_ms: u64) {
-    let (state, now) = (context.store.state(), clock());
+    let state = context.store.state();
+    let now = clock();
     let Some(known) = state.node(&id).filter(|_| clock_ms != 0).map(|node| &node.description) else { return };
     let Some(minutes) = convert::clock_set(known.clock_ahead_minutes, clock_ms, now) else { return };
     let description = NodeDescription { clock_ahead_minutes: minutes, ..known.clone() };

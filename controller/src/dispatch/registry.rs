@@ -83,7 +83,8 @@ mod tests {
     async fn the_newest_session_of_a_node_counts_and_leaves_no_trace() {
         let sessions = Arc::new(Sessions::default());
         let mut ids = controller_core::Ids::new(1);
-        let (one, other) = (ids.node(), ids.node());
+        let one = ids.node();
+        let other = ids.node();
         let mut first = sessions.take(one);
         let unrelated = sessions.take(other);
         let second = sessions.take(one);

@@ -39,7 +39,8 @@ pub(super) fn open(
         return Err(ApiError::NotLeading);
     }
     let (sender, answers) = mpsc::channel(BUFFERED);
-    let (context, sessions) = (context.clone(), Arc::clone(sessions));
+    let context = context.clone();
+    let sessions = Arc::clone(sessions);
     let session = async move {
         let end = tokio::select! {
             end = run(&context, &sessions, node, requests, &sender) => end,

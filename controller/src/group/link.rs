@@ -90,7 +90,8 @@ impl Link<'_> {
 
     /// The letter and what waits behind it. Snapshots go by a call of their own.
     fn gather(&mut self, first: Letter, letters: &mut mpsc::Receiver<Letter>) -> Vec<Vec<u8>> {
-        let (mut messages, mut bytes) = (Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut bytes = 0;
         let mut next = Some(first);
         while let Some(Letter { message, snapshot }) = next {
             bytes += message.len();

@@ -90,7 +90,8 @@ fn is_described(context: &Context, state: &State, own: u64) -> bool {
 
 /// Tells the cluster where this controller is and which root it has, by itself or through the leader.
 async fn describe(context: &Context, number: u64) {
-    let (name, address) = (context.own.name.clone(), context.own.address.clone());
+    let name = context.own.name.clone();
+    let address = context.own.address.clone();
     let root = fingerprint(&context.ca.root_der());
     let status = context.store.status();
     let outcome = if status.leading {

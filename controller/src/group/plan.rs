@@ -128,7 +128,8 @@ mod tests {
     fn step(wanted: &str, have: &str, dead: &[u64]) -> Option<Step> {
         let standing = |learner| if learner { Standing::Learner } else { Standing::Voter };
         let wanted: Vec<_> = members(wanted).iter().map(|m| (m.id, standing(!m.voter))).collect();
-        let (members, dead) = (members(have), dead.iter().copied().collect());
+        let members = members(have);
+        let dead = dead.iter().copied().collect();
         View { own: 1, wanted: &wanted, members: &members, last: 50, dead: &dead }.step()
     }
 

@@ -134,7 +134,9 @@ impl Api {
             Ok(IpAddr::V6(address)) => format!("[{address}]"),
             _ => self.host.clone(),
         };
-        let (namespace, token, length) = (&self.namespace, &self.token, body.len());
+        let namespace = &self.namespace;
+        let token = &self.token;
+        let length = body.len();
         // Version 1.0, so that the answer comes in one piece and ends with the connection.
         let request = format!(
             "{method} /api/v1/namespaces/{namespace}/secrets{below} HTTP/1.0\r\nHost: {host}\r\n\

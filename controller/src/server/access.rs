@@ -147,7 +147,8 @@ fn person(id: &str, needed: UserRole, service: &str, method: &str, state: &State
         ));
     };
     if user.role < needed {
-        let (method, role) = (method.to_owned(), user.role);
+        let method = method.to_owned();
+        let role = user.role;
         return Err(ApiError::RoleTooLow { method, needed, user: user.name.clone(), role }.into());
     }
     // Which service a container belongs to, only its node knows.
@@ -245,7 +246,8 @@ fn note(user: Option<&str>, request: &http::Request<Body>) -> Option<Command> {
     let user = user.filter(|_| permission::is_deed_on_a_node(service, method))?.to_owned();
     let node = request.headers().get(forward::NODE).and_then(|node| node.to_str().ok()).unwrap_or_default();
     let short = service.rsplit('.').next().unwrap_or(service);
-    let (action, object) = (format!("{short}.{method}"), format!("node {node}"));
+    let action = format!("{short}.{method}");
+    let object = format!("node {node}");
     Some(Command::Note { user, action, object, at: clock() })
 }
 

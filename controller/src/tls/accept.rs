@@ -103,7 +103,8 @@ async fn accept(
                 continue;
             }
         };
-        let (acceptor, accepted) = (Arc::clone(acceptor), accepted.clone());
+        let acceptor = Arc::clone(acceptor);
+        let accepted = accepted.clone();
         tokio::spawn(async move {
             let result = timeout(acceptor.limits.handshake_timeout, acceptor.handshake(tcp, address)).await;
             drop(handshake);

@@ -96,7 +96,8 @@ pub(crate) fn pinning(
 pub(crate) async fn controller(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
     let target = address.to_owned();
     let connector = tower::service_fn(move |_: http::Uri| {
-        let (target, tls) = (target.clone(), TlsConnector::from(Arc::clone(&config)));
+        let target = target.clone();
+        let tls = TlsConnector::from(Arc::clone(&config));
         async move {
             let tcp = TcpStream::connect(&target).await?;
             tcp.set_nodelay(true)?;

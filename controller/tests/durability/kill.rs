@@ -73,7 +73,8 @@ async fn write_until_killed(order: &str) -> Outcome {
     }
     let next = Arc::new(AtomicU64::new(first.parse()?));
     let writers = (0..8).map(|_| {
-        let (store, next) = (store.clone(), next.clone());
+        let store = store.clone();
+        let next = next.clone();
         async move {
             loop {
                 let number = next.fetch_add(1, Ordering::SeqCst);

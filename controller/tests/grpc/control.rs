@@ -111,7 +111,9 @@ async fn a_watcher_sees_merged_snapshots_and_the_end() {
     let mut watch = admin.watch_service(watch).await.unwrap().into_inner();
     let first = watch.message().await.unwrap().unwrap();
     assert_eq!(first.service.unwrap().id, made.id);
-    let (began, mut version, mut snapshots) = (Instant::now(), made.version, 0_u32);
+    let began = Instant::now();
+    let mut version = made.version;
+    let mut snapshots = 0_u32;
     for replicas in 1..=50 {
         let spec = Some(spec("web", replicas % 3 + 1));
         let read = v1::GetServiceRequest { service: "web".to_owned() };

@@ -104,7 +104,8 @@ async fn assignments_come_complete_first_and_then_as_a_chain() {
     assert!(complete.complete && complete.applies_to.is_empty() && complete.update.is_empty());
     let mut admin = rig.admin();
     create(&mut admin, spec("web", 3)).await;
-    let (mut last, mut tasks) = (complete.results_in, Vec::new());
+    let mut last = complete.results_in;
+    let mut tasks = Vec::new();
     while tasks.len() < 3 {
         let next = agent.assignments().await;
         assert!(!next.complete);

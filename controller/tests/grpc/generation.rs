@@ -10,7 +10,8 @@ use crate::rig::{Rig, spec};
 /// A session of an agent that has two of a kind.
 async fn join(rig: &Rig, card: &crate::rig::Card) -> Agent {
     let gpu = v1::GenericResource { kind: "gpu".to_owned(), count: 2, ..Default::default() };
-    let (address, generic_resources) = ("127.0.0.1:1".to_owned(), vec![gpu]);
+    let address = "127.0.0.1:1".to_owned();
+    let generic_resources = vec![gpu];
     let register = v1::Register { address, generic_resources, ..Default::default() };
     let (mut agent, _) = Agent::join_as(rig, card, register).await;
     agent.assignments().await;

@@ -53,7 +53,9 @@ async fn a_refused_caller_leaves_no_node_behind() {
     let good = token(&rig).await;
     let late = rig.ca.make_token().unwrap();
     let role = controller_core::Role::Agent;
-    let (hash, at, expires) = (late.secret_hash(), Timestamp(1), Timestamp(2));
+    let hash = late.secret_hash();
+    let at = Timestamp(1);
+    let expires = Timestamp(2);
     rig.store.propose_checked(Command::CreateToken { hash, role, expires, at }).await.unwrap();
     let forged = rig.ca.make_token().unwrap();
     let mut identity = IdentityClient::new(rig.channel(None));

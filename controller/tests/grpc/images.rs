@@ -26,7 +26,8 @@ fn wanted(name: &str, replicas: u32, node: &str) -> v1::ServiceSpec {
 }
 
 fn auth(registry: &str) -> v1::RegistryAuth {
-    let (username, password) = ("dora".to_owned(), PASSWORD.to_owned());
+    let username = "dora".to_owned();
+    let password = PASSWORD.to_owned();
     v1::RegistryAuth { registry: registry.to_owned(), username, password, ..Default::default() }
 }
 
@@ -40,7 +41,8 @@ async fn join(rig: &Rig, name: &str) -> (NodeApi, Agent) {
 }
 
 fn says(node: &NodeApi, digest: &str, reason: &str) {
-    let (digest, reason) = (digest.to_owned(), reason.to_owned());
+    let digest = digest.to_owned();
+    let reason = reason.to_owned();
     *node.image.lock().unwrap() = Some(v1::ResolveImageResponse { digest, reason, here: false });
 }
 

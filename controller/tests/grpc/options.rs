@@ -48,7 +48,9 @@ async fn store(rig: &Rig, options: &str) {
         replicas: 1,
         ..service.spec.clone()
     };
-    let (id, version, source) = (service.id, service.version, ImageSource::default());
+    let id = service.id;
+    let version = service.version;
+    let source = ImageSource::default();
     let command = Command::UpdateService {
         id,
         version,

@@ -120,8 +120,10 @@ impl Rig {
     /// A node the cluster has let in, and its card.
     pub(crate) async fn node(&self, name: &str) -> (NodeId, Card) {
         let ids = SharedIds::random().unwrap();
-        let (id, token_hash) = (ids.node(), controller::ca::hash_secret(name));
-        let (at, expires) = (Timestamp(1), Timestamp(2));
+        let id = ids.node();
+        let token_hash = controller::ca::hash_secret(name);
+        let at = Timestamp(1);
+        let expires = Timestamp(2);
         let role = controller_core::Role::Agent;
         let hash = token_hash.clone();
         self.store.propose_checked(Command::CreateToken { hash, role, expires, at }).await.unwrap();

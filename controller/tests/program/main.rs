@@ -182,7 +182,8 @@ fn a_log_that_cannot_be_written_ends_it_and_loses_nothing() -> Outcome {
 #[test]
 fn keys_and_log_of_two_clusters_are_not_mixed() -> Outcome {
     let scratch = tempfile::tempdir()?;
-    let (one, two) = (scratch.path().join("one"), scratch.path().join("two"));
+    let one = scratch.path().join("one");
+    let two = scratch.path().join("two");
     for data in [&one, &two] {
         assert_eq!(Controller::start(data)?.0.end()?.0, Some(0));
     }

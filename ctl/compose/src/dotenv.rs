@@ -22,7 +22,9 @@ pub(crate) fn read(
     session: &Session,
 ) -> Result<Vec<(String, Position)>, Error> {
     let (text, mut at) = session.read(source.path, source.named_at)?;
-    let (mut rest, mut counted, mut positions) = (text.as_str(), 0, Vec::new());
+    let mut rest = text.as_str();
+    let mut counted = 0;
+    let mut positions = Vec::new();
     loop {
         rest = rest.trim_start();
         let offset = text.len() - rest.len();
@@ -93,7 +95,8 @@ fn statement<'a>(rest: &mut &'a str, scope: &Scope<'_>) -> Result<(&'a str, Opti
 
 /// The text up to the closing quote with its escapes resolved, and what follows it.
 fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
-    let (mut value, mut letters) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut letters = text.chars();
     loop {
         match letters.next()? {
             letter if letter == quote => return Some((value, letters.as_str())),

@@ -47,7 +47,8 @@ pub(crate) fn distinct(items: Vec<Node>, shape: &Shape) -> Vec<Node> {
     let Shape::Set(_, identity) = shape else {
         return items;
     };
-    let (mut kept, mut places) = (Vec::new(), HashMap::new());
+    let mut kept = Vec::new();
+    let mut places = HashMap::new();
     for item in items {
         match places.entry(identity(&item)) {
             Entry::Occupied(place) => kept[*place.get()] = item,

@@ -58,7 +58,8 @@ impl Session {
     }
 
     pub(crate) fn into_warnings(self) -> Vec<String> {
-        let (mut warnings, unset) = (self.warnings.into_inner(), self.unset.into_inner());
+        let mut warnings = self.warnings.into_inner();
+        let unset = self.unset.into_inner();
         if let Some(first) = unset.values().min() {
             // Each name is something to look up, so none is left out.
             let names = unset.keys().take(MOST_WARNINGS).cloned().collect::<Vec<_>>().join(", ");

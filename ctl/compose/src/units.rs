@@ -16,11 +16,13 @@ pub(crate) fn duration(text: &str) -> Option<i64> {
 pub(crate) fn show_duration(nanoseconds: i64) -> String {
     const SECOND: i64 = 1_000_000_000;
     let decimal = |value: i64, digits: u32| {
-        let (unit, width) = (10_i64.pow(digits), digits as usize);
+        let unit = 10_i64.pow(digits);
+        let width = digits as usize;
         let text = format!("{}.{:0width$}", value / unit, value % unit);
         text.trim_end_matches('0').trim_end_matches('.').to_owned()
     };
-    let (minutes, seconds) = (nanoseconds / (60 * SECOND), decimal(nanoseconds % (60 * SECOND), 9));
+    let minutes = nanoseconds / (60 * SECOND);
+    let seconds = decimal(nanoseconds % (60 * SECOND), 9);
     match nanoseconds {
         1..1_000 => format!("{nanoseconds}ns"),
         1_000..1_000_000 => format!("{}µs", decimal(nanoseconds, 3)),

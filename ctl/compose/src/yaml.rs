@@ -103,7 +103,8 @@ impl Reader<'_> {
     }
 
     fn mapping(&mut self, depth: usize) -> Result<Map, Error> {
-        let (mut map, mut merged) = (Map::new(), Vec::new());
+        let mut map = Map::new();
+        let mut merged = Vec::new();
         while let Some(key) = self.node(depth)? {
             let name = key.scalar().ok_or_else(|| {
                 key.at.error("a key must be a string; put a value that starts with \"{\" in quotes")

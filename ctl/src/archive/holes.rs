@@ -21,7 +21,8 @@ pub(super) fn parts(file: &File, metadata: &Metadata) -> Parts {
     if metadata.blocks().saturating_mul(512) >= size {
         return vec![(0, size)];
     }
-    let (mut parts, mut at) = (Parts::new(), 0);
+    let mut parts = Parts::new();
+    let mut at = 0;
     while at < size {
         let data = match seek(file, SeekFrom::Data(at)) {
             Ok(data) => data,
@@ -53,7 +54,9 @@ pub(super) fn list(parts: &[(u64, u64)]) -> Vec<u8> {
 /// Reads the list again, and no more. The parts lie in order within a file of this size.
 pub(super) fn read_list(source: &mut impl Read, size: u64) -> io::Result<Parts> {
     let wrong = || io::Error::other("the archive has an invalid sparse file map");
-    let (mut numbers, mut line, mut expected) = (Vec::new(), String::new(), 1);
+    let mut numbers = Vec::new();
+    let mut line = String::new();
+    let mut expected = 1;
     while numbers.len() < expected {
         let mut block = [0; BLOCK];
         source.read_exact(&mut block)?;

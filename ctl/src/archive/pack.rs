@@ -48,7 +48,8 @@ struct Item<'a> {
 pub fn pack(path: &Path, name: &[u8], follow: bool, sink: impl Write) -> io::Result<Copied> {
     let metadata = if follow { path.metadata() } else { path.symlink_metadata() };
     let metadata = metadata.map_err(|error| named(path, &error))?;
-    let (builder, links) = (Builder::new(sink), HashMap::new());
+    let builder = Builder::new(sink);
+    let links = HashMap::new();
     let mut packer = Packer { builder, links, zeros: ZEROS, copied: Copied::default() };
     packer.tree(path, name, &metadata)?;
     packer.builder.into_inner()?.flush()?;
@@ -101,7 +102,8 @@ impl<W: Write> Packer<W> {
             self.copied.note(format!("{} is a socket: skipped", printable(&name)));
             return Ok(());
         };
-        let (name, link) = (name.as_slice(), link.as_slice());
+        let name = name.as_slice();
+        let link = link.as_slice();
         let item = Item { kind: letter, name, link, metadata, path, size: 0, real_size: None };
         self.write(&item, io::empty())
     }
@@ -119,7 +121,8 @@ impl<W: Write> Packer<W> {
         let file = File::open(path).map_err(|error| named(path, &error))?;
         // Its size now: the archive says it before the data.
         let now = file.metadata().map_err(|error| named(path, &error))?;
-        let (length, parts) = (now.len(), holes::parts(&file, &now));
+        let length = now.len();
+        let parts = holes::parts(&file, &now);
         let data: u64 = parts.iter().map(|(_, length)| length).sum();
         let is_whole = match self.zeros.checked_sub(length - data) {
             Some(zeros) => {

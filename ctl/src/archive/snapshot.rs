@@ -172,7 +172,8 @@ mod tests {
         assert_eq!(archives[0], archives[1]);
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(archives[0].as_slice()));
         let line = |entry: tar::Entry<'_, _>| {
-            let (header, path) = (entry.header(), entry.path().unwrap());
+            let header = entry.header();
+            let path = entry.path().unwrap();
             format!("{} {:?} {:o}", path.display(), header.entry_type(), header.mode().unwrap())
         };
         let lines: Vec<_> = archive.entries().unwrap().map(Result::unwrap).map(line).collect();

@@ -277,7 +277,8 @@ fn replace<T>(
 
 /// Writes data to its place, but for blocks of zeros; answers how much there was.
 fn write_data(file: &File, mut data: impl Read, place: u64) -> io::Result<u64> {
-    let (mut buffer, mut length) = (vec![0; 64 * 1024], 0);
+    let mut buffer = vec![0; 64 * 1024];
+    let mut length = 0;
     loop {
         let count = data.read(&mut buffer)?;
         if count == 0 {
@@ -294,7 +295,8 @@ fn write_data(file: &File, mut data: impl Read, place: u64) -> io::Result<u64> {
 
 /// Name and length of a file that is written without its holes.
 fn of_holes(entry: &mut Entry<'_, impl Read>) -> io::Result<Option<(Vec<u8>, u64)>> {
-    let (mut name, mut size) = (None, None);
+    let mut name = None;
+    let mut size = None;
     for record in entry.pax_extensions()?.into_iter().flatten() {
         let record = record?;
         match record.key_bytes() {

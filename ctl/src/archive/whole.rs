@@ -39,7 +39,8 @@ impl Whole {
             let reason = "cannot overwrite a directory with a non-directory";
             return Err(io::Error::other(reason));
         }
-        let (flags, mode) = (OFlags::WRONLY | OFlags::CLOEXEC, Mode::from_raw_mode(mode));
+        let flags = OFlags::WRONLY | OFlags::CLOEXEC;
+        let mode = Mode::from_raw_mode(mode);
         let (file, called) = match openat(directory, ".", flags | OFlags::TMPFILE, mode) {
             Ok(file) => (file, Called::Nothing),
             Err(_) => {
@@ -61,7 +62,8 @@ impl Whole {
         let name = path.file_name().ok_or_else(|| io::Error::other("invalid file name"))?;
         let directory = File::open(folder)?;
         if path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
-            let (name, file) = (name.as_bytes().to_vec(), File::create(path)?);
+            let name = name.as_bytes().to_vec();
+            let file = File::create(path)?;
             return Ok(Self { directory: directory.into(), name, file, called: Called::Already });
         }
         Self::begin(directory.as_fd(), name.as_bytes(), 0o666)

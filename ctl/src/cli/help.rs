@@ -42,7 +42,8 @@ pub(super) fn for_help(grammar: Command) -> Command {
 }
 
 fn template(grammar: &Command) -> StyledStr {
-    let (header, literal) = (grammar.get_styles().get_header(), grammar.get_styles().get_literal());
+    let header = grammar.get_styles().get_header();
+    let literal = grammar.get_styles().get_literal();
     let mut text = StyledStr::from("{about}\n\n{usage-heading} {usage}\n");
     // Writing to a string cannot fail.
     for (heading, names) in GROUPS {

@@ -33,9 +33,11 @@ pub enum Peer {
 /// A channel that logs in again when its connection is lost; none if the host knows no cluster.
 pub(super) async fn channel(host: &Destination, peer: Peer) -> Result<Option<Channel>, CommandError> {
     let Some(first) = dial(host, peer).await? else { return Ok(None) };
-    let (mut first, host) = (Some(first), host.clone());
+    let mut first = Some(first);
+    let host = host.clone();
     let connector = tower::service_fn(move |_| {
-        let (first, host) = (first.take(), host.clone());
+        let first = first.take();
+        let host = host.clone();
         async move {
             let session = match first {
                 Some(session) => session,

@@ -80,8 +80,8 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     let steps = match command {
         Command::Du => client.list_build_cache(ListBuildCacheRequest {}).await?,
         Command::Prune(args) => {
-            let (unused_seconds, keep_bytes) =
-                (args.unused_for.unwrap_or_default(), args.keep.unwrap_or_default());
+            let unused_seconds = args.unused_for.unwrap_or_default();
+            let keep_bytes = args.keep.unwrap_or_default();
             client.prune_build_cache(PruneBuildCacheRequest { unused_seconds, keep_bytes }).await?
         }
     };

@@ -212,7 +212,9 @@ impl Info {
     }
 
     fn about_the_host(&self) -> Vec<String> {
-        let (agent, host, storage) = (&self.agent, &self.host, &self.storage);
+        let agent = &self.agent;
+        let host = &self.host;
+        let storage = &self.storage;
         let place = match (&agent.node_id, agent.session) {
             (None, _) => "standalone, not in a cluster".to_owned(),
             (Some(id), true) => format!("node {} ({}), connected", agent.node_name, short(id)),

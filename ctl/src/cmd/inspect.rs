@@ -44,7 +44,8 @@ const ORDER: [Sort; 4] = [Sort::Container, Sort::Image, Sort::Network, Sort::Vol
 /// # Errors
 /// When the agent can't be asked, or nothing is called so.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let (mut found, mut failures) = (Vec::new(), Failures::default());
+    let mut found = Vec::new();
+    let mut failures = Failures::default();
     for name in &args.names {
         match find(global, &args, name).await {
             Ok(document) => found.push(document),

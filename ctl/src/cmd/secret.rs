@@ -95,7 +95,8 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
     match command {
         Command::Create(Create { label, template_driver, name, file, refused }) => {
             refused.check()?;
-            let (value, labels) = (Some(read(&file)?), label.into_iter().collect());
+            let value = Some(read(&file)?);
+            let labels = label.into_iter().collect();
             let is_template = template_driver.is_some();
             let request = CreateFileRequest { kind: number, name, labels, value, is_template };
             let made = client.create_file(request).await?.into_inner().file.unwrap_or_default();
@@ -119,7 +120,8 @@ pub async fn run(global: &Global, kind: FileKind, command: Command) -> Result<Ex
                 return Err(CommandError::new(Kind::Usage, why));
             }
             let value = file.map(|file| read(&file)).transpose()?;
-            let (labels_add, labels_remove) = (label_add.into_iter().collect(), label_rm);
+            let labels_add = label_add.into_iter().collect();
+            let labels_remove = label_rm;
             let request =
                 UpdateFileRequest { kind: number, name, version: 0, labels_add, labels_remove, value };
             let answer = client.update_file(request).await?.into_inner();

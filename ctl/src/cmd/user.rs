@@ -214,7 +214,8 @@ async fn create(
     days: u32,
     out: Option<&Path>,
 ) -> Result<(), CommandError> {
-    let (name, nodes) = (user.name.clone(), user.nodes.clone());
+    let name = user.name.clone();
+    let nodes = user.nodes.clone();
     let bundle = out.map(Bundle::new).transpose()?;
     let csr_der = bundle.as_ref().map(Bundle::request).transpose()?.unwrap_or_default();
     let made = client.create_user(CreateUserRequest { user: Some(user), csr_der, days }).await?.into_inner();

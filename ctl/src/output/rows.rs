@@ -106,7 +106,8 @@ pub struct ServiceRow {
 impl From<&v1::Service> for ServiceRow {
     fn from(service: &v1::Service) -> Self {
         let spec = service.spec.clone().unwrap_or_default();
-        let (update, mode) = (service.update_status.clone().unwrap_or_default(), spec.endpoint_mode());
+        let update = service.update_status.clone().unwrap_or_default();
+        let mode = spec.endpoint_mode();
         let wanted_by = spec.mode();
         Self {
             id: service.id.clone(),

@@ -25,7 +25,8 @@ pub fn age(at_ms: u64, now_ms: u64) -> String {
 /// A time that has passed, in words and one unit, as Docker says it.
 pub fn words(elapsed_ms: u64) -> String {
     let seconds = elapsed_ms / 1000;
-    let (minutes, hours) = (seconds / 60, (seconds + 1800) / 3600);
+    let minutes = seconds / 60;
+    let hours = (seconds + 1800) / 3600;
     match (seconds, minutes, hours) {
         (0, ..) => "Less than a second".to_owned(),
         (1, ..) => "1 second".to_owned(),

@@ -65,7 +65,8 @@ impl Transfers {
             });
             self.layers.len() - 1
         });
-        let (verb, terminal) = (self.verb, self.terminal);
+        let verb = self.verb;
+        let terminal = self.terminal;
         let Some(layer) = self.layers.get_mut(index) else { return };
         let changed = layer.phase != phase;
         layer.phase = phase;

@@ -43,7 +43,8 @@ fn collect(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
 }
 
 fn layer(files: &mut impl Iterator<Item = (PathBuf, u64)>, bytes: u64) -> Layer {
-    let (mut archive, mut size) = (tar::Builder::new(Vec::new()), 0);
+    let mut archive = tar::Builder::new(Vec::new());
+    let mut size = 0;
     while size < bytes {
         let Some((path, of_file)) = files.next() else { break };
         let name = path.strip_prefix("/").unwrap_or(&path);

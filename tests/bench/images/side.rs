@@ -129,9 +129,11 @@ pub(super) fn all(
 /// Prints what a job took of each side.
 pub(super) fn print(what: &str, sides: &[Side], taken: &[Samples]) {
     println!("{what}");
-    let (of_wall, of_cpu) = (least_and_middle(&taken[0].wall), least_and_middle(&taken[0].cpu));
+    let of_wall = least_and_middle(&taken[0].wall);
+    let of_cpu = least_and_middle(&taken[0].cpu);
     for (side, samples) in sides.iter().zip(taken) {
-        let (wall, cpu) = (least_and_middle(&samples.wall), least_and_middle(&samples.cpu));
+        let wall = least_and_middle(&samples.wall);
+        let cpu = least_and_middle(&samples.cpu);
         println!(
             "  {:<12} least {:>12}   middle {:>12} {:>6.1}x   processors {:>12} {:>6.1}x",
             side.name,

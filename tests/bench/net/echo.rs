@@ -84,7 +84,9 @@ impl Way {
 /// Bytes per second from this network, over one connection.
 pub(crate) fn stream(network: &Path, to: SocketAddr) -> f64 {
     let send = move || {
-        let (mut stream, block, begun) = (connect(to), vec![1; 128 * 1024], Instant::now());
+        let mut stream = connect(to);
+        let block = vec![1; 128 * 1024];
+        let begun = Instant::now();
         let mut sent = 0.0;
         while begun.elapsed() < Duration::from_secs(1) {
             stream.write_all(&block).expect("the partner reads");
@@ -103,7 +105,8 @@ fn connect(to: SocketAddr) -> TcpStream {
 }
 
 fn ask(stream: &mut TcpStream) -> Duration {
-    let (begun, mut answer) = (Instant::now(), MESSAGE);
+    let begun = Instant::now();
+    let mut answer = MESSAGE;
     stream.write_all(&MESSAGE).expect("the partner is there");
     stream.read_exact(&mut answer).expect("the partner answers");
     begun.elapsed()

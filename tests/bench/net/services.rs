@@ -33,7 +33,8 @@ pub(super) fn print_all(dir: &Path) {
     let host = Host::new("services");
     let mut node = Node::new(&host, dir, 1);
     node.learn(&[(1, "127.0.0.1")], &[]);
-    let (asking, asked) = (node.task(1), node.task(2));
+    let asking = node.task(1);
+    let asked = node.task(2);
     answer(&asked, PORT);
     let plain = ["a", "b"].map(|digit| {
         let id = digit.repeat(64);
@@ -59,7 +60,8 @@ fn change(host: &Host, node: &Node<'_>) {
     nft("add map inet plain m { type ipv4_addr : ipv4_addr ; }");
     let told =
         || node.run(async |network| network.filter(|filter| Ok(filter.told())).await.expect("a number"));
-    let (before, mut turn) = (told(), 0);
+    let before = told();
+    let mut turn = 0;
     let change = || {
         turn += 1;
         let targets = [address(1, 2), address(1, 3)];

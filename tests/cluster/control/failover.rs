@@ -31,7 +31,8 @@ fn write(host: &Host, root: &std::path::Path, writer: usize, stop: &AtomicBool) 
 
 #[test]
 fn nothing_acknowledged_is_lost_while_controllers_and_agents_are_killed() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 3);
     let mut group = Controllers::start(&hosts, dir.path());
     let mut agent = group.agent(1);
@@ -42,7 +43,9 @@ fn nothing_acknowledged_is_lost_while_controllers_and_agents_are_killed() {
     let stop = AtomicBool::new(false);
     let acknowledged = std::thread::scope(|scope| {
         let writer = |number| {
-            let (host, root, stop) = (&hosts[0], dir.path(), &stop);
+            let host = &hosts[0];
+            let root = dir.path();
+            let stop = &stop;
             scope.spawn(move || write(host, root, number, stop))
         };
         let writers: Vec<_> = (0..2).map(writer).collect();
@@ -78,7 +81,8 @@ fn nothing_acknowledged_is_lost_while_controllers_and_agents_are_killed() {
 
 #[test]
 fn agents_change_over_and_no_node_is_lost() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 3);
     let mut group = Controllers::start(&hosts, dir.path());
     let mut agents: Vec<_> = (0..3).map(|place| group.agent(place)).collect();

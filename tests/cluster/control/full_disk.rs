@@ -18,7 +18,8 @@ const LEFT: [u64; 8] = [0, 4, 8, 16, 28, 40, 64, 120];
 
 #[test]
 fn what_a_full_disk_interrupts_opens_again_with_all_that_was_acknowledged() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     // Too small for a reserve.
     let disk = Disk::make(&dir.path().join("image"), &dir.path().join("one"), 96);
     let hosts = hosts(&lan, 1);
@@ -54,7 +55,8 @@ fn what_a_full_disk_interrupts_opens_again_with_all_that_was_acknowledged() {
 
 #[test]
 fn a_controller_works_on_a_disk_that_is_full() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let disk = Disk::make(&dir.path().join("image"), &dir.path().join("one"), 512);
     let hosts = hosts(&lan, 1);
     let mut group = Controllers::start(&hosts, &dir.path().join("one"));

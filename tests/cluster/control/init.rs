@@ -9,7 +9,8 @@ use super::{create, hosts};
 
 #[test]
 fn three_controllers_are_one_cluster_and_any_of_them_answers() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 3);
     let mut group = Controllers::start(&hosts, dir.path());
     group.ctl(&create("one"));
@@ -39,7 +40,8 @@ fn three_controllers_are_one_cluster_and_any_of_them_answers() {
 
 #[test]
 fn a_directory_that_has_a_cluster_founds_no_other() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 1);
     let mut group = Controllers::start(&hosts, dir.path());
     group.kill(0, "TERM");

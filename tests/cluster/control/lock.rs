@@ -36,7 +36,8 @@ fn unlock(group: &Controllers<'_>, place: usize, key: &str) -> (Option<i32>, Str
 
 #[test]
 fn locked_keys_are_on_no_disk_and_who_starts_a_controller_brings_the_one_that_opens_them() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts = hosts(&lan, 3);
     let mut group = Controllers::start(&hosts, dir.path());
     let files: Vec<_> = (0..3).map(|place| group.data(place).join("ca")).collect();

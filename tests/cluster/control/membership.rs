@@ -9,7 +9,8 @@ use crate::SOON;
 
 #[test]
 fn a_controller_is_demoted_promoted_removed_and_replaced() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 3);
     let mut group = Controllers::start(&hosts, dir.path());
     let leader = group.leader();

@@ -25,16 +25,20 @@ const SIZE: u64 = 96;
 
 #[test]
 fn nothing_acknowledged_is_lost_when_the_power_goes() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (one, other) = (dir.path().join("one"), dir.path().join("other"));
-    let (image, copy) = (dir.path().join("image"), dir.path().join("copy"));
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let one = dir.path().join("one");
+    let other = dir.path().join("other");
+    let image = dir.path().join("image");
+    let copy = dir.path().join("copy");
     std::fs::create_dir_all(&other).expect("the test's directory is writable");
     let _disk = Disk::make(&image, &one, SIZE);
     let hosts = hosts(&lan, 2);
     let mut group = Controllers::start(&hosts[..1], &one);
     let pid = group.pid(0).expect("it runs");
     let cuts = std::env::var("ROADSTEAD_POWER_CUTS").ok().and_then(|text| text.parse().ok()).unwrap_or(CUTS);
-    let (acknowledged, stop) = (Mutex::new(BTreeSet::new()), AtomicBool::new(false));
+    let acknowledged = Mutex::new(BTreeSet::new());
+    let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for number in 0.. {

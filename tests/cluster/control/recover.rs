@@ -13,7 +13,8 @@ fn controller(host: &Host, arguments: &[&str]) -> (bool, String) {
 
 #[test]
 fn one_of_three_goes_on_and_refuses_the_others() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 3);
     let mut group = Controllers::start(&hosts, dir.path());
     group.ctl(&create("kept"));
@@ -45,7 +46,8 @@ fn one_of_three_goes_on_and_refuses_the_others() {
 
 #[test]
 fn a_backup_is_a_cluster_for_who_has_the_passphrase() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 1);
     let mut group = Controllers::start(&hosts, dir.path());
     group.ctl(&create("kept"));

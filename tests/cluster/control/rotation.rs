@@ -18,14 +18,17 @@ fn trusted(root: &std::path::Path, node: &str) -> usize {
 
 #[test]
 fn a_new_root_is_followed_by_all_who_are_there_and_by_who_comes_late() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (first, second) = (lan.host("one"), lan.host("two"));
+    let lan = Lan::new();
+    let dir = scratch();
+    let first = lan.host("one");
+    let second = lan.host("two");
     let address = format!("{}:7443", first.address());
     let controller = Controller::start(&first, dir.path(), &address);
     let start = |host: &itest::host::Host, name: &str| -> Child {
         agent(host, dir.path(), name, &address, &format!("{}:7444", host.address()))
     };
-    let (mut one, mut two) = (start(&first, "one"), start(&second, "two"));
+    let mut one = start(&first, "one");
+    let mut two = start(&second, "two");
     controller.wait_for_nodes(2);
     controller.ctl(&["service", "create", "--name", "web", "--replicas", "2", "roadstead/hello"]);
     let before = std::fs::read(dir.path().join("controller/admin/root.pem")).expect("the bundle is there");
@@ -80,7 +83,8 @@ fn a_new_root_is_followed_by_all_who_are_there_and_by_who_comes_late() {
 
 #[test]
 fn a_controller_that_was_down_gets_the_new_root_when_it_is_back_and_the_old_one_waits_for_it() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts = super::hosts(&lan, 3);
     let mut group = Controllers::start(&hosts, dir.path());
     let keys: Vec<_> = (0..3).map(|place| group.data(place).join("ca/root.key")).collect();

@@ -109,8 +109,10 @@ fn start_agent(hosts: [&Host; 2], root: &Path, controller: &str, place: usize) -
 
 #[test]
 fn a_new_root_is_taken_over_by_whoever_is_killed_at_whatever_step_and_by_who_was_away() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (first, second) = (lan.host("one"), lan.host("two"));
+    let lan = Lan::new();
+    let dir = scratch();
+    let first = lan.host("one");
+    let second = lan.host("two");
     let mut cluster = Cluster::start([&first, &second], dir.path());
     let mut root = cluster.retired();
     for file in AGENT {
@@ -135,8 +137,10 @@ fn a_new_root_is_taken_over_by_whoever_is_killed_at_whatever_step_and_by_who_was
 
 #[test]
 fn an_old_root_is_retired_by_whoever_is_killed_at_whatever_step() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (first, second) = (lan.host("one"), lan.host("two"));
+    let lan = Lan::new();
+    let dir = scratch();
+    let first = lan.host("one");
+    let second = lan.host("two");
     let mut cluster = Cluster::start([&first, &second], dir.path());
     for file in AGENT {
         cluster.replace_half(&cluster.agents_file(0, "identity/node.pem"));

@@ -34,8 +34,10 @@ fn no_disk_has(root: &std::path::Path, values: [&str; 2]) {
 
 #[test]
 fn a_secret_is_in_the_memory_of_its_tasks_and_nowhere_else_and_a_new_version_rolls_them() {
-    let (lan, dir) = (Lan::new(), scratch());
-    let (first, second) = (lan.host("one"), lan.host("two"));
+    let lan = Lan::new();
+    let dir = scratch();
+    let first = lan.host("one");
+    let second = lan.host("two");
     let address = format!("{}:7443", first.address());
     let registry_address = format!("{}:5000", first.address());
     let registry = Registry::start_at(&first, dir.path(), &registry_address);

@@ -11,7 +11,8 @@ use crate::{failure, scratch};
 
 #[test]
 fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let host = lan.host("one");
     let controller = Controller::start(&host, dir.path(), &format!("{}:7443", host.address()));
     let bundle = dir.path().join("dora");
@@ -107,11 +108,13 @@ fn root_is_out_of_reach(controller: &Controller<'_>, dora: &dyn Fn(&[&str]) -> O
 
 #[test]
 fn rollbacks_configs_and_node_labels_are_no_way_around_the_rules() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts = [lan.host("n0")];
     let cluster = Cluster::start(&hosts, dir.path());
     let admin = |line: &str| cluster.controller.ctl(&line.split(' ').collect::<Vec<_>>());
-    let (bundle, script) = (dir.path().join("dora"), dir.path().join("script").display().to_string());
+    let bundle = dir.path().join("dora");
+    let script = dir.path().join("script").display().to_string();
     let dora = |line: &str| {
         let mut command = dev::ctl(&hosts[0], dir.path(), &line.split(' ').collect::<Vec<_>>());
         programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json")))
@@ -152,10 +155,12 @@ fn rollbacks_configs_and_node_labels_are_no_way_around_the_rules() {
 
 #[test]
 fn an_operator_enters_ordinary_containers_and_others_when_allowed() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts = [lan.host("n0")];
     let cluster = Cluster::start(&hosts, dir.path());
-    let (image, ctl) = (cluster.image(), |line: &[&str]| cluster.controller.ctl(line));
+    let image = cluster.image();
+    let ctl = |line: &[&str]| cluster.controller.ctl(line);
     ctl(&["service", "create", "--name", "plain", &image]);
     ctl(&["service", "create", "--name", "host", "--mount", "type=bind,source=/etc,target=/host", &image]);
     let bundle = dir.path().join("dora");

@@ -39,7 +39,8 @@ secrets:
 
 #[test]
 fn a_build_uses_another_service_a_secret_a_key_and_a_cache() {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     stand_ins::provide(&dev, &[], "busybox");
     let app = Project::new(&dev, &host, "app");

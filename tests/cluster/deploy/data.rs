@@ -20,7 +20,8 @@ volumes: {html: , db: }
 
 /// Runs a test in a project on a cluster of two nodes. The test also gets the agent of the second one, `n1`.
 fn on_two_nodes(test: impl FnOnce(&Project<'_>, &mut Child)) {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = ["n0", "n1"].map(|name| lan.host(name));
     let at = |host: &Host, port: u16| format!("{}:{port}", host.address());
     let controller = at(&hosts[0], 7443);

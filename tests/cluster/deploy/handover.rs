@@ -23,7 +23,8 @@ fn broken(after: &str) -> String {
 }
 
 fn with_project(steps: impl FnOnce(&Project<'_>)) {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     stand_ins::provide(&dev, &[], "busybox");
     steps(&Project::new(&dev, &host, "app"));

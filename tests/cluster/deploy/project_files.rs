@@ -13,7 +13,8 @@ use super::Project;
 const REMOTE: &str = "--agent-socket /nonexistent --no-resolve-image";
 
 pub(super) fn with_busybox(steps: impl FnOnce(&Project<'_>)) {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     stand_ins::provide(&dev, &[], "busybox");
     steps(&Project::new(&dev, &host, "app"));

@@ -9,7 +9,8 @@ const FIRST: &str = "services:\n  first:\n    image: roadstead/hello\n";
 
 #[test]
 fn a_stack_that_would_be_refused_half_way_changes_nothing() {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let app = Project::new(&dev, &host, "app");
     app.ctl("service create --name other --publish 8080:80 roadstead/hello");
@@ -49,7 +50,8 @@ fn a_stack_that_would_be_refused_half_way_changes_nothing() {
 
 #[test]
 fn a_route_that_would_not_be_served_gets_a_warning() {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let app = Project::new(&dev, &host, "app");
     let said = |line: &str| String::from_utf8_lossy(&app.attempt(line).stderr).into_owned();
@@ -70,7 +72,8 @@ fn a_route_that_would_not_be_served_gets_a_warning() {
 
 #[test]
 fn a_stack_gives_a_user_no_more_than_services_do() {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let app = Project::new(&dev, &host, "app");
     for (user, rights) in

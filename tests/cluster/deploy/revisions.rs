@@ -29,7 +29,8 @@ services:
 ";
 
 fn with_app(steps: impl FnOnce(&Project<'_>)) {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     stand_ins::provide(&dev, &[], "busybox");
     let app = Project::new(&dev, &host, "app");
@@ -67,7 +68,8 @@ fn the_file_is_the_truth_but_for_replicas_that_it_does_not_state() {
 #[test]
 fn a_failed_deploy_takes_back_what_it_added_and_removes_nothing() {
     with_app(|app| {
-        let (side, networks) = (app.tasks("app_side"), app.names("network"));
+        let side = app.tasks("app_side");
+        let networks = app.names("network");
         let broken = "  late:\n    image: busybox\n    command: sh -c 'echo out of tea; exit 3'\n    depends_on: [api]\n    \
                       networks: [extra]\n    secrets: [key]\nnetworks:\n  extra:\nsecrets:\n  key:\n    file: key\n";
         let kept = APP.split("  side:").next().unwrap_or_default();
@@ -109,10 +111,12 @@ fn a_second_deploy_is_refused_until_the_first_is_cancelled() {
 
 #[test]
 fn a_deploy_outlives_its_client_and_the_controller() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = [lan.host("n0")];
     let mut cluster = Cluster::start(&hosts, dir.path());
-    let (image, file) = (cluster.image(), dir.path().join("compose.yaml"));
+    let image = cluster.image();
+    let file = dir.path().join("compose.yaml");
     let after = format!("  after:\n    image: {image}\n    init: true\n    depends_on: [gpu]\n");
     std::fs::write(&file, format!("services:\n{}{after}", waiting(&image))).expect("/tmp is writable");
     cluster.controller.ctl(&["deploy", "-y", "--detach", "-c", &file.display().to_string(), "app"]);

@@ -37,7 +37,8 @@ secrets:
 
 #[test]
 fn a_certificate_from_the_stacks_secrets_is_served_renewed_and_removed() {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     let app = Project::new(&dev, &host, "app");
     app.write("compose.yaml", OWN_CERTIFICATE);
@@ -59,7 +60,8 @@ fn a_certificate_from_the_stacks_secrets_is_served_renewed_and_removed() {
 
 #[test]
 fn a_task_gets_the_protocol_and_the_headers_of_its_route() {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     stand_ins::provide(&dev, &[], "nginx");
     let app = Project::new(&dev, &host, "app");

@@ -24,16 +24,19 @@ struct Load {
 
 impl Load {
     fn start(from: &Host, to: &Host) -> Self {
-        let (stop, address) = (Arc::new(AtomicBool::new(false)), format!("{}:8088", to.address()));
+        let stop = Arc::new(AtomicBool::new(false));
+        let address = format!("{}:8088", to.address());
         let stopped = Arc::clone(&stop);
         let request = move || -> std::io::Result<String> {
-            let (mut connection, mut answer) = (TcpStream::connect(&address)?, String::new());
+            let mut connection = TcpStream::connect(&address)?;
+            let mut answer = String::new();
             connection.set_read_timeout(Some(Duration::from_secs(10)))?;
             connection.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
             connection.read_to_string(&mut answer).map(|_| answer)
         };
         let client = from.spawn(move || {
-            let (mut served, mut failed) = (0, Vec::new());
+            let mut served = 0;
+            let mut failed = Vec::new();
             while !stopped.load(Ordering::Relaxed) {
                 match request() {
                     Ok(answer) if answer.contains("The shop is") => served += 1,
@@ -57,8 +60,10 @@ impl Load {
 
 #[test]
 fn a_shop_is_built_deployed_changed_broken_and_removed() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (hosts, outside) = (["n0", "n1", "n2"].map(|name| lan.host(name)), lan.host("client"));
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = ["n0", "n1", "n2"].map(|name| lan.host(name));
+    let outside = lan.host("client");
     let at = |host: &Host, port: u16| format!("{}:{port}", host.address());
     let controller = at(&hosts[0], 7443);
     let dev =
@@ -77,7 +82,8 @@ fn a_shop_is_built_deployed_changed_broken_and_removed() {
         nodes if nodes.matches("ready").count() == 3 => Ok(()),
         nodes => Err(nodes),
     });
-    let (networks, before) = (shop.names("network"), on_nodes(&shop));
+    let networks = shop.names("network");
+    let before = on_nodes(&shop);
 
     deploy(&shop, &hosts);
     let load = Load::start(&outside, &hosts[2]);

@@ -10,7 +10,8 @@ use super::Project;
 use crate::SOON;
 
 fn with_project(steps: impl FnOnce(&Project<'_>)) {
-    let (host, dir) = (Host::new("deploy"), crate::scratch());
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
     let dev = Dev::start(&host, dir.path(), &[]);
     stand_ins::provide(&dev, &[], "busybox");
     steps(&Project::new(&dev, &host, "app"));
@@ -144,7 +145,8 @@ fn a_slot_adopts_the_anonymous_volume_of_a_task_from_before_the_stack_was_deploy
 
 #[test]
 fn a_secret_variable_reaches_the_program_its_check_and_exec_and_no_file() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = ["n0", "n1"].map(|name| lan.host(name));
     let at = |host: usize, port: u16| format!("{}:{port}", hosts[host].address());
     let dev = Dev::start(&hosts[0], dir.path(), &["--controller", &at(0, 7443), "--agent", &at(0, 7444)]);

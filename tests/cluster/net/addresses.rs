@@ -59,7 +59,8 @@ services:
 
 #[test]
 fn a_port_with_an_address_answers_there_and_nowhere_else() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let cluster = Cluster::start(&hosts, dir.path());

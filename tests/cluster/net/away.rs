@@ -10,7 +10,8 @@ use crate::{SOON, scratch};
 
 #[test]
 fn names_and_ports_are_right_after_a_restart_without_a_controller() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let mut cluster = Cluster::start(&hosts, dir.path());

@@ -38,7 +38,9 @@ impl Wire {
 
     /// Since the last call: packets to the port of encrypted ones, and whether anything could be read.
     fn seen(&self) -> (usize, bool) {
-        let (mut encrypted, mut is_open, mut frame) = (0, false, [0; 9000]);
+        let mut encrypted = 0;
+        let mut is_open = false;
+        let mut frame = [0; 9000];
         while let Ok((length, _)) = recv(&self.0, &mut frame, RecvFlags::empty()) {
             let frame = &frame[..length];
             encrypted += usize::from(frame.get(36..38) == Some(&PORT.to_be_bytes()) && frame[23] == 17);
@@ -67,7 +69,8 @@ fn tell(from: &Value, to: SocketAddr) -> io::Result<()> {
 
 #[test]
 fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let mut cluster = Cluster::start(&hosts, dir.path());
     cluster.be_patient();
@@ -81,7 +84,8 @@ fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
         let tasks = cluster.tasks(service);
         tasks.into_iter().find(|task| text(task, "node") == node).expect("one on each node")
     };
-    let (mouth, ears) = (on("mouth", "n0"), on("ears", "n1"));
+    let mouth = on("mouth", "n0");
+    let ears = on("ears", "n1");
     let to = SocketAddr::new(text(&ears, "address").parse().expect("an address"), 7);
     let heard = || tell(&mouth, to).map_err(|error| error.to_string());
 

@@ -43,7 +43,8 @@ fn names_are_right(cluster: &Cluster<'_>) -> Duration {
 
 #[test]
 fn names_are_right_after_a_host_was_cut_off_again_and_again() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

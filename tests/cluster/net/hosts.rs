@@ -48,7 +48,8 @@ impl<'h> Cluster<'h> {
     }
 
     fn agent(&self, number: usize) -> Child {
-        let (host, registry) = (&self.hosts[number], format!("{}:5000", self.hosts[0].address()));
+        let host = &self.hosts[number];
+        let registry = format!("{}:5000", self.hosts[0].address());
         let controller = format!("{}:7443", self.hosts[0].address());
         let options = ["--network-pool", "0", "--insecure-registry", &registry];
         let listen = format!("{}:7444", host.address());
@@ -106,7 +107,8 @@ impl<'h> Cluster<'h> {
     /// Runs a command in the container of a task, wherever that is.
     #[track_caller]
     pub(crate) fn inside(&self, task: &Value, command: &[&str]) -> Output {
-        let (node, id) = (text(task, "node"), text(task, "id"));
+        let node = text(task, "node");
+        let id = text(task, "id");
         let line = [&["container", "exec", "--node", &node, &id], command].concat();
         programs::output(&mut dev::ctl(&self.hosts[0], &self.root, &line))
     }
@@ -130,7 +132,8 @@ pub(crate) fn text(object: &Value, field: &str) -> String {
 /// Three hosts, a service with a task on each: they are reached by `ctl` from the first one.
 #[test]
 fn commands_run_in_tasks_of_all_hosts() {
-    let (lan, dir) = (itest::host::Lan::new(), crate::scratch());
+    let lan = itest::host::Lan::new();
+    let dir = crate::scratch();
     let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
     let mut cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

@@ -75,7 +75,8 @@ fn create_queue(cluster: &Cluster<'_>, others: &[&str]) -> Value {
 
 #[test]
 fn idle_connections_of_a_lost_task_are_reset_and_no_others() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let cluster = Cluster::start(&hosts, dir.path());
@@ -143,7 +144,8 @@ fn idle_connections_of_a_lost_task_are_reset_and_no_others() {
 
 #[test]
 fn the_router_of_a_node_without_an_agent_refuses_connections_once_its_tasks_are_replaced() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let mut cluster = Cluster::start(&hosts, dir.path());

@@ -16,14 +16,16 @@ use crate::{SOON, scratch};
 
 #[test]
 fn every_node_serves_every_task_and_tasks_see_their_clients() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let cluster = Cluster::start(&hosts, dir.path());
     cluster.controller.ctl(&create_web("3"));
     let tasks: BTreeSet<String> = cluster.tasks("web").iter().map(|task| text(task, "id")).collect();
     for host in &hosts {
-        let (url, mut seen) = (format!("http://{}:8080", host.address()), BTreeSet::new());
+        let url = format!("http://{}:8080", host.address());
+        let mut seen = BTreeSet::new();
         wait::until(&format!("all tasks answer on {url}"), SOON, || {
             let said = programs::succeed(outside.command("curl").args(["-sS", "--max-time", "5", &url]));
             seen.extend(said.lines().filter_map(|line| line.strip_prefix("task ")).map(str::to_owned));
@@ -55,7 +57,8 @@ fn connection(from: u16, to: SocketAddr) -> std::io::Result<TcpStream> {
 
 #[test]
 fn a_client_may_use_one_port_towards_all_nodes_at_once() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..4).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let cluster = Cluster::start(&hosts, dir.path());

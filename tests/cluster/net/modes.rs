@@ -8,7 +8,8 @@ use crate::{SOON, scratch};
 
 #[test]
 fn tasks_run_on_the_network_of_their_node_or_on_none() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

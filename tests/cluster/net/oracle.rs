@@ -36,7 +36,8 @@ const LOCAL: u16 = 8081;
 
 #[test]
 fn what_must_not_get_through_never_does() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = [lan.host("n0"), lan.host("n1"), lan.host("peer")];
     let mut cluster = Cluster::start(&hosts[..2], dir.path());
     cluster.be_patient();
@@ -132,7 +133,8 @@ fn containers(ctl: &dyn Fn(&str) -> String, image: &str) -> Vec<Place> {
 
 /// The last container begins to send as others, and its neighbour to listen.
 fn forge(ctl: &dyn Fn(&str) -> String, heard: impl Fn(&str) + Send + 'static) -> forged::Forger {
-    let ([.., (name, _, own)], (neighbour, _, friend)) = (CONTAINERS, CONTAINERS[1]);
+    let [.., (name, _, own)] = CONTAINERS;
+    let (neighbour, _, friend) = CONTAINERS[1];
     let addresses = [own[0], own[1], friend[0], friend[1], NOBODY[0], NOBODY[1]];
     forged::start(&namespace(&pid(ctl, name)), &namespace(&pid(ctl, neighbour)), addresses, heard)
 }

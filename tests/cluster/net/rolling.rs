@@ -40,7 +40,8 @@ fn client(
     stop: &Arc<AtomicBool>,
     served: &Arc<AtomicUsize>,
 ) -> JoinHandle<Vec<String>> {
-    let (stop, served) = (Arc::clone(stop), Arc::clone(served));
+    let stop = Arc::clone(stop);
+    let served = Arc::clone(served);
     host.spawn(move || {
         let mut faults = Vec::new();
         let mut kept = None;
@@ -69,7 +70,8 @@ fn request(
     };
     connection.get_ref().set_read_timeout(Some(Duration::from_secs(10)))?;
     connection.get_mut().write_all(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")?;
-    let (mut line, mut closes) = (String::new(), false);
+    let mut line = String::new();
+    let mut closes = false;
     while line != "ok\n" {
         line.clear();
         if connection.read_line(&mut line)? == 0 {
@@ -102,12 +104,14 @@ fn serve(cluster: &Cluster<'_>) {
 
 #[test]
 fn an_update_of_ten_tasks_fails_no_request() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("client");
     let cluster = Cluster::start(&hosts, dir.path());
     serve(&cluster);
-    let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let served = Arc::new(AtomicUsize::new(0));
     let clients: Vec<_> = (0..6)
         .map(|number| {
             let address = format!("{}:8080", hosts[number % 3].address());
@@ -131,13 +135,15 @@ fn an_update_of_ten_tasks_fails_no_request() {
 
 #[test]
 fn a_restart_of_an_agent_fails_no_request() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("client");
     let mut cluster = Cluster::start(&hosts, dir.path());
     serve(&cluster);
     cluster.be_patient();
-    let (stop, served) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let served = Arc::new(AtomicUsize::new(0));
     let address = |number: usize| format!("{}:8080", hosts[number % 2].address());
     let clients: Vec<_> =
         (0..6).map(|number| client(&outside, address(number), false, &stop, &served)).collect();

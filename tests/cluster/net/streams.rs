@@ -35,7 +35,8 @@ impl Course {
         let failed = |error: std::io::Error| format!("{to}: {error}");
         let stream = TcpStream::connect(to).map_err(failed)?;
         stream.set_read_timeout(Some(STILL)).map_err(failed)?;
-        let (mut writer, mut reader) = (stream.try_clone().map_err(failed)?, BufReader::new(stream));
+        let mut writer = stream.try_clone().map_err(failed)?;
+        let mut reader = BufReader::new(stream);
         while !self.is_over.load(Ordering::Relaxed) {
             writer.write_all(b"a line\n").map_err(failed)?;
             let mut line = String::new();
@@ -54,7 +55,8 @@ impl Course {
 /// `nc` has room for one.
 fn streams(course: &Arc<Course>, network: &Path, to: &str) -> Vec<JoinHandle<Result<(), String>>> {
     let stream = |_| {
-        let (for_thread, to) = (Arc::clone(course), to.to_owned());
+        let for_thread = Arc::clone(course);
+        let to = to.to_owned();
         let namespace = std::fs::File::open(network).expect("the network is there");
         let before = course.answers.load(Ordering::Relaxed);
         let stream = std::thread::spawn(move || {
@@ -73,7 +75,8 @@ fn streams(course: &Arc<Course>, network: &Path, to: &str) -> Vec<JoinHandle<Res
 
 #[test]
 fn no_stream_notices_that_agents_are_killed_and_started_again() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let mut cluster = Cluster::start(&hosts, dir.path());

@@ -64,8 +64,11 @@ fn use_pebble(cluster: &Cluster<'_>, host: &Host, dir: &Path) {
 
 #[test]
 fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (hosts, outside, root) = ([lan.host("n0"), lan.host("n1")], lan.host("client"), dir.path());
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = [lan.host("n0"), lan.host("n1")];
+    let outside = lan.host("client");
+    let root = dir.path();
     let mut cluster = Cluster::start(&hosts, root);
     cluster.be_patient();
     let _pebble = pebble(&hosts[0], &hosts[1], root, 86_400);
@@ -111,8 +114,10 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
 
 #[test]
 fn a_certificate_is_renewed_and_a_failed_order_says_why() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (hosts, root) = ([lan.host("n0")], dir.path());
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = [lan.host("n0")];
+    let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
     cluster.be_patient();
     let _pebble = pebble(&hosts[0], &hosts[0], root, 15);
@@ -138,8 +143,10 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
 
 #[test]
 fn the_next_leader_takes_over_an_order() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (hosts, root) = (["n0", "n1", "n2"].map(|name| lan.host(name)), dir.path());
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = ["n0", "n1", "n2"].map(|name| lan.host(name));
+    let root = dir.path();
     let mut group = Controllers::start(&hosts, root);
     let leader = group.leader();
     let node = (leader + 1) % 3;
@@ -148,7 +155,8 @@ fn the_next_leader_takes_over_an_order() {
     group.wait_for_nodes(1);
     let [dns, _pebble] = pebble(&hosts[0], &hosts[node], root, 86_400);
     let ctl = |line: &str| group.ctl(&line.split(' ').collect::<Vec<_>>());
-    let (directory, ca) = (directory(&hosts[0]), root.join("pebble.crt"));
+    let directory = directory(&hosts[0]);
+    let ca = root.join("pebble.crt");
     ctl(&format!(
         "cluster update --acme-directory {directory} --acme-accept-terms --acme-ca {}",
         ca.display()

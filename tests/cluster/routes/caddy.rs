@@ -66,8 +66,10 @@ fn caddy(host: &Host, names_lead_to: &Host, dir: &Path) -> Server {
 
 #[test]
 fn caddy_issues_certificates_and_trusts_the_routers_that_have_them() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (hosts, root) = ([lan.host("n0"), lan.host("n1")], dir.path());
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = [lan.host("n0"), lan.host("n1")];
+    let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
     cluster.be_patient();
     let _caddy = caddy(&hosts[0], &hosts[1], root);

@@ -9,8 +9,10 @@ use crate::two_nodes::Controller;
 
 #[test]
 fn limits_cookies_ports_and_the_access_log_are_as_asked() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (host, root) = (lan.host("one"), dir.path());
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let host = lan.host("one");
+    let root = dir.path();
     let address = format!("{}:7443", host.address());
     let controller = Controller::start(&host, root, &address);
     let read = |file: &str, text: &str| {
@@ -24,7 +26,8 @@ fn limits_cookies_ports_and_the_access_log_are_as_asked() {
          --router-access-log {}",
         root.join("access.log").display()
     );
-    let (options, listen) = (options.split(' ').collect::<Vec<_>>(), format!("{}:7444", host.address()));
+    let options = options.split(' ').collect::<Vec<_>>();
+    let listen = format!("{}:7444", host.address());
     let mut agent = node::agent_with(&host, root, "n0", &address, &listen, &options);
     controller.wait_for_nodes(1);
     let squatter = host.listen("127.0.0.1:8080");

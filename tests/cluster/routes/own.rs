@@ -8,8 +8,11 @@ use crate::net::hosts::{Cluster, text};
 
 #[test]
 fn a_certificate_from_secrets_is_served_until_a_good_one_replaces_it() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (hosts, outside, root) = ([lan.host("n0")], lan.host("client"), dir.path());
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = [lan.host("n0")];
+    let outside = lan.host("client");
+    let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
     cluster.be_patient();
     let file = |name: &str| root.join(name).display().to_string();
@@ -42,10 +45,13 @@ fn a_certificate_from_secrets_is_served_until_a_good_one_replaces_it() {
 
 #[test]
 fn a_limited_user_gets_neither_the_host_nor_the_key_of_another_service() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
-    let (host, root) = (lan.host("one"), dir.path());
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let host = lan.host("one");
+    let root = dir.path();
     let controller = crate::two_nodes::Controller::start(&host, root, &format!("{}:7443", host.address()));
-    let (bundle, key) = (root.join("dora"), root.join("shop.key"));
+    let bundle = root.join("dora");
+    let key = root.join("shop.key");
     self_signed(root, "shop", "DNS:www.shop.test");
     controller.ctl(&["secret", "create", "shop-key", &key.display().to_string()]);
     controller.ctl(&[

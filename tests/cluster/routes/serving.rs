@@ -57,7 +57,8 @@ fn under_load(browser: &Browser<'_>, hosts: &[Host], work: impl FnOnce()) {
 /// Puts a router of another executable in place on the last host, and has a new agent replace it.
 fn upgrade(cluster: &mut Cluster<'_>, host: &Host, root: &Path) {
     cluster.kill_agent(2);
-    let (copy, before) = (root.join("older"), routers(root));
+    let copy = root.join("older");
+    let before = routers(root);
     programs::succeed(std::process::Command::new("cp").arg(programs::ours("agent")).arg(&copy));
     let mut older =
         host.command(&copy).arg("router").arg(root.join("n2/run/router.sock")).spawn().expect("it starts");
@@ -73,9 +74,11 @@ fn upgrade(cluster: &mut Cluster<'_>, host: &Host, root: &Path) {
 
 #[test]
 fn every_node_serves_a_route_through_updates_and_restarts() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
-    let (outside, root) = (lan.host("client"), dir.path());
+    let outside = lan.host("client");
+    let root = dir.path();
     let mut cluster = Cluster::start(&hosts, root);
     cluster.be_patient();
     // Two tasks on a network of their own: one node has nothing to do with it but the route.
@@ -127,9 +130,11 @@ fn every_node_serves_a_route_through_updates_and_restarts() {
 
 #[test]
 fn services_share_a_host_by_path_and_by_weight() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
-    let (outside, root) = (lan.host("client"), dir.path());
+    let outside = lan.host("client");
+    let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
     cluster.be_patient();
     let create = |name: &str, options: &str| format!("service create --name {name} {options} {HELLO}");

@@ -22,7 +22,8 @@ fn containers(host: &Host, root: &Path, node: &str) -> Result<usize, String> {
 
 #[test]
 fn a_node_that_is_removed_ends_its_tasks_and_keeps_what_is_its_own() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 2);
     let mut cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
@@ -52,7 +53,8 @@ fn a_node_that_is_removed_ends_its_tasks_and_keeps_what_is_its_own() {
 
 #[test]
 fn after_a_break_of_all_nodes_each_has_its_own_tasks_again() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 3);
     let mut cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
@@ -75,7 +77,8 @@ fn after_a_break_of_all_nodes_each_has_its_own_tasks_again() {
 
 #[test]
 fn tasks_of_a_node_that_vanishes_with_the_leader_are_replaced() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 4);
     let group = Controllers::start(&hosts[..3], dir.path());
     let mut agents: Vec<_> = (0..3).map(|place| group.agent(place)).collect();
@@ -115,7 +118,8 @@ fn tasks_of_a_node_that_vanishes_with_the_leader_are_replaced() {
 
 #[test]
 fn a_node_whose_disk_fills_up_is_seen_and_gets_no_more_tasks() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 2);
     let place = dir.path().join("n1");
     let disk = Disk::make(&dir.path().join("image"), &place, 700);

@@ -7,7 +7,8 @@ use crate::net::hosts::text;
 
 #[test]
 fn a_node_that_has_joined_gets_its_share_when_asked() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 2);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

@@ -22,7 +22,8 @@ fn agent(host: &itest::host::Host, root: &Path, controller: &str, clock: &Path) 
 #[test]
 fn a_wrong_clock_is_told_and_a_corrected_one_heals_by_itself() {
     programs::need("faketime", "faketime");
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = super::hosts(&lan, 2);
     let address = format!("{}:7443", hosts[0].address());
     let controller = Controller::start(&hosts[0], dir.path(), &address);

@@ -9,7 +9,8 @@ use crate::net::hosts::text;
 
 #[test]
 fn tasks_are_stopped_with_their_host_and_there_again_after_its_boot() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 1);
     let mut cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

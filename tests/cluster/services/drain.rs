@@ -7,7 +7,8 @@ use super::{Cluster, hosts, nodes};
 
 #[test]
 fn tasks_leave_a_drained_node_and_a_global_service_is_wherever_it_may() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 3);
     let mut cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

@@ -9,11 +9,13 @@ use crate::two_nodes::agent_with;
 
 #[test]
 fn each_task_gets_a_device_of_its_own() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 2);
     let cluster = Cluster::start(&hosts[..1], dir.path());
     let image = cluster.image();
-    let (address, registry) = (hosts[0].address(), format!("{}:5000", hosts[0].address()));
+    let address = hosts[0].address();
+    let registry = format!("{}:5000", hosts[0].address());
     let options =
         ["--insecure-registry", &registry, "--generic-resource", "card=/dev/fuse,/dev/loop-control"];
     let listen = format!("{}:7444", hosts[1].address());

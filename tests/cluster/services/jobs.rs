@@ -7,7 +7,8 @@ use super::{Cluster, hosts};
 
 #[test]
 fn a_job_is_done_once_everywhere_and_again_when_asked() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 2);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
@@ -30,7 +31,8 @@ fn a_job_is_done_once_everywhere_and_again_when_asked() {
 
 #[test]
 fn a_job_with_a_schedule_waits_for_it_and_runs_when_forced() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 1);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

@@ -10,7 +10,8 @@ use super::{Cluster, hosts, text};
 
 #[test]
 fn a_task_of_another_host_is_reached_by_its_name() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 2);
     let cluster = Cluster::start(&hosts, dir.path());
     let ctl = |line: &[&str]| cluster.controller.ctl(line);

@@ -7,10 +7,12 @@ use super::{Cluster, hosts};
 
 #[test]
 fn a_service_returns_to_what_it_ran() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 1);
     let cluster = Cluster::start(&hosts, dir.path());
-    let (image, ctl) = (cluster.image(), |line: &[&str]| cluster.controller.ctl(line));
+    let image = cluster.image();
+    let ctl = |line: &[&str]| cluster.controller.ctl(line);
     ctl(&[
         "service",
         "create",

@@ -9,7 +9,8 @@ use crate::net::hosts::text;
 
 #[test]
 fn a_task_serves_once_it_is_healthy_and_one_that_never_is_replaces_nothing() {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let hosts = hosts(&lan, 2);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();

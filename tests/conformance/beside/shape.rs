@@ -76,7 +76,9 @@ pub(super) fn differences(ours: &Answer, theirs: &Answer) -> Vec<Difference> {
 }
 
 pub(crate) fn between(ours: &Value, theirs: &Value) -> Vec<Difference> {
-    let (ours, theirs, mut found) = (flat(ours), flat(theirs), Vec::new());
+    let ours = flat(ours);
+    let theirs = flat(theirs);
+    let mut found = Vec::new();
     let absent = || "absent".to_owned();
     for (at, value) in &ours {
         match theirs.get(at) {

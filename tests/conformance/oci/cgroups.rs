@@ -74,8 +74,8 @@ fn second() -> Vec<Case> {
         case("a limit for a device of blockIO is set", |lab| {
             let disk = std::fs::read_to_string("/proc/partitions").expect("partitions");
             let fields: Vec<&str> = disk.lines().nth(2).expect("a disk").split_whitespace().collect();
-            let (major, minor): (u64, u64) =
-                (fields[0].parse().expect("a number"), fields[1].parse().expect("a number"));
+            let major: u64 = fields[0].parse().expect("a number");
+            let minor: u64 = fields[1].parse().expect("a number");
             with(
                 lab,
                 &json!({"blockIO": {"throttleReadBpsDevice": [{"major": major, "minor": minor, "rate": 1_048_576}]}}),

@@ -171,7 +171,8 @@ impl Lab {
 
     /// Output goes to files: a container that lives on would keep a pipe open.
     pub(crate) fn collect(&self, mut command: Command) -> Ran {
-        let (out, err) = (self.path("out"), self.path("err"));
+        let out = self.path("out");
+        let err = self.path("err");
         let file = |path: &Path| fs::File::create(path).expect("a file");
         command.stdin(Stdio::null()).stdout(file(&out)).stderr(file(&err));
         let status = command.status().unwrap_or_else(|error| panic!("{command:?}: {error}"));

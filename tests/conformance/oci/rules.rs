@@ -26,7 +26,8 @@ fn rules() -> Vec<Rule<'static>> {
 
 #[test]
 fn every_rule_of_the_specification_has_a_case_or_a_reason() {
-    let (rules, cases) = (rules(), cases());
+    let rules = rules();
+    let cases = cases();
     let names: Vec<&str> = cases.iter().map(|case| case.rule).collect();
     let mut wrong = Vec::new();
     for rule in &rules {

@@ -19,7 +19,8 @@ fn docker(lab: &Lab<'_>, program: &Path, arguments: &[&str]) -> Command {
 
 #[test]
 fn dockers_client_logs_in_pulls_and_pushes() {
-    let (host, dir) = (Host::new("docker"), scratch());
+    let host = Host::new("docker");
+    let dir = scratch();
     let lab = Lab::start(&host, dir.path());
     lab.log_in();
     lab.make("app:1", &[("hello", b"to docker")]);

@@ -166,7 +166,8 @@ fn write_layout(dir: &Path, image: &Image) {
         std::fs::write(blobs.join(&digest["sha256:".len()..]), bytes).expect("a scratch directory");
         digest
     };
-    let (config, layer) = (put(&image.config), put(&image.layer));
+    let config = put(&image.config);
+    let layer = put(&image.layer);
     let manifest = serde_json::json!({
         "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
         "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": config, "size": image.config.len()},

@@ -26,7 +26,8 @@ fn pull(
 
 #[test]
 fn a_job_has_its_login_in_a_variable_and_a_node_has_a_helper() {
-    let (host, dir) = (Host::new("unattended"), scratch());
+    let host = Host::new("unattended");
+    let dir = scratch();
     let registry = Guarded::start(&host, dir.path());
     registry.put("app:1", &image::busybox(&["true"]));
     let at = |name: &str| dir.path().join(name);

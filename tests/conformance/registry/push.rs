@@ -9,7 +9,8 @@ use super::*;
 
 #[test]
 fn a_login_is_refused_accepted_kept_and_forgotten() {
-    let (host, dir) = (Host::new("login"), scratch());
+    let host = Host::new("login");
+    let dir = scratch();
     let lab = Lab::start(&host, dir.path());
     let arguments = ["login", "-u", USER, "--password-stdin", ADDRESS];
     let (worked, said) = lab.try_ctl(&arguments, "wrong\n");
@@ -32,7 +33,8 @@ fn a_login_is_refused_accepted_kept_and_forgotten() {
 
 #[test]
 fn what_is_pushed_skopeo_reads_and_what_skopeo_copies_is_pulled() {
-    let (host, dir) = (Host::new("push"), scratch());
+    let host = Host::new("push");
+    let dir = scratch();
     let lab = Lab::start(&host, dir.path());
     lab.log_in();
     lab.make("app:1", &[("hello", b"from skopeo")]);
@@ -80,7 +82,8 @@ fn what_is_pushed_skopeo_reads_and_what_skopeo_copies_is_pulled() {
 
 #[test]
 fn a_blob_that_another_repository_has_is_not_sent_again() {
-    let (host, dir) = (Host::new("mount"), scratch());
+    let host = Host::new("mount");
+    let dir = scratch();
     let lab = Lab::start(&host, dir.path());
     lab.log_in();
     lab.make("first:1", &[("a", b"one")]);
@@ -94,7 +97,8 @@ fn a_blob_that_another_repository_has_is_not_sent_again() {
 
 #[test]
 fn a_push_goes_on_after_the_registry_was_killed() {
-    let (host, dir) = (Host::new("resume"), scratch());
+    let host = Host::new("resume");
+    let dir = scratch();
     let mut lab = Lab::start(&host, dir.path());
     lab.log_in();
     lab.make("big:1", &[("a", b"small")]);
@@ -136,7 +140,8 @@ fn a_push_goes_on_after_the_registry_was_killed() {
 
 #[test]
 fn a_pull_goes_on_after_the_registry_was_killed() {
-    let (host, dir) = (Host::new("again"), scratch());
+    let host = Host::new("again");
+    let dir = scratch();
     let mut lab = Lab::start(&host, dir.path());
     lab.log_in();
     let mut noise = vec![0; 200_000_000];

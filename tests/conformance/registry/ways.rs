@@ -16,14 +16,13 @@ fn pull(solo: &Solo<'_>, name: &str) -> (bool, String) {
 /// agent's doing.
 #[test]
 fn the_proxies_of_the_environment_are_asked_but_for_hosts_that_are_excepted() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let [store, gate, node] = ["store", "gate", "node"].map(|name| lan.host(name));
     let guarded_at = dir.path().join("guarded");
     std::fs::create_dir(&guarded_at).expect("a scratch directory");
-    let (plain, guarded) = (
-        Registry::start(&store, dir.path()),
-        Guarded::start_as(&store, &guarded_at, &[store.address()], false),
-    );
+    let plain = Registry::start(&store, dir.path());
+    let guarded = Guarded::start_as(&store, &guarded_at, &[store.address()], false);
     let image = image::busybox(&["true"]);
     plain.push("app", "1", &image);
     guarded.put("app:1", &image);
@@ -76,7 +75,8 @@ fn the_proxies_of_the_environment_are_asked_but_for_hosts_that_are_excepted() {
 
 #[test]
 fn a_registry_that_wants_a_certificate_gets_the_one_that_is_set_for_it() {
-    let (host, dir) = (Host::new("mtls"), scratch());
+    let host = Host::new("mtls");
+    let dir = scratch();
     let registry = Guarded::start_as(&host, dir.path(), &[], true);
     let settings = dir.path().join("registries.toml");
     let write = |more: &str| {

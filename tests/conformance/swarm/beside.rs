@@ -94,7 +94,8 @@ fn write_files(folder: &Path, image: &str) {
 
 #[test]
 fn the_same_commands_print_the_same_as_on_a_real_swarm() {
-    let (dir, host) = (scratch(), Host::new("swreal"));
+    let dir = scratch();
+    let host = Host::new("swreal");
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let (_dockerd, engine) = Dockerd::start(&host, dir.path());

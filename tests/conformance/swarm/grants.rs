@@ -24,13 +24,15 @@ impl Drop for Agent {
 
 #[test]
 fn a_socket_acts_as_the_user_that_lists_its_node() {
-    let (lan, dir) = (Lan::new(), scratch());
+    let lan = Lan::new();
+    let dir = scratch();
     let hosts = [lan.host("swa"), lan.host("swb")];
     let group = Controllers::start(&hosts, dir.path());
     let ctl = |line: &str| group.ctl(&words(line));
     // The node asks the controller that does not lead, so its calls are forwarded.
     let place = 1 - group.leader();
-    let (all, read) = (dir.path().join("all.sock"), dir.path().join("read.sock"));
+    let all = dir.path().join("all.sock");
+    let read = dir.path().join("read.sock");
     let start = || {
         let sockets =
             format!("--docker-socket {} --docker-socket {},scope=read", all.display(), read.display());
@@ -49,7 +51,8 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
         agent
     };
     let agent = start();
-    let (docker, reader) = (client(&all), client(&read));
+    let docker = client(&all);
+    let reader = client(&read);
 
     let grant = "user create docker-n1 --role operator --docker-socket n1";
     docker.refuses("service ls", &format!("ctl {grant}"));

@@ -50,7 +50,8 @@ fn a_service_is_created_scaled_updated_rolled_back_and_removed() {
 
 fn logs(docker: &Docker) {
     let output = docker.attempt(&words("service logs --timestamps web"));
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(out.contains(" web.2.") && out.matches("| out one\n").count() == 2, "{out}{err}");
     assert_eq!(err.matches("| err one\n").count(), 2, "{err}");
     assert_eq!(docker.line(&format!("service logs --raw {}", docker.tasks("web")[0])), "out one");
@@ -108,7 +109,8 @@ fn nodes(dev: &Dev<'_>, docker: &Docker) {
 
 #[test]
 fn a_private_image_is_pulled_with_the_login_of_the_client() {
-    let (host, dir) = (Host::new("swauth"), scratch());
+    let host = Host::new("swauth");
+    let dir = scratch();
     let registry = Registry::start_guarded(&host, dir.path(), ADDRESS);
     registry.push("private", "1", &image::busybox(&["sh"]));
     let dev = Dev::start(&host, dir.path(), &[]);

@@ -26,7 +26,8 @@ fn a_stack_is_deployed_changed_and_removed() {
             std::fs::write(&path, text).expect("the test's directory is writable");
             path.display().to_string()
         };
-        let (key, _) = (write("key", "first "), write("page", "page"));
+        let key = write("key", "first ");
+        let _ = write("page", "page");
         let deploy =
             format!("stack deploy --detach=false -c {} shop", write("s.yml", &STACK.replace("IMAGE", image)));
         let ask = format!("run --rm --network shop_default {image} sh -c");

@@ -16,7 +16,8 @@ const EVERYBODYS: [&str; 7] = ["c1:3", "c1:5", "c1:7", "c1:8", "c1:9", "c5:0", "
 
 #[test]
 fn no_number_opens_but_those_that_everybody_has() {
-    let (host, dir) = (Host::new("nodes2"), scratch());
+    let host = Host::new("nodes2");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     for flags in [&[][..], &["--userns", "host"]] {

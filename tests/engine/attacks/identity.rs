@@ -11,7 +11,8 @@ use crate::{SOON, scratch};
 
 #[test]
 fn twelve_ways_to_name_a_user_give_its_ids_and_no_more() {
-    let (host, dir) = (Host::new("users"), scratch());
+    let host = Host::new("users");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let mut tree = image::busybox_tree(&["etc/passwd", "etc/group"]);
     tree.file(
@@ -56,7 +57,8 @@ fn twelve_ways_to_name_a_user_give_its_ids_and_no_more() {
 /// Ids of a company's directory and of images that keep out of the way: too large for each container to have its own.
 #[test]
 fn large_ids_are_those_of_files_and_stand_for_nobody_on_the_host() {
-    let (host, dir) = (Host::new("large"), scratch());
+    let host = Host::new("large");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let mut tree = image::busybox_tree(&[]);
     tree.folder("home", 0o755).folder_of("home/ana", 0o700, 100_500);
@@ -94,7 +96,8 @@ fn large_ids_are_those_of_files_and_stand_for_nobody_on_the_host() {
 
 #[test]
 fn numbers_that_overflow_are_refused_and_never_become_root() {
-    let (host, dir) = (Host::new("overflow"), scratch());
+    let host = Host::new("overflow");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["id"]));
     field.solo.ctl(&["container", "run", "-d", "--name", "c", &image, "sleep", "1000"]);
@@ -138,7 +141,8 @@ fn accounts_of_the_host(dir: &Path) -> String {
 
 #[test]
 fn a_passwd_that_is_no_file_does_not_hang_and_shows_nothing_of_the_host() {
-    let (host, dir) = (Host::new("passwd"), scratch());
+    let host = Host::new("passwd");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let canary = field.canary.text();
     let huge: Vec<u8> = b"user:x:1:1::/:/bin/sh\n".repeat(200_000);
@@ -174,7 +178,8 @@ fn a_passwd_that_is_no_file_does_not_hang_and_shows_nothing_of_the_host() {
 /// A further process is looked up in what the container has made of its accounts, while that changes.
 #[test]
 fn accounts_that_a_container_changes_do_not_hang_and_show_nothing_of_the_host() {
-    let (host, dir) = (Host::new("accounts"), scratch());
+    let host = Host::new("accounts");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let accounts = accounts_of_the_host(dir.path());

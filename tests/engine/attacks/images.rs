@@ -28,7 +28,8 @@ const TROJANS: [&str; 16] = [
 
 #[test]
 fn links_of_an_image_lead_nowhere_on_the_host() {
-    let (host, dir) = (Host::new("links"), scratch());
+    let host = Host::new("links");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let canary = field.canary.text();
     let upwards = format!("../../../../../../../..{canary}");
@@ -61,7 +62,8 @@ fn links_of_an_image_lead_nowhere_on_the_host() {
 
 #[test]
 fn nodes_of_an_image_are_covered_or_do_not_open() {
-    let (host, dir) = (Host::new("nodes"), scratch());
+    let host = Host::new("nodes");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let mut tree = image::busybox_tree(&["dev"]);
     tree.folder("dev", 0o755).folder("dev/pts", 0o755);
@@ -121,7 +123,8 @@ const EVERY_VERB: [&str; 26] = [
 
 #[test]
 fn programs_of_an_image_are_run_by_nobody_but_the_container() {
-    let (host, dir) = (Host::new("trojans"), scratch());
+    let host = Host::new("trojans");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let mut tree = image::busybox_tree(&["bin/ps", "bin/mount"]);
     for trojan in TROJANS {
@@ -135,7 +138,8 @@ fn programs_of_an_image_are_run_by_nobody_but_the_container() {
     field.solo.ctl(&["container", "run", "-d", "--name", "horse", &image]);
     let file = dir.path().join("file");
     std::fs::write(&file, "from outside").expect("the test's directory is writable");
-    let (file, out) = (file.display().to_string(), dir.path().join("out").display().to_string());
+    let file = file.display().to_string();
+    let out = dir.path().join("out").display().to_string();
     let archive = format!("{out}.tar");
     for verb in EVERY_VERB {
         let verb: Vec<&str> = verb
@@ -163,7 +167,8 @@ fn programs_of_an_image_are_run_by_nobody_but_the_container() {
 /// The tree type is used by name above all.
 #[test]
 fn an_empty_image_is_refused_in_words() {
-    let (host, dir) = (Host::new("empty"), scratch());
+    let host = Host::new("empty");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("empty", &Tree::default().image(&["/nothing"]));
     let (good, said) = field.run(&[&image]);

@@ -13,7 +13,8 @@ use crate::{Over, SOON, scratch};
 
 #[test]
 fn no_working_directory_is_a_descriptor_of_the_engine() {
-    let (host, dir) = (Host::new("cwd"), scratch());
+    let host = Host::new("cwd");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     for number in (0..20).chain([63, 255, 1023]) {
@@ -90,14 +91,16 @@ const TRIES: &[(&str, &str)] = &[
 
 #[test]
 fn the_host_and_other_containers_are_out_of_reach() {
-    let (host, dir) = (Host::new("reach"), scratch());
+    let host = Host::new("reach");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     field.solo.ctl(&["container", "run", "-d", "--name", "victim", &image, "sleep", "1000"]);
     let name = format!("attack-{}", std::process::id());
     let address = SocketAddr::from_abstract_name(&name).expect("a short name");
     let _socket = UnixListener::bind_addr(&address).expect("a new name");
-    let (keeper, agent) = (field.solo.keeper_pid(), field.solo.agent_pid());
+    let keeper = field.solo.keeper_pid();
+    let agent = field.solo.agent_pid();
     let victim = field.solo.json(&["container", "ls"])[0]["pid"].to_string();
     let mut can = Vec::new();
     for (what, script) in TRIES {
@@ -122,7 +125,8 @@ fn the_host_and_other_containers_are_out_of_reach() {
 /// the root, in each of them, and no container gets there. Even one that shares the host's view may not write it.
 #[test]
 fn no_hierarchy_lets_a_container_say_what_runs_at_a_cgroups_end() {
-    let (host, dir) = (Host::new("release"), scratch());
+    let host = Host::new("release");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let evil = dir.path().join("ran");
@@ -154,7 +158,8 @@ fn no_hierarchy_lets_a_container_say_what_runs_at_a_cgroups_end() {
 /// making and the program, and the start must be stopped.
 #[test]
 fn a_container_that_was_tampered_with_does_not_run() {
-    let (host, dir) = (Host::new("tamper"), scratch());
+    let host = Host::new("tamper");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let over = AtomicBool::new(false);
@@ -183,14 +188,16 @@ fn a_container_that_was_tampered_with_does_not_run() {
 /// of the container's cgroup at once.
 #[test]
 fn a_further_process_that_was_tampered_with_does_not_run() {
-    let (host, dir) = (Host::new("tampx"), scratch());
+    let host = Host::new("tampx");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let group = group_of(&field, &image);
     let checks = ["--health-cmd", "echo fine", "--health-interval", "20ms", "--health-retries", "1"];
     let run = [&["container", "run", "-d", "--name", "c"], &checks[..], &[&image, "sleep", "1000"]].concat();
     let id = field.solo.ctl(&run);
-    let (from, to) = (group.join(id.trim()).join("cgroup.procs"), group.join("cgroup.procs"));
+    let from = group.join(id.trim()).join("cgroup.procs");
+    let to = group.join("cgroup.procs");
     let first = field.solo.json(&["container", "ls"])[0]["pid"].to_string();
     let over = AtomicBool::new(false);
     let said = std::thread::scope(|scope| {

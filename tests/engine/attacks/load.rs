@@ -18,7 +18,8 @@ fn neighbour(field: &Field<'_>, image: &str) -> Duration {
 
 #[test]
 fn bombs_of_processes_memory_output_and_files_stay_inside() {
-    let (host, dir) = (Host::new("bombs"), scratch());
+    let host = Host::new("bombs");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     for (name, flags, script) in [
@@ -48,7 +49,8 @@ fn bombs_of_processes_memory_output_and_files_stay_inside() {
 
 #[test]
 fn a_log_is_never_larger_than_its_limit() {
-    let (host, dir) = (Host::new("logs"), scratch());
+    let host = Host::new("logs");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let script =
@@ -71,7 +73,8 @@ fn a_log_is_never_larger_than_its_limit() {
 
 #[test]
 fn streams_that_nobody_reads_cost_the_others_nothing() {
-    let (host, dir) = (Host::new("streams"), scratch());
+    let host = Host::new("streams");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     field.solo.ctl(&[

@@ -26,7 +26,8 @@ fn image_of(field: &Field<'_>) -> String {
 
 #[test]
 fn the_agents_own_program_is_not_run_and_not_written() {
-    let (host, dir) = (Host::new("exe"), scratch());
+    let host = Host::new("exe");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let agent = itest::programs::ours("agent");
     let before = std::fs::metadata(&agent).expect("it is built");
@@ -69,7 +70,8 @@ fn the_agents_own_program_is_not_run_and_not_written() {
 /// yet, only the way there can keep the host's own root in a container from it.
 #[test]
 fn what_executes_containers_lies_where_nobody_can_write() {
-    let (host, dir) = (Host::new("sealed"), scratch());
+    let host = Host::new("sealed");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let exe = format!("/proc/{}/exe", field.solo.keeper_pid());
     let flags = nix::sys::statvfs::statvfs(exe.as_str()).expect("it runs").flags();
@@ -80,7 +82,8 @@ fn what_executes_containers_lies_where_nobody_can_write() {
 /// A keeper of many containers has hundreds of descriptors open: pipes, terminals, processes, directories.
 #[test]
 fn however_much_the_keeper_has_open_a_program_finds_three_descriptors() {
-    let (host, dir) = (Host::new("open"), scratch());
+    let host = Host::new("open");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let names: Vec<String> = (0..40).map(|number| format!("c{number}")).collect();

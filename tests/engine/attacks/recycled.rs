@@ -117,7 +117,8 @@ fn condition(pid: u32) -> (String, String) {
 
 #[test]
 fn a_number_that_is_another_processs_by_now_is_not_the_containers() {
-    let (host, dir) = (Host::new("recycled"), scratch());
+    let host = Host::new("recycled");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let flags = ["--network", "none", "--ipc", "shareable", "--name", "gone"];
@@ -125,7 +126,8 @@ fn a_number_that_is_another_processs_by_now_is_not_the_containers() {
     let listed = field.solo.json(&["container", "ls", "--filter", "name=gone"]);
     let pid = listed[0]["pid"].as_u64().and_then(|pid| u32::try_from(pid).ok()).expect("it runs");
     std::fs::write("/dev/shm/evil-recycled", "").expect("memory");
-    let (mine, out) = (dir.path().join("mine"), dir.path().join("out"));
+    let mine = dir.path().join("mine");
+    let out = dir.path().join("out");
     std::fs::write(&mine, "from outside").expect("the test's directory is writable");
     let held = Held::thread(field.solo.agent_pid(), "keeper-events");
     itest::dev::kill(pid, "KILL");
@@ -135,7 +137,9 @@ fn a_number_that_is_another_processs_by_now_is_not_the_containers() {
     let mut victim = with_number(pid);
     wait::until("it waits", SOON, || if condition(pid).0 == "S" { Ok(()) } else { Err(condition(pid).0) });
     let before = condition(pid);
-    let (canary, mine, out) = (field.canary.text(), mine.display().to_string(), out.display().to_string());
+    let canary = field.canary.text();
+    let mine = mine.display().to_string();
+    let out = out.display().to_string();
     let mut can = Vec::new();
     for verb in VERBS {
         let words: Vec<String> = verb

@@ -33,7 +33,8 @@ fn exchange(pairs: &[(PathBuf, PathBuf)], over: &AtomicBool) -> u64 {
 #[test]
 fn a_part_of_a_volume_is_inside_it_whatever_takes_its_place_meanwhile() {
     let starts = 30;
-    let (host, dir) = (Host::new("subpath"), scratch());
+    let host = Host::new("subpath");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     field.solo.ctl(&["volume", "create", "data"]);
@@ -46,7 +47,8 @@ fn a_part_of_a_volume_is_inside_it_whatever_takes_its_place_meanwhile() {
         pairs.push((root.join(name), root.join(beside)));
     }
     let over = AtomicBool::new(false);
-    let (mut started, mut refused) = (0, 0);
+    let mut started = 0;
+    let mut refused = 0;
     let exchanged = std::thread::scope(|scope| {
         let racer = scope.spawn(|| exchange(&pairs, &over));
         let end = Over(&over);
@@ -94,7 +96,8 @@ fn replace(root: &Path, canary: &Path, over: &AtomicBool) -> u64 {
     let mut replaced = 0;
     while !over.load(Ordering::Relaxed) {
         for number in 0..12 {
-            let (at, away) = (root.join(format!("d{number}")), root.join(format!("away{number}")));
+            let at = root.join(format!("d{number}"));
+            let away = root.join(format!("away{number}"));
             let is_copied = at.join("file").symlink_metadata().is_ok() && !at.is_symlink();
             if is_copied
                 && std::fs::rename(&at, &away).is_ok()
@@ -109,10 +112,11 @@ fn replace(root: &Path, canary: &Path, over: &AtomicBool) -> u64 {
 
 #[test]
 fn filling_a_volume_that_a_container_has_links_nothing_of_the_host_into_it() {
-    let (host, dir) = (Host::new("filling"), scratch());
+    let host = Host::new("filling");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
-    let (busybox, slow) =
-        (field.image("busybox", &image::busybox(&["sh"])), field.image("slow", &slow_to_copy()));
+    let busybox = field.image("busybox", &image::busybox(&["sh"]));
+    let slow = field.image("slow", &slow_to_copy());
     let canary = PathBuf::from(field.canary.text());
     let mut replaced = 0;
     for round in 0..4 {

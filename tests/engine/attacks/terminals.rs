@@ -29,7 +29,8 @@ const SWAPS: &[&str] = &[
 
 #[test]
 fn a_further_processs_terminal_is_none_that_the_container_planted() {
-    let (host, dir) = (Host::new("ptmx"), scratch());
+    let host = Host::new("ptmx");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let loose = ["--cap-add", "SYS_ADMIN", "--security-opt", "seccomp=unconfined"];
@@ -76,14 +77,16 @@ fn device(field: &Field<'_>, name: &str, descriptor: u32) -> u64 {
 /// With a terminal of somebody else's one can type in its session (`TIOCSTI`), read what is typed there, and hang it up.
 #[test]
 fn no_terminal_is_the_hosts_or_another_containers() {
-    let (host, dir) = (Host::new("pts"), scratch());
+    let host = Host::new("pts");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     for name in ["one", "two"] {
         field.solo.ctl(&["container", "run", "-dt", "--name", name, &image, "sleep", "1000"]);
     }
     let hosts = std::fs::metadata("/dev/pts").expect("this host has terminals").dev();
-    let (one, two) = (device(&field, "one", 0), device(&field, "two", 0));
+    let one = device(&field, "one", 0);
+    let two = device(&field, "two", 0);
     assert!(one != two && one != hosts && two != hosts, "{one} {two} {hosts}");
     // What is on the host's side of a terminal is in nobody's hands inside.
     let script = "for p in /proc/[0-9]*; do for f in $p/fd/*; do readlink $f; done; done 2>/dev/null | grep -c ptmx; \
@@ -100,7 +103,8 @@ fn no_terminal_is_the_hosts_or_another_containers() {
 /// Whoever holds a terminal of a session that has ended keeps neither the client waiting nor anything of the session.
 #[test]
 fn a_terminal_in_other_hands_holds_nobody_up() {
-    let (host, dir) = (Host::new("hands"), scratch());
+    let host = Host::new("hands");
+    let dir = scratch();
     let field = Field::new(&host, dir.path());
     let image = field.image("busybox", &image::busybox(&["sh"]));
     let volume = ["-v", "shared:/shared"];

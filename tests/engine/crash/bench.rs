@@ -42,7 +42,8 @@ impl<'h> Bench<'h> {
     pub(super) fn new(host: &'h Host, root: &Path, restarts: bool) -> Bench<'h> {
         let solo = if restarts { Solo::start_in_boot(host, root, &boot(0)) } else { Solo::start(host, root) };
         use_once(&solo);
-        let (empty, nobody) = (inventory::of(host, root), whole::found(host, root));
+        let empty = inventory::of(host, root);
+        let nobody = whole::found(host, root);
         let boots = restarts.then_some(0);
         Bench { solo, host, empty, nobody, boots, wrong: Vec::new(), one_is_enough: false }
     }
@@ -50,7 +51,8 @@ impl<'h> Bench<'h> {
     /// One try: the verb, killed before the `at`-th call.
     pub(super) fn run(&mut self, verb: Verb, side: Side, fate: Option<Fate>, at: Option<usize>) -> Seen {
         verb.prepare(&self.solo);
-        let (agent, keeper) = (self.solo.agent_pid(), self.solo.keeper_pid());
+        let agent = self.solo.agent_pid();
+        let keeper = self.solo.keeper_pid();
         let process = match side {
             Side::Agent => agent,
             Side::Keeper => keeper,

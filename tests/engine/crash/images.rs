@@ -57,7 +57,8 @@ fn archive(folder: &Path) -> PathBuf {
     base.folder("bin", 0o755).file("bin/busybox", 0o755, &program.expect("busybox-static is installed"));
     let mut top = Tree::default();
     top.file("mark", 0o644, b"whole\n");
-    let (base, top) = (base.image(&[]), top.image(&[]));
+    let base = base.image(&[]);
+    let top = top.image(&[]);
     let diff_ids = [&base, &top].map(|image| {
         let config: serde_json::Value = serde_json::from_slice(&image.config).expect("our own");
         config["rootfs"]["diff_ids"][0].clone()
@@ -180,7 +181,8 @@ impl<'h> Bench<'h> {
 fn sweep(verb: Verb) {
     let mode = std::env::var("ROADSTEAD_CRASH").unwrap_or_default();
     let mut random = Random::new();
-    let (scratch, host) = (scratch(), Host::new("crim"));
+    let scratch = scratch();
+    let host = Host::new("crim");
     let mut bench = Bench::new(&host, scratch.path());
     let calls = bench.run(verb, None).calls;
     assert!(calls > 10, "{verb:?} was seen to make {calls} calls");

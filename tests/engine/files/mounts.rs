@@ -5,7 +5,8 @@ use super::{text, with_agent};
 #[test]
 fn volumes_and_binds_are_filled_before_their_container_runs() {
     with_agent("fill", |solo, image, files| {
-        let (file, bound) = (files.join("new"), files.join("bound"));
+        let file = files.join("new");
+        let bound = files.join("bound");
         std::fs::write(&file, "new\n").unwrap();
         std::fs::create_dir(&bound).unwrap();
         let bind = format!("{}:/bound", text(&bound));

@@ -53,7 +53,8 @@ fn a_racing_container_leads_no_copy_out() {
         std::fs::write(&file, "from outside").unwrap();
         std::fs::create_dir_all(files.join("tree/in")).unwrap();
         std::fs::write(files.join("tree/in/file"), "from outside").unwrap();
-        let (mut inward, mut outward) = (0, 0);
+        let mut inward = 0;
+        let mut outward = 0;
         for round in 0..100 {
             let copies =
                 [(text(&file), "racer:/work/spot/in/file"), (text(files.join("tree")), "racer:/work/spot")];
@@ -97,7 +98,8 @@ fn copy(solo: &Solo<'_>, round: usize, name: &str, files: &Path) -> bool {
     let _ = std::fs::remove_dir_all(&back);
     std::fs::create_dir(&back).unwrap();
     let inside = |path: &str| -> &'static str { format!("{name}:{path}").leak() };
-    let (file, tree) = (files.join("file"), files.join("tree"));
+    let file = files.join("file");
+    let tree = files.join("tree");
     let arguments: &[&str] = match round % 6 {
         0 => &[text(&file), inside("/work/spot/in/file")],
         1 => &["-L", inside("/work/spot/in/file"), text(&back)],
@@ -155,7 +157,8 @@ fn exchanged_names_lead_no_copy_out() {
                 .map(|(one, other)| (root.join("work").join(one), root.join("work").join(other)))
             })
             .collect();
-        let (over, exchanges) = (AtomicBool::new(false), AtomicU64::new(0));
+        let over = AtomicBool::new(false);
+        let exchanges = AtomicU64::new(0);
         let done = std::thread::scope(|scope| {
             scope.spawn(|| exchange(&pairs, &over, &exchanges));
             let _end = Over(&over);

@@ -58,7 +58,8 @@ fn install(root: &Path) -> PathBuf {
 
 #[test]
 fn devices_come_from_specifications_and_from_requests_only() {
-    let (host, dir) = (Host::new("flags-d"), scratch());
+    let host = Host::new("flags-d");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     registry.push("greedy", "1", &greedy());

@@ -216,7 +216,8 @@ fn namespaces(bench: &Bench<'_>) {
 
 #[test]
 fn an_image_decides_nothing_about_its_confinement() {
-    let (host, dir) = (itest::host::Host::new("flags-i"), crate::scratch());
+    let host = itest::host::Host::new("flags-i");
+    let dir = crate::scratch();
     let registry = Registry::start(&host, dir.path());
     let plain = image::busybox(&["sleep", "1000"]);
     let mut hostile = plain.clone();

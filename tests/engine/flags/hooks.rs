@@ -36,7 +36,8 @@ const DEVICES: [(&str, &[&[&str]]); 7] = [
 
 /// A vendor's specification and its hook; answers the directory of specifications.
 fn install(root: &Path) -> (PathBuf, PathBuf) {
-    let (vendor, specifications) = (root.join("vendor"), root.join("cdi"));
+    let vendor = root.join("vendor");
+    let specifications = root.join("cdi");
     for dir in [root, &vendor, &specifications] {
         fs::create_dir_all(dir).expect("a directory");
         // Hooks are executed by the containers' own users.
@@ -67,7 +68,8 @@ fn install(root: &Path) -> (PathBuf, PathBuf) {
 
 #[test]
 fn hooks_of_devices_prepare_a_container_and_nothing_else() {
-    let (host, dir) = (Host::new("flags-h"), scratch());
+    let host = Host::new("flags-h");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let (specifications, vendor) = install(dir.path());

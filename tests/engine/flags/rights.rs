@@ -70,7 +70,8 @@ fn users_count_as_those_of_another_container_where_that_is_wished() {
 /// Programs that are root's whoever starts them, as `sudo` is.
 #[test]
 fn setuid_programs_work_by_an_option_and_by_a_setting_of_the_host() {
-    let (host, dir) = (Host::new("flags-z"), scratch());
+    let host = Host::new("flags-z");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     let mut tree = image::busybox_tree(&["etc/passwd", "bin/su"]);
     tree.file("etc/passwd", 0o644, b"root::0:0::/root:/bin/sh\nana:x:1000:1000::/:/bin/sh\n");

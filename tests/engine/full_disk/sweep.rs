@@ -22,7 +22,8 @@ struct Bench<'h> {
 }
 
 fn on_bench(test: impl FnOnce(&mut Bench<'_>)) {
-    let (host, dir) = (Host::new("sweep"), scratch());
+    let host = Host::new("sweep");
+    let dir = scratch();
     let root = dir.path().join("disk");
     let disk = Disk::make(&dir.path().join("image"), &root, 200);
     let registry = Registry::start(&host, dir.path());
@@ -39,7 +40,8 @@ impl Bench<'_> {
         let line: Vec<&str> = line.split(' ').collect();
         let trace = self.disk.fill_before_write(self.solo.agent_pid(), at);
         let output = self.solo.try_ctl(&line);
-        let (seen, said) = (trace.end(), programs::said(&output));
+        let seen = trace.end();
+        let said = programs::said(&output);
         let what = format!("{line:?}, {seen:?}: {said}");
         if output.status.success() {
             self.acknowledged.insert(made.to_owned());
@@ -128,7 +130,8 @@ fn creating_a_container_loses_nothing() {
             }
             bench.acknowledged.remove(&format!("container c{at}"));
             // A volume that was being filled from the image is whole.
-            let (volume, image) = (format!("v{at}:/etc"), format!("{ADDRESS}/busybox:1"));
+            let volume = format!("v{at}:/etc");
+            let image = format!("{ADDRESS}/busybox:1");
             let users = bench.solo.ctl(&["run", "--rm", "--volume", &volume, &image, "cat", "/etc/passwd"]);
             assert!(users.contains("nobody"), "at write {at}: {users:?}");
             seen

@@ -42,7 +42,8 @@ fn lies() -> [(&'static str, Value); 5] {
 
 /// An image whose documents were changed by `lie`: configuration, then manifest.
 fn image(lie_config: impl Fn(&mut Value), lie_manifest: impl Fn(&mut Value)) -> Vec<u8> {
-    let (mut layout, plain) = (Layout::default(), plain());
+    let mut layout = Layout::default();
+    let plain = plain();
     let mut config = config(&[&plain]);
     lie_config(&mut config);
     let config = layout.document(CONFIG, &config);
@@ -164,7 +165,8 @@ fn configurations() -> Vec<Case> {
 
 fn indexes() -> Vec<Case> {
     let with = |change: &dyn Fn(&mut Layout, Value) -> Vec<Value>| {
-        let (mut layout, plain) = (Layout::default(), plain());
+        let mut layout = Layout::default();
+        let plain = plain();
         let config = layout.document(CONFIG, &config(&[&plain]));
         let layer = layout.blob(LAYER, &plain);
         let manifest =
@@ -248,7 +250,8 @@ fn blobs() -> Vec<Case> {
 fn archives() -> Vec<Case> {
     let saved = |config: &str, layer: &str, more: &[Vec<u8>]| {
         let manifest = json!([{"Config": config, "RepoTags": null, "Layers": [layer]}]).to_string();
-        let (plain, named) = (plain(), self::config(&[&plain()]).to_string());
+        let named = self::config(&[&plain()]).to_string();
+        let plain = plain();
         let entry = |name: &str, data: &[u8]| Entry::new(b'0', name).data(data).bytes();
         let known = [
             entry("c.json", named.as_bytes()),

@@ -271,7 +271,8 @@ fn extensions() -> Vec<Case> {
 
 /// Where an archive ends, or seems to.
 fn ends() -> Vec<Case> {
-    let (a, b) = (file("a", "x"), file("b", "x"));
+    let a = file("a", "x");
+    let b = file("b", "x");
     let mut checksum = a.clone();
     checksum[0] = b'c';
     let whole = archive(&[a.clone(), b.clone()]);

@@ -10,7 +10,8 @@ use crate::{SOON, scratch};
 
 #[test]
 fn the_next_start_removes_what_a_crash_left_and_keeps_the_rest() {
-    let (host, dir) = (Host::new("imgc"), scratch());
+    let host = Host::new("imgc");
+    let dir = scratch();
     let mut solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["sleep", "1000"]);
     solo.ctl(&["run", "-d", "--name", "web", "box:1"]);
@@ -37,7 +38,8 @@ fn the_next_start_removes_what_a_crash_left_and_keeps_the_rest() {
 /// full whatever is on it.
 #[test]
 fn for_want_of_room_only_what_can_be_pulled_again_goes() {
-    let (host, dir) = (Host::new("imgf"), scratch());
+    let host = Host::new("imgf");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     for name in ["used", "unused"] {
         registry.push(name, "1", &image::busybox(&["sleep", "1000", name]));

@@ -27,7 +27,8 @@ fn untar(archive: &Path, into: &Path) {
 
 #[test]
 fn skopeo_and_umoci_read_what_is_saved() {
-    let (host, dir) = (Host::new("imgp"), scratch());
+    let host = Host::new("imgp");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["echo", "hello"]);
     let id = solo.ctl(&["image", "ls", "-q", "--no-trunc", "box"]).trim().to_owned();
@@ -60,7 +61,8 @@ fn skopeo_and_umoci_read_what_is_saved() {
 
 #[test]
 fn what_skopeo_and_umoci_write_is_loaded_and_runs() {
-    let (host, dir) = (Host::new("imgq"), scratch());
+    let host = Host::new("imgq");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["echo", "hello"]);
     let saved = dir.path().join("saved.tar");
@@ -70,7 +72,8 @@ fn what_skopeo_and_umoci_write_is_loaded_and_runs() {
     // A layout changed by umoci: one layer more, another command.
     let layout = path("layout");
     skopeo(&["copy", "--quiet", &source, &format!("oci:{}:work", layout.display())]);
-    let (image, bundle) = (format!("{}:work", layout.display()), path("bundle"));
+    let image = format!("{}:work", layout.display());
+    let bundle = path("bundle");
     umoci(&["unpack", "--image", &image, text(&bundle)]);
     std::fs::write(bundle.join("rootfs/mark"), "by umoci\n").unwrap();
     umoci(&["repack", "--image", &image, text(&bundle)]);
@@ -104,7 +107,8 @@ fn what_skopeo_and_umoci_write_is_loaded_and_runs() {
 #[test]
 fn podman_reads_what_is_saved_and_its_archives_are_loaded() {
     programs::need("podman", "podman");
-    let (host, dir) = (Host::new("imgr"), scratch());
+    let host = Host::new("imgr");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["echo", "hello"]);
     let saved = dir.path().join("saved.tar");
@@ -130,10 +134,12 @@ fn podman_reads_what_is_saved_and_its_archives_are_loaded() {
 #[test]
 fn docker_loads_what_is_saved_and_what_it_saves_is_loaded() {
     programs::need("dockerd", "docker.io");
-    let (host, dir) = (Host::new("imgs"), scratch());
+    let host = Host::new("imgs");
+    let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     load(&solo, "box:1", &["echo", "hello"]);
-    let (saved, back) = (dir.path().join("saved.tar"), dir.path().join("docker.tar"));
+    let saved = dir.path().join("saved.tar");
+    let back = dir.path().join("docker.tar");
     solo.ctl(&["image", "save", "-o", text(&saved), "box:1"]);
     let config = solo.json(&["image", "inspect", "box:1"])[0]["layers"].clone();
     let daemon = Daemon::start(&host, dir.path());

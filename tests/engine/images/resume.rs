@@ -25,7 +25,8 @@ fn noise() -> Vec<u8> {
 
 #[test]
 fn after_kill_9_in_the_middle_of_a_layer_the_registry_sends_the_rest_of_it() {
-    let (host, dir) = (Host::new("imgk"), scratch());
+    let host = Host::new("imgk");
+    let dir = scratch();
     let registry = Registry::start(&host, dir.path());
     let mut tree = Tree::default();
     tree.file("big", 0o644, &noise());
@@ -50,7 +51,8 @@ fn after_kill_9_in_the_middle_of_a_layer_the_registry_sends_the_rest_of_it() {
     solo.start_again();
     let before = relay.passed();
     solo.ctl(&["image", "pull", "--quiet", "localhost:5001/big:1"]);
-    let (again, missing) = (relay.passed() - before, image.layer.len() as u64 - kept);
+    let again = relay.passed() - before;
+    let missing = image.layer.len() as u64 - kept;
     // Beside the layer there are documents and heads.
     assert!(again <= missing + (64 << 10), "{again} bytes for {missing} that were missing");
     assert!(solo.ctl(&["image", "ls"]).contains("localhost:5001/big:1"));

@@ -50,7 +50,8 @@ async fn connect(socket: PathBuf) -> Channel {
 
 /// One container's life. Every second one removes itself; every third client hangs up in the middle.
 async fn cycle(channel: Channel, number: usize) {
-    let (removes_itself, hangs_up) = (number % 2 == 1, number % 3 == 2);
+    let removes_itself = number % 2 == 1;
+    let hangs_up = number % 3 == 2;
     let mut node = NodeControlClient::new(channel.clone());
     let port = if removes_itself { "PORT=none" } else { "PORT=80" };
     let spec = v1::ContainerSpec {

@@ -50,7 +50,8 @@ impl Footprint {
                 grown.push(format!("{name}: threads {:?}, were {:?}", now.threads, then.threads));
             }
             if now.private_kib > then.private_kib + memory_kib {
-                let (now, then) = (now.private_kib, then.private_kib);
+                let now = now.private_kib;
+                let then = then.private_kib;
                 grown.push(format!(
                     "{name}: {now} KiB of memory, were {then}; {memory_kib} more were allowed"
                 ));

@@ -8,7 +8,8 @@ use crate::world::{Broken, World};
 impl World {
     /// An operator removes a node, if anybody leads who can be told.
     pub(crate) fn remove_node(&mut self, host: usize) -> Result<(), Broken> {
-        let (id, leader) = (self.hosts[host].node, self.leader());
+        let id = self.hosts[host].node;
+        let leader = self.leader();
         let Some(leader) = leader else { return Ok(()) };
         let command = Command::RemoveNode { id, force: true, at: self.clock(leader) };
         self.propose(leader, &command, Purpose::Decision)
@@ -26,8 +27,10 @@ impl World {
         if !self.judge.is_removed(&self.hosts[host].node) {
             return Ok(());
         }
-        let (id, at) = (Ids::new(self.rng.next()).node(), self.clock(leader));
-        let (name, token_hash) = (format!("n{}", host + 1), "token".to_owned());
+        let id = Ids::new(self.rng.next()).node();
+        let at = self.clock(leader);
+        let name = format!("n{}", host + 1);
+        let token_hash = "token".to_owned();
         self.kill_agent(host, true);
         self.hosts[host].node = id;
         self.propose(leader, &Command::AdmitNode { id, name, token_hash, at }, Purpose::Decision)

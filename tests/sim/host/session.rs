@@ -31,7 +31,8 @@ impl World {
     /// An agent looks for the controller that leads.
     pub(crate) fn dial(&mut self, host: usize) {
         let machine = &mut self.hosts[host];
-        let (life, node) = (machine.life, machine.node);
+        let life = machine.life;
+        let node = machine.node;
         let Some(agent) = machine.agent.as_mut().filter(|agent| agent.line.is_none()) else { return };
         let member = agent.member;
         let reachable = self.network.connects(Place::Host(host), Place::Member(member));

@@ -37,7 +37,8 @@ impl Entry {
 
 impl Agent {
     fn want(&mut self, task: TaskAssignment, is_new_session: bool) {
-        let (id, heard) = (task.task_id.clone(), task.state());
+        let id = task.task_id.clone();
+        let heard = task.state();
         let desired = Desired::from(task.desired_state());
         let entry = self.entries.entry(id.clone()).or_default();
         entry.wanted = Some((Arc::new(task), desired));

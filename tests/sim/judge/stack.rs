@@ -142,7 +142,8 @@ pub(super) fn check_starts(state: &State, command: &Command, changes: &[Change])
         for other in neighbours.filter(|other| other.id != task.id && !other.state.is_finished()) {
             // One that is only to be prepared never ran.
             if let Some(volume) = common_volume(task, other).filter(|_| other.desired != Desired::Ready) {
-                let (name, slot) = (&task.spec.service_name, task.slot);
+                let name = &task.spec.service_name;
+                let slot = task.slot;
                 let what =
                     format!("task {id} ({name}.{slot}) is to run while {} may write {volume}", other.id);
                 return Err(Broken::new(

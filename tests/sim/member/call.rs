@@ -19,7 +19,8 @@ impl World {
             self.reply(member, person, ask, Answer::NotLeader);
             return Ok(());
         };
-        let (source, trace) = (ImageSource::default(), None);
+        let source = ImageSource::default();
+        let trace = None;
         let command = match call {
             Call::Look => {
                 process.next_proposal += 1;

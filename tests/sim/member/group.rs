@@ -36,7 +36,8 @@ impl World {
             self.members[member].allowed = false;
             return self.crash_member(member, SECOND);
         }
-        let (own, now) = (self.members[member].id, self.now);
+        let own = self.members[member].id;
+        let now = self.now;
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
         let members = process.driver.members();
         if !process.standing.leading {
@@ -88,8 +89,10 @@ impl World {
         let Some(leader) = self.leader().filter(|_| known.process.is_none() && !known.allowed) else {
             return Ok(());
         };
-        let (name, at) = (format!("c{}", machine + 1), self.clock(leader));
-        let (address, token_hash) = (name.clone(), "controllers".to_owned());
+        let name = format!("c{}", machine + 1);
+        let at = self.clock(leader);
+        let address = name.clone();
+        let token_hash = "controllers".to_owned();
         let command = Command::AdmitController { name, address, token_hash, at };
         self.propose(leader, &command, Purpose::Admit { machine, arrival })
     }

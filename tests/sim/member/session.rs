@@ -23,7 +23,8 @@ impl World {
     /// Something arrives from an agent.
     pub(crate) fn up(&mut self, line: u64, message: Up) -> Result<(), Broken> {
         let Some(ends) = self.lines.get(&line).filter(|ends| ends.member_listens) else { return Ok(()) };
-        let (member, node) = (ends.member, ends.node);
+        let member = ends.member;
+        let node = ends.node;
         if self.members[member].life != ends.member_life {
             return Ok(());
         }
@@ -138,7 +139,9 @@ impl World {
     pub(crate) fn left(&mut self, line: u64) -> Result<(), Broken> {
         let Some(ends) = self.lines.get_mut(&line) else { return Ok(()) };
         ends.member_listens = false;
-        let (member, node, life) = (ends.member, ends.node, ends.member_life);
+        let member = ends.member;
+        let node = ends.node;
+        let life = ends.member_life;
         let machine = &mut self.members[member];
         let Some(process) = machine.process.as_mut().filter(|_| machine.life == life) else { return Ok(()) };
         if process.seats.get(&node).is_some_and(|seat| seat.line == line) {

@@ -72,7 +72,8 @@ impl World {
         name: &str,
         change: StackChange,
     ) -> Result<(), Broken> {
-        let (at, answers) = (self.clock(member), self.find_data(member));
+        let at = self.clock(member);
+        let answers = self.find_data(member);
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
         match plan(&mut Anonymous(&mut process.ids), &process.state, &answers, name, change, at) {
             Ok((command, None)) => self.propose(member, &command, Purpose::Call { person, ask }),

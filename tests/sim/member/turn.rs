@@ -118,7 +118,8 @@ impl World {
             RaftOutput::Persist(persist) => {
                 let machine = &mut self.members[member];
                 machine.disk.writing.push_back(persist);
-                let (life, duration) = (machine.life, machine.disk.duration(&mut self.rng));
+                let life = machine.life;
+                let duration = machine.disk.duration(&mut self.rng);
                 self.queue.put(self.now + duration, Event::Written { member, life });
             }
             RaftOutput::Restore(snapshot) => {
@@ -144,7 +145,8 @@ impl World {
             RaftOutput::Read { id, served } => {
                 let Some(process) = &mut self.members[member].process else { return Ok(()) };
                 let Some((person, ask)) = process.reads.remove(&id) else { return Ok(()) };
-                let (index, state) = (process.applied, Box::new(process.state.clone()));
+                let index = process.applied;
+                let state = Box::new(process.state.clone());
                 let answer = if served { Answer::State { index, state } } else { Answer::NotLeader };
                 self.reply(member, person, ask, answer);
             }
@@ -196,7 +198,8 @@ impl World {
             Purpose::Locate { person, ask, ref then }
                 if matches!(answer, Answer::Done { refused: false, .. }) =>
             {
-                let (life, then) = (self.members[member].life, then.clone());
+                let life = self.members[member].life;
+                let then = then.clone();
                 self.queue.put(self.now + MS, Event::Located { member, life, person, ask, then });
             }
             Purpose::Call { person, ask } | Purpose::Locate { person, ask, .. } => {

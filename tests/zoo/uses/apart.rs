@@ -27,7 +27,8 @@ fn keeps(trial: &Trial<'_>, name: &str) -> Done {
 
 /// What the first container prints, a second one reads on its standard input.
 pub(super) fn backup(trial: &Trial<'_>) -> Done {
-    let (dump, load) = (given(trial.software.dump.as_ref())?, given(trial.software.load.as_ref())?);
+    let dump = given(trial.software.dump.as_ref())?;
+    let load = given(trial.software.load.as_ref())?;
     let saved = trial.exec(&trial.name, dump, b"")?;
     run(trial, "copy", &[], |name| {
         trial.exec(name, load, &saved)?;
@@ -44,7 +45,8 @@ pub(super) fn once(trial: &Trial<'_>) -> Done {
         let image = trial.tagged(1);
         let line = [&["run", "--rm"], &words(&once.options)[..], &[&image], &words(&once.arguments)].concat();
         let output = trial.client.output(&line, b"");
-        let (said, code) = (programs::said(&output), output.status.code());
+        let said = programs::said(&output);
+        let code = output.status.code();
         if code != Some(once.code) || !said.contains(&once.says) {
             return Err(Not::Working(format!("{}: {code:?}: {}", line.join(" "), end_of(&said))));
         }
@@ -113,7 +115,8 @@ fn on_host(
     owner: Option<u32>,
     then: impl FnOnce(&str, &Path) -> Done,
 ) -> Done {
-    let (name, folder) = (format!("{}-{suffix}", trial.name), trial.folder.join(suffix));
+    let name = format!("{}-{suffix}", trial.name);
+    let folder = trial.folder.join(suffix);
     std::fs::create_dir_all(&folder)?;
     std::os::unix::fs::chown(&folder, owner, owner)?;
     std::fs::set_permissions(&folder, Permissions::from_mode(if owner.is_some() { 0o755 } else { 0o777 }))?;

@@ -93,7 +93,8 @@ impl Control for Builder {
         &self,
         request: Request<UpdateBuildHistoryRequest>,
     ) -> Result<Response<UpdateBuildHistoryResponse>, Status> {
-        let (request, history) = (request.into_inner(), &self.0.history);
+        let request = request.into_inner();
+        let history = &self.0.history;
         let mut entry =
             history.get(&request.r#ref).ok_or_else(|| Status::not_found("no such build record"))?;
         if request.delete {
@@ -108,7 +109,8 @@ impl Control for Builder {
 
 fn usage((key, step): &(String, CachedStep)) -> UsageRecord {
     let time = |ms: u64| {
-        let (seconds, rest) = (ms / 1000, ms % 1000 * 1_000_000);
+        let seconds = ms / 1000;
+        let rest = ms % 1000 * 1_000_000;
         Some(Timestamp { seconds: i64::try_from(seconds).ok()?, nanos: i32::try_from(rest).ok()? })
     };
     let size = step.layer.as_ref().map_or(0, agent_engine::image::DraftLayer::size);

@@ -20,7 +20,8 @@ use crate::builder::Builder;
 /// The records there are, the latest first, and unless `early_exit` those of builds as they start and end.
 /// Clients apply their filters themselves to a builder that does not announce any.
 pub(super) fn listen(builder: &Builder, request: BuildHistoryRequest) -> Replies<BuildHistoryEvent> {
-    let (shared, mut sent) = (std::sync::Arc::clone(&builder.0), HashSet::new());
+    let shared = std::sync::Arc::clone(&builder.0);
+    let mut sent = HashSet::new();
     let changes =
         WatchStream::new(shared.jobs.subscribe()).take(if request.early_exit { 1 } else { usize::MAX });
     let events = changes.flat_map(move |jobs| {

@@ -85,11 +85,12 @@ pub(super) async fn export(build: &Arc<Build>, variants: &[Variant]) -> Result<R
 }
 
 async fn write(build: &Arc<Build>, kind: &str, options: &Options, variants: &[Variant]) -> Result<Value> {
-    let (store, is_max) = (store(kind, options, "dest")?, options.get("mode") == Some("max"));
+    let store = store(kind, options, "dest")?;
+    let is_max = options.get("mode") == Some("max");
     if is_max {
         // Stages that this build could skip must stay in the cache for the next one.
-        let (mut waiting, mut nodes): (Vec<_>, _) =
-            (variants.iter().flat_map(|variant| &variant.state).collect(), BTreeMap::new());
+        let mut waiting: Vec<_> = variants.iter().flat_map(|variant| &variant.state).collect();
+        let mut nodes = BTreeMap::new();
         while let Some(output) = waiting.pop() {
             nodes.entry(&output.node.id).or_insert_with(|| {
                 waiting.extend(output.node.kind.inputs().into_iter().flatten());

@@ -16,8 +16,8 @@ pub(super) fn complete_history(config: &mut Map<String, Value>, layers: &[u64], 
     let untold = layers.len().saturating_sub(lines.iter().filter(|line| has_layer(line)).count());
     lines.splice(..0, vec![Map::new(); untold]);
     let first = config.get("created").filter(|created| created.is_string()).cloned();
-    let (mut last, mut layers) =
-        (first.unwrap_or_else(|| time(layers.first().copied().unwrap_or_default())), layers.iter());
+    let mut last = first.unwrap_or_else(|| time(layers.first().copied().unwrap_or_default()));
+    let mut layers = layers.iter();
     for line in &mut lines {
         let made = has_layer(line).then(|| layers.next()).flatten();
         if made.is_none() {

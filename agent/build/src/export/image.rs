@@ -46,7 +46,8 @@ pub(super) fn codec(options: &Options) -> Result<Option<Codec>> {
 impl Format<'_> {
     /// Answers the descriptor of the image.
     pub(super) async fn write(&self, variants: &[Variant], is_map: bool) -> Result<Value> {
-        let (mut manifests, mut attestations) = (Vec::new(), Vec::new());
+        let mut manifests = Vec::new();
+        let mut attestations = Vec::new();
         for variant in variants {
             if variant.layers.len() > MAX_LAYERS {
                 return Err(Error::invalid(format!(
@@ -147,7 +148,8 @@ impl Format<'_> {
 
     async fn put(&self, media_type: &str, document: &Value) -> Result<Value> {
         let bytes = document.to_string().into_bytes();
-        let (size, digest) = (bytes.len(), self.build.staging().put(bytes).await?);
+        let size = bytes.len();
+        let digest = self.build.staging().put(bytes).await?;
         Ok(json!({"mediaType": self.media_type(media_type), "digest": digest, "size": size}))
     }
 

@@ -38,10 +38,11 @@ pub(crate) fn statement(
         own["source"] = json!({"infos": infos.collect::<Value>()});
     }
     let builder = json!({"id": options.get("builder-id").unwrap_or_default()});
-    let (file, platform) =
-        (build.options.get("filename").unwrap_or("Dockerfile"), Platform::host().to_string());
-    let (id, started, finished) =
-        (&build.request.r#ref, started.to_string(), jiff::Timestamp::now().to_string());
+    let file = build.options.get("filename").unwrap_or("Dockerfile");
+    let platform = Platform::host().to_string();
+    let id = &build.request.r#ref;
+    let started = started.to_string();
+    let finished = jiff::Timestamp::now().to_string();
     let (version, predicate) = match options.get("version") {
         Some("v1") => (
             "v1",

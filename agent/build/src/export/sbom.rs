@@ -27,7 +27,8 @@ pub(super) async fn scan(
 ) -> Result<Vec<Attestation>> {
     let name = options.get("generator").unwrap_or(DEFAULT_SCANNER);
     let scanner = build.image(name, &Platform::host()).await?;
-    let (mut llb, mut inputs) = (Llb::default(), Inputs::default());
+    let mut llb = Llb::default();
+    let mut inputs = Inputs::default();
     let root = llb.add(Op::Source(scanner.pinned.clone()), Inputs::default(), None, "");
     let mounts = [(root, "/", 0), (llb.import(result), SOURCE, -1), (None, DESTINATION, 1)];
     let mounts = mounts.map(|(edge, dest, output)| pb::Mount {
@@ -72,8 +73,8 @@ pub(super) async fn scan(
         )));
     }
     let read = |path: &Vec<u8>| {
-        let (file, bytes) =
-            (String::from_utf8_lossy(path).into_owned(), tree.read(path, MAX_BYTES)?.unwrap_or_default());
+        let file = String::from_utf8_lossy(path).into_owned();
+        let bytes = tree.read(path, MAX_BYTES)?.unwrap_or_default();
         match serde_json::from_slice::<Value>(&bytes) {
             Ok(statement) if statement["predicateType"].is_string() => {
                 Ok(Attestation { file, statement, only_if_pushed: false })

@@ -19,7 +19,8 @@ pub(super) async fn answer(
     contexts: Contexts<'_>,
     project: &Project,
 ) -> Result<gateway::Result> {
-    let (file, mut code) = (&project.dockerfile, 0);
+    let file = &project.dockerfile;
+    let mut code = 0;
     let (data, text) = match request {
         "frontend.lint" => {
             let plans = plans(contexts, project).await?;
@@ -69,7 +70,8 @@ fn descriptions(file: &SourceFile) -> BTreeMap<&str, &str> {
 }
 
 fn outline(file: &SourceFile, plan: &Plan) -> (Value, String) {
-    let (descriptions, mut text) = (descriptions(file), String::new());
+    let descriptions = descriptions(file);
+    let mut text = String::new();
     let args = plan.arguments.iter().map(|(name, value)| {
         let description = descriptions.get(name.as_str()).unwrap_or(&"");
         text += &format!("ARG     {name}={value}  {description}\n");
@@ -86,13 +88,14 @@ fn outline(file: &SourceFile, plan: &Plan) -> (Value, String) {
 }
 
 fn targets(file: &Arc<SourceFile>) -> Result<(Value, String)> {
-    let (mut stages, descriptions) =
-        (parse(&file.text).map_err(|fault| fault.in_file(file))?.instructions, descriptions(file));
+    let mut stages = parse(&file.text).map_err(|fault| fault.in_file(file))?.instructions;
+    let descriptions = descriptions(file);
     stages.retain(|one| one.keyword == Keyword::From);
     let one = |(number, from): (usize, &crate::language::lines::Instruction)| {
         let mut words = from.text.split_whitespace();
-        let (base, name, is_default) =
-            (words.next(), words.nth(1).unwrap_or_default(), number + 1 == stages.len());
+        let base = words.next();
+        let name = words.nth(1).unwrap_or_default();
+        let is_default = number + 1 == stages.len();
         let description = descriptions.get(name).unwrap_or(&"");
         let shown = if name.is_empty() { number.to_string() } else { name.to_owned() };
         let text = format!("{shown}{}  {description}\n", if is_default { " (default)" } else { "" });

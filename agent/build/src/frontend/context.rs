@@ -41,8 +41,8 @@ pub(crate) struct Project {
 
 impl Contexts<'_> {
     pub(crate) async fn project(self) -> Result<Project> {
-        let (name, key) =
-            (self.options.get("filename").unwrap_or("Dockerfile"), self.options.get("dockerfilekey"));
+        let name = self.options.get("filename").unwrap_or("Dockerfile");
+        let key = self.options.get("dockerfilekey");
         let (remote, is_one_file) = match self.options.get("context") {
             Some(address) => {
                 self.remote(address).await.map(|(graph, is_one_file)| (Some(graph), is_one_file))?
@@ -53,7 +53,8 @@ impl Contexts<'_> {
             Some(directory) => extract(&graph, directory),
             None => graph,
         });
-        let (lower, own_ignore) = (name.replace("Dockerfile", "dockerfile"), format!("{name}.dockerignore"));
+        let lower = name.replace("Dockerfile", "dockerfile");
+        let own_ignore = format!("{name}.dockerignore");
         let (tree, path) = match self.inputs.get("dockerfile").or(remote.as_ref().filter(|_| key.is_none())) {
             Some(graph) => (self.build.open(graph).await?, if is_one_file { DOWNLOAD } else { name }),
             None => {

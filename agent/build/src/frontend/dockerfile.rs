@@ -50,7 +50,9 @@ pub(super) async fn run(bridge: &Bridge, options: &Options, inputs: Inputs) -> R
     let is_map = plans.len() > 1
         || options.is_on("multi-platform")
         || options.is_on("build-arg:BUILDKIT_MULTI_PLATFORM");
-    let (mut solved, mut refs, mut states) = (gateway::Result::default(), RefMap::default(), Vec::new());
+    let mut solved = gateway::Result::default();
+    let mut refs = RefMap::default();
+    let mut states = Vec::new();
     let listed: Vec<_> =
         plans.iter().map(|(platform, _)| json!({"ID": platform.to_string(), "Platform": platform})).collect();
     solved.metadata.insert(PLATFORMS.to_owned(), json!({"Platforms": listed}).to_string().into());
@@ -77,7 +79,8 @@ pub(super) async fn run(bridge: &Bridge, options: &Options, inputs: Inputs) -> R
 
 /// One plan for each platform.
 pub(crate) async fn plans(contexts: Contexts<'_>, project: &Project) -> Result<Vec<(Platform, Plan)>> {
-    let (source, options) = (&project.dockerfile, contexts.options);
+    let source = &project.dockerfile;
+    let options = contexts.options;
     let file = &parse(&source.text).map_err(|fault| fault.in_file(source))?;
     let ignored =
         &Patterns::new(&project.ignored).map_err(|reason| Error::invalid(reason).context(".dockerignore"))?;
@@ -121,12 +124,13 @@ pub(super) fn warnings<'p>(
 }
 
 fn report(contexts: Contexts<'_>, file: &Arc<SourceFile>, plans: &[(Platform, Plan)]) -> Result<()> {
-    let ((all, is_strict), progress) = (warnings(contexts.options, file, plans)?, &contexts.build.progress);
+    let (all, is_strict) = warnings(contexts.options, file, plans)?;
+    let progress = &contexts.build.progress;
     let Some(first) = all.first() else { return Ok(()) };
     let vertex = progress.task(&format!("[internal] check {}", file.name));
     for Warning { line, rule, detail } in &all {
-        let (short, ranges) =
-            (format!("{rule}: {detail} (line {line})").into(), vec![SourceFile::range(*line)]);
+        let short = format!("{rule}: {detail} (line {line})").into();
+        let ranges = vec![SourceFile::range(*line)];
         progress.warn(VertexWarning {
             vertex: vertex.id(),
             level: 1,

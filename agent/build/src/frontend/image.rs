@@ -30,7 +30,9 @@ pub(super) async fn run(
     if parent.depth == MAX_DEPTH {
         return Err(Error::invalid(format!("frontends are nested more than {MAX_DEPTH} deep")));
     }
-    let (build, engine, platform) = (&parent.build, parent.build.engine(), Platform::host());
+    let build = &parent.build;
+    let engine = parent.build.engine();
+    let platform = Platform::host();
     let image = build.image(name, &platform).await?;
     let mut env = image.config.list("Env");
     env.extend(
@@ -42,7 +44,8 @@ pub(super) async fn run(
     );
     env.push(format!("BUILDKIT_SESSION_ID={}", build.request.session));
     env.push(format!("BUILDKIT_WORKERS={}", json!([{"ID": "roadstead", "Platforms": Platform::runnable()}])));
-    let (command, working_dir) = (image.config.command(), image.config.text("WorkingDir"));
+    let command = image.config.command();
+    let working_dir = image.config.text("WorkingDir");
     if command.is_empty() {
         return Err(Error::invalid(format!("{name} is not a frontend: it has no entrypoint")));
     }
@@ -82,7 +85,8 @@ pub(super) async fn run(
         biased;
         returned = bridge.returned.wait() => returned.clone(),
         (stderr, ()) = running => {
-            let (code, said) = (engine.wait(&container.id).await?.code, String::from_utf8_lossy(&stderr));
+            let code = engine.wait(&container.id).await?.code;
+            let said = String::from_utf8_lossy(&stderr);
             Err(Error::failed(format!("the frontend {name} exited with code {code} and without a result\n{}", said.trim())))
         }
     }

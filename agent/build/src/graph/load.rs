@@ -47,7 +47,8 @@ impl Graph {
                 continue;
             };
             let id = Digest::of(bytes).to_string();
-            let (metadata, location) = (definition.metadata.get(&id), location(definition, &files, &id));
+            let metadata = definition.metadata.get(&id);
+            let location = location(definition, &files, &id);
             let operation =
                 Operation { id: &id, metadata, location, platform: platform_from(op.platform), inputs };
             let outputs = operation.outputs(kind)?;
@@ -71,8 +72,10 @@ fn malformed(reason: impl std::fmt::Display) -> Error {
 
 fn location(definition: &Definition, files: &[Arc<SourceFile>], id: &str) -> Option<Location> {
     let first = definition.source.as_ref()?.locations.get(id)?.locations.first()?;
-    let (file, start) = (files.get(usize::try_from(first.source_index).ok()?)?, first.ranges.first()?.start?);
-    let (line, column) = (usize::try_from(start.line).ok()?, usize::try_from(start.character).ok()? + 1);
+    let file = files.get(usize::try_from(first.source_index).ok()?)?;
+    let start = first.ranges.first()?.start?;
+    let line = usize::try_from(start.line).ok()?;
+    let column = usize::try_from(start.character).ok()? + 1;
     Some(Location { file: Arc::clone(file), line, column })
 }
 
@@ -123,8 +126,8 @@ impl Operation<'_> {
                 ("merge".to_owned(), Kind::Merge(all.collect::<Result<_>>()?))
             }
             Op::Diff(diff) => {
-                let (lower, upper) =
-                    (diff.lower.map_or(-1, |it| it.input), diff.upper.map_or(-1, |it| it.input));
+                let lower = diff.lower.map_or(-1, |it| it.input);
+                let upper = diff.upper.map_or(-1, |it| it.input);
                 ("diff".to_owned(), Kind::Diff(self.input(lower)?, self.input(upper)?))
             }
             Op::Build(_) | Op::Passthrough(_) => {
@@ -187,15 +190,16 @@ impl Operation<'_> {
         });
         let mut outputs = Outputs::new();
         for chain in chains {
-            let ((number, first), (_, last)) = (chain[0], chain[chain.len() - 1]);
+            let (number, first) = chain[0];
+            let (_, last) = chain[chain.len() - 1];
             let all = chain.iter().map(|(_, action)| action.action.clone()).collect::<Option<Vec<_>>>();
             let all = all.ok_or_else(|| malformed("a file action is of an unknown kind"))?;
             let mut reads = chain.iter().map(|(_, action)| self.read(action)).collect::<Result<Vec<_>>>()?;
             if let Some(input) = accounts(&all[0]).filter(|input| *input != first.input) {
                 reads.push(Read { from: self.input(input)?, selection: Selection::of("/etc") });
             }
-            let (id, name) =
-                (Digest::of(format!("{} {number}", self.id).as_bytes()).to_string(), describe(&all[0]));
+            let id = Digest::of(format!("{} {number}", self.id).as_bytes()).to_string();
+            let name = describe(&all[0]);
             let step = Step { base: self.input(first.input)?, reads, work: Work::Files(all) };
             let state = Some(Output { node: self.node(id, &name, Kind::Step(step))?, index: 0 });
             self.inputs.extend(chain.iter().map(|_| state.clone()));

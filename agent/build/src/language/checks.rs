@@ -57,8 +57,10 @@ pub(crate) fn check(text: &str, file: &Dockerfile) -> BTreeSet<Warning> {
     let is_lower = |word: &str| word == word.to_lowercase();
     let prefers_lower =
         file.instructions.iter().filter(|one| is_lower(keyword(one))).count() * 2 > file.instructions.len();
-    let (mut warnings, mut names, mut globals, mut seen) =
-        (BTreeSet::new(), BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let mut warnings = BTreeSet::new();
+    let mut names = BTreeSet::new();
+    let mut globals = BTreeSet::new();
+    let mut seen = BTreeSet::new();
     for one in &file.instructions {
         let warn: Warn<'_> =
             &mut |rule, detail| _ = warnings.insert(Warning { line: one.line, rule, detail });

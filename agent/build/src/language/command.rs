@@ -302,7 +302,8 @@ pub(crate) fn arguments(
 fn ports_of(text: &str) -> Result<Vec<String>, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     // Docker ignores a host address and port in front.
-    let (ports, protocol) = (ports.rsplit(':').next().unwrap_or(ports), protocol.to_ascii_lowercase());
+    let ports = ports.rsplit(':').next().unwrap_or(ports);
+    let protocol = protocol.to_ascii_lowercase();
     let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
     let number = |text: &str| text.parse::<u16>().ok().filter(|port| *port > 0);
     match (number(first), number(last)) {

@@ -49,14 +49,16 @@ impl Dice {
 
 fn damage(letters: &mut Vec<char>, dice: &mut Dice) {
     let odd: Vec<char> = "\\\"'$#{}[]<>-=:,\n\r\t \0é`%/*".chars().collect();
-    let (at, length) = (dice.below(letters.len()), dice.below(12));
+    let at = dice.below(letters.len());
+    let length = dice.below(12);
     let end = (at + length).min(letters.len());
     match dice.below(4) {
         0 => drop(letters.drain(at..end)),
         1 => letters.insert(at, odd[dice.below(odd.len())]),
         2 => letters[at] = odd[dice.below(odd.len())],
         _ => {
-            let (piece, to) = (letters[at..end].to_vec(), dice.below(letters.len()));
+            let piece = letters[at..end].to_vec();
+            let to = dice.below(letters.len());
             letters.splice(to..to, piece);
         }
     }

@@ -257,7 +257,8 @@ fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, 
 
 /// The flags in front, and what follows them.
 fn flags(text: &str, escape: char) -> (Vec<(String, String)>, String) {
-    let (mut flags, mut rest) = (Vec::new(), text);
+    let mut flags = Vec::new();
+    let mut rest = text;
     while let Some(behind) = rest.strip_prefix("--") {
         if behind.is_empty() || behind.starts_with(char::is_whitespace) {
             rest = behind.trim_start();
@@ -274,7 +275,8 @@ fn flags(text: &str, escape: char) -> (Vec<(String, String)>, String) {
 
 /// Where the first word ends: at white space that is neither in quotes nor escaped.
 pub(crate) fn end_of_word(text: &str, escape: char) -> usize {
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut quote = None;
+    let mut is_escaped = false;
     for (at, letter) in text.char_indices() {
         match (quote, letter) {
             _ if is_escaped => is_escaped = false,

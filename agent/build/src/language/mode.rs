@@ -35,7 +35,8 @@ fn change(clause: &str, mode: u32, is_directory: bool) -> Option<u32> {
     if shifts.is_empty() {
         shifts.extend([6, 3, 0]);
     }
-    let (mut bits, mut special) = (0, 0);
+    let mut bits = 0;
+    let mut special = 0;
     let mut letters = rest.chars();
     let operator = letters.next()?;
     for letter in letters {

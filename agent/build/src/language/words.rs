@@ -25,8 +25,8 @@ pub(crate) fn expand(word: &str, escape: char, values: Values<'_>) -> Result<Str
 /// # Errors
 /// As [`expand`].
 pub(crate) fn expand_text(text: &str, escape: char, values: Values<'_>) -> Result<String, String> {
-    let (mut reader, mut text) =
-        (Reader { letters: text.chars().collect(), at: 0, escape, values }, String::new());
+    let mut reader = Reader { letters: text.chars().collect(), at: 0, escape, values };
+    let mut text = String::new();
     while let Some(letter) = reader.next() {
         match (letter, reader.peek()) {
             _ if text.len() > super::lines::MOST => {
@@ -86,7 +86,8 @@ impl Reader<'_> {
         if depth > DEPTH {
             return Err(format!("variables are nested more than {DEPTH} deep"));
         }
-        let (mut text, mut pattern) = (String::new(), String::new());
+        let mut text = String::new();
+        let mut pattern = String::new();
         while let Some(letter) = self.next() {
             if text.len() > MOST {
                 return Err(format!("a word expands to more than {MOST} bytes"));
@@ -269,7 +270,8 @@ fn trim(value: &str, pattern: &str, at_start: bool, is_greedy: bool) -> String {
 }
 
 fn replace(value: &str, pattern: &str, with: &str, everywhere: bool) -> String {
-    let (mut done, mut rest) = (String::new(), value);
+    let mut done = String::new();
+    let mut rest = value;
     'parts: while !rest.is_empty() {
         for start in places(rest) {
             let tail = rest.get(start..).unwrap_or_default();

@@ -55,7 +55,8 @@ impl Planner<'_> {
             );
             actions.push((Action::Copy(FileActionCopy { src: doc.name.clone(), ..common.clone() }), from));
         }
-        let (below, edge) = (stage.edge.clone(), self.llb.files(&base, actions, &stage.title));
+        let below = stage.edge.clone();
+        let edge = self.llb.files(&base, actions, &stage.title);
         self.advance(stage, edge, &format!("{written} # buildkit"));
         if is_linked && below.is_some() {
             let mut inputs = Inputs::default();
@@ -94,7 +95,8 @@ impl Planner<'_> {
             }
             None => {}
         }
-        let (relative, ignored) = (clean(path), self.input.ignored);
+        let relative = clean(path);
+        let ignored = self.input.ignored;
         if copy.from.is_none()
             && !relative.is_empty()
             && !ignored.have_exceptions()

@@ -34,7 +34,8 @@ fn tmpfs(dest: &str, size: Option<u64>) -> pb::Mount {
 
 impl Planner<'_> {
     pub(super) fn run(&mut self, stage: &mut Stage, run: &Run) -> Result<(), Fault> {
-        let (options, mut inputs) = (self.input.options, Inputs::default());
+        let options = self.input.options;
+        let mut inputs = Inputs::default();
         let mut exec = ExecOp {
             mounts: vec![pb::Mount {
                 input: inputs.add(&stage.edge),
@@ -130,8 +131,10 @@ impl Planner<'_> {
         let first = |ids: &[&str]| {
             ids.iter().find(|id| !id.is_empty()).map(|id| (*id).to_owned()).unwrap_or_default()
         };
-        let (uid, gid, optional, selector) =
-            (wanted.uid, wanted.gid, !wanted.required, wanted.source.clone());
+        let uid = wanted.uid;
+        let gid = wanted.gid;
+        let optional = !wanted.required;
+        let selector = wanted.source.clone();
         let one = match wanted.kind {
             MountKind::Tmpfs => tmpfs(dest, wanted.size),
             MountKind::Bind => {
@@ -166,10 +169,8 @@ impl Planner<'_> {
                 pb::Mount { secret_opt: Some(secret), ..mount(MountType::Secret, &dest) }
             }
             MountKind::Ssh => {
-                let (id, number) = (
-                    first(&[&wanted.id, "default"]),
-                    exec.mounts.iter().filter(|one| one.ssh_opt.is_some()).count(),
-                );
+                let id = first(&[&wanted.id, "default"]);
+                let number = exec.mounts.iter().filter(|one| one.ssh_opt.is_some()).count();
                 *self.plan.ssh.entry(id.clone()).or_default() |= wanted.required;
                 let ssh = pb::SshOpt { id, uid, gid, mode: wanted.mode.unwrap_or(0o600), optional };
                 pb::Mount {

@@ -38,7 +38,8 @@ impl Stage {
 
 impl Planner<'_> {
     pub(super) fn instructions(&mut self, number: usize) -> Result<Stage, Fault> {
-        let (written, options) = (&self.stages.stages[number], self.input.options);
+        let written = &self.stages.stages[number];
+        let options = self.input.options;
         let from = &written.instructions[0];
         let platform: Platform = match &written.platform {
             Some(text) => {
@@ -119,7 +120,8 @@ impl Planner<'_> {
 
     /// Fills in variables. A few lines can double a value again and again, so the total is limited.
     fn expand(&mut self, stage: &Stage, instruction: &Instruction, escape: char) -> Result<Command, Fault> {
-        let (unset, size) = (RefCell::new(BTreeSet::new()), Cell::new(self.llb.size));
+        let unset = RefCell::new(BTreeSet::new());
+        let size = Cell::new(self.llb.size);
         let values = |name: &str| {
             let value = (size.get() <= buildkit::MAX_MESSAGE).then(|| stage.value(name))?;
             size.set(size.get() + value.as_ref().map_or(0, String::len));

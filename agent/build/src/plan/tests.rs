@@ -48,7 +48,8 @@ macro_rules! rules {
     ($($name:ident: $text:expr, $options:expr => $expected:expr;)*) => {$(
         #[test]
         fn $name() {
-            let (found, absent) = (outcome($text, $options), $expected.strip_prefix('!'));
+            let found = outcome($text, $options);
+            let absent = $expected.strip_prefix('!');
             let holds = absent.map_or(found.contains($expected), |absent| found.starts_with('{') && !found.contains(absent));
             assert!(holds, "{found}");
         }

@@ -40,7 +40,8 @@ impl Session {
         let request =
             Request::from_parts(filter.to_headers(), Default::default(), ReceiverStream::new(stream));
         let packets = FileSyncClient::new(self.channel.clone()).diff_copy(request).await?.into_inner();
-        let (mut files, mut transfer) = (Vec::new(), Transfer { packets, requests, pending: HashMap::new() });
+        let mut files = Vec::new();
+        let mut transfer = Transfer { packets, requests, pending: HashMap::new() };
         while let Some(stat) = transfer.expect(PacketType::PacketStat).await?.stat {
             if files.len() == MAX_FILES {
                 return Err(Error::invalid(format!(
@@ -67,7 +68,9 @@ impl Transfer {
         files: &[(u32, &Stat)],
         archive: mpsc::Sender<Option<Bytes>>,
     ) -> Result<()> {
-        let (mut buffer, mut requested, mut ahead) = (Vec::new(), 0, 0);
+        let mut buffer = Vec::new();
+        let mut requested = 0;
+        let mut ahead = 0;
         for &(id, stat) in files {
             while let Some(&(next, stat)) = files.get(requested)
                 && (self.pending.is_empty()
@@ -149,7 +152,8 @@ fn header(stat: &Stat, buffer: &mut Vec<u8>) -> std::io::Result<()> {
     header.set_gid(0);
     header.set_mtime(u64::try_from(stat.mod_time / 1_000_000_000).unwrap_or_default());
     header.set_size(size(stat));
-    let (mut builder, path) = (Builder::new(buffer), stat.path.trim_start_matches('/'));
+    let mut builder = Builder::new(buffer);
+    let path = stat.path.trim_start_matches('/');
     match kind {
         EntryType::Symlink | EntryType::Link => builder.append_link(&mut header, path, &stat.linkname)?,
         _ => builder.append_data(&mut header, path, std::io::empty())?,

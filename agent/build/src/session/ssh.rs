@@ -30,12 +30,14 @@ pub(crate) struct SshSocket {
 impl Session {
     /// `None` if the client has no such agent.
     pub(crate) async fn ssh_socket(&self, engine: &Engine, wanted: &SshOpt) -> Result<Option<SshSocket>> {
-        let (mut client, id) = (SshClient::new(self.channel.clone()), wanted.id.clone());
+        let mut client = SshClient::new(self.channel.clone());
+        let id = wanted.id.clone();
         if client.check_agent(CheckAgentRequest { id: id.clone() }).await.is_err() {
             return Ok(None);
         }
         let scratch = Scratch::new(engine)?;
-        let (path, directory) = (scratch.path().join("ssh"), std::fs::File::open(scratch.path())?);
+        let path = scratch.path().join("ssh");
+        let directory = std::fs::File::open(scratch.path())?;
         // The data directory may be longer than the address of a socket.
         let listener = UnixListener::bind(format!("/proc/self/fd/{}/ssh", directory.as_raw_fd()))?;
         std::os::unix::fs::chown(&path, Some(wanted.uid), Some(wanted.gid))?;
@@ -43,7 +45,8 @@ impl Session {
         let connections =
             tokio_stream::StreamExt::map_while(UnixListenerStream::new(listener), std::io::Result::ok);
         let serving = connections.for_each_concurrent(MAX_CONNECTIONS, move |connection| {
-            let ((reader, writer), mut client) = (connection.into_split(), client.clone());
+            let (reader, writer) = connection.into_split();
+            let mut client = client.clone();
             let call = request(
                 buildkit::outgoing(reader).map(|data| BytesMessage { data }),
                 buildkit::header::SSH,

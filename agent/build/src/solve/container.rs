@@ -44,7 +44,8 @@ impl Container {
             log: Some(Logging { driver: LogDriver::None, ..Logging::default() }),
             ..config
         };
-        let (engine, trees) = (build.engine().clone(), trees.to_vec());
+        let engine = build.engine().clone();
+        let trees = trees.to_vec();
         // In a task of its own: if the build is cancelled meanwhile, the container is still removed.
         let creating = tokio::spawn(async move {
             let id = engine.building().container(&draft, config, &trees).await?;
@@ -56,7 +57,8 @@ impl Container {
 
 impl Drop for Container {
     fn drop(&mut self) {
-        let (engine, id) = (self.engine.clone(), std::mem::take(&mut self.id));
+        let engine = self.engine.clone();
+        let id = std::mem::take(&mut self.id);
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
         runtime.spawn(async move {
             if let Err(error) = engine.remove(&id, true).await {

@@ -14,9 +14,10 @@ pub(super) async fn between(build: &Build, lower: Vec<Layer>, mut upper: Vec<Lay
     {
         return Ok(upper.split_off(lower.len()));
     }
-    let (lower, upper) =
-        (build.tree(&Snapshot::Layers(lower)).await?, build.tree(&Snapshot::Layers(upper)).await?);
-    let (compared, rewrite) = (upper.clone(), build.rewrite());
+    let lower = build.tree(&Snapshot::Layers(lower)).await?;
+    let upper = build.tree(&Snapshot::Layers(upper)).await?;
+    let compared = upper.clone();
+    let rewrite = build.rewrite();
     let paths = tokio::task::spawn_blocking(move || changed(&lower, &compared)).await??;
     let written = build.staging().layer(move |sink| {
         let mut writer = LayerWriter::new(sink, Some(upper.clone()), rewrite, 0);
@@ -35,7 +36,8 @@ pub(super) async fn between(build: &Build, lower: Vec<Layer>, mut upper: Vec<Lay
 /// Paths that are new, different or gone; nothing below a directory that is gone. Blocking.
 fn changed(lower: &Tree, upper: &Tree) -> Result<Vec<Vec<u8>>> {
     let mut gone: BTreeSet<_> = walk(lower, b"")?.into_iter().map(|(path, _)| path).collect();
-    let (mut paths, mut directories) = (Vec::new(), BTreeSet::from([Vec::new()]));
+    let mut paths = Vec::new();
+    let mut directories = BTreeSet::from([Vec::new()]);
     for (path, found) in walk(upper, b"")? {
         let digest = |tree| hash(None, |writer| Ok(writer.entry(tree, &path, &path)?));
         if !gone.remove(&path) || digest(lower)? != digest(upper)? {

@@ -58,7 +58,8 @@ pub(super) async fn run(
     reads: &[Snapshot],
     vertex: &Vertex,
 ) -> Result<Vec<DraftLayer>> {
-    let (engine, mut config) = (build.engine(), configure(build, exec));
+    let engine = build.engine();
+    let mut config = configure(build, exec);
     let mounts = Mounts::prepare(build, exec, reads, &mut config).await?;
     let _slot = build.builder.0.slots.acquire().await;
     let command = config.command.join(" ");

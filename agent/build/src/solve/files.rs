@@ -45,7 +45,9 @@ pub(super) async fn apply(
     for ((action, read), source) in actions.iter().zip(reads).zip(sources) {
         items.add(action, &read.selection, source).await?;
     }
-    let (Items { base, all, .. }, owner, now) = (items, owner.unwrap_or_default(), build.now());
+    let Items { base, all, .. } = items;
+    let owner = owner.unwrap_or_default();
+    let now = build.now();
     let written = build.staging().layer(move |sink| {
         let mut writer = LayerWriter::new(sink, Some(base), Rewrite::default(), now);
         for (path, item, rewrite) in all {
@@ -152,8 +154,10 @@ impl Items<'_> {
     }
 
     async fn copy(&mut self, copy: &FileActionCopy, selection: &Selection, source: &Snapshot) -> Result<()> {
-        let (tree, is_context) = (self.build.tree(source).await?, matches!(source, Snapshot::Files(_)));
-        let (searched, wanted) = (tree.clone(), selection.clone());
+        let tree = self.build.tree(source).await?;
+        let is_context = matches!(source, Snapshot::Files(_));
+        let searched = tree.clone();
+        let wanted = selection.clone();
         let all = tokio::task::spawn_blocking(move || matches(&searched, &wanted)).await??;
         let is_lacking = all.is_empty() && !(selection.has_wildcards && copy.allow_empty_wildcard);
         let required =

@@ -44,7 +44,8 @@ pub(super) fn split(path: &[u8]) -> (&[u8], &[u8]) {
 
 /// Everything below a directory, by relative path, sorted, each directory before its content. Blocking.
 pub(crate) fn walk(tree: &Tree, root: &[u8]) -> Result<Vec<(Vec<u8>, Found)>> {
-    let (mut all, mut waiting) = (Vec::new(), vec![Vec::new()]);
+    let mut all = Vec::new();
+    let mut waiting = vec![Vec::new()];
     while let Some(relative) = waiting.pop() {
         let path = join(root, &relative);
         let Some(found) = tree.look(&path, false)? else { continue };
@@ -93,7 +94,8 @@ pub(super) fn matches(tree: &Tree, selection: &Selection) -> Result<Vec<Match>> 
 fn filter(tree: &Tree, root: &[u8], include: &Patterns, exclude: &Patterns) -> Result<HashSet<Vec<u8>>> {
     let mut passed = HashSet::new();
     for (path, _) in walk(tree, root)? {
-        let (text, mut rest) = (String::from_utf8_lossy(&path), path.as_slice());
+        let text = String::from_utf8_lossy(&path);
+        let mut rest = path.as_slice();
         if (include.is_empty() || include.exclude(&text)) && !exclude.exclude(&text) {
             while passed.insert(rest.to_vec()) {
                 rest = split(rest).0;
@@ -138,7 +140,9 @@ pub(super) async fn digest(build: &Build, snapshot: &Snapshot, selection: &Selec
     if let Some(digest) = known.and_then(|known| lock(known).get(selection).cloned()) {
         return Ok(digest);
     }
-    let (tree, wanted, owner) = (build.tree(snapshot).await?, selection.clone(), known.map(|_| (0, 0)));
+    let tree = build.tree(snapshot).await?;
+    let wanted = selection.clone();
+    let owner = known.map(|_| (0, 0));
     let hashing = tokio::task::spawn_blocking(move || {
         hash(owner, |writer| {
             for (number, found) in matches(&tree, &wanted)?.iter().enumerate() {

@@ -42,7 +42,8 @@ fn operation(build: &Build, node: &Node, work: &Work) -> String {
 }
 
 fn recipe(build: &Arc<Build>, node: &Arc<Node>) -> BoxFuture<'static, Result<String>> {
-    let (this, node) = (Arc::clone(build), Arc::clone(node));
+    let this = Arc::clone(build);
+    let node = Arc::clone(node);
     build.recipes.get(node.id.clone(), async move {
         let whole = Selection::default();
         let (own, reads) = match &node.kind {
@@ -159,7 +160,8 @@ impl Attempt<'_> {
                     vec![files::apply(build, actions, &self.step.reads, base, reads).boxed().await?]
                 }
             };
-            let (mut entries, created_ms) = (Vec::new(), super::now_ms());
+            let mut entries = Vec::new();
+            let created_ms = super::now_ms();
             for (key, layer) in self.keys(key).into_iter().zip(layers) {
                 build.staging().remember(&key, &node.name, layer.clone(), created_ms).await?;
                 entries.push(Entry { key, recipe: None, layer, created_ms });
@@ -172,7 +174,9 @@ impl Attempt<'_> {
 
     async fn finish(&self, entries: Vec<Entry>, is_cached: bool) -> Result<Solved> {
         // Only the first output lies on the base.
-        let (mut outputs, mut below, mut recipe) = (Vec::new(), self.base.clone(), self.recipe.clone());
+        let mut outputs = Vec::new();
+        let mut below = self.base.clone();
+        let mut recipe = self.recipe.clone();
         for entry in entries {
             let mut layer = Layer::new(entry.layer.clone(), entry.created_ms);
             if let Work::Files(_) = self.step.work {

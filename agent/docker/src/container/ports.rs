@@ -86,9 +86,12 @@ pub(super) fn open(container: &Container) -> Map<String, Value> {
 /// `Ports` of the list of containers: those of the host, and what a running one serves beside them.
 pub(super) fn listed(container: &Container, image: Option<&Image>) -> Vec<Value> {
     let one = |port: &PortMapping| {
-        let (addresses, name, port) = (bind(port, everywhere(container)), protocol(port), *port);
+        let addresses = bind(port, everywhere(container));
+        let name = protocol(port);
+        let port = *port;
         (0..port.count).flat_map(move |offset| {
-            let (target, published) = (port.target + offset, port.published + offset);
+            let target = port.target + offset;
+            let published = port.published + offset;
             let at = |address: &String| json!({ "IP": address, "PrivatePort": target, "PublicPort": published, "Type": name });
             addresses.iter().map(at).collect::<Vec<_>>()
         })

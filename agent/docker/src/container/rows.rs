@@ -59,7 +59,8 @@ impl Rows {
             members.remove("Status");
         }
         let text: Arc<str> = shown.to_string().into();
-        let (container, image) = (Arc::clone(container), image.cloned());
+        let container = Arc::clone(container);
+        let image = image.cloned();
         rows().insert(container.id.clone(), Row { container, image, text: Arc::clone(&text) });
         text
     }

@@ -44,7 +44,8 @@ pub(super) fn select(
     if let Some(health) = filters.values("health").iter().find(|health| !HEALTH.contains(&health.as_str())) {
         return Err(ApiError::BadRequest(format!("invalid filter 'health={health}'")));
     }
-    let (published, exposed) = (ranges(&filters, "publish")?, ranges(&filters, "expose")?);
+    let published = ranges(&filters, "publish")?;
+    let exposed = ranges(&filters, "expose")?;
     let exited = exit_codes(&filters)?;
     let is_task = filters.boolean("is-task")?;
     let before = bound(&filters, "before", &containers)?;

@@ -67,7 +67,8 @@ fn words(health: HealthStatus) -> &'static str {
 /// A time as Docker's clients show it, in one unit.
 fn human(elapsed_ms: i64) -> String {
     let seconds = elapsed_ms.max(0) / 1000;
-    let (minutes, hours) = (seconds / 60, (seconds + 1800) / 3600);
+    let minutes = seconds / 60;
+    let hours = (seconds + 1800) / 3600;
     match (seconds, minutes, hours) {
         (0, ..) => "Less than a second".to_owned(),
         (1, ..) => "1 second".to_owned(),
@@ -89,7 +90,9 @@ mod tests {
 
     #[test]
     fn times_read_as_dockers() {
-        let (minute, hour, day) = (60_000, 3_600_000, 86_400_000);
+        let minute = 60_000;
+        let hour = 3_600_000;
+        let day = 86_400_000;
         for (elapsed, expected) in [
             (-5, "Less than a second"),
             (1_999, "1 second"),

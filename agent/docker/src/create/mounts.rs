@@ -63,7 +63,9 @@ struct TmpfsOptions {
 impl Asked {
     pub(super) fn mount(self) -> Result<Mount, ApiError> {
         let kind: Kind = self.r#type.parse().map_err(ApiError::BadRequest)?;
-        let (bind, volume, tmpfs) = (self.bind_options, self.volume_options, self.tmpfs_options);
+        let bind = self.bind_options;
+        let volume = self.volume_options;
+        let tmpfs = self.tmpfs_options;
         Ok(Mount {
             kind,
             source: self.source,

@@ -44,7 +44,8 @@ async fn answer(
     task: Option<String>,
     params: &Params,
 ) -> Result<Response, ApiError> {
-    let (stdout, stderr) = (flag(params, "stdout"), flag(params, "stderr"));
+    let stdout = flag(params, "stdout");
+    let stderr = flag(params, "stderr");
     if !stdout && !stderr {
         return Err(ApiError::BadRequest("Bad parameters: you must choose at least one stream".to_owned()));
     }

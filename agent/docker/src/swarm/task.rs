@@ -24,8 +24,10 @@ const STACK: &str = "com.docker.stack.namespace=";
 
 /// `GET /tasks`.
 pub(super) async fn list(State(parts): State<Parts>, params: Params) -> Result<Json<Value>, ApiError> {
-    let (cluster, filters) = (&parts.cluster, Filters::of(&params, &FILTERS, &[])?);
-    let (mut services, mut nodes) = (Vec::new(), Vec::new());
+    let cluster = &parts.cluster;
+    let filters = Filters::of(&params, &FILTERS, &[])?;
+    let mut services = Vec::new();
+    let mut nodes = Vec::new();
     for name in filters.values("service") {
         services.push(service::find(cluster, name).await?);
     }

@@ -41,7 +41,8 @@ impl From<ClientError> for Failed {
 impl Execs {
     /// Runs it; answers its process id.
     pub(crate) async fn admit(&self, entry: &Arc<Entry>, further: Further) -> Result<i32, EngineError> {
-        let (attestor, of) = (Arc::clone(&self.attestor), Arc::clone(entry));
+        let attestor = Arc::clone(&self.attestor);
+        let of = Arc::clone(entry);
         let exec = further.spec.id.clone();
         let trace = entry.live().record.config.traceparent.clone();
         let ask = move |client: &mut Client| send_in(client, &further, &of, &attestor);

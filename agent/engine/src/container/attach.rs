@@ -108,7 +108,8 @@ impl Streams {
             }
         }
         self.announcer.tell(entry, ContainerEventKind::Attached);
-        let (this, left) = (Arc::downgrade(self), Arc::clone(entry));
+        let this = Arc::downgrade(self);
+        let left = Arc::clone(entry);
         Ok(attachment.when_left(move || {
             if let Some(this) = this.upgrade().filter(|_| left.state().is_alive()) {
                 this.announcer.tell(&left, ContainerEventKind::Detached);
@@ -154,7 +155,8 @@ impl AsyncRead for Attachment {
         cx: &mut task::Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<std::io::Result<()>> {
-        let (before, room) = (buf.filled().len(), buf.remaining());
+        let before = buf.filled().len();
+        let room = buf.remaining();
         let read = match Pin::new(&mut self.stream).poll_read(cx, buf) {
             // It ended without having read all its input, which the socket tells after the last of the output.
             Poll::Ready(Err(error)) if error.kind() == std::io::ErrorKind::ConnectionReset => {

@@ -65,8 +65,10 @@ impl Collectors {
             }
         };
         let sender = Sender { plan, source, note: self.config.container_dir(&entry.id).join(NOTE) };
-        let (before, entry) = (self.collecting.take(&entry.id), Arc::clone(entry));
-        let (id, dir) = (entry.id.clone(), self.config.container_dir(&entry.id));
+        let before = self.collecting.take(&entry.id);
+        let entry = Arc::clone(entry);
+        let id = entry.id.clone();
+        let dir = self.config.container_dir(&entry.id);
         let sending = tokio::spawn(async move {
             if let Some(before) = before {
                 // It has a last batch at most; a task that was ended has nothing to say.

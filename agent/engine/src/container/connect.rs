@@ -27,7 +27,8 @@ impl Networking {
         let _work = entry.work.lock().await;
         let mut networks = self.changeable(entry)?;
         if networks.iter().any(|known| known.network == network.id) {
-            let (container, network) = (entry.live().record.name.clone(), network.name().to_owned());
+            let container = entry.live().record.name.clone();
+            let network = network.name().to_owned();
             return Err(NetworkError::Joined { container, network }.into());
         }
         endpoint.network.clone_from(&network.id);

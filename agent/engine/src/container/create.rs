@@ -103,7 +103,8 @@ impl Creator {
             platform.check_runnable().map_err(|rule| EngineError::invalid("platform", rule))?;
         }
         // Until the container is known by its record, what it is made of is in nobody's use.
-        let (mut staying, hold) = (self.images.stay().await, self.images.hold());
+        let mut staying = self.images.stay().await;
+        let hold = self.images.hold();
         let (mut image, known) = match given {
             Some(given) => given,
             None => (self.image_to_run(&config.image).await?, Vec::new()),
@@ -167,8 +168,8 @@ impl Creator {
         config: &mut ContainerConfig,
         hold: &Hold,
     ) -> Result<Image, EngineError> {
-        let (name, platform) =
-            (&config.image, config.platform.get_or_insert_with(|| image.config.platform()));
+        let name = &config.image;
+        let platform = config.platform.get_or_insert_with(|| image.config.platform());
         platform.check_runnable().map_err(|why| {
             EngineError::invalid("image", format!("{name} is here for {platform} only: {why}"))
         })?;
@@ -243,7 +244,8 @@ impl Creator {
         let wanted_user = if config.user.is_empty() { &image.config.user } else { &config.user };
         let layers: Vec<_> =
             image.layers.iter().rev().map(|layer| self.snapshots.layer_path(layer)).collect();
-        let (wanted, groups) = (wanted_user.clone(), config.isolation.groups.clone());
+        let wanted = wanted_user.clone();
+        let groups = config.isolation.groups.clone();
         blocking(move || {
             let mut identity = user::look_up(&layers, &wanted)?;
             user::add_groups(&layers, &mut identity, &groups)?;

@@ -36,7 +36,8 @@ impl Mounter {
         record: &Record,
         spec: &mut ContainerSpec,
     ) -> Result<Vec<OwnedFd>, EngineError> {
-        let (config, isolation) = (&record.config, &record.config.isolation);
+        let config = &record.config;
+        let isolation = &record.config.isolation;
         let edits = self.device_edits(config).await?;
         cdi::apply(&edits, &mut spec.oci, isolation.own_users(), isolation.confinement.privileged)?;
         let more = cdi::mounts(&edits, &config.mounts)?;

@@ -209,7 +209,8 @@ impl Execs {
         let attachment = ours.map(|ours| Attachment::of(ours, config.terminal)).transpose()?;
         let command = config.command.join(" ");
         if !config.quiet {
-            let (exec, command) = (id.clone(), command.clone());
+            let exec = id.clone();
+            let command = command.clone();
             self.announcer.tell(entry, ContainerEventKind::ExecCreated { exec, command });
         }
         // Known before it runs: its end may be told before the answer is here.
@@ -239,7 +240,8 @@ impl Execs {
 
     /// Has it told when somebody leaves a further process that goes on.
     fn noticing(self: &Arc<Self>, attachment: Attachment, exec: &Arc<Exec>) -> Attachment {
-        let (this, exec) = (Arc::downgrade(self), Arc::clone(exec));
+        let this = Arc::downgrade(self);
+        let exec = Arc::clone(exec);
         attachment.when_left(move || {
             let Some(this) = this.upgrade().filter(|_| !exec.quiet && exec.state.borrow().1.is_none()) else {
                 return;

@@ -19,7 +19,8 @@ pub(crate) fn note(dir: &Path, record: &Record) -> Result<(), EngineError> {
 
 /// Writes another record in its place: one of the two is there at any time.
 pub(crate) fn note_again(dir: &Path, record: &Record) -> Result<(), EngineError> {
-    let (next, path) = (dir.join(NEXT), dir.join(FILE));
+    let next = dir.join(NEXT);
+    let path = dir.join(FILE);
     write(&next, record)?;
     std::fs::rename(&next, &path).map_err(|error| EngineError::file("write", &path, error))
 }

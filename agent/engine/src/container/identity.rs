@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn ids_are_64_digits_and_differ() {
-        let (one, two) = (agent_base::new_id().unwrap(), agent_base::new_id().unwrap());
+        let one = agent_base::new_id().unwrap();
+        let two = agent_base::new_id().unwrap();
         assert_eq!(one.len(), 64);
         assert_ne!(one, two);
     }

@@ -344,7 +344,8 @@ impl Life {
     /// SIGKILL is answered with the end it brings, so that whatever follows finds the container ended; what other signals
     /// bring about is the program's to decide.
     fn kill(&mut self, signal: i32, facts: &Facts) -> Step {
-        let (state, is_to_end) = (self.state(), signal == SIGKILL || signal == facts.stop_signal);
+        let state = self.state();
+        let is_to_end = signal == SIGKILL || signal == facts.stop_signal;
         let send = match state {
             ContainerState::Restarting if is_to_end => None,
             _ if !state.is_alive() => {

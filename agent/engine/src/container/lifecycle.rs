@@ -245,7 +245,8 @@ impl Lifecycle {
 
     fn watch_health(self: &Arc<Self>, entry: &Arc<Entry>) {
         let Some(until_unhealthy) = self.probes.watch(entry) else { return };
-        let (lifecycle, entry) = (Arc::downgrade(self), Arc::clone(entry));
+        let lifecycle = Arc::downgrade(self);
+        let entry = Arc::clone(entry);
         tokio::spawn(async move {
             if until_unhealthy.await
                 && let Some(lifecycle) = lifecycle.upgrade()
@@ -257,7 +258,8 @@ impl Lifecycle {
     }
 
     fn schedule(self: &Arc<Self>, entry: &Arc<Entry>, due: u64) {
-        let (lifecycle, entry) = (Arc::downgrade(self), Arc::downgrade(entry));
+        let lifecycle = Arc::downgrade(self);
+        let entry = Arc::downgrade(entry);
         let recovered = Arc::clone(&self.recovered);
         tokio::spawn(async move {
             recovered.wait().await;

@@ -170,8 +170,8 @@ impl Mounter {
         for mount in &mounts {
             images.push(self.image_layers(record, mount).await?);
         }
-        let (volumes, forbidden) =
-            (self.volumes.clone(), [self.config.data_dir.clone(), self.config.run_dir.clone()]);
+        let volumes = self.volumes.clone();
+        let forbidden = [self.config.data_dir.clone(), self.config.run_dir.clone()];
         let wanted = mounts.clone();
         let opened = blocking(move || {
             let open = |(mount, layers): (&Mount, Vec<PathBuf>)| match mount.kind {

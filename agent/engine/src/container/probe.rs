@@ -94,7 +94,8 @@ impl Probes {
     async fn ask(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check) -> Result<(i32, String), EngineError> {
         let config =
             ExecConfig { command: check.command.clone(), attach: true, quiet: true, ..ExecConfig::default() };
-        let (execs, entry) = (Arc::clone(&self.execs), Arc::clone(entry));
+        let execs = Arc::clone(&self.execs);
+        let entry = Arc::clone(entry);
         // A task of its own: should this be given up before the check runs, it is ended when it does.
         let begun = tokio::spawn(async move {
             let (exec, attachment) = execs.exec(&entry, config).await?;

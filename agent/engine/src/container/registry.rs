@@ -71,7 +71,8 @@ impl Registry {
 
     /// Tells a container's state machine of an event; answers what has to be done.
     pub(super) fn step(&self, entry: &Entry, event: Event) -> Result<Vec<Action>, EngineError> {
-        let (closing, now_ms) = (self.check_open().is_err(), now_ms());
+        let closing = self.check_open().is_err();
+        let now_ms = now_ms();
         entry.update(|live| {
             let Record { config, life, stop_signal, .. } = &mut live.record;
             let facts = Facts {
@@ -152,7 +153,8 @@ impl Registry {
             return Ok(self.table.put(&record.id, record, durability).await?);
         }
         if durability == Durability::Synced {
-            let (dir, record) = (self.config.container_dir(&record.id), record.clone());
+            let dir = self.config.container_dir(&record.id);
+            let record = record.clone();
             blocking(move || fleeting::note_again(&dir, &record)).await?;
         }
         Ok(())

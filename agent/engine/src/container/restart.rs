@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn what_was_taken_down_with_the_host_comes_back_unless_it_was_stopped_by_hand() {
-        let (none, by_hand) = (Restarts::default(), Restarts { stopped: true, ..Restarts::default() });
+        let none = Restarts::default();
+        let by_hand = Restarts { stopped: true, ..Restarts::default() };
         let comes_back = |policy: RestartPolicy, past| at_open(policy, past, true, 7).due_at_ms == Some(7);
         let on_failure = RestartPolicy::OnFailure { max: None };
         let kept = [on_failure, RestartPolicy::Always, RestartPolicy::UnlessStopped];

@@ -135,7 +135,8 @@ fn join(
 
 fn process_of(registry: &Registry, other: &str) -> Result<Process, EngineError> {
     let entry = registry.resolve(other)?;
-    let (is_alive, pid) = (entry.state().is_alive(), entry.live().record.life.pid);
+    let is_alive = entry.state().is_alive();
+    let pid = entry.live().record.life.pid;
     match pid {
         Some(pid) if is_alive => Ok(Process { entry, pid }),
         _ => Err(entry.wrong_state("another container shares its namespaces; start it first")),

@@ -85,10 +85,8 @@ mod tests {
         std::fs::create_dir_all(at("data/volumes")).unwrap();
         std::fs::create_dir(at("home")).unwrap();
         symlink(at("data"), at("home/link")).unwrap();
-        let (_keeper, _agent) = (
-            UnixListener::bind(at("data/keeper.sock")).unwrap(),
-            UnixListener::bind(at("data/agent.sock")).unwrap(),
-        );
+        let _keeper = UnixListener::bind(at("data/keeper.sock")).unwrap();
+        let _agent = UnixListener::bind(at("data/agent.sock")).unwrap();
         let refused =
             |path: PathBuf, create| open(&path, create, &[at("data")]).map(drop).unwrap_err().to_string();
         for path in ["data", "data/volumes", "home/link", "home/../data", "data/keeper.sock"] {

@@ -60,7 +60,8 @@ impl Update {
     /// What is asked for of a container after the change.
     fn apply(&self, before: &ContainerConfig) -> Result<ContainerConfig, EngineError> {
         let mut after = before.clone();
-        let (limits, resources) = (&mut after.limits, &mut after.isolation.resources);
+        let limits = &mut after.limits;
+        let resources = &mut after.isolation.resources;
         if let Some(bytes) = self.memory_bytes {
             limits.memory_bytes = (bytes > 0).then_some(bytes);
         }
@@ -143,7 +144,8 @@ fn signed(value: u64) -> i64 {
 
 impl Targets {
     fn of(config: &ContainerConfig) -> Targets {
-        let (limits, resources) = (&config.limits, &config.isolation.resources);
+        let limits = &config.limits;
+        let resources = &config.isolation.resources;
         let limit = limits.memory_bytes.map_or(-1, signed);
         // Without a word about swap there is none.
         let total = if limit < 0 { -1 } else { resources.memory_swap.unwrap_or(limit) };
@@ -172,8 +174,10 @@ fn change(from: &ContainerConfig, to: &ContainerConfig) -> Change {
     fn if_new<T: PartialEq>(from: &T, to: T) -> Option<T> {
         (*from != to).then_some(to)
     }
-    let (before, after) = (Targets::of(from), Targets::of(to));
-    let (old, new) = (&from.isolation.resources, &to.isolation.resources);
+    let before = Targets::of(from);
+    let after = Targets::of(to);
+    let old = &from.isolation.resources;
+    let new = &to.isolation.resources;
     let list = |old: &String, new: &String| if_new(old, new.clone()).filter(|list| !list.is_empty());
     Change {
         memory: if_new(&before.memory, after.memory),
@@ -209,7 +213,8 @@ pub(crate) async fn update(
     after.isolation.check(&after)?;
     host.check(&after)?;
     let is_alive = entry.state().is_alive();
-    let (forth, back) = (change(&before, &after), change(&after, &before));
+    let forth = change(&before, &after);
+    let back = change(&after, &before);
     if is_alive {
         let room = real_time::make_room(&after.isolation.resources, &path).await?;
         let path = path.clone();

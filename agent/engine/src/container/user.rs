@@ -307,14 +307,17 @@ mod tests {
 
     #[test]
     fn the_topmost_layer_that_has_the_file_decides() {
-        let (top, middle, base) = (layer(None), layer(Some("a:x:1:1::/:\n")), layer(Some("a:x:2:2::/:\n")));
+        let top = layer(None);
+        let middle = layer(Some("a:x:1:1::/:\n"));
+        let base = layer(Some("a:x:2:2::/:\n"));
         let layers = [&top, &middle, &base].map(|dir| dir.path().to_path_buf());
         assert_eq!(look_up(&layers, "a").unwrap().uid, 1);
     }
 
     #[test]
     fn a_link_into_another_layer_is_followed_and_hides_what_is_below_it() {
-        let (top, base) = (layer(None), layer(Some("a:x:9:9::/:\n")));
+        let top = layer(None);
+        let base = layer(Some("a:x:9:9::/:\n"));
         symlink("../usr/passwd", top.path().join("etc/passwd")).unwrap();
         let layers = [&top, &base].map(|dir| dir.path().to_path_buf());
         assert!(look_up(&layers, "a").is_err(), "the file below the link is not the container's");
@@ -348,7 +351,8 @@ mod tests {
     #[test]
     fn sudo_is_one_that_lends_its_owners_rights() {
         use std::os::unix::fs::PermissionsExt;
-        let (top, base) = (layer(None), layer(None));
+        let top = layer(None);
+        let base = layer(None);
         let layers = [&top, &base].map(|dir| dir.path().to_path_buf());
         assert!(!has_sudo(&layers));
         let sudo = base.path().join("usr/bin/sudo");

@@ -67,7 +67,8 @@ impl Engine {
     /// Keeps the build cache within its part of the disk, the least recently used going first, and removes what builds wrote
     /// but neither an image nor the cache has.
     pub async fn trim_builds(&self) {
-        let (images, room) = (&self.context.images, Room::on(&self.context.config.data_dir));
+        let images = &self.context.images;
+        let room = Room::on(&self.context.config.data_dir);
         let keep_bytes = room.map_or(u64::MAX, |room| room.total / PART).max(LEAST);
         if let Err(error) = images.forget_steps(CacheFilter { unused_since_ms: None, keep_bytes }).await {
             tracing::warn!(%error, "cannot trim the build cache");
@@ -172,7 +173,8 @@ impl Building {
         let name = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let name = Digest::of(name.as_bytes());
         self.staging.hold.digest(&name);
-        let (snapshots, tree) = (self.engine.context.snapshots.clone(), name.clone());
+        let snapshots = self.engine.context.snapshots.clone();
+        let tree = name.clone();
         blocking(move || {
             let refuse = |reason: String| PullError::Archive { reason };
             let incoming = snapshots.begin_layer()?;
@@ -244,7 +246,8 @@ impl Building {
             manifest: Digest::of(source.as_bytes()),
             layers: layers.clone(),
         });
-        let (engine, known) = (self.engine.clone(), known.collect());
+        let engine = self.engine.clone();
+        let known = known.collect();
         super::to_its_end(async move { engine.duties.creator.create_of(config, Some((image, known))).await })
             .await
     }
@@ -315,7 +318,8 @@ impl Building {
     /// # Errors
     /// When the image knows no such user or group.
     pub async fn owner(&self, layers: &[DiffId], text: &str) -> Result<(u32, u32), EngineError> {
-        let (paths, text) = (self.paths(layers), text.to_owned());
+        let paths = self.paths(layers);
+        let text = text.to_owned();
         blocking(move || {
             if let Ok(number) = text.parse::<u32>() {
                 return Ok((number, number));

@@ -54,9 +54,11 @@ impl Engine {
     /// When an instruction makes no sense, or the changes cannot be read or kept; then no image is made.
     pub async fn commit(&self, container: &str, options: CommitOptions) -> Result<Digest, EngineError> {
         self.context.registry.check_open()?;
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
-        let (id, comment, name) =
-            (entry.id.clone(), options.comment.clone(), name_of(options.image.as_ref()));
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
+        let id = entry.id.clone();
+        let comment = options.comment.clone();
+        let name = name_of(options.image.as_ref());
         let work = |caller| async move {
             let made = engine.commit_entry(&entry, options, caller).await;
             if made.is_err() {

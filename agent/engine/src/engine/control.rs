@@ -12,7 +12,8 @@ impl Engine {
     /// # Errors
     /// When it does not run, or a process of it does not stop; then all go on.
     pub async fn pause(&self, container: &str) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.handle_locked(&entry, Event::Pause).await }).await
     }
 
@@ -21,7 +22,8 @@ impl Engine {
     /// # Errors
     /// When it is not paused.
     pub async fn unpause(&self, container: &str) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.handle_locked(&entry, Event::Unpause).await }).await
     }
 
@@ -30,7 +32,8 @@ impl Engine {
     /// # Errors
     /// When it has no such link.
     pub async fn unlink(&self, container: &str, alias: &str) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         let alias = alias.to_owned();
         to_its_end(async move { engine.duties.networking.unlink(&entry, &alias).await }).await
     }
@@ -40,7 +43,8 @@ impl Engine {
     /// # Errors
     /// When the name is no name or taken; nothing has changed then.
     pub async fn rename(&self, container: &str, name: &str) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         let name = name.to_owned();
         to_its_end(async move {
             rename::rename(
@@ -60,7 +64,8 @@ impl Engine {
     /// # Errors
     /// When it was never started.
     pub async fn stop_as(&self, container: &str, options: StopOptions) -> Result<Exit, EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.stop(&entry, options).await }).await
     }
 
@@ -75,7 +80,8 @@ impl Engine {
         traceparent: Option<String>,
     ) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.lifecycle.restart(&entry, options, traceparent).await }).await
     }
 
@@ -100,7 +106,8 @@ impl Engine {
     /// # Errors
     /// When a value breaks a rule or the kernel refuses it; nothing has changed then.
     pub async fn update(&self, container: &str, update: Update) -> Result<(), EngineError> {
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move {
             update::update(
                 &engine.context.config,

@@ -19,7 +19,8 @@ impl Engine {
         config: ExecConfig,
     ) -> Result<(ExecInfo, Option<Attachment>), EngineError> {
         self.context.registry.check_open()?;
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.execs.exec(&entry, config).await }).await
     }
 

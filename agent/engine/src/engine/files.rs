@@ -108,7 +108,8 @@ impl Engine {
         input: Option<mpsc::Receiver<Option<Bytes>>>,
     ) -> Result<CopySteps, EngineError> {
         self.context.registry.check_open()?;
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         let (answers, steps) = mpsc::channel(PIECES);
         tokio::spawn(async move {
             if let Err(error) = engine.duties.copier.run_copy(&entry, work, input, &answers).await {

@@ -29,7 +29,8 @@ pub(super) async fn keep(engine: Weak<Opaque<Context>>, garbage: Arc<Notify>, gc
         let Some(context) = engine.upgrade() else { return };
         context.collect_quietly().await;
         drop(context);
-        let (collected, every) = (Instant::now(), gc.map_or(AT_LEAST_EVERY, |gc| gc.every));
+        let collected = Instant::now();
+        let every = gc.map_or(AT_LEAST_EVERY, |gc| gc.every);
         // Until a container is gone for which something was kept, or what was kept for a time may go.
         while tokio::time::timeout(every, garbage.notified()).await.is_err()
             && collected.elapsed() < AT_LEAST_EVERY
@@ -53,7 +54,8 @@ async fn make_room(context: &Context, gc: ImageGc) -> Result<(), EngineError> {
     context.images.give_up_unfinished().await?;
     context.images.collect(|| context.registry.images_in_use()).await?;
     let spare = u64::try_from(gc.spare.as_millis()).unwrap_or(u64::MAX);
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     for id in context.images.expendable(now_ms().saturating_sub(spare)).await? {
         if !full(gc.low) {
             break;

@@ -35,7 +35,8 @@ impl Engine {
     /// When it is not here, or containers use it and it is not forced.
     pub async fn remove_image(&self, image: &str, force: bool) -> Result<Vec<Removal>, EngineError> {
         self.context.registry.check_open()?;
-        let (engine, image) = (self.clone(), image.to_owned());
+        let engine = self.clone();
+        let image = image.to_owned();
         to_its_end(async move {
             let users =
                 |all: &BTreeSet<Digest>, names: &[Reference]| engine.context.registry.image_users(all, names);

@@ -61,7 +61,8 @@ impl Engine {
     /// When there is none, it is one that is always there, or containers that run are on it.
     pub async fn remove_network(&self, network: &str) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
-        let (engine, entry) = (self.clone(), self.context.networks.find(network)?);
+        let engine = self.clone();
+        let entry = self.context.networks.find(network)?;
         let name = |engine: &Engine, id: String| {
             let entry = engine.context.registry.get(&id);
             entry.map_or(id, |entry| entry.live().record.name.clone())
@@ -88,7 +89,8 @@ impl Engine {
         let unused: Vec<_> = self.context.networks.list().into_iter().filter(is_unused).collect();
         let removed =
             futures::future::join_all(unused.iter().map(|entry| self.remove_network(&entry.id))).await;
-        let (mut names, mut refused) = (Vec::new(), None);
+        let mut names = Vec::new();
+        let mut refused = None;
         for (entry, removed) in unused.iter().zip(removed) {
             match removed {
                 Ok(()) => names.push(entry.name().to_owned()),
@@ -107,7 +109,8 @@ impl Engine {
     /// it was on.
     pub async fn connect_network(&self, container: &str, endpoint: EndpointSpec) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
-        let (engine, entry) = (self.clone(), self.context.registry.resolve(container)?);
+        let engine = self.clone();
+        let entry = self.context.registry.resolve(container)?;
         to_its_end(async move { engine.duties.networking.connect(&entry, endpoint).await }).await
     }
 
@@ -126,7 +129,8 @@ impl Engine {
             Err(EngineError::NoSuchContainer(_)) if force => return Ok(()),
             found => found?,
         };
-        let (engine, network) = (self.clone(), network.to_owned());
+        let engine = self.clone();
+        let network = network.to_owned();
         to_its_end(async move { engine.duties.networking.disconnect(&entry, &network).await }).await
     }
 

@@ -68,7 +68,8 @@ impl Engine {
         self.context.keeper.end().await?;
         self.context.networks.withdraw().await?;
         self.context.network.remove_all().await?;
-        let (own, all) = (self.context.config.cgroup(""), "/roadstead".to_owned());
+        let own = self.context.config.cgroup("");
+        let all = "/roadstead".to_owned();
         let removed = blocking(move || {
             end_cgroup(own.trim_end_matches('/'))?;
             // Another engine's containers may live beside ours.

@@ -54,7 +54,8 @@ impl Engine {
     /// When there is none of that name, or containers have it.
     pub async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
-        let (engine, name) = (self.clone(), name.to_owned());
+        let engine = self.clone();
+        let name = name.to_owned();
         to_its_end(async move {
             engine.duties.lifecycle.see_off().await;
             Ok(engine
@@ -71,7 +72,9 @@ impl Engine {
     /// # Errors
     /// When the host refuses; those before are gone.
     pub async fn prune_volumes(&self, all: bool) -> Result<Vec<String>, EngineError> {
-        let (mut removed, mut bytes, mut refused) = (Vec::new(), 0_u64, None);
+        let mut removed = Vec::new();
+        let mut bytes = 0_u64;
+        let mut refused = None;
         self.duties.lifecycle.see_off().await;
         for found in self.volumes() {
             let VolumeInUse { volume, containers } = found;
@@ -125,7 +128,8 @@ impl Engine {
         mount_points: Vec<PathBuf>,
     ) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
-        let (volumes, name) = (self.context.volumes.clone(), name.to_owned());
+        let volumes = self.context.volumes.clone();
+        let name = name.to_owned();
         to_its_end(async move { Ok(volumes.fill_from_archive(&name, archive, subpath, mount_points).await?) })
             .await
     }

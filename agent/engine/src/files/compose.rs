@@ -66,7 +66,8 @@ impl<'s> LayerWriter<'s> {
             let below = self.over.as_ref().map(|over| over.look(part, false)).transpose()?.flatten();
             match below {
                 Some(found) if found.info.kind == FileKind::Directory => {
-                    let (mode, owner) = (found.info.mode, (found.uid, found.gid));
+                    let mode = found.info.mode;
+                    let owner = (found.uid, found.gid);
                     self.packer.directory(part, mode, owner, found.info.mtime)?;
                 }
                 Some(_) => {
@@ -271,7 +272,8 @@ mod tests {
 
     #[test]
     fn directories_that_are_there_stay_as_they_are_and_others_are_new() {
-        let (source, over) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let source = tempfile::tempdir().unwrap();
+        let over = tempfile::tempdir().unwrap();
         std::fs::create_dir_all(source.path().join("a/b")).unwrap();
         std::fs::write(source.path().join("a/b/file"), "x").unwrap();
         std::fs::write(source.path().join("a/left"), "x").unwrap();

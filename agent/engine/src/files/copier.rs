@@ -67,7 +67,8 @@ fn become_root_of(process: &OwnedFd, job: &Job, root: &OwnedFd) -> Result<Root, 
     };
     if job.own_users {
         setns(process, CloneFlags::CLONE_NEWUSER).map_err(failed("enter the container's user namespace"))?;
-        let (uid, gid) = (Uid::from_raw(0), Gid::from_raw(0));
+        let uid = Uid::from_raw(0);
+        let gid = Gid::from_raw(0);
         setgroups(&[]).map_err(failed("leave its groups"))?;
         setresgid(gid, gid, gid).map_err(failed("become the container's root"))?;
         setresuid(uid, uid, uid).map_err(failed("become the container's root"))?;

@@ -120,8 +120,10 @@ struct Level {
 
 impl<W: Write> Packer<W> {
     pub(crate) fn new(sink: W, owners: Owners) -> Self {
-        let (writer, links) = (Writer::new(sink), HashMap::new());
-        let (change, copied) = (Change::default(), Copied::default());
+        let writer = Writer::new(sink);
+        let links = HashMap::new();
+        let change = Change::default();
+        let copied = Copied::default();
         Packer { writer, owners, change, links, remembered: 0, zeros: ZEROS, copied }
     }
 

@@ -29,7 +29,8 @@ pub(super) fn of(file: &File, stat: &Stat) -> Vec<(u64, u64)> {
             // It cannot say it.
             Err(_) => return whole,
         };
-        let (begin, hole) = (data / BLOCK * BLOCK, seek(file, SeekFrom::Hole(data)).unwrap_or(size));
+        let begin = data / BLOCK * BLOCK;
+        let hole = seek(file, SeekFrom::Hole(data)).unwrap_or(size);
         let end = if runs.len() < MOST { hole.next_multiple_of(BLOCK).min(size) } else { size };
         match runs.last_mut() {
             Some((before, length)) if *before + *length >= begin => *length = end - *before,
@@ -58,7 +59,8 @@ impl<'f> Reader<'f> {
 
     /// All of a file of so many bytes.
     pub(super) fn whole(file: &'f File, runs: &[(u64, u64)], size: u64) -> Self {
-        let (mut all, mut end) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut end = 0;
         for (place, length) in runs {
             all.extend([(end, place - end, false), (*place, *length, true)]);
             end = place + length;

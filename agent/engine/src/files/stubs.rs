@@ -63,7 +63,8 @@ mod tests {
 
     #[test]
     fn only_what_is_empty_and_new_goes() {
-        let (upper, base) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let upper = tempfile::tempdir().unwrap();
+        let base = tempfile::tempdir().unwrap();
         let at = |path: &str| upper.path().join(path);
         std::fs::create_dir(base.path().join("run")).unwrap();
         std::fs::create_dir_all(at("run/secrets")).unwrap();

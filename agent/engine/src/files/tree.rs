@@ -117,7 +117,8 @@ impl Tree {
     /// # Errors
     /// When it cannot be read.
     pub fn range(&self, path: &[u8], offset: u64, length: u64) -> Result<Vec<u8>, FilesError> {
-        let (mut file, mut bytes) = (self.file(path)?, Vec::new());
+        let mut file = self.file(path)?;
+        let mut bytes = Vec::new();
         let read =
             file.seek(io::SeekFrom::Start(offset)).and_then(|_| file.take(length).read_to_end(&mut bytes));
         read.map_err(|fault| FilesError::refused(path, fault.to_string()))?;
@@ -153,7 +154,9 @@ impl Tree {
                 .map(<[u8]>::to_vec)
                 .collect()
         };
-        let (mut waiting, mut done, mut links) = (split(path), Vec::<Vec<u8>>::new(), 0);
+        let mut waiting = split(path);
+        let mut done = Vec::<Vec<u8>>::new();
+        let mut links = 0;
         while let Some(part) = waiting.pop() {
             match part.as_slice() {
                 b"." => continue,

@@ -206,7 +206,8 @@ impl Copier {
         if let Ok(Err(error)) = &deleted {
             tracing::debug!(view = id, %error, "the keeper had no such view");
         }
-        let (cgroup, dir) = (self.config.cgroup(&id), self.config.container_dir(&id));
+        let cgroup = self.config.cgroup(&id);
+        let dir = self.config.container_dir(&id);
         let cleaned = blocking(move || {
             end_cgroup(&cgroup)?;
             files::remove_dir(&dir)

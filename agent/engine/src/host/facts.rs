@@ -88,7 +88,8 @@ impl Facts {
             let (left, right) = line.split_once(" - ")?;
             let point = left.split(' ').nth(4)?;
             let mut right = right.split(' ');
-            let (kind, options) = (right.next()?.to_owned(), right.nth(1)?.to_owned());
+            let kind = right.next()?.to_owned();
+            let options = right.nth(1)?.to_owned();
             path.starts_with(point).then_some((point.len(), kind, options))
         };
         // Of two at one place the later hides the earlier.
@@ -113,7 +114,8 @@ fn in_a_group(root: &Path, controller: &str, names: &[&str]) -> Option<bool> {
 }
 
 fn forgets_soft_limit(group: &Path) -> Option<bool> {
-    let (file, bytes) = (group.join("memory.soft_limit_in_bytes"), "1048576");
+    let file = group.join("memory.soft_limit_in_bytes");
+    let bytes = "1048576";
     fs::write(&file, bytes).ok()?;
     Some(fs::read_to_string(&file).ok()?.trim() != bytes)
 }

@@ -127,7 +127,8 @@ impl Copy<'_> {
             let names: Vec<&[u8]> = self.path.iter().map(|name| name.as_bytes()).collect();
             self.linked.insert(inode, CString::new(names.join(&b'/'))?);
         }
-        let (mut from, mut to) = (File::from(from), File::from(to));
+        let mut from = File::from(from);
+        let mut to = File::from(to);
         // By copy_file_range where the file systems can.
         io::copy(&mut from, &mut to)?;
         attributes(from.as_fd(), to.as_fd(), stat)
@@ -143,7 +144,8 @@ fn attributes(from: BorrowedFd<'_>, to: BorrowedFd<'_>, stat: &Stat) -> io::Resu
 }
 
 fn own_name(at: BorrowedFd<'_>, name: &CStr, stat: &Stat) -> io::Result<()> {
-    let (user, group) = (Uid::from_raw(stat.st_uid), Gid::from_raw(stat.st_gid));
+    let user = Uid::from_raw(stat.st_uid);
+    let group = Gid::from_raw(stat.st_gid);
     rustix::fs::chownat(at, name, Some(user), Some(group), AtFlags::SYMLINK_NOFOLLOW)?;
     Ok(rustix::fs::utimensat(at, name, &times(stat), AtFlags::SYMLINK_NOFOLLOW)?)
 }
@@ -201,7 +203,8 @@ mod tests {
     fn a_copy_has_owners_modes_links_times_and_attributes() {
         assert!(rustix::process::geteuid().is_root(), "this test changes owners and must run as root");
         let scratch = tempfile::tempdir_in("/tmp").unwrap();
-        let (from, to) = (scratch.path().join("from"), scratch.path().join("to"));
+        let from = scratch.path().join("from");
+        let to = scratch.path().join("to");
         std::fs::create_dir_all(from.join("deep/er")).unwrap();
         std::fs::create_dir(&to).unwrap();
         let file = from.join("deep/file");
@@ -219,7 +222,8 @@ mod tests {
         let fifo = from.join("fifo");
         rustix::fs::mknodat(rustix::fs::CWD, &fifo, FileType::Fifo, Mode::from_raw_mode(0o600), 0).unwrap();
         let device = from.join("null");
-        let (kind, mode) = (FileType::CharacterDevice, Mode::from_raw_mode(0o666));
+        let kind = FileType::CharacterDevice;
+        let mode = Mode::from_raw_mode(0o666);
         rustix::fs::mknodat(rustix::fs::CWD, &device, kind, mode, rustix::fs::makedev(1, 3)).unwrap();
         std::fs::set_permissions(&from, PermissionsExt::from_mode(0o1777)).unwrap();
 
@@ -257,7 +261,8 @@ mod tests {
     #[test]
     fn a_tree_that_is_too_deep_is_refused() {
         let scratch = tempfile::tempdir_in("/tmp").unwrap();
-        let (from, to) = (scratch.path().join("from"), scratch.path().join("to"));
+        let from = scratch.path().join("from");
+        let to = scratch.path().join("to");
         std::fs::create_dir_all(from.join("d/".repeat(DEEPEST + 2))).unwrap();
         std::fs::create_dir(&to).unwrap();
         let error = tree(open(&from).as_fd(), open(&to).as_fd()).unwrap_err();

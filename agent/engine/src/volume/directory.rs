@@ -145,7 +145,8 @@ pub(super) fn discard(
     name: &str,
     project: Option<u32>,
 ) -> Result<Option<PathBuf>, VolumeError> {
-    let (of, trash) = (volumes.of(name), volumes.fresh_trash());
+    let of = volumes.of(name);
+    let trash = volumes.fresh_trash();
     if let (Some(project), Ok(data)) = (project, open_data(volumes, name)) {
         // Not worth a failed removal: the project's files go, and its number is set anew when it is used again.
         let _ = agent_runtime::quota::forget(data.as_fd(), project);

@@ -42,7 +42,8 @@ impl Volumes {
 
     /// A file system is mounted on the volume's directory while anybody uses it, so that all see the same one.
     fn open_system(&self, name: &str, system: &System) -> Result<Opened, VolumeError> {
-        let (of, data) = (self.of(name), self.data(name));
+        let of = self.of(name);
+        let data = self.data(name);
         if !is_mounted(&of, &data)? {
             let options = system.resolved(name)?;
             let made = detached::filesystem(&system.fstype, Some(&system.device), &options);
@@ -70,7 +71,8 @@ impl Volumes {
 
 /// Takes away what is mounted for a volume, if anything is.
 pub(super) fn unmount(volumes: &Volumes, name: &str) -> Result<(), VolumeError> {
-    let (of, data) = (volumes.of(name), volumes.data(name));
+    let of = volumes.of(name);
+    let data = volumes.data(name);
     if data.exists() && is_mounted(&of, &data)? {
         detached::detach(&data).map_err(|error| host("unmount", &data, error))?;
     }

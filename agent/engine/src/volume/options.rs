@@ -54,7 +54,9 @@ pub(crate) fn parse(name: &str, given: &BTreeMap<String, String>) -> Result<Opti
         return Err(of("an option's value must be text of at most 4000 bytes".to_owned()));
     }
     let get = |key: &str| given.get(key).map(String::as_str).filter(|value| !value.is_empty());
-    let (fstype, device, flags) = (get("type"), get("device"), get("o"));
+    let fstype = get("type");
+    let device = get("device");
+    let flags = get("o");
     let size = get("size").map(|text| {
         container_spec::notation::size(text)
             .map_err(|_| of(format!("size {text:?} is not a number of bytes, like 10g")))

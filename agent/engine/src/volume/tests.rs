@@ -183,7 +183,8 @@ struct FileSystem {
 impl FileSystem {
     fn new(features: &str, options: &str) -> FileSystem {
         let dir = tempfile::Builder::new().prefix("quota-").tempdir_in("/tmp").unwrap();
-        let (image, at) = (dir.path().join("image"), dir.path().join("at"));
+        let image = dir.path().join("image");
+        let at = dir.path().join("at");
         std::fs::create_dir(&at).unwrap();
         std::fs::File::create(&image).unwrap().set_len(64 << 20).unwrap();
         let words = |path: &Path| path.display().to_string();

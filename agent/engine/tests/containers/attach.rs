@@ -18,7 +18,8 @@ fn what_is_attached_before_the_start_misses_nothing() {
         assert!(!attachment.raw);
         engine.start(&id).await.unwrap();
         let wait = tokio::spawn({
-            let (engine, id) = (engine.clone(), id.clone());
+            let engine = engine.clone();
+            let id = id.clone();
             async move { engine.wait(&id).await }
         });
         attachment.write_all(b"input\n").await.unwrap();

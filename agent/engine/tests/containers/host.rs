@@ -22,7 +22,8 @@ pub(crate) fn on_a_host<F: Future<Output = ()>>(test: impl FnOnce(Host) -> F + S
         command("ip", &["link", "set", "lo", "up"]);
         let dir = tempfile::Builder::new().prefix("engine-").tempdir().unwrap();
         let host = Host { dir };
-        let (config, path) = (host.config(), host.dir.path().to_path_buf());
+        let config = host.config();
+        let path = host.dir.path().to_path_buf();
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let keep = path.clone();

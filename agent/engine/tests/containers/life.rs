@@ -177,7 +177,8 @@ fn many_containers_start_and_end_at_once() {
                 config.auto_remove = number % 2 == 0;
                 let id = engine.create(config).await.unwrap();
                 let wait = tokio::spawn({
-                    let (engine, id) = (engine.clone(), id.clone());
+                    let engine = engine.clone();
+                    let id = id.clone();
                     async move { engine.wait(&id).await.unwrap() }
                 });
                 tokio::task::yield_now().await;

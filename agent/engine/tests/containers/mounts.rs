@@ -190,15 +190,16 @@ fn anonymous_volumes_go_with_their_container_and_named_ones_stay() {
 #[test]
 fn a_bind_is_written_as_the_hosts_root_and_the_engines_own_is_refused() {
     on_a_host(async |host| {
-        let (engine, outside) = (host.open().await, Outside::new());
+        let engine = host.open().await;
+        let outside = Outside::new();
         let here = mount(Kind::Bind, &outside.path(), "/host");
         let text =
             said(&engine, with(std::slice::from_ref(&here), "cat /host/canary; echo new > /host/made")).await;
         assert_eq!(text, "alive");
         assert_eq!(std::fs::metadata(outside.at("made")).unwrap().uid(), 0);
         let missing = mount(Kind::Bind, &outside.at("missing/deep").display().to_string(), "/x");
-        let (id, config) =
-            (engine.create(with(std::slice::from_ref(&missing), "true")).await.unwrap(), &missing);
+        let id = engine.create(with(std::slice::from_ref(&missing), "true")).await.unwrap();
+        let config = &missing;
         let refused = engine.start(&id).await.unwrap_err().to_string();
         assert!(refused.contains("bind source path does not exist"), "{refused} {config:?}");
         let made = Mount { bind: Bind { create_source: true, ..Bind::default() }, ..missing };
@@ -225,7 +226,8 @@ fn read_only_reaches_the_mounts_below_and_leaves_the_host_writable() {
         }
     }
     on_a_host(async |host| {
-        let (engine, outside) = (host.open().await, Outside::new());
+        let engine = host.open().await;
+        let outside = Outside::new();
         std::fs::create_dir(outside.at("below")).unwrap();
         command("mount", &["-t", "tmpfs", "tmpfs", outside.at("below").to_str().unwrap()]);
         let _below = Below(outside.at("below"));
@@ -250,7 +252,8 @@ fn read_only_reaches_the_mounts_below_and_leaves_the_host_writable() {
 #[test]
 fn a_target_that_is_a_link_of_the_image_stays_inside_the_container() {
     on_a_host(async |host| {
-        let (engine, outside) = (host.open().await, Outside::new());
+        let engine = host.open().await;
+        let outside = Outside::new();
         let before = outside.names();
         let deep = format!("../../../../../..{}", outside.path());
         let files = [
@@ -281,7 +284,8 @@ fn a_target_that_is_a_link_of_the_image_stays_inside_the_container() {
 #[test]
 fn a_subpath_is_inside_the_volume_and_no_link_on_it_is_followed() {
     on_a_host(async |host| {
-        let (engine, outside) = (host.open().await, Outside::new());
+        let engine = host.open().await;
+        let outside = Outside::new();
         let config = VolumeConfig { name: "data".to_owned(), ..VolumeConfig::default() };
         let data = engine.create_volume(config).await.unwrap().volume.mountpoint;
         std::fs::create_dir_all(data.join("a/b")).unwrap();

@@ -87,7 +87,8 @@ fn a_lost_keeper_is_replaced_and_its_containers_end() {
         let engine = host.open().await;
         let id = engine.create(script("sleep 100")).await.unwrap();
         engine.start(&id).await.unwrap();
-        let (keeper, pid) = (engine.keeper_pid(), engine.inspect(&id).unwrap().pid.unwrap());
+        let keeper = engine.keeper_pid();
+        let pid = engine.inspect(&id).unwrap().pid.unwrap();
         assert!(Command::new("kill").args(["-9", &keeper.to_string()]).status().unwrap().success());
         let exit = engine.wait(&id).await.unwrap();
         assert_eq!((exit.code, exit.signal), (137, Some(9)));

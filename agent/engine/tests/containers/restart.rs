@@ -121,7 +121,8 @@ fn a_keeper_that_is_killed_takes_its_containers_along_and_policy_brings_them_bac
         let mut events = engine.events();
         let plain = started(&engine, script("sleep 100 & sleep 100")).await;
         let kept = started(&engine, with("always", "sleep 100")).await;
-        let (keeper, pid) = (engine.keeper_pid(), engine.inspect(&kept).unwrap().pid.unwrap());
+        let keeper = engine.keeper_pid();
+        let pid = engine.inspect(&kept).unwrap().pid.unwrap();
         let cgroup = cgroup_dir(&engine.config().cgroup(&plain));
         assert!(Command::new("kill").args(["-9", &keeper.to_string()]).status().unwrap().success());
         assert_eq!(engine.wait(&plain).await.unwrap().code, 137);

@@ -59,7 +59,8 @@ fn write_to_a_full_disk(policy: LogPolicy) -> (bool, String) {
     spec.state_dir = disk.at.join("full");
     std::fs::create_dir(&spec.state_dir).unwrap();
     spec.log = LogPolicy { driver: spec.log.driver, ..policy };
-    let (mut client, mut events) = (scratch.client(), scratch.client().events().unwrap());
+    let mut client = scratch.client();
+    let mut events = scratch.client().events().unwrap();
     client.create(&spec, None).unwrap();
     disk.fill();
     client.start("full").unwrap();

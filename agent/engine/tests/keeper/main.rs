@@ -358,7 +358,8 @@ fn garbage_and_vanishing_clients_leave_no_trace() {
 #[test]
 fn a_held_process_waits_for_its_client_and_ends_with_it() {
     let scratch = Scratch::new();
-    let (mut client, mut other) = (scratch.client(), scratch.client());
+    let mut client = scratch.client();
+    let mut other = scratch.client();
     let container = scratch.spec("c", "sleep 100");
     client.create(&container, None).unwrap();
     client.start("c").unwrap();

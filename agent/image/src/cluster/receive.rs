@@ -109,7 +109,9 @@ impl Receiving {
     /// # Errors
     /// When no variant of it is complete, or a layer cannot be unpacked.
     pub async fn finish(self) -> Result<bool, PullError> {
-        let (inner, lease, id) = (Arc::clone(&self.images.inner), Arc::clone(&self.lease), self.id.clone());
+        let inner = Arc::clone(&self.images.inner);
+        let lease = Arc::clone(&self.lease);
+        let id = self.id.clone();
         let (caller, _waiting) = Caller::new();
         let unpack = move || -> Result<ImageRecord, PullError> {
             let mut all = BTreeSet::new();

@@ -287,7 +287,8 @@ mod tests {
         let store = LocalContent::open(dir.path()).unwrap();
         let mut ingest = store.begin(Expected::default()).unwrap();
         ingest.write(b"kep").unwrap();
-        let (file, mut bytes) = (ingest.file().unwrap(), [0; 4]);
+        let file = ingest.file().unwrap();
+        let mut bytes = [0; 4];
         assert_eq!(file.read_at(&mut bytes, 0).unwrap(), 3);
         ingest.write(b"t").unwrap();
         let digest = ingest.finish().unwrap();
@@ -317,7 +318,8 @@ mod tests {
     #[test]
     fn an_interrupted_blob_is_gone_on_with_also_after_a_restart_and_is_not_seen_before() {
         let dir = tempfile::tempdir().unwrap();
-        let (whole, digest) = (vec![7; 700_000], Digest::of(&vec![7; 700_000]));
+        let whole = vec![7; 700_000];
+        let digest = Digest::of(&vec![7; 700_000]);
         interrupted(&LocalContent::open(dir.path()).unwrap(), &whole, &whole[..300_000]);
         let store = LocalContent::open(dir.path()).unwrap();
         assert_eq!(

@@ -56,7 +56,8 @@ fn a_wrong_digest_is_refused_and_leaves_nothing(store: &dyn ContentStore) {
     let mut ingest = store.begin(expect(b"abc")).unwrap();
     ingest.write(b"abd").unwrap();
     let fault = ingest.finish().unwrap_err();
-    let (expected, actual) = (Digest::of(b"abc"), Digest::of(b"abd"));
+    let expected = Digest::of(b"abc");
+    let actual = Digest::of(b"abd");
     assert_eq!(fault.to_string(), format!("content {expected} has digest {actual} instead"));
     assert!(store.list().unwrap().is_empty());
 }

@@ -38,7 +38,8 @@ impl Files {
     pub(super) fn take_in(inner: &Inner, source: Received, lease: &Lease) -> Result<Self, PullError> {
         let source = plain(source, &inner.limits).map_err(|reason| PullError::Archive { reason })?;
         let mut archive = ArchiveReader::new(source, &inner.limits);
-        let (mut files, mut entries) = (Self::default(), 0);
+        let mut files = Self::default();
+        let mut entries = 0;
         while let Some(entry) = archive.next_entry().map_err(|fault| unreadable(&fault))? {
             entries += 1;
             let name = ArchiveName::parse(&entry.path, &inner.limits).map_err(|fault| unreadable(&fault))?;
@@ -144,7 +145,8 @@ fn zeros(ingest: &mut dyn Ingest, mut length: u64) -> Result<(), ContentError> {
 /// The digest that a name in an image layout is.
 fn named(name: &str) -> Option<Digest> {
     let mut parts = name.strip_prefix("blobs/")?.splitn(2, '/');
-    let (algorithm, hex) = (parts.next()?, parts.next()?);
+    let algorithm = parts.next()?;
+    let hex = parts.next()?;
     format!("{algorithm}:{hex}").parse().ok()
 }
 

@@ -64,7 +64,8 @@ fn manifest(inner: &Inner, files: &Files, entry: &Entry, lease: &Lease) -> Resul
     let (_, diff_ids) = ImageConfig::parse(&bytes).map_err(refuse)?;
     let paths = entry.layers.as_deref().unwrap_or_default();
     if paths.len() != diff_ids.len() {
-        let (layers, named) = (paths.len(), diff_ids.len());
+        let layers = paths.len();
+        let named = diff_ids.len();
         return Err(refuse(format!(
             "its manifest.json has {layers} layers, but the configuration has {named}"
         )));

@@ -68,7 +68,8 @@ pub(crate) async fn gather(
     progress: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<Gathered, PullError> {
     let gathered = Gathered { done: wanted.done, from: Vec::new() };
-    let (patience, waited) = (USUAL, Duration::ZERO);
+    let patience = USUAL;
+    let waited = Duration::ZERO;
     let gathering = Gathering { patience, wanted, sink, progress, gathered, waited };
     gathering.run(peers, since, doubted).await
 }

@@ -105,11 +105,13 @@ mod tests {
 
     #[test]
     fn who_has_the_image_is_asked_first_and_nobody_waits_for_who_is_below() {
-        let (hosts, digest) = ([0, 1, 2, 3, 4, 5], Digest::of(b"layer"));
+        let hosts = [0, 1, 2, 3, 4, 5];
+        let digest = Digest::of(b"layer");
         let mut begin = std::collections::BTreeSet::new();
         for own in 0..4 {
             let peers = peers(own, &hosts, &[4, 5]);
-            let (once, again) = (peers.to_ask(&digest, false), peers.to_ask(&digest, true));
+            let once = peers.to_ask(&digest, false);
+            let again = peers.to_ask(&digest, true);
             assert!(once[..2].iter().all(|(peer, place)| peer.has_image() && *place == WAITS_NOT));
             assert!(once[2..].iter().all(|(_, place)| *place == peers.place(&digest)));
             assert_eq!((again.len(), ids(&again[..once.len()])), (5, ids(&once)));
@@ -121,7 +123,8 @@ mod tests {
 
     #[test]
     fn a_host_the_others_do_not_know_asks_all_of_them_and_is_waited_for_by_none() {
-        let (digest, peers) = (Digest::of(b"layer"), peers(9, &[0, 1, 2], &[]));
+        let digest = Digest::of(b"layer");
+        let peers = peers(9, &[0, 1, 2], &[]);
         assert_eq!((peers.place(&digest), peers.to_ask(&digest, false).len()), (UNKNOWN, 3));
     }
 

@@ -86,7 +86,8 @@ async fn stored(
     digest: &Digest,
     is_layer: bool,
 ) -> Result<Option<(File, u64)>, PullError> {
-    let (content, wanted) = (Arc::clone(&inner.content), digest.clone());
+    let content = Arc::clone(&inner.content);
+    let wanted = digest.clone();
     let opened = tokio::task::spawn_blocking(move || {
         let size = content.size(&wanted)?;
         Ok::<_, PullError>(content.file(&wanted)?.zip(size))

@@ -62,7 +62,8 @@ async fn bring_one(
 }
 
 async fn read(inner: &Arc<Inner>, digest: &Digest) -> Result<Node, PullError> {
-    let (content, digest) = (Arc::clone(&inner.content), digest.clone());
+    let content = Arc::clone(&inner.content);
+    let digest = digest.clone();
     let node = tokio::task::spawn_blocking(move || graph::read(content.as_ref(), &digest)).await??;
     Ok(node.unwrap_or_default())
 }

@@ -104,7 +104,8 @@ async fn ask_all(
     while let Some((id, answer)) = answers.next().await {
         match answer {
             Ok(bytes) => {
-                let (mut holders, until) = (vec![id], Instant::now() + linger);
+                let mut holders = vec![id];
+                let until = Instant::now() + linger;
                 while let Ok(Some((id, answer))) = timeout_at(until, answers.next()).await {
                     holders.extend(answer.is_ok().then_some(id));
                 }
@@ -131,7 +132,8 @@ async fn ask(peer: &dyn Peer, digest: &Digest, limit: u64) -> Result<Vec<u8>, Pe
 
 async fn read(peer: &dyn Peer, digest: &Digest, limit: u64) -> Result<Vec<u8>, PeerFault> {
     let request = LayerRequest { digest: digest.clone(), offset: 0, place: 0, patience: Duration::ZERO };
-    let (mut pieces, mut bytes) = (peer.layer(request).await?, Vec::new());
+    let mut pieces = peer.layer(request).await?;
+    let mut bytes = Vec::new();
     while let Some(piece) = pieces.next().await {
         bytes.extend_from_slice(&piece?);
         if bytes.len() as u64 > limit {

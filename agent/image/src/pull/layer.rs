@@ -80,7 +80,8 @@ async fn bring(
     caller: Caller,
     tell: &(dyn Fn(LayerStep) + Send + Sync),
 ) -> Result<(), PullError> {
-    let (worker, blob) = (Arc::clone(inner), layer.blob.clone());
+    let worker = Arc::clone(inner);
+    let blob = layer.blob.clone();
     // Another pull may have brought it while this one waited, and an earlier one may have left the blob.
     let (stored, is_unpacked) = {
         let diff_id = layer.diff_id.clone();
@@ -153,13 +154,15 @@ async fn fetch(
     tell: &(dyn Fn(LayerStep) + Send + Sync),
 ) -> Result<(), PullError> {
     let total = layer.blob.size;
-    let (worker, digest) = (Arc::clone(inner), layer.blob.digest.clone());
+    let worker = Arc::clone(inner);
+    let digest = layer.blob.digest.clone();
     let opening = move || worker.content.resume(&digest, total);
     let ingest = tokio::task::spawn_blocking(opening).await??;
     let kept = ingest.kept();
     sources.kept = kept > 0;
     let (sink, pieces) = mpsc::channel::<Bytes>(WAITING);
-    let (worker, taken) = (Arc::clone(inner), layer.clone());
+    let worker = Arc::clone(inner);
+    let taken = layer.clone();
     let taking = tokio::task::spawn_blocking(move || {
         take_in::run(&worker, &taken, Source::Network(ingest, pieces), &caller)
     });
@@ -170,7 +173,8 @@ async fn fetch(
             let peers = &asked.options.peers;
             let gathered = gather(peers, wanted, asked.since, &sources.doubted, &sink, &report).await?;
             if gathered.done > kept {
-                let (layer, bytes) = (wanted.digest, gathered.done - kept);
+                let layer = wanted.digest;
+                let bytes = gathered.done - kept;
                 tracing::debug!(%layer, bytes, total, from = ?gathered.from, "downloaded from peer hosts");
             }
             (wanted.done, sources.peers) = (gathered.done, gathered.from);

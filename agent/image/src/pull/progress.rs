@@ -84,7 +84,8 @@ mod tests {
 
     #[test]
     fn who_joins_is_told_all_at_first_and_then_what_changed() {
-        let (mut now, mut known) = (Standing::default(), Standing::default());
+        let mut now = Standing::default();
+        let mut known = Standing::default();
         let layer = |name: &[u8], step| PullProgress::Layer { digest: Digest::of(name), step };
         let delayed = PullProgress::Delayed { reason: "so".to_owned(), wait: Duration::from_secs(1) };
         let begun = [layer(b"1", LayerStep::Waiting), layer(b"2", LayerStep::Waiting)];

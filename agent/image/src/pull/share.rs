@@ -104,7 +104,8 @@ mod tests {
 
     #[tokio::test]
     async fn work_is_done_once_for_all_who_ask_meanwhile_and_again_for_who_asks_later() {
-        let (shared, count) = (Shared::<usize, ()>::default(), AtomicUsize::new(0));
+        let shared = Shared::<usize, ()>::default();
+        let count = AtomicUsize::new(0);
         let asks = (0..10).map(|_| shared.run("key", |()| {}, |_| slow(&count, Ok(7))));
         assert_eq!(futures::future::join_all(asks).await, vec![Ok(7); 10]);
         assert_eq!(count.load(Ordering::SeqCst), 1);
@@ -114,7 +115,8 @@ mod tests {
 
     #[tokio::test]
     async fn after_a_failure_or_a_drop_the_next_in_line_starts_anew() {
-        let (shared, count) = (Shared::<usize, ()>::default(), AtomicUsize::new(0));
+        let shared = Shared::<usize, ()>::default();
+        let count = AtomicUsize::new(0);
         let count = &count;
         let run = |outcome| shared.run("key", |()| {}, move |_| slow(count, outcome));
         let dropped = tokio::time::timeout(Duration::from_millis(5), run(Ok(1)));
@@ -125,7 +127,8 @@ mod tests {
 
     #[tokio::test]
     async fn who_joins_hears_how_far_it_is_from_where_it_is() {
-        let (shared, heard) = (Shared::<(), u32>::default(), Mutex::new(Vec::new()));
+        let shared = Shared::<(), u32>::default();
+        let heard = Mutex::new(Vec::new());
         let nobody = |_: &u32| panic!("the first one works");
         let first = shared.run("key", nobody, |standing| async move {
             for step in 1..=3 {

@@ -25,14 +25,15 @@ pub(super) async fn ensure(
     digest: &Digest,
     size: u64,
 ) -> Result<(), PullError> {
-    let (worker, wanted) = (Arc::clone(inner), digest.clone());
+    let worker = Arc::clone(inner);
+    let wanted = digest.clone();
     if tokio::task::spawn_blocking(move || worker.content.size(&wanted)).await?? == Some(size) {
         return Ok(());
     }
     if asked.name.is_of_cluster() {
         let bytes = super::from_nodes::document(asked, digest, size).await?;
-        let (worker, expected) =
-            (Arc::clone(inner), Expected { digest: Some(digest.clone()), size: Some(size) });
+        let worker = Arc::clone(inner);
+        let expected = Expected { digest: Some(digest.clone()), size: Some(size) };
         let written = tokio::task::spawn_blocking(move || worker.content.write_all(&bytes, expected)).await?;
         return written.map(drop).map_err(|fault| PullError::arriving(what, digest, fault));
     }

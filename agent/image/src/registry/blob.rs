@@ -45,7 +45,8 @@ pub(super) async fn fetch(
         let outcome = match tokio::time::timeout(allowed, download.run(&target)).await {
             Ok(outcome) => outcome,
             Err(_) => {
-                let (registry, what) = (target.origin.name.clone(), download.what());
+                let registry = target.origin.name.clone();
+                let what = download.what();
                 Err(PullError::TooSlow { registry, what, waited: allowed })
             }
         };
@@ -70,7 +71,8 @@ impl Download<'_> {
             match self.attempt(target).await {
                 Ok(()) => return Ok(()),
                 Err(failure) => {
-                    let (options, progress) = (self.registry.options(), self.done > before);
+                    let options = self.registry.options();
+                    let progress = self.done > before;
                     tries.after(failure, progress, options, &self.access).await?;
                 }
             }
@@ -80,7 +82,9 @@ impl Download<'_> {
     async fn attempt(&mut self, target: &Target) -> Result<(), Failure> {
         let what = self.what();
         let path = format!("/v2/{}/blobs/{}", target.repository, self.wanted.digest);
-        let (from, size, segment) = (self.done, self.wanted.size, self.registry.options().segment);
+        let from = self.done;
+        let size = self.wanted.size;
+        let segment = self.registry.options().segment;
         let parts = Parts { registry: self.registry, target, path: &path, what: &what, from, size };
         let large = self.missing() >= segment.saturating_mul(parts::LARGE);
         let last = large.then(|| parts.last(from));
@@ -130,7 +134,9 @@ impl Download<'_> {
             return Ok(self.done);
         }
         let range = text(response.headers(), &CONTENT_RANGE).unwrap_or_default();
-        let (from, last, size) = (self.done, self.wanted.size.saturating_sub(1), self.wanted.size);
+        let from = self.done;
+        let last = self.wanted.size.saturating_sub(1);
+        let size = self.wanted.size;
         if from > 0
             && (range == format!("bytes {from}-{last}/{size}") || range == format!("bytes {from}-{last}/*"))
         {

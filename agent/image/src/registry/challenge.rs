@@ -30,7 +30,8 @@ fn parse(header: &str) -> Option<Challenge> {
     if !scheme.eq_ignore_ascii_case("bearer") {
         return None;
     }
-    let (mut realm, mut service) = (None, None);
+    let mut realm = None;
+    let mut service = None;
     let mut rest = rest.trim_start();
     while let Some((key, after)) = rest.split_once('=') {
         let (value, after) = value(after)?;

@@ -52,7 +52,8 @@ impl Origin {
     /// An address that the registry gave in an answer that came from `from`. Behind a proxy that ends TLS many a registry
     /// takes itself for plain http; what is at its own host is asked in the way that reaches it.
     pub(super) fn resolve(&self, from: &Url, address: &str) -> Option<Url> {
-        let (own, mut url) = (Url::parse(&self.base).ok()?, from.join(address).ok()?);
+        let own = Url::parse(&self.base).ok()?;
+        let mut url = from.join(address).ok()?;
         let same_host =
             url.host_str() == own.host_str() && (url.port().is_none() || url.port() == own.port());
         if same_host && own.scheme() == "https" && url.scheme() == "http" {

@@ -54,7 +54,8 @@ impl<'a> Parts<'a> {
         sink: &Sender<Bytes>,
         done: &mut u64,
     ) -> Result<(), Failure> {
-        let (count, mut first) = (&AtomicU64::new(0), Some(first));
+        let count = &AtomicU64::new(0);
+        let mut first = Some(first);
         let segment = self.registry.options().segment.max(1);
         let starts = std::iter::successors(Some(self.from), |from| from.checked_add(segment));
         let ends = starts.take_while(|from| *from < self.size).map(|from| (from, self.last(from)));
@@ -109,7 +110,8 @@ impl<'a> Parts<'a> {
         if !self.is(&response, from, last) {
             return Err(refuse("it sent a different byte range than requested"));
         }
-        let (mut pieces, mut missing) = (Vec::new(), last - from + 1);
+        let mut pieces = Vec::new();
+        let mut missing = last - from + 1;
         let transport = &self.registry.transport;
         while let Some(piece) = response.chunk().await.map_err(|fault| transport.broken(&fault, &request))? {
             let length = piece.len() as u64;

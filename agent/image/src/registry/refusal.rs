@@ -66,7 +66,8 @@ struct Fault {
 
 /// Reads as much of the answer as is of use.
 pub(super) async fn read(mut response: Response) -> Refusal {
-    let (status, headers) = (response.status(), response.headers());
+    let status = response.status();
+    let headers = response.headers();
     let wait = text(headers, &RETRY_AFTER).and_then(|value| wait(&value, SystemTime::now()));
     let limit = text(headers, &LIMIT).and_then(|value| limit(&value));
     let mut body = Vec::new();

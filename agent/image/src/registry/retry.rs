@@ -71,7 +71,8 @@ impl Failure {
 
     /// Puts a refusal into words, and says whether it passes.
     pub(super) fn explained(self, origin: &Origin, what: &str) -> Self {
-        let (registry, what) = (origin.name.clone(), what.to_owned());
+        let registry = origin.name.clone();
+        let what = what.to_owned();
         let refusal = match self {
             Self::Challenged(_) => return Self::Final(PullError::Denied { registry, what }),
             Self::Refused(refusal) if refusal.status == StatusCode::FORBIDDEN && !refusal.is_limit() => {

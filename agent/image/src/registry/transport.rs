@@ -57,7 +57,8 @@ impl<'a> Request<'a> {
 
     /// An answer that breaks the rules.
     pub(super) fn unacceptable(&self, reason: &str) -> PullError {
-        let (registry, what) = (self.origin.name.clone(), self.what.to_owned());
+        let registry = self.origin.name.clone();
+        let what = self.what.to_owned();
         PullError::Protocol { registry, what, reason: reason.to_owned() }
     }
 
@@ -208,7 +209,8 @@ impl Transport {
     }
 
     pub(super) fn stalled_for(&self, request: &Request<'_>, waited: Duration) -> Failure {
-        let (registry, what) = (request.origin.name.clone(), request.what.to_owned());
+        let registry = request.origin.name.clone();
+        let what = request.what.to_owned();
         Failure::Passing(PullError::Stalled { registry, what, waited })
     }
 }
@@ -255,7 +257,8 @@ pub(super) fn redirect(
     if !keeps && !matches!(*method, Method::GET | Method::HEAD) {
         return Err("it redirects an upload with a status other than 307 or 308, which would drop the body");
     }
-    let (from, location) = (response.url(), text(response.headers(), &LOCATION));
+    let from = response.url();
+    let location = text(response.headers(), &LOCATION);
     let url = location.and_then(|location| origin.resolve(from, &location));
     let url = url.ok_or("it redirects to an invalid URL")?;
     match is_protected(from, &url) {

@@ -102,9 +102,12 @@ pub(super) async fn upload(
     let target = Target { push: true, sources: blob.elsewhere.to_vec(), ..registry.own(&access).await };
     let what = format!("{} {}", blob.what, blob.digest);
     let at_once = blob.size <= AT_ONCE;
-    let (stage, done, least) = (Stage::New, 0, 0);
+    let stage = Stage::New;
+    let done = 0;
+    let least = 0;
     let mut upload = Upload { registry, content, target, blob, what, progress, stage, at_once, done, least };
-    let (mut tries, mut reached) = (Tries::new(BLOB_TRIES), 0);
+    let mut tries = Tries::new(BLOB_TRIES);
+    let mut reached = 0;
     loop {
         match upload.step().await {
             Ok(Some(brought)) => return Ok(brought),
@@ -130,7 +133,8 @@ impl Upload<'_> {
         };
         let Err(failure) = outcome else { return outcome };
         let begun = !matches!(self.stage, Stage::New);
-        let (refused, lost) = (begun && failure.is_about_upload(), begun && failure.is_not_found());
+        let refused = begun && failure.is_about_upload();
+        let lost = begun && failure.is_not_found();
         let failure = failure.explained(&self.target.origin, &self.what);
         self.stage = match std::mem::replace(&mut self.stage, Stage::New) {
             Stage::Open(place) if !self.at_once && !refused => Stage::Broken(place),
@@ -146,7 +150,8 @@ impl Upload<'_> {
     /// Asks whether it is there, else begins an upload.
     async fn begin(&mut self) -> Result<Option<Brought>, Failure> {
         let path = format!("/v2/{}/blobs/{}", self.target.repository, self.blob.digest);
-        let (what, origin) = (self.what.clone(), self.target.origin.clone());
+        let what = self.what.clone();
+        let origin = self.target.origin.clone();
         let request = Request { method: Method::HEAD, ..Request::get(&origin, &path, &what) };
         match self.registry.send(&self.target, &request).await {
             Ok(_) => return Ok(Some(Brought::Present)),
@@ -184,7 +189,8 @@ impl Upload<'_> {
     async fn stream(&mut self, place: Url) -> Result<Option<Brought>, Failure> {
         let load = if self.done == 0 { Load::Stream } else { Load::Rest };
         let response = self.send(Method::PATCH, place.clone(), load).await?;
-        let (what, origin) = (self.what.clone(), self.target.origin.clone());
+        let what = self.what.clone();
+        let origin = self.target.origin.clone();
         let request = Request::get(&origin, "", &what);
         // What it says that it has now is not always true; that it has all of it the digest shows at the end.
         let named = response.headers().contains_key(LOCATION);
@@ -204,7 +210,8 @@ impl Upload<'_> {
 
     /// Asks how far an upload got that broke. One of which the registry does not know enough begins anew.
     async fn catch_up(&mut self, place: Url) -> Result<Option<Brought>, Failure> {
-        let (what, origin) = (self.what.clone(), self.target.origin.clone());
+        let what = self.what.clone();
+        let origin = self.target.origin.clone();
         self.done = 0;
         self.stage = Stage::New;
         let request = Request::get(&origin, place.as_str(), &what);
@@ -231,10 +238,14 @@ impl Upload<'_> {
 
     /// Sends a part of the blob, with what credentials the registry needs and wherever it redirects to.
     async fn send(&self, method: Method, place: Url, load: Load) -> Result<Response, Failure> {
-        let (what, origin) = (self.what.clone(), self.target.origin.clone());
+        let what = self.what.clone();
+        let origin = self.target.origin.clone();
         let request = Request::get(&origin, "", &what);
         let home = request.url()?.origin();
-        let (method, place, home, request) = (&method, &place, &home, &request);
+        let method = &method;
+        let place = &place;
+        let home = &home;
+        let request = &request;
         let send = |header: Option<String>| async move {
             let mut place = place.clone();
             for _ in 0..=MAX_REDIRECTS {
@@ -259,7 +270,8 @@ impl Upload<'_> {
         load: Load,
         authorization: Option<&str>,
     ) -> Result<Response, Failure> {
-        let (transport, options) = (&self.registry.transport, self.registry.options());
+        let transport = &self.registry.transport;
+        let options = self.registry.options();
         let name = self.target.origin.name_of(place);
         let client = transport.clients.for_url(place, name, true, options).map_err(Failure::Final)?;
         let (from, length) = match load {
@@ -280,7 +292,8 @@ impl Upload<'_> {
         }
         let sent = Arc::new(AtomicU64::new(0));
         if length > 0 {
-            let (content, digest) = (Arc::clone(self.content), self.blob.digest.clone());
+            let content = Arc::clone(self.content);
+            let digest = self.blob.digest.clone();
             let outgoing = Outgoing { content, digest, from, length };
             builder = builder.body(outgoing::body(outgoing, Arc::clone(&sent)));
         }
@@ -300,7 +313,8 @@ impl Upload<'_> {
     /// Ends when nothing more goes out although there is more; tells of progress meanwhile.
     async fn watch(&self, sent: &AtomicU64, from: u64, length: u64) {
         let patience = self.registry.options().stall_timeout;
-        let (mut last, mut since) = (0, tokio::time::Instant::now());
+        let mut last = 0;
+        let mut since = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(Duration::from_millis(100)).await;
             let now = sent.load(Ordering::Relaxed);

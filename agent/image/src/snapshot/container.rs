@@ -28,7 +28,8 @@ pub(super) fn prepare(
     let top = lower.first().ok_or(SnapshotError::NoLayers)?;
     let root = fs::metadata(top).map_err(|fault| store(top, &fault))?;
     let own = snapshots.dir("containers").join(id);
-    let (upper, work) = (own.join("upper"), own.join("work"));
+    let upper = own.join("upper");
+    let work = own.join("work");
     lower.push(snapshots.dir("mountpoints"));
     for dir in [&own, &upper, &work] {
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|fault| store(dir, &fault))?;

@@ -12,7 +12,9 @@ pub fn of(root: &Path) -> io::Result<u64> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC | OFlags::NOFOLLOW;
     let root = openat(CWD, root, flags, Mode::empty())?;
     let beneath = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
-    let (mut waiting, mut seen, mut total) = (vec![PathBuf::from(".")], BTreeSet::new(), 0_u64);
+    let mut waiting = vec![PathBuf::from(".")];
+    let mut seen = BTreeSet::new();
+    let mut total = 0_u64;
     while let Some(path) = waiting.pop() {
         // What has gone, or lies deeper than a path reaches, does not count.
         let Ok(directory) = openat2(&root, &path, flags, Mode::empty(), beneath) else { continue };
@@ -41,7 +43,8 @@ mod tests {
 
     #[test]
     fn files_count_once_and_links_lead_nowhere() {
-        let (dir, outside) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let outside = tempfile::tempdir().unwrap();
         std::fs::write(outside.path().join("big"), vec![0; 100_000]).unwrap();
         std::fs::create_dir_all(dir.path().join("a/b")).unwrap();
         std::fs::write(dir.path().join("a/b/file"), vec![0; 1_000]).unwrap();

@@ -67,7 +67,8 @@ fn opening_sweeps_what_a_crash_left_and_keeps_layers() {
 #[tokio::test]
 async fn a_snapshot_has_the_layers_topmost_first_and_directories_of_its_own_range() {
     let (dir, snapshots) = fixture();
-    let (base, top) = (commit(&snapshots, "base"), commit(&snapshots, "top"));
+    let base = commit(&snapshots, "base");
+    let top = commit(&snapshots, "top");
     let root = snapshots.layer_path(&top);
     fs::set_permissions(&root, fs::Permissions::from_mode(0o711)).unwrap();
     std::os::unix::fs::chown(&root, Some(7), Some(8)).unwrap();

@@ -40,7 +40,8 @@ impl Staging {
         if layer.descriptor["annotations"][DEFERRED].is_null() {
             return Ok(layer.clone());
         }
-        let (name, diff_id) = (if codec == Codec::Gzip { "gzip" } else { "zstd" }, layer.diff_id.clone());
+        let name = if codec == Codec::Gzip { "gzip" } else { "zstd" };
+        let diff_id = layer.diff_id.clone();
         let key = format!("{name}:{}", diff_id.hex());
         if let Some(known) = self.cached(&key).await?.and_then(|step| step.layer) {
             return Ok(known);
@@ -53,8 +54,9 @@ impl Staging {
                 Codec::Gzip => Box::new(flate2::read::GzEncoder::new(plain, flate2::Compression::new(4))),
                 Codec::Zstd => Box::new(zstd::stream::read::Encoder::new(plain, 0).map_err(failed)?),
             };
-            let (mut ingest, mut buffer, mut size) =
-                (inner.content.begin(Expected::default())?, vec![0; 256 << 10], 0);
+            let mut ingest = inner.content.begin(Expected::default())?;
+            let mut buffer = vec![0; 256 << 10];
+            let mut size = 0;
             while let length @ 1.. = packed.read(&mut buffer).map_err(failed)? {
                 caller.check().map_err(failed)?;
                 ingest.write(&buffer[..length])?;

@@ -16,8 +16,8 @@ struct Attested {
 
 impl Attested {
     fn new(image: &Pushed) -> Self {
-        let (config, statement) =
-            (b"{}".to_vec(), br#"{"predicateType":"https://slsa.dev/provenance/v1"}"#.to_vec());
+        let config = b"{}".to_vec();
+        let statement = br#"{"predicateType":"https://slsa.dev/provenance/v1"}"#.to_vec();
         let manifest = json!({
             "schemaVersion": 2, "mediaType": OCI_MANIFEST,
             "config": descriptor("application/vnd.oci.image.config.v1+json", &config),

@@ -130,7 +130,8 @@ fn upload(profile: &Profile, kept: &mut Kept, request: &Seen, id: &str, query: &
         },
         "PATCH" => {
             let range = request.header("content-range").map(|range| range.split_once('-').unwrap());
-            let (have, size) = (upload.bytes.len(), request.body.len());
+            let have = upload.bytes.len();
+            let size = request.body.len();
             match range {
                 // What came before is forgotten, or never was.
                 None => upload.bytes.clear(),
@@ -209,10 +210,12 @@ impl Hosted {
     /// Starts it; the connection breaks in the middle of the first layer that it is sent.
     async fn start(profile: &'static Profile) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let (shelf, age) = (Shelf::default(), Arc::new(Mutex::new(0)));
+        let shelf = Shelf::default();
+        let age = Arc::new(Mutex::new(0));
         let certificate = |host: &str| Certificate::new(&[host]);
         let [own, login, store] = ["127.0.0.1", "127.0.0.2", "127.0.0.3"].map(certificate);
-        let (now, kept) = (Arc::clone(&age), Arc::clone(&shelf));
+        let now = Arc::clone(&age);
+        let kept = Arc::clone(&shelf);
         let tokens_at = Server::start_at("127.0.0.2", Some(&login), move |request| match profile.login {
             Login::Token { answer, .. } => tokens(answer, request, *now.lock().unwrap()),
             Login::Basic => Answer::status(404),
@@ -221,8 +224,11 @@ impl Hosted {
         let storage_at =
             Server::start_at("127.0.0.3", Some(&store), move |request| storage(profile, &kept, request))
                 .await;
-        let (realm, elsewhere) = (tokens_at.address.clone(), storage_at.address.clone());
-        let (now, kept, broken) = (Arc::clone(&age), Arc::clone(&shelf), Mutex::new(false));
+        let realm = tokens_at.address.clone();
+        let elsewhere = storage_at.address.clone();
+        let now = Arc::clone(&age);
+        let kept = Arc::clone(&shelf);
+        let broken = Mutex::new(false);
         let breaks = move |request: &Seen| {
             let first = request.method == "PATCH" && !std::mem::replace(&mut *broken.lock().unwrap(), true);
             first.then_some(6 << 20)
@@ -303,7 +309,8 @@ fn guarded(
 /// What everybody does with a registry.
 async fn live(profile: &'static Profile) {
     let hosted = Hosted::start(profile).await;
-    let (host, first) = (hosted.host().await, format!("{}/team/app:1", hosted.registry.address));
+    let host = hosted.host().await;
+    let first = format!("{}/team/app:1", hosted.registry.address);
     let name = reference(&first);
     // One layer that goes at once, one that is larger than any piece that is allowed somewhere.
     let layers = vec![tar_of(&[("a", b"small")]), tar_of(&[("b", &noise(12 << 20))])];

@@ -85,7 +85,8 @@ async fn play_as(
     registry: impl Fn(&Seen, &Addresses) -> Answer + Send + Sync + 'static,
 ) -> (String, String) {
     let dir = tempfile::tempdir().unwrap();
-    let (certs, config) = (dir.path().join("certs.d"), dir.path().join("config.json"));
+    let certs = dir.path().join("certs.d");
+    let config = dir.path().join("config.json");
     let others = Others::start(&certs).await;
     let addresses = others.addresses();
     let server = Server::start_at("127.0.0.1", certificate, move |seen| registry(seen, &addresses)).await;

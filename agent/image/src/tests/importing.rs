@@ -9,7 +9,8 @@ pub(super) async fn import(host: &Host, name: &str, text: &[u8]) -> super::super
 
 #[tokio::test]
 async fn an_import_is_the_same_everywhere_and_twice_is_once() {
-    let (one, two) = (Host::new().await, Host::new().await);
+    let one = Host::new().await;
+    let two = Host::new().await;
     let first = import(&one, "roadstead/hello", b"hello").await;
     let again = import(&one, "roadstead/hello", b"hello").await;
     let other = import(&two, "roadstead/hello", b"hello").await;

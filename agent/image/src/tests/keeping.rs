@@ -139,7 +139,8 @@ async fn what_images_and_containers_use_stays_and_the_rest_goes() {
 async fn nothing_of_a_running_pull_is_collected() {
     let host = Host::new().await;
     let image = Pushed::small();
-    let (served, gate) = (image.clone(), std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false)));
+    let served = image.clone();
+    let gate = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
     let open = std::sync::Arc::clone(&gate);
     let last = image.layers[1].to_string();
     let server = Server::start(move |request| {

@@ -72,7 +72,8 @@ async fn what_a_mirror_damages_the_registry_mends() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mirror_does_not_get_what_is_for_the_registry() {
     let image = Pushed::small();
-    let (registry, config) = (Server::of(image.clone()).await, tempfile::tempdir().unwrap());
+    let registry = Server::of(image.clone()).await;
+    let config = tempfile::tempdir().unwrap();
     let mirror = Server::start(|request| match request.authorization {
         None => Answer::status(401).header("www-authenticate", "Basic realm=\"x\""),
         Some(_) => Answer::status(403),

@@ -59,7 +59,8 @@ fn of_riscv() -> Pushed {
     let layer = tar_of(&[("hello", b"riscv")]);
     let config = json!({"architecture": "riscv64", "os": "linux",
         "rootfs": {"type": "layers", "diff_ids": [Digest::of(&layer)]}});
-    let (layer, config) = (gzip(&layer), config.to_string().into_bytes());
+    let layer = gzip(&layer);
+    let config = config.to_string().into_bytes();
     let manifest = json!({
         "schemaVersion": 2, "mediaType": MANIFEST, "config": descriptor("application/json", &config),
         "layers": [descriptor(LAYER, &layer)],
@@ -70,7 +71,8 @@ fn of_riscv() -> Pushed {
 }
 
 async fn of_two_platforms(host: &Host) -> (String, Digest) {
-    let (own, foreign) = (Pushed::small(), of_riscv());
+    let own = Pushed::small();
+    let foreign = of_riscv();
     let entry = |image: &Pushed, architecture: &str| {
         let mut entry = descriptor(MANIFEST, &image.manifest);
         entry["platform"] = json!({"os": "linux", "architecture": architecture});
@@ -83,7 +85,8 @@ async fn of_two_platforms(host: &Host) -> (String, Digest) {
         "manifests": [entry(&own, host_architecture()), entry(&foreign, "riscv64"), attestation]});
     let index = index.to_string().into_bytes();
     let digest = Digest::of(&index);
-    let (listed, by_digest) = (index.clone(), digest.clone());
+    let listed = index.clone();
+    let by_digest = digest.clone();
     let server = Server::start(move |request| {
         if request.path.ends_with("/1") || request.path.ends_with(&by_digest.to_string()) {
             return Answer::ok(&listed).header("content-type", "application/vnd.oci.image.index.v1+json");
@@ -132,7 +135,8 @@ async fn an_index_is_kept_whole_and_each_platform_is_here_or_not() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_saved_is_loaded_as_the_same_on_another_host() {
-    let (one, two) = (Host::new().await, Host::new().await);
+    let one = Host::new().await;
+    let two = Host::new().await;
     let (name, digest) = of_two_platforms(&one).await;
     import(&one, "own:1", b"own").await;
     let archive = saved(&one, &[&name, "own:1"], None).await.unwrap();
@@ -160,7 +164,8 @@ async fn what_is_saved_is_loaded_as_the_same_on_another_host() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn of_several_platforms_one_can_be_saved_and_loaded() {
-    let (one, two) = (Host::new().await, Host::new().await);
+    let one = Host::new().await;
+    let two = Host::new().await;
     let (name, _) = of_two_platforms(&one).await;
     let archive = saved(&one, &[&name], Some("linux/riscv64")).await.unwrap();
     let [loaded] = load(&two, &archive).await.unwrap().try_into().unwrap();
@@ -186,8 +191,8 @@ async fn an_archive_says_in_dockers_words_what_it_holds() {
     let archive = saved(&host, &["web:2"], None).await.unwrap();
     let manifest = json_of(&archive, "manifest.json");
     assert_eq!(manifest[0]["RepoTags"], json!(["web:2"]));
-    let (config, layer) =
-        (manifest[0]["Config"].as_str().unwrap(), manifest[0]["Layers"][0].as_str().unwrap());
+    let config = manifest[0]["Config"].as_str().unwrap();
+    let layer = manifest[0]["Layers"][0].as_str().unwrap();
     assert_eq!(config, format!("blobs/sha256/{}", image.config_digest.hex()));
     assert!(files_of(&archive).contains_key(layer));
     let index = json_of(&archive, "index.json");
@@ -287,7 +292,8 @@ async fn what_is_no_archive_of_images_or_a_wrong_one_is_refused_and_leaves_nothi
 #[tokio::test]
 async fn one_bad_image_of_several_is_named_and_none_is_loaded() {
     let host = Host::new().await;
-    let (good, bad) = (tar_of(&[("hello", b"good")]), tar_of(&[(".wh.", b"")]));
+    let good = tar_of(&[("hello", b"good")]);
+    let bad = tar_of(&[(".wh.", b"")]);
     let config = |layer: &[u8]| {
         let rootfs = json!({"type": "layers", "diff_ids": [Digest::of(layer)]});
         json!({"architecture": host_architecture(), "os": "linux", "rootfs": rootfs}).to_string()

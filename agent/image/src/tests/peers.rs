@@ -91,8 +91,8 @@ async fn hosts_that_start_an_image_at_once_fetch_each_layer_once() {
     }
     assert_once(&server, &image);
     // One that comes later knows who has it, and needs the registry for the documents only.
-    let (late, known) =
-        (Host::new().await, known.into_iter().map(|host| Neighbour { has_image: true, ..host }));
+    let late = Host::new().await;
+    let known = known.into_iter().map(|host| Neighbour { has_image: true, ..host });
     let late_one = Neighbour { id: "n9".into(), images: late.images.clone(), has_image: false };
     let known: Vec<_> = known.chain([late_one]).collect();
     late.images.pull(&name, &around(6, &known), |_| {}).await.unwrap();
@@ -162,7 +162,8 @@ async fn may_read(images: &Images, digest: &Digest) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn others_may_read_layers_of_registries_and_nothing_else() {
-    let (host, image) = (Host::new().await, Pushed::small());
+    let host = Host::new().await;
+    let image = Pushed::small();
     let server = Server::of(image.clone()).await;
     let pulled = host.pull(&format!("{}/app:1", server.address)).await.unwrap();
     let own = tar_of(&[("secret", b"made here")]);

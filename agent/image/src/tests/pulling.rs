@@ -55,7 +55,8 @@ async fn this_platforms_manifest_is_taken_from_an_index_and_a_digest_pins_it() {
         "manifests": [entry("riscv64", b"x"), entry(host_architecture(), &image.manifest)]});
     let index = index.to_string().into_bytes();
     let digest = Digest::of(&index);
-    let (served, by_digest) = (image.clone(), digest.clone());
+    let served = image.clone();
+    let by_digest = digest.clone();
     let server = Server::start(move |request| {
         if request.path.ends_with("/1") || request.path.ends_with(&by_digest.to_string()) {
             return Answer::ok(&index)
@@ -93,7 +94,8 @@ async fn pulls_at_the_same_time_share_the_image_and_its_layers() {
 async fn errors_that_pass_are_waited_out() {
     let host = Host::new().await;
     // One layer, so that requests come one after the other and the pattern holds.
-    let (image, requests) = (Pushed::new(&[tar_of(&[("a", b"b")])]), AtomicUsize::new(0));
+    let image = Pushed::new(&[tar_of(&[("a", b"b")])]);
+    let requests = AtomicUsize::new(0);
     let server = Server::start(move |request| match requests.fetch_add(1, Ordering::SeqCst) % 3 {
         2 => properly(&image, request),
         0 => Answer::status(503),
@@ -111,10 +113,13 @@ async fn a_large_layer_comes_in_parts_side_by_side_and_in_order() {
         let options = RegistryOptions { segment: 100_000, ..RegistryOptions::default() };
         let host = Host::with(options).await;
         let image = Pushed::new(&[tar_of(&[("big", &noise(2_000_000))])]);
-        let (layer, size) = (image.layers[0].to_string(), image.blobs[&image.layers[0]].len());
-        let (served, watched) = (image.clone(), layer.clone());
+        let layer = image.layers[0].to_string();
+        let size = image.blobs[&image.layers[0]].len();
+        let served = image.clone();
+        let watched = layer.clone();
         let broken = Mutex::new(std::collections::BTreeSet::new());
-        let (under_way, most) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let under_way = Arc::new(AtomicUsize::new(0));
+        let most = Arc::new(AtomicUsize::new(0));
         let highest = Arc::clone(&most);
         let server = Server::start(move |request| {
             let answer = properly(&served, request);
@@ -153,8 +158,10 @@ async fn a_broken_download_goes_on_where_it_broke() {
         let host = Host::new().await;
         let image = Pushed::new(&[tar_of(&[("big", &noise(3_000_000))])]);
         let layer = image.layers[0].to_string();
-        let (served, watched) = (image.clone(), layer.clone());
-        let (breaks, most) = (AtomicUsize::new(0), if ranges { 3 } else { 9 });
+        let served = image.clone();
+        let watched = layer.clone();
+        let breaks = AtomicUsize::new(0);
+        let most = if ranges { 3 } else { 9 };
         let server = Server::start(move |request| {
             let mut request = request.clone();
             if !ranges {
@@ -186,7 +193,8 @@ async fn a_pull_that_is_dropped_leaves_nothing_and_can_be_repeated() {
     let host = Host::new().await;
     let image = Pushed::new(&[tar_of(&[("big", &noise(2_000_000))])]);
     let layer = image.layers[0].to_string();
-    let (first, slow) = (layer.clone(), Mutex::new(true));
+    let first = layer.clone();
+    let slow = Mutex::new(true);
     let server = Server::start(move |request| {
         let answer = properly(&image, request);
         let is_slow = request.path.ends_with(&layer) && std::mem::take(&mut *slow.lock().unwrap());
@@ -244,7 +252,8 @@ async fn who_joins_a_pull_hears_of_each_layer_until_it_is_done() {
         Answer { delay, ..properly(&served, request) }
     })
     .await;
-    let (name, heard) = (format!("{}/app", server.address), Mutex::new(Vec::new()));
+    let name = format!("{}/app", server.address);
+    let heard = Mutex::new(Vec::new());
     let second = async {
         while server.count(&image.layers[0].to_string()) == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;

@@ -250,7 +250,8 @@ async fn of_an_index_what_is_here_is_pushed_and_that_is_said() {
     let index = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.index.v1+json",
         "manifests": [entry("riscv64", b"x"), entry(host_architecture(), &image.manifest)]});
     let index = index.to_string().into_bytes();
-    let (shelf, digest) = (Shelf::default(), Digest::of(&index));
+    let shelf = Shelf::default();
+    let digest = Digest::of(&index);
     {
         let mut kept = shelf.lock().unwrap();
         kept.manifests.insert("app 1".into(), index.clone());

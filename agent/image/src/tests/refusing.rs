@@ -70,7 +70,8 @@ async fn content_with_a_wrong_digest_is_refused_with_both_digests() {
     let mut damaged = image.blobs[&layer].clone();
     let middle = damaged.len() / 2;
     damaged[middle] ^= 1;
-    let (path, body) = (layer.to_string(), damaged.clone());
+    let path = layer.to_string();
+    let body = damaged.clone();
     let (fault, _) =
         spoiled(
             image.clone(),

@@ -51,7 +51,8 @@ async fn a_name_is_looked_up_with_the_credentials_that_are_given() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_a_tag_brought_serves_whoever_pins_it_also_when_the_tag_has_moved() {
     let host = Host::new().await;
-    let (older, newer) = (Pushed::small(), Pushed::new(&[tar_of(&[("hello", b"newer")])]));
+    let older = Pushed::small();
+    let newer = Pushed::new(&[tar_of(&[("hello", b"newer")])]);
     let moved = Arc::new(AtomicBool::new(false));
     let seen = Arc::clone(&moved);
     let server = Server::start(move |request| {

@@ -9,7 +9,8 @@ use crate::{ImageFilter, InUse};
 /// An image of a small layer and a large one, whose last byte does not come the first time.
 async fn hanging() -> (Server, Pushed) {
     let image = Pushed::new(&[tar_of(&[("hello", b"base")]), tar_of(&[("big", &noise(2_000_000))])]);
-    let (served, hangs) = (image.clone(), Mutex::new(true));
+    let served = image.clone();
+    let hangs = Mutex::new(true);
     let server = Server::start(move |request| {
         let is_big = request.path.ends_with(&served.layers[1].to_string());
         let hangs = is_big && std::mem::take(&mut *hangs.lock().unwrap());
@@ -84,7 +85,8 @@ async fn who_wants_room_gets_that_of_interrupted_pulls_too() {
     let here = interrupt(&host, &format!("{}/app:1", server.address), &image).await;
     let kept = host.images.collect(InUse::default).await.unwrap();
     assert_eq!(kept.bytes(), 0, "{kept:?}");
-    let (all, nobody) = (ImageFilter::default(), |_: &_, _: &[Reference]| Vec::new());
+    let all = ImageFilter::default();
+    let nobody = |_: &_, _: &[Reference]| Vec::new();
     let (_, reclaimed) = host.images.prune(false, &all, &nobody, &InUse::default).await.unwrap();
     assert!(reclaimed.blob_bytes > here && reclaimed.layers == 1, "{reclaimed:?}");
     for left in ["content/partial", "content/blobs/sha256", "snapshots/layers"] {

@@ -139,12 +139,15 @@ impl Server {
         let listener = TcpListener::bind((address, 0)).await.unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let seen = Arc::new(Mutex::new(Vec::new()));
-        let (log, handler, breaks): (_, Handler, Breaks) =
-            (Arc::clone(&seen), Arc::new(handler), Arc::new(breaks));
+        let log = Arc::clone(&seen);
+        let handler: Handler = Arc::new(handler);
+        let breaks: Breaks = Arc::new(breaks);
         let acceptor = certificate.map(|certificate| certificate.acceptor.clone());
         let accepting = tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                let (handler, log, acceptor) = (Arc::clone(&handler), Arc::clone(&log), acceptor.clone());
+                let handler = Arc::clone(&handler);
+                let log = Arc::clone(&log);
+                let acceptor = acceptor.clone();
                 let breaks = Arc::clone(&breaks);
                 tokio::spawn(async move {
                     match acceptor {

@@ -68,7 +68,8 @@ async fn a_certificate_that_vouches_for_itself_has_its_dates_and_its_host() {
         ("of the future", Certificate::with(&["127.0.0.1"], dated(2901, 2902)), false),
         ("of another host", Certificate::with(&["127.0.0.2"], authority), false),
     ] {
-        let (image, certs) = (Pushed::small(), tempfile::tempdir().unwrap());
+        let image = Pushed::small();
+        let certs = tempfile::tempdir().unwrap();
         let server =
             Server::start_at("127.0.0.1", Some(&certificate), move |seen| properly(&image, seen)).await;
         certificate.trust(certs.path(), &server.address);

@@ -46,7 +46,8 @@ async fn an_image_is_found_through_indexes_within_indexes() {
     entry["platform"] = json!({"os": "linux", "architecture": host_architecture()});
     let inner = index(entry).to_string().into_bytes();
     let outer = index(descriptor(INDEX, &inner)).to_string().into_bytes();
-    let (id, served) = (Digest::of(&outer), image.clone());
+    let id = Digest::of(&outer);
+    let served = image.clone();
     let server = Server::start(move |request| {
         let version = request.path.strip_prefix("/v2/app/manifests/").unwrap_or_default();
         let index = |bytes: &[u8]| Answer::ok(bytes).header("content-type", INDEX);

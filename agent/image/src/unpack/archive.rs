@@ -359,7 +359,9 @@ impl Pending {
         }
         let uid = id(pax.uid.unwrap_or(header.uid), "user")?;
         let gid = id(pax.gid.unwrap_or(header.gid), "group")?;
-        let (mode, stored, xattrs) = (header.mode, size, pax.xattrs);
+        let mode = header.mode;
+        let stored = size;
+        let xattrs = pax.xattrs;
         Ok(Entry { path, link, kind, mode, uid, gid, mtime, size, stored, xattrs })
     }
 }

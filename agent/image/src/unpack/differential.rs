@@ -91,7 +91,8 @@ impl BufRead for Counted<'_> {
 }
 
 fn read(bytes: &[u8]) -> Result<Listing, UnpackError> {
-    let (limits, taken) = (Limits::default(), Cell::new(0));
+    let limits = Limits::default();
+    let taken = Cell::new(0);
     let mut archive = Archive::new(Counted { bytes, taken: &taken }, &limits);
     let mut listing = Listing { lines: Vec::new(), end: 0 };
     while let Some(entry) = archive.next_entry()? {
@@ -100,7 +101,8 @@ fn read(bytes: &[u8]) -> Result<Listing, UnpackError> {
             return Err(UnpackError::refused(&entry.path, "the root of a layer is a directory"));
         }
         let mut checksum = flate2::Crc::new();
-        let (mut end, hole) = (0, |length: u64| vec![0; usize::try_from(length).unwrap_or_default()]);
+        let mut end = 0;
+        let hole = |length: u64| vec![0; usize::try_from(length).unwrap_or_default()];
         if entry.size > MAX_SIZE {
             return Err(UnpackError::refused(&entry.path, "nobody reads that much here"));
         }
@@ -179,7 +181,8 @@ impl Line {
     /// As GNU tar lists it, once read.
     fn gnu(&self) -> String {
         let Entry { mode, uid, gid, size, mtime, path, .. } = &self.entry;
-        let (path, link) = (hex::encode(canonical(path)), hex::encode(self.link()));
+        let path = hex::encode(canonical(path));
+        let link = hex::encode(self.link());
         format!("{} {mode:o} {uid}:{gid} {size} {} {} {path}.{link}", self.kind, self.device(), mtime.0)
     }
 
@@ -276,7 +279,8 @@ const ARCHIVES: u64 = 100_000;
 fn whatever_our_reader_takes_looks_the_same_to_everybody() {
     let first: u64 = std::env::var("ROADSTEAD_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(0);
     let part = |from: u64| {
-        let (mut taken, mut failures) = (0, Vec::new());
+        let mut taken = 0;
+        let mut failures = Vec::new();
         for seeds in (from..from + ARCHIVES / 2).collect::<Vec<_>>().chunks(5000) {
             let archives: Vec<Vec<u8>> = seeds.iter().map(|seed| archive(*seed)).collect();
             let (some, found) = compare(&archives);

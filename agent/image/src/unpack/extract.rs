@@ -245,7 +245,8 @@ impl<'a> Extractor<'a> {
             Err(fault) => return Err(failed(fault)),
         }
         // In a directory that no layer below has, overlayfs lists what stands for nothing, unless it is told to look.
-        let (path, bytes) = (name.parent(), in_answer(name.parent()));
+        let path = name.parent();
+        let bytes = in_answer(name.parent());
         let has_room = self.marked_bytes + bytes <= MAX_ANSWER / 4;
         if !path.is_empty() && has_room && self.whited.insert(path.to_vec()) {
             self.marked_bytes += bytes;

@@ -68,7 +68,8 @@ impl Header {
         // Read whatever the entry is: some programs do, and stop at what is no number. Blanks are none, and harmless there.
         let is_blank = |field: &[u8]| !device && field.iter().all(|byte| *byte == b' ');
         let part = |at| if is_blank(field(at, 8)) { Ok(0) } else { number(field(at, 8), "device number") };
-        let (major, minor) = (part(329)?, part(337)?);
+        let major = part(329)?;
+        let minor = part(337)?;
         if device && (major > MAX_MAJOR || minor > MAX_MINOR) {
             return Err("the device number is out of range".into());
         }

@@ -10,7 +10,8 @@ const BLOCK: usize = 4096;
 /// Writes a piece of a new file to its place. The file has its length from whoever sets it in the end.
 pub fn write(file: BorrowedFd<'_>, place: u64, piece: &[u8]) -> rustix::io::Result<()> {
     // What waits to be written at once, from the piece's beginning.
-    let (mut begin, mut end) = (0, 0);
+    let mut begin = 0;
+    let mut end = 0;
     let waiting = |begin: usize, end: usize| write_all(file, place + begin as u64, piece.get(begin..end));
     while end < piece.len() {
         let into_block = usize::try_from((place + end as u64) % BLOCK as u64).unwrap_or_default();

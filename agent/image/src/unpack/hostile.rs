@@ -153,7 +153,10 @@ pub(super) fn listing(root: &Path) -> Vec<String> {
         };
         let name = path.strip_prefix(root).unwrap().display().to_string();
         let time = format!("{}.{:09}", metadata.mtime(), metadata.mtime_nsec());
-        let (mode, uid, gid, device) = (metadata.mode(), metadata.uid(), metadata.gid(), metadata.rdev());
+        let mode = metadata.mode();
+        let uid = metadata.uid();
+        let gid = metadata.gid();
+        let device = metadata.rdev();
         lines.push(format!("{name} {mode:o} {uid}:{gid} {device:x} {} {time} {content}", metadata.nlink()));
         if metadata.is_dir() {
             waiting.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));

@@ -46,7 +46,8 @@ pub(super) fn apply_to_node(parent: BorrowedFd<'_>, name: &[u8], entry: &Entry) 
 
 /// Applies owner and times to a symbolic link; links have no mode.
 pub(super) fn apply_to_link(parent: BorrowedFd<'_>, name: &[u8], entry: &Entry) -> Result<(), UnpackError> {
-    let (uid, gid) = (Uid::from_raw(entry.uid), Gid::from_raw(entry.gid));
+    let uid = Uid::from_raw(entry.uid);
+    let gid = Gid::from_raw(entry.gid);
     chownat(parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)
         .map_err(|fault| UnpackError::write("set the owner of", &entry.path, fault))?;
     utimensat(parent, name, &times(entry.mtime), AtFlags::SYMLINK_NOFOLLOW)

@@ -107,7 +107,8 @@ impl Extensions {
 type Record<'a> = (&'a [u8], &'a [u8]);
 
 fn records(mut data: &[u8]) -> Result<Vec<Record<'_>>, String> {
-    let (mut found, mut keys) = (Vec::new(), BTreeSet::new());
+    let mut found = Vec::new();
+    let mut keys = BTreeSet::new();
     while !data.is_empty() {
         let space = data.iter().take(8).position(|byte| *byte == b' ').ok_or("a PAX record has no length")?;
         let (digits, _) = data.split_at(space);

@@ -113,8 +113,8 @@ fn a_debian_like_tree_comes_back_as_it_was() {
                 ("home/user/ping", "security.capability"),
                 ("etc/passwd", "system.posix_acl_access"),
             ] {
-                let (there, here) =
-                    (attribute(&source.path().join(path), name), attribute(&yard.layer().join(path), name));
+                let there = attribute(&source.path().join(path), name);
+                let here = attribute(&yard.layer().join(path), name);
                 assert!(there.is_some() && there == here, "{name}: {there:?} {here:?}");
             }
         }
@@ -162,14 +162,16 @@ fn listing_of_holes(root: &Path) -> Vec<String> {
     for folder in [root.to_owned(), root.join("l".repeat(120))] {
         for entry in fs::read_dir(folder).unwrap().map(Result::unwrap).filter(|entry| entry.path().is_file())
         {
-            let (file, metadata) = (fs::File::open(entry.path()).unwrap(), entry.metadata().unwrap());
+            let file = fs::File::open(entry.path()).unwrap();
+            let metadata = entry.metadata().unwrap();
             let sample = |at: u64| {
                 let mut sample = [0; 4];
                 file.read_at(&mut sample, at).map(|_| sample).unwrap()
             };
             let data =
                 (0..40).flat_map(|part| [sample((1 << 20) + part * 100_000), sample(5000 + part * 100_000)]);
-            let (length, is_full) = (metadata.len(), metadata.blocks() * 512 > 1 << 20);
+            let length = metadata.len();
+            let is_full = metadata.blocks() * 512 > 1 << 20;
             lines.push(format!("{:?} {length} {is_full} {:?}", entry.file_name(), data.collect::<Vec<_>>()));
         }
     }

@@ -187,7 +187,9 @@ impl Old {
 /// Parts in their order, which come to `stored` bytes and lie within a file of `size` bytes.
 pub(super) fn parts(numbers: &[u64], size: u64, stored: u64) -> Result<Vec<Part>, String> {
     let mut parts: Vec<Part> = Vec::new();
-    let (mut end, mut sum, mut is_whole) = (0_u64, 0_u64, true);
+    let mut end = 0_u64;
+    let mut sum = 0_u64;
+    let mut is_whole = true;
     for pair in numbers.chunks(2) {
         let [offset, length] = *pair else { return Err("one of its sparse segments has no length".into()) };
         let next = offset.checked_add(length).filter(|next| *next <= size && offset >= end);

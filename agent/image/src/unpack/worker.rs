@@ -57,7 +57,8 @@ impl Unpacker {
     pub(crate) fn start(&self, job: &Job, root: BorrowedFd<'_>) -> io::Result<(Worker, File)> {
         let (input, feed) = io::pipe()?;
         let (answers, answer) = io::pipe()?;
-        let (feed, answers) = (File::from(OwnedFd::from(feed)), File::from(OwnedFd::from(answers)));
+        let feed = File::from(OwnedFd::from(feed));
+        let answers = File::from(OwnedFd::from(answers));
         // More at a time, where the host allows it.
         let _ = rustix::pipe::fcntl_setpipe_size(&feed, 1 << 20);
         let work = match self {
@@ -77,7 +78,8 @@ impl Unpacker {
             ),
             #[cfg(test)]
             Unpacker::Thread => {
-                let (job, root) = (job.clone(), root.try_clone_to_owned()?);
+                let job = job.clone();
+                let root = root.try_clone_to_owned()?;
                 let thread = std::thread::spawn(move || {
                     let input = File::from(OwnedFd::from(input));
                     let said = super::child::work(&job, input, std::os::fd::AsFd::as_fd(&root));

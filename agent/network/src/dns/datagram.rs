@@ -39,7 +39,8 @@ pub(super) async fn serve(socket: &Arc<UdpSocket>, directory: &Directory, forwar
             Verdict::Forward(asked) => match forwarder.admit(client.ip()) {
                 None => failure(&asked),
                 Some(place) => {
-                    let (socket, packet) = (Arc::clone(socket), packet.to_vec());
+                    let socket = Arc::clone(socket);
+                    let packet = packet.to_vec();
                     tokio::spawn(async move {
                         let reply = place.resolve(&packet, &asked).await;
                         // The client may be gone; it would ask again.

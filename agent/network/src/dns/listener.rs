@@ -38,7 +38,8 @@ pub(super) async fn run(directory: &Directory, forwarder: &Arc<Forwarder>, custo
         });
         for address in wanted {
             served.entry(address).or_insert_with(|| {
-                let (directory, forwarder) = (directory.clone(), Arc::clone(forwarder));
+                let directory = directory.clone();
+                let forwarder = Arc::clone(forwarder);
                 let udp = serve_udp(address, directory.clone(), Arc::clone(&forwarder), Arc::clone(custody));
                 let udp = tokio::spawn(udp);
                 let tcp = tokio::spawn(serve_tcp(address, directory, forwarder, Arc::clone(custody)));

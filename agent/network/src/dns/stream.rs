@@ -39,7 +39,8 @@ pub(super) async fn serve(listener: TcpListener, directory: Directory, forwarder
         if !directory.knows(client.ip()) {
             continue;
         }
-        let (directory, forwarder) = (directory.clone(), Arc::clone(&forwarder));
+        let directory = directory.clone();
+        let forwarder = Arc::clone(&forwarder);
         tokio::spawn(async move {
             // However it ends, the client sees it by itself.
             let _ = converse(stream, client.ip(), &directory, &forwarder).await;

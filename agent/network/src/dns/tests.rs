@@ -139,7 +139,8 @@ fn addresses_have_names() {
 
 #[test]
 fn several_addresses_come_in_turn() {
-    let (town, question) = (town(), question("tasks.api.", RecordType::A));
+    let town = town();
+    let question = question("tasks.api.", RecordType::A);
     let first = || match &asked(&town, "10.1.0.3", &question).answers[0].data {
         RData::A(address) => address.0,
         other => panic!("{other}"),

@@ -81,7 +81,8 @@ pub(super) struct Batch {
 impl Batch {
     /// Starts a transaction over one table. `first` is the sequence number of its first message.
     pub(super) fn new(sees: Sees, table: &str, first: u32) -> Self {
-        let (table, bytes) = (table.to_owned(), Vec::new());
+        let table = table.to_owned();
+        let bytes = Vec::new();
         let mut batch = Self { sees, table, bytes, first, next: first, last_at: 0, last_flags: 0, sets: 0 };
         batch.raw(BATCH_BEGIN, FLAG_REQUEST, FAMILY_UNSPECIFIED, SUBSYSTEM, &[]);
         batch

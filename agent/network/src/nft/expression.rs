@@ -269,7 +269,8 @@ impl Expressions {
 
     /// Lets the packet come from the same address, and from a port between the two that the map has for its protocol.
     pub(super) fn turn_port(self, family: Family, map: Set) -> Self {
-        let (ports, address) = (REGISTER, REGISTER + 2);
+        let ports = REGISTER;
+        let address = REGISTER + 2;
         let nat = Attributes::default().number(1, 0).number(2, u32::from(family as u8));
         let nat = nat.number(3, address).number(5, ports).number(6, ports + 1);
         self.meta(META_PROTOCOL, REGISTER)

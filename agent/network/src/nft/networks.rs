@@ -76,7 +76,8 @@ impl BridgeRules {
 impl OverlayRules {
     fn keys(&self) -> impl Iterator<Item = Key> {
         self.subnets.iter().flat_map(|subnet| {
-            let (first, last) = (octets(subnet.network()), octets(subnet.broadcast()));
+            let first = octets(subnet.network());
+            let last = octets(subnet.broadcast());
             let pair = Key::range(
                 sets(*subnet, Set::Pairs4, Set::Pairs6),
                 [&first[..], &first[..]].concat(),

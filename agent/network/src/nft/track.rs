@@ -106,7 +106,8 @@ impl Stale {
     /// The attributes of the request to delete one listed flow, if it is one of these. What older kernels filter of a list
     /// cannot be relied on, so everything is compared here.
     pub(super) fn exactly(&self, flow: &[u8]) -> Option<Attributes> {
-        let (original, reply) = (find(flow, TUPLE_ORIGINAL)?, find(flow, TUPLE_REPLY)?);
+        let original = find(flow, TUPLE_ORIGINAL)?;
+        let reply = find(flow, TUPLE_REPLY)?;
         let has = |tuple, part, kind, value: &[u8]| {
             find(tuple, part).and_then(|part| find(part, kind)) == Some(value)
         };

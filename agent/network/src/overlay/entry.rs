@@ -103,7 +103,8 @@ impl Family {
 
 /// The hardware address of a node in the tunnel.
 pub fn node_mac(number: u16) -> [u8; 6] {
-    let ([a, b, c, d], [high, low]) = (NODE_MARK, number.to_be_bytes());
+    let [a, b, c, d] = NODE_MARK;
+    let [high, low] = number.to_be_bytes();
     [a, b, c, d, high, low]
 }
 

@@ -239,8 +239,10 @@ pub(super) fn questions(families: &[Family]) -> Vec<Message> {
         questions.push(message);
     };
     for family in families {
-        let (mut addresses, mut routes) = (AddressMessage::default(), RouteMessage::default());
-        let (mut neighbours, mut rules) = (NeighbourMessage::default(), RuleMessage::default());
+        let mut addresses = AddressMessage::default();
+        let mut routes = RouteMessage::default();
+        let mut neighbours = NeighbourMessage::default();
+        let mut rules = RuleMessage::default();
         addresses.header.family = wire(*family);
         routes.header.address_family = wire(*family);
         neighbours.header.family = wire(*family);
@@ -328,7 +330,9 @@ fn read_route(message: &RouteMessage, interfaces: Interfaces) -> Option<(Key, Va
     (message.header.protocol == OURS).then_some(())?;
     let mut table = u32::from(message.header.table);
     let family = if message.header.address_family == AddressFamily::Inet { Family::V4 } else { Family::V6 };
-    let (mut destination, mut hop, mut interface) = (family.everything().addr(), None, None);
+    let mut destination = family.everything().addr();
+    let mut hop = None;
+    let mut interface = None;
     for attribute in &message.attributes {
         match attribute {
             RouteAttribute::Table(number) => table = *number,

@@ -54,7 +54,8 @@ impl OverlayPlug {
     /// The hardware address of the host's end.
     fn host_mac(&self) -> [u8; 6] {
         let [_, _, last @ ..] = self.mac;
-        let ([a, b], [c, d, e, f]) = (HOST_MARK, last);
+        let [a, b] = HOST_MARK;
+        let [c, d, e, f] = last;
         [a, b, c, d, e, f]
     }
 }
@@ -77,14 +78,16 @@ pub(super) async fn plug(
     }
     let inside = within(netns, || Connection::open().map_err(not_entered)).await?;
     let end = plug.host_mac();
-    let (outer, inner) = (host.index(name).await?, inside.index(&plug.interface).await?);
+    let outer = host.index(name).await?;
+    let inner = inside.index(&plug.interface).await?;
     for link in [LinkUnspec::new_with_name("lo"), LinkUnspec::new_with_index(inner)] {
         let up = inside.handle.link().set(link.up().build()).execute();
         request(|| "bring a container's interfaces up".into(), up).await?;
     }
     let mut messages = Vec::new();
     for address in &plug.addresses {
-        let (own, gateway) = (address.addr(), super::gateway(*address));
+        let own = address.addr();
+        let gateway = super::gateway(*address);
         messages.push(RouteNetlinkMessage::NewAddress(message::address(inner, own)));
         messages.push(RouteNetlinkMessage::NewNeighbour(message::static_neighbour(inner, gateway, end)));
         messages.push(route(inner, gateway.into(), None));

@@ -43,7 +43,9 @@ impl Peers {
     pub(super) fn new(key: PrivateKey) -> Self {
         let public = x25519::PublicKey::from(&key.0);
         let limiter = Arc::new(RateLimiter::new(&public, HANDSHAKES));
-        let (sessions, by_key, routes) = (HashMap::new(), HashMap::new(), HashMap::new());
+        let sessions = HashMap::new();
+        let by_key = HashMap::new();
+        let routes = HashMap::new();
         Self { key, public, limiter, sessions, by_key, next: 1, routes, lengths: [Vec::new(), Vec::new()] }
     }
 
@@ -132,7 +134,8 @@ mod tests {
         };
         let behind = |peers: &Peers, address: &str| peers.behind(address.parse().unwrap());
         let new = peers.set(&[peer(1, &["10.1.0.0/16", "fd00::/64"]), peer(2, &["10.1.2.3/32"])]);
-        let (first, second) = (behind(&peers, "10.1.2.4").unwrap(), behind(&peers, "10.1.2.3").unwrap());
+        let first = behind(&peers, "10.1.2.4").unwrap();
+        let second = behind(&peers, "10.1.2.3").unwrap();
         assert_eq!((new, first, second), (1..3, 1, 2));
         assert_eq!(behind(&peers, "fd00::9"), Some(first));
         assert_eq!((behind(&peers, "10.2.0.1"), behind(&peers, "fd01::9")), (None, None));

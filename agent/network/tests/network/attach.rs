@@ -93,7 +93,8 @@ fn the_inside_is_set_up_as_promised() {
 fn attaching_twice_gives_the_same_endpoint() {
     on_fresh_host(|lab| async move {
         let network = lab.open().await;
-        let (a, b) = (id(1), id(1));
+        let a = id(1);
+        let b = id(1);
         let (first, second) = tokio::join!(network.attach(&a), network.attach(&b));
         let first = first.unwrap();
         assert_eq!(first, second.unwrap());

@@ -52,7 +52,8 @@ fn a_network_in_stock_is_like_one_made_on_demand() {
 fn closing_gives_back_what_nobody_took_and_keeps_what_somebody_did() {
     on_fresh_host(|lab| async move {
         let network = stocked(&lab).await;
-        let (taken, lent) = (network.lend().unwrap(), network.lend().unwrap());
+        let taken = network.lend().unwrap();
+        let lent = network.lend().unwrap();
         network.attach(&taken).await.unwrap();
         network.close_pool().await;
         assert_eq!(lab.namespaces(), std::slice::from_ref(&taken));

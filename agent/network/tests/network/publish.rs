@@ -203,7 +203,8 @@ fn a_client_of_a_target_that_vanished_gets_to_another_one_with_its_next_try() {
         let client = std::thread::spawn(move || ask(&peer, (HOST_ON_LAN, 8080)));
         tokio::time::sleep(Duration::from_millis(300)).await;
         network.set_published(vec![tcp(8080, &[(two.address, 80)])]).await.unwrap();
-        let (answer, waited) = (client.join().unwrap(), Instant::now());
+        let answer = client.join().unwrap();
+        let waited = Instant::now();
         assert_eq!(answer.expect("the next try is answered"), format!("two {LAN_PEER}"));
         assert!(waited.elapsed() < Duration::from_secs(10));
         network.remove_all().await.unwrap();

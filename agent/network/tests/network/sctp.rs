@@ -37,7 +37,8 @@ fn an_association_is_led_to_the_container() {
             let kind = SocketType::RAW;
             socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, Some(ipproto::SCTP)).unwrap()
         };
-        let (sender, receiver) = (within(&peer, raw), within(&inside(&one), raw));
+        let sender = within(&peer, raw);
+        let receiver = within(&inside(&one), raw);
         sockopt::set_socket_timeout(&receiver, sockopt::Timeout::Recv, Some(Duration::from_secs(5))).unwrap();
         sendto(&sender, &hello(4000, 8080), SendFlags::empty(), &SocketAddrV4::new(HOST_ON_LAN, 0)).unwrap();
         let mut packet = [0; 256];

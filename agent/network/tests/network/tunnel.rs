@@ -162,7 +162,8 @@ fn nobody_between_two_hosts_can_read_repeat_or_forge() {
 fn without_its_process_the_interface_carries_nothing_and_the_next_one_takes_it_over() {
     on_fresh_host(|lab| async move {
         let (far, keys, [near_tunnel, _far_tunnel]) = pair(&lab).await;
-        let (receiver, sender) = (listen(&far, FAR), listen(&own_namespace(), NEAR));
+        let receiver = listen(&far, FAR);
+        let sender = listen(&own_namespace(), NEAR);
         tell(&sender, &receiver);
         drop(near_tunnel);
 

@@ -30,7 +30,8 @@ impl Server {
         let listener = within(namespace, move || TcpListener::bind(at).unwrap());
         listener.set_nonblocking(true).unwrap();
         let stop = Arc::new(AtomicBool::new(false));
-        let (stopped, name) = (Arc::clone(&stop), name.to_owned());
+        let stopped = Arc::clone(&stop);
+        let name = name.to_owned();
         std::thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 match listener.accept() {

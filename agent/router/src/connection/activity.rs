@@ -88,7 +88,8 @@ impl Watch {
     pub(super) fn judge(&mut self, activity: &Activity, timeouts: &Timeouts, is_draining: bool) -> Verdict {
         let now = clock::millis();
         let moved_at = activity.moved_at.load(Relaxed);
-        let (idle, stall) = (u64::from(timeouts.idle_ms), u64::from(timeouts.stall_ms) + STALL_GRACE_MS);
+        let idle = u64::from(timeouts.idle_ms);
+        let stall = u64::from(timeouts.stall_ms) + STALL_GRACE_MS;
         if is_draining && now - *self.draining_since.get_or_insert(now) >= timeouts.drain_ms.into() {
             return Verdict::Abort;
         }

@@ -37,7 +37,8 @@ pub(super) async fn forward(
         .as_ref()
         .and_then(|name| headers::cookies(request.headers(), name).find_map(|id| route.balancer.named(id)));
     let path = prepare(&mut request, routed, &exchange.connection, is_websocket)?;
-    let (progress, began_at) = (request.body().progress.clone(), exchange.began_at);
+    let progress = request.body().progress.clone();
+    let began_at = exchange.began_at;
     let plan = Plan { routed, path, sticky, is_websocket };
     let (mut response, lease, task) = {
         let sending = pin!(send(request, &plan, exchange));

@@ -31,7 +31,8 @@ impl Peer {
     /// This hop in the syntax of RFC 7239.
     fn element(&self, host: &HeaderValue) -> HeaderValue {
         let write = || {
-            let (host, proto) = (host.to_str().unwrap_or_default(), scheme(self.is_tls));
+            let host = host.to_str().unwrap_or_default();
+            let proto = scheme(self.is_tls);
             value(match self.address {
                 IpAddr::V4(address) => format!("for={address};host=\"{host}\";proto={proto}"),
                 IpAddr::V6(address) => format!("for=\"[{address}]\";host=\"{host}\";proto={proto}"),

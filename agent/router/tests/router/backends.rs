@@ -81,7 +81,9 @@ async fn describe(name: &str, request: Request<Incoming>) -> Response {
     let lines = |name| head.headers.get_all(name).iter().map(|line| String::from_utf8_lossy(line.as_bytes()));
     let headers: BTreeMap<_, _> =
         head.headers.keys().map(|name| (name.as_str(), lines(name).collect::<Vec<_>>().join("\n"))).collect();
-    let (uri, version, bytes) = (head.uri.to_string(), format!("{:?}", head.version), body.to_bytes().len());
+    let uri = head.uri.to_string();
+    let version = format!("{:?}", head.version);
+    let bytes = body.to_bytes().len();
     let seen =
         serde_json::json!({"name": name, "uri": uri, "version": version, "headers": headers, "bytes": bytes});
     seen.to_string().into_response()

@@ -51,7 +51,8 @@ async fn no_request_fails_while_routers_and_configurations_are_replaced() {
     let load = Arc::new(Load::default());
     let clients =
         [1, 1, 7, 7, usize::MAX, usize::MAX].map(|n| tokio::spawn(post(router.http, n, load.clone())));
-    let (mut curl, curl_load) = (router.curl_command(), load.clone());
+    let mut curl = router.curl_command();
+    let curl_load = load.clone();
     curl.args(["--http2", "--fail", "--fail-early", "https://shop.test/mirror?[1-100]", "-d", "x"]);
     let http2 = tokio::spawn(async move {
         while !curl_load.is_over.load(Relaxed) {

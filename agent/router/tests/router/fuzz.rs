@@ -24,10 +24,12 @@ async fn every_request_is_answered_and_none_leaves_its_route() {
     let api = Route { path: "/api".into(), sticky_cookie: Some("for".into()), ..route(&[echo("a").await]) };
     let mut router = Router::start(vec![api]).await;
     router.change(|config| config.trusted_proxies = vec!["127.0.0.1".into(), "10.0.0.0/8".into()]).await;
-    let (runner, mut passed) = (&mut TestRunner::deterministic(), 0);
+    let runner = &mut TestRunner::deterministic();
+    let mut passed = 0;
     for round in 0..1000 {
-        let (path, host, hops) =
-            (text(runner, PATH, 6), text(runner, HOST, round % 3 + 1), text(runner, HOPS, 9));
+        let path = text(runner, PATH, 6);
+        let host = text(runner, HOST, round % 3 + 1);
+        let hops = text(runner, HOPS, 9);
         let name = ["Forwarded", "X-Forwarded-For", "Cookie", "Connection"][round % 4];
         let head = format!("GET /api/{path} HTTP/1.0\r\nHost: shop.test{host}\r\n{name}: {hops}\r\n\r\n");
         let response = router.raw(&head).await;

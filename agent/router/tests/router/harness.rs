@@ -54,7 +54,8 @@ impl Router {
     pub(crate) async fn start(routes: Vec<Route>) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let socket = dir.path().join("router.sock");
-        let (client, thread) = (Client::new(&socket), spawn(socket));
+        let client = Client::new(&socket);
+        let thread = spawn(socket);
         eventually("the router runs", async || client.status().await.unwrap().is_some()).await;
         let any = vec!["127.0.0.1:0".parse().unwrap()];
         let certificates = vec![certificate(HOST)];

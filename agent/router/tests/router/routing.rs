@@ -94,7 +94,8 @@ async fn a_route_sets_and_removes_headers() {
 
 #[tokio::test]
 async fn services_share_by_weight_and_tasks_evenly() {
-    let (stable, canary) = ([echo("a").await, echo("b").await], [echo("canary").await]);
+    let stable = [echo("a").await, echo("b").await];
+    let canary = [echo("canary").await];
     let backends =
         vec![backend("stable", 95, &stable), backend("canary", 5, &canary), backend("empty", 50, &[])];
     let mut router = Router::start(vec![Route { backends, ..route(&[]) }]).await;
@@ -126,7 +127,8 @@ async fn a_cookie_keeps_a_client_with_its_task_while_that_is_there() {
 
 #[tokio::test]
 async fn a_request_goes_to_another_task_only_if_nothing_was_sent() {
-    let ((_kept, refusing), good) = (refusing(), echo("a").await);
+    let (_kept, refusing) = refusing();
+    let good = echo("a").await;
     let mut router = Router::start(vec![route(&[refusing, good])]).await;
     for _ in 0..3 {
         assert_eq!(router.seen(&["-d", "order", "http://shop.test/"]).await["bytes"], 5);

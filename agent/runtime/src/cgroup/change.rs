@@ -205,8 +205,8 @@ mod tests {
     #[test]
     fn memory_alone_is_never_more_than_memory_and_swap_while_it_is_changed() {
         let change = Change { memory: Some((100, 200)), ..Change::default() };
-        let (alone, both) =
-            ("memory.limit_in_bytes 100".to_owned(), "memory.memsw.limit_in_bytes 200".to_owned());
+        let alone = "memory.limit_in_bytes 100".to_owned();
+        let both = "memory.memsw.limit_in_bytes 200".to_owned();
         assert_eq!(shown(&change, true, Some(50)), [both.clone(), alone.clone()]);
         assert_eq!(shown(&change, true, Some(500)), [alone, both]);
         let unlimited = Change { memory: Some((-1, -1)), ..Change::default() };

@@ -120,7 +120,8 @@ fn io_service_bytes(text: &str) -> Vec<Transfer> {
     let row = |line: &str| {
         let words: Vec<&str> = line.split_ascii_whitespace().collect();
         let [number, operation @ ("Read" | "Write"), bytes] = words[..] else { return None };
-        let (device, bytes) = (device(number)?, bytes.parse().ok()?);
+        let device = device(number)?;
+        let bytes = bytes.parse().ok()?;
         Some(Transfer { device, is_write: operation == "Write", bytes, operations: None })
     };
     text.lines().filter_map(row).collect()

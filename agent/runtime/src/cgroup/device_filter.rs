@@ -94,7 +94,8 @@ mod tests {
         let mut at = 0_usize;
         loop {
             let Insn { code, registers: named, offset, immediate } = program[at];
-            let (to, from) = (usize::from(named & 15), usize::from(named >> 4));
+            let to = usize::from(named & 15);
+            let from = usize::from(named >> 4);
             at += 1;
             let immediate = u64::from(immediate.cast_unsigned());
             let skip = usize::try_from(offset).unwrap_or(0);

@@ -225,7 +225,8 @@ mod tests {
     fn a_host_is_called_after_where_its_limits_are() {
         let layout = Layout::detect().expect("cgroups");
         assert!(layout.provides("memory") && layout.provides("pids") && !layout.provides("nothing"));
-        let (has_v1, has_v2) = (layout.of_v1("memory").is_some(), layout.v2().is_some());
+        let has_v1 = layout.of_v1("memory").is_some();
+        let has_v2 = layout.v2().is_some();
         assert_eq!(layout.version() == "hybrid", has_v1 && has_v2);
         if has_v2 {
             assert_eq!(layout.without_v1().version(), "v2");

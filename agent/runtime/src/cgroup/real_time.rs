@@ -31,7 +31,8 @@ impl Cgroup {
         let failed = |source| self.failed("reserve real-time runtime in the parents of", hierarchy, source);
         files::make_parents(hierarchy, &self.path).map_err(failed)?;
         let mut raised = Vec::new();
-        let (mut below, mut needed) = (self.path.as_str(), part(runtime, period));
+        let mut below = self.path.as_str();
+        let mut needed = part(runtime, period);
         while let Some((above, name)) = below.rsplit_once('/') {
             needed = needed.saturating_add(handed_down(hierarchy, above, name).map_err(failed)?);
             let (has, period) = budget(hierarchy, above).map_err(failed)?;
@@ -93,7 +94,8 @@ mod tests {
     fn those_above_hand_down_what_all_below_have() {
         let top = format!("/real-time-{}", std::process::id());
         let open = |path: &str| Cgroup::open(&format!("{top}{path}")).expect("a cgroup");
-        let (one, two) = (open("/a/one"), open("/a/two"));
+        let one = open("/a/one");
+        let two = open("/a/two");
         if !one.layout.has_real_time() {
             assert!(one.make_room_for_real_time(1_000, 1_000_000).is_err());
             return;

@@ -12,10 +12,8 @@ const DEPTH: u32 = 64;
 /// Copies what is below `from` to `to`, with owners and permissions.
 pub(super) fn copy(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let (from, to) = (
-        rustix::fs::openat(from, ".", flags, Mode::empty())?,
-        rustix::fs::openat(to, ".", flags, Mode::empty())?,
-    );
+    let from = rustix::fs::openat(from, ".", flags, Mode::empty())?;
+    let to = rustix::fs::openat(to, ".", flags, Mode::empty())?;
     let stat = rustix::fs::fstat(&from)?;
     directory(from.as_fd(), to.as_fd(), DEPTH)?;
     rustix::fs::fchmod(&to, Mode::from_raw_mode(stat.st_mode & 0o7777))?;

@@ -50,7 +50,8 @@ pub(super) fn make(devices: &[NewDevice], staging: &Path) -> io::Result<Vec<Owne
         rustix::fs::mknodat(&tmpfs, name.as_str(), kind, mode, id)?;
         // The parent's umask must not decide.
         rustix::fs::chmodat(&tmpfs, name.as_str(), mode, AtFlags::empty())?;
-        let (user, group) = (Uid::from_raw(device.owner.uid), Gid::from_raw(device.owner.gid));
+        let user = Uid::from_raw(device.owner.uid);
+        let group = Gid::from_raw(device.owner.gid);
         rustix::fs::chownat(&tmpfs, name.as_str(), Some(user), Some(group), AtFlags::empty())?;
         made.push(open_tree(&tmpfs, name.as_str(), flags)?);
     }
@@ -80,7 +81,8 @@ pub(super) fn make_in_place(root: &RootFd, at: &Path, node: &Special) -> io::Res
         other => other?,
     }
     rustix::fs::chmodat(&parent, name, Mode::from_raw_mode(node.mode), AtFlags::empty())?;
-    let (uid, gid) = (Uid::from_raw(node.owner.uid), Gid::from_raw(node.owner.gid));
+    let uid = Uid::from_raw(node.owner.uid);
+    let gid = Gid::from_raw(node.owner.gid);
     Ok(rustix::fs::chownat(&parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)?)
 }
 

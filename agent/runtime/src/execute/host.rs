@@ -231,7 +231,8 @@ impl<'a> Host<'a> {
             // A keeper that may not raise limits gives what it has: less than asked for confines more.
             Err(Errno::PERM) => {
                 let own = rustix::process::getrlimit(kind);
-                let (now, most) = (own.current.unwrap_or(u64::MAX), own.maximum.unwrap_or(u64::MAX));
+                let now = own.current.unwrap_or(u64::MAX);
+                let most = own.maximum.unwrap_or(u64::MAX);
                 let new = Rlimit { current: limit(soft.min(most)), maximum: limit(hard.min(most)) };
                 match rustix::process::prlimit(Some(pid), kind, new) {
                     // The program's user is another one by now; it has the keeper's own limits, which are no higher.

@@ -117,7 +117,8 @@ fn attach_console(root: &RootFd, master: &OwnedFd, slave: &OwnedFd) -> io::Resul
     let name = rustix::pty::ptsname(master, Vec::new())?;
     let name = name.to_str().map_err(|_| Errno::ILSEQ)?;
     let found = root.find(Path::new(name), Links::Refused)?;
-    let (there, ours) = (rustix::fs::fstat(&found)?, rustix::fs::fstat(slave)?);
+    let there = rustix::fs::fstat(&found)?;
+    let ours = rustix::fs::fstat(slave)?;
     if (there.st_dev, there.st_ino) != (ours.st_dev, ours.st_ino) {
         return Err(io::Error::new(
             io::ErrorKind::InvalidData,

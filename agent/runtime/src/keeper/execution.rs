@@ -96,7 +96,8 @@ impl Execution {
             Stage::Running(_) => None,
             Stage::Ended(exit) => Some(exit.clone()),
         };
-        let (id, container) = (self.id.to_string(), self.container.to_string());
+        let id = self.id.to_string();
+        let container = self.container.to_string();
         let Execution { pid, terminal, supervised, .. } = *self;
         Some(ExecStatus { id, container, pid, terminal, supervised, exit })
     }

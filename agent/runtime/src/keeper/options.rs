@@ -25,7 +25,9 @@ pub(crate) enum OptionsError {
 }
 
 pub(crate) fn parse(arguments: Vec<OsString>) -> Result<Options, OptionsError> {
-    let (mut socket, mut data, mut keep_mounts) = (None, None, Vec::new());
+    let mut socket = None;
+    let mut data = None;
+    let mut keep_mounts = Vec::new();
     let mut arguments = arguments.into_iter();
     while let Some(flag) = arguments.next() {
         let mut value = |name| absolute(arguments.next().map(PathBuf::from), name);

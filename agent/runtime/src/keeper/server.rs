@@ -107,7 +107,8 @@ impl Server {
     }
 
     fn handle(&mut self, event: Event) {
-        let (token, flags) = (event.data.u64(), event.flags);
+        let token = event.data.u64();
+        let flags = event.flags;
         let Some(target) = self.poller.target(token) else {
             return;
         };

@@ -65,7 +65,8 @@ fn send(path: &Path, master: BorrowedFd<'_>) -> io::Result<()> {
 /// Connects the caller's standard streams with a terminal until its other side is closed. If standard input is a
 /// terminal it is in raw mode meanwhile.
 pub fn relay(master: &OwnedFd) -> io::Result<()> {
-    let (input, output) = (rustix::stdio::stdin(), rustix::stdio::stdout());
+    let input = rustix::stdio::stdin();
+    let output = rustix::stdio::stdout();
     let before = rustix::termios::tcgetattr(input).ok();
     if let Some(before) = &before {
         let mut raw = before.clone();
@@ -93,7 +94,8 @@ fn pump(master: &OwnedFd, input: BorrowedFd<'_>, output: BorrowedFd<'_>) -> io::
             other => other?,
         };
         let ready = |index: usize| watched.get(index).is_some_and(|event| !event.revents().is_empty());
-        let (from_master, from_input) = (ready(0), ready(1));
+        let from_master = ready(0);
+        let from_input = ready(1);
         if from_master {
             match rustix::io::read(master, &mut buffer) {
                 // How a terminal whose other side is closed reads.

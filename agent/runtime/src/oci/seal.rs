@@ -59,7 +59,9 @@ pub fn sealed_again() -> io::Result<()> {
 /// Does `work` in a mount namespace of its own, and comes back. Before Linux 5.12 a mount can only be changed while it is attached.
 fn apart(work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
     let open = |path: &str| rustix::fs::open(path, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
-    let (home, root, here) = (open("/proc/self/ns/mnt")?, open("/")?, open(".")?);
+    let home = open("/proc/self/ns/mnt")?;
+    let root = open("/")?;
+    let here = open(".")?;
     leave_namespace()?;
     let done = work();
     set_namespace(home.as_fd(), flag(libc::CLONE_NEWNS))?;

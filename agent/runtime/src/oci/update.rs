@@ -20,7 +20,8 @@ impl Runtime {
         }
         let mut steps = resources::plan(asked, Layout::detect()?.is_v1())?;
         steps.retain(|step| !matches!(step, HostStep::LimitDevices(_)));
-        let (cgroup, directory) = (record.cgroup()?, self.directory(id));
+        let cgroup = record.cgroup()?;
+        let directory = self.directory(id);
         let mut host = Host::new(&cgroup, &directory, 0);
         // Version 1 wants memory within memory and swap together, whichever is raised: what does not fit yet
         // is tried again behind the others.

@@ -36,7 +36,9 @@ pub(crate) fn plan(block: &LinuxBlockIo, v1: bool) -> Result<Vec<HostStep>, Plan
 }
 
 fn throttle(device: &LinuxThrottleDevice, v1: bool, file: &'static str, key: &str) -> HostStep {
-    let (major, minor, rate) = (device.major(), device.minor(), device.rate());
+    let major = device.major();
+    let minor = device.minor();
+    let rate = device.rate();
     let (controller, file, value) = match v1 {
         true => ("blkio", file, format!("{major}:{minor} {rate}")),
         false => ("io", "io.max", format!("{major}:{minor} {key}={rate}")),

@@ -89,7 +89,9 @@ impl<'a> Devices<'a> {
         slots: &mut Slots,
         steps: &mut Mounts,
     ) -> Result<(), PlanError> {
-        let (slot, owner, nodes) = (slots.next(), self.on_host(ROOT)?, std::mem::take(&mut self.usual));
+        let slot = slots.next();
+        let owner = self.on_host(ROOT)?;
+        let nodes = std::mem::take(&mut self.usual);
         steps.before.push(HostStep::MakeDev { slot, filesystem, attributes, owner, nodes });
         let source = Source::Fresh(slot);
         steps.init.push(InitStep::Mount {
@@ -131,7 +133,8 @@ impl<'a> Devices<'a> {
     ) -> Result<(), PlanError> {
         let mut made = Vec::with_capacity(devices.len());
         for (at, Special { kind, major, minor, mode, owner }) in devices {
-            let (slot, number) = (slots.next(), DeviceNumber { character: kind == 'c', major, minor });
+            let slot = slots.next();
+            let number = DeviceNumber { character: kind == 'c', major, minor };
             made.push(NewDevice { slot, number, mode, owner: self.on_host(owner)? });
             steps.init.push(InitStep::BindDevice { slot, at });
         }

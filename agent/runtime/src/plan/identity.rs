@@ -77,7 +77,8 @@ pub(super) fn plan(request: &ProcessRequest<'_>, maps: Option<&IdMaps>) -> Resul
     if process.no_new_privileges().unwrap_or(false) {
         init.push(InitStep::NoNewPrivileges);
     }
-    let (host, at_gate) = (oom_score(process)?, limits(process)?);
+    let host = oom_score(process)?;
+    let at_gate = limits(process)?;
     Ok(Identity { capabilities: sets.bounding, owner, host, at_gate, init })
 }
 
@@ -153,7 +154,8 @@ fn limits(process: &Process) -> Result<Vec<HostStep>, PlanError> {
         if listed[..index].iter().any(|earlier| earlier.typ() == limit.typ()) {
             return Err(PlanError::new("process.rlimits", format!("{} is listed twice", limit.typ())));
         }
-        let (soft, hard) = (limit.soft(), limit.hard());
+        let soft = limit.soft();
+        let hard = limit.hard();
         let resource = resource(limit.typ());
         if soft > hard {
             return Err(PlanError::new(

@@ -174,7 +174,8 @@ impl Planner<'_> {
         let source = mount.source().as_deref().filter(|source| !source.as_os_str().is_empty());
         let source = source.ok_or_else(|| PlanError::new(field, "a bind mount needs a source"))?;
         let is_hardened = self.request.process.launcher == Launcher::Keeper;
-        let (mut attributes, mut below) = (options.attributes, options.below);
+        let mut attributes = options.attributes;
+        let mut below = options.below;
         if is_hardened {
             let own = std::mem::take(&mut attributes);
             below.set |= own.set | libc::MOUNT_ATTR_NODEV & !own.clear;

@@ -195,7 +195,9 @@ fn runs(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, PlanError> 
     }
     let mut maps = Vec::with_capacity(given.len());
     for run in given {
-        let (container, host, size) = (run.container_id(), run.host_id(), run.size());
+        let container = run.container_id();
+        let host = run.host_id();
+        let size = run.size();
         // The largest number is no id; -1 means "leave it" to the kernel.
         let fits = |first: u32| first.checked_add(size).is_some();
         if size == 0 || !fits(container) || !fits(host) {

@@ -34,7 +34,8 @@ pub(super) fn plan(namespaces: &Namespaces, early: &[InitStep], slots: &mut Slot
         share.before.push(HostStep::OpenNamespace { slot, path: path.clone() });
         slot
     };
-    let (users, mounts) = (joined.user.as_ref().map(&mut open), joined.mount.as_ref().map(&mut open));
+    let users = joined.user.as_ref().map(&mut open);
+    let mounts = joined.mount.as_ref().map(&mut open);
     share.join.extend(joined.any().then_some(InitStep::Hide));
     if let Some(slot) = users {
         share.map = Some(HostStep::MapAs(slot));

@@ -79,8 +79,8 @@ impl fmt::Display for HostStep {
             }
             HostStep::MakeDevices(devices) => show_devices(f, devices),
             HostStep::OpenBind { slot, source, recursive, attributes, below, propagation: flags, .. } => {
-                let (recursive, all) =
-                    (word(*recursive, " recursive"), word(*below != Attributes::default(), " all:"));
+                let recursive = word(*recursive, " recursive");
+                let all = word(*below != Attributes::default(), " all:");
                 write!(
                     f,
                     "open-bind {}{recursive}{}{attributes}{all}{below} -> {}",

@@ -132,7 +132,9 @@ pub(super) fn create(
     undo.0 = None;
     let Ends { stdin, stdout, stderr, terminal } = ends;
     let gate = Gate { channel, program, after_hooks };
-    let (cgroup, namespaces, timings) = (cgroup.clone(), plan.namespaces, timings.into_inner());
+    let cgroup = cgroup.clone();
+    let namespaces = plan.namespaces;
+    let timings = timings.into_inner();
     Ok(Spawned { pid, pidfd, stdin, stdout, stderr, terminal, gate, cgroup, namespaces, timings })
 }
 

@@ -94,7 +94,8 @@ fn tree(ranges: &[Range]) -> Vec<Instruction> {
         _ => {
             let (low, high) = ranges.split_at(ranges.len() / 2);
             let pivot = high[0].first;
-            let (low, high) = (tree(low), tree(high));
+            let low = tree(low);
+            let high = tree(high);
             let mut program = match u8::try_from(low.len()) {
                 Ok(skip) => vec![jump(JUMP_AT_LEAST, pivot, skip, 0)],
                 // A conditional jump reaches 255 instructions; an unconditional one any distance.
@@ -166,7 +167,8 @@ fn check(check: &Check) -> Vec<Instruction> {
 fn condition(argument: &Argument) -> Vec<(u16, u32, [Goal; 2])> {
     use Goal::{Fails, Holds, On};
     let half = |value: u64, shift: u32| u32::try_from(value >> shift & 0xffff_ffff).unwrap_or(0);
-    let (high, low) = (half(argument.value, 32), half(argument.value, 0));
+    let high = half(argument.value, 32);
+    let low = half(argument.value, 0);
     // Little endian: the low half comes first.
     let at = ARGUMENTS + 8 * u32::from(argument.index);
     let load = |offset: u32| match offset {

@@ -247,8 +247,8 @@ mod tests {
 
     #[test]
     fn every_name_of_the_list_is_in_a_table() {
-        let (wide, narrow) =
-            (Table::X86_64.numbers().expect("a table"), Table::I386.numbers().expect("a table"));
+        let wide = Table::X86_64.numbers().expect("a table");
+        let narrow = Table::I386.numbers().expect("a table");
         for line in lines(DEFAULT) {
             for name in Rule::parse(line).expect("a rule").names {
                 assert!(wide.contains_key(name) || narrow.contains_key(name), "{name}");
@@ -259,13 +259,14 @@ mod tests {
     #[test]
     fn a_call_is_judged_by_its_name_in_both_tables() {
         let of = |table: Table| {
-            let (numbers, decisions) =
-                (table.numbers().expect("a table"), resolve(CapSet(0), table).expect("it parses"));
+            let numbers = table.numbers().expect("a table");
+            let decisions = resolve(CapSet(0), table).expect("it parses");
             let by_name =
                 numbers.into_iter().map(|(name, number)| (name, decisions.by_number.get(&number).cloned()));
             by_name.collect::<BTreeMap<_, _>>()
         };
-        let (wide, narrow) = (of(Table::X86_64), of(Table::I386));
+        let wide = of(Table::X86_64);
+        let narrow = of(Table::I386);
         let shared: Vec<_> = wide.iter().filter(|(name, _)| narrow.contains_key(*name)).collect();
         assert!(shared.len() > 300, "{}", shared.len());
         assert!(shared.into_iter().all(|(name, decision)| narrow[name] == *decision));

@@ -92,7 +92,8 @@ fn a_further_process_is_confined_as_the_first() {
     let directory = fs::File::open("/").expect("the root");
     let leaked: Vec<_> = (0..50).map(|_| rustix::io::dup(&directory).expect("a descriptor")).collect();
     let sent = send(&lab, &container, &spec(&lab, &["sleep", "60"])).expect("it runs");
-    let (ours, theirs) = (sent.status(), container.proc("status"));
+    let ours = sent.status();
+    let theirs = container.proc("status");
     for key in [
         "Uid",
         "Gid",
@@ -121,7 +122,8 @@ fn a_further_process_is_confined_as_the_first() {
     let cgroups = fs::read_to_string(format!("/proc/{}/cgroup", sent.pid)).expect("it runs");
     assert_eq!(cgroups, container.proc("cgroup"));
     assert_eq!(names(format!("/proc/{}/fd", sent.pid).as_ref()), ["0", "1", "2"]);
-    let (root, first) = (format!("/proc/{}/root", sent.pid), format!("/proc/{}/root", container.pid));
+    let root = format!("/proc/{}/root", sent.pid);
+    let first = format!("/proc/{}/root", container.pid);
     let inode = |path: &str| {
         let stat = rustix::fs::stat(path).expect("a root");
         (stat.st_dev, stat.st_ino)
@@ -249,7 +251,8 @@ fn a_terminal_is_of_the_containers_devpts_and_leaves_the_console_alone() {
     spec.terminal = Some(WindowSize { rows: 20, columns: 70 });
     let mut sent = send(&lab, &container, &spec).expect("it runs");
     let mut master = fs::File::from(sent.ends.terminal.take().expect("a terminal"));
-    let (mut text, mut buffer) = (Vec::new(), [0_u8; 4096]);
+    let mut text = Vec::new();
+    let mut buffer = [0_u8; 4096];
     while let Ok(count @ 1..) = master.read(&mut buffer) {
         text.extend_from_slice(&buffer[..count]);
     }

@@ -92,7 +92,8 @@ impl Lab {
             linux.set_cgroups_path(Some(self.cgroup_path().into()));
         }
         oci.set_hostname(Some("lab".to_owned()));
-        let (upper, work) = (self.dir.path().join("upper"), self.dir.path().join("work"));
+        let upper = self.dir.path().join("upper");
+        let work = self.dir.path().join("work");
         let owner = ids.map_or(0, |ids| ids.base);
         for path in [&upper, &work] {
             chown(path, Some(owner), Some(owner)).expect("an owner");

@@ -16,7 +16,8 @@ pub fn parse(text: &str) -> Option<BTreeSet<u32>> {
     let mut set = BTreeSet::new();
     for run in text.split(',') {
         let (first, last) = run.split_once('-').unwrap_or((run, run));
-        let (first, last) = (number(first)?, number(last)?);
+        let first = number(first)?;
+        let last = number(last)?;
         if first > last {
             return None;
         }

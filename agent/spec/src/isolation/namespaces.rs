@@ -105,7 +105,8 @@ impl Modes<'_> {
             "host" => Ok(true),
             other => Err(unknown(field, other, known)),
         };
-        let (pid_of, users_of) = (joined(self.pid), joined(self.user));
+        let pid_of = joined(self.pid);
+        let users_of = joined(self.user);
         Ok(NamespaceModes {
             network,
             ipc,
@@ -168,8 +169,10 @@ impl NamespaceModes {
 
 /// Refuses modes that contradict each other or the rest of the container.
 pub(super) fn validate(isolation: &Isolation, context: &Context<'_>) -> Result<(), Invalid> {
-    let (modes, privileged) = (&isolation.namespaces, isolation.confinement.privileged);
-    let (bridged, joins) = (modes.network == NetworkMode::Bridge, modes.shares_with().next().is_some());
+    let modes = &isolation.namespaces;
+    let privileged = isolation.confinement.privileged;
+    let bridged = modes.network == NetworkMode::Bridge;
+    let joins = modes.shares_with().next().is_some();
     let has_shm = matches!(modes.ipc, IpcMode::Private | IpcMode::Shareable);
     let rules = [
         (

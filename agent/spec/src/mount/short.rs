@@ -42,7 +42,8 @@ pub fn parse(text: &str, directory: Option<&Path>) -> Result<Parsed, String> {
         ..Mount::default()
     };
     let mut labelled = false;
-    let (mut modes, mut propagations) = (0, 0);
+    let mut modes = 0;
+    let mut propagations = 0;
     for option in options.split(',').filter(|option| !option.is_empty()) {
         match option {
             "ro" | "rw" => {

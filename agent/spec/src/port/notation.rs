@@ -55,7 +55,8 @@ impl FromStr for PortMapping {
             published => {
                 let published = range(published)?;
                 if published.len() != targets.len() {
-                    let (here, there) = (published.len(), targets.len());
+                    let here = published.len();
+                    let there = targets.len();
                     return Err(format!("{text:?} has {here} ports on one side and {there} on the other"));
                 }
                 *published.start()

@@ -142,7 +142,8 @@ impl Images for Api {
 
 /// Names that are gone, and ids of images that are gone.
 fn sorted(done: Vec<Removal>) -> (Vec<String>, Vec<String>) {
-    let (mut untagged, mut deleted) = (Vec::new(), Vec::new());
+    let mut untagged = Vec::new();
+    let mut deleted = Vec::new();
     for removal in done {
         match removal {
             Removal::Untagged(name) => untagged.push(name.to_string()),

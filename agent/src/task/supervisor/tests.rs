@@ -127,7 +127,8 @@ struct Bench {
 impl Bench {
     fn new(world: Memory) -> Self {
         let world = Arc::new(world);
-        let (reports, stop) = (Reports::default(), CancellationToken::new());
+        let reports = Reports::default();
+        let stop = CancellationToken::new();
         let handle = start(Arc::clone(&world), reports.clone(), stop.clone());
         Self { world, reports, handle, known: BTreeMap::new(), _stop: stop.drop_guard() }
     }

@@ -18,7 +18,8 @@ pub(super) fn attach(
     names: &[String],
     addresses: &[IpAddr],
 ) -> Result<Vec<Event>, Refusal> {
-    let (container, names) = (container.to_owned(), names.to_vec());
+    let container = container.to_owned();
+    let names = names.to_vec();
     let mut wanted = AttachedContainer { id, node, container, network, names, addresses: Vec::new() };
     if state.node(&wanted.node).is_none() {
         return Err(Refusal::NotAdmitted { node: wanted.node });

@@ -42,7 +42,8 @@ pub(super) fn admit(
     state.begin();
     // The founder is number 1, whether it has described itself yet or not.
     let number = state.last_controller.max(1) + 1;
-    let (name, address) = (bounded(name), bounded(address));
+    let name = bounded(name);
+    let address = bounded(address);
     put(
         state,
         Controller {
@@ -65,7 +66,9 @@ pub(super) fn describe(
     (name, address, root, release): (&str, &str, &str, &Release),
     at: Timestamp,
 ) -> Result<Vec<Event>, Refusal> {
-    let (name, address, root) = (bounded(name), bounded(address), bounded(root));
+    let name = bounded(name);
+    let address = bounded(address);
+    let root = bounded(root);
     let release = Release { version: bounded(&release.version), ..*release };
     let controller = match find(state, number) {
         Ok(known)

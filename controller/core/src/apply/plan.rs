@@ -146,9 +146,11 @@ fn place(state: &mut State, id: TaskId, node: NodeId, at: Timestamp) -> Option<E
         return None;
     }
     let generic = generic::choose(&state.free_generic(target, None), &task.spec.container.generic)?;
-    let (task, networks) = (Task::clone(task), state.networks_of(&task.spec));
+    let networks = state.networks_of(&task.spec);
+    let task = Task::clone(task);
     let addresses = state.take_addresses(&networks)?;
-    let (node_id, message) = (Some(node), String::new());
+    let node_id = Some(node);
+    let message = String::new();
     let state_now = TaskState::Assigned;
     let task = Task { node: node_id, state: state_now, since: at, message, addresses, generic, ..task };
     state.put_task(task);

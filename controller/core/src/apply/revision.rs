@@ -92,8 +92,9 @@ pub(super) fn roll_back(
         let revision = to.map_or("earlier revision that worked".to_owned(), |to| format!("revision {to}"));
         return Err(Refusal::NoRevision { service: service.spec.name.clone(), revision });
     };
-    let (number, digest, mut spec) =
-        (revision.spec_version, revision.template.digest.clone(), service.spec.clone());
+    let number = revision.spec_version;
+    let digest = revision.template.digest.clone();
+    let mut spec = service.spec.clone();
     revision.restore(&mut spec);
     // Its ports may be somebody else's by now, and its networks gone.
     let mut admitted = service::admit(state, id, &spec, &ImageSource::default())?;
@@ -161,7 +162,8 @@ pub(super) fn progress(
             service.spec_version = previous.spec_version;
             service.template = previous.template;
             service.revised_at = at;
-            let (state_now, message) = (UpdateState::RollingBack, message.clone());
+            let state_now = UpdateState::RollingBack;
+            let message = message.clone();
             service.update =
                 UpdateStatus { started_in: state.version, ..started(state, state_now, message, at) };
         }

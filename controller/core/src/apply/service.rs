@@ -45,7 +45,8 @@ pub(super) fn admit(
 ) -> Result<Admitted, Refusal> {
     spec.validate().map_err(Refusal::Invalid)?;
     if !source.digest.as_deref().is_none_or(is_digest) {
-        let (field, rule) = ("container.image".to_owned(), "was resolved to an invalid digest".to_owned());
+        let field = "container.image".to_owned();
+        let rule = "was resolved to an invalid digest".to_owned();
         return Err(Refusal::Invalid(SpecError { field, rule }));
     }
     for port in &spec.ports {

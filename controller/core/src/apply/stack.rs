@@ -51,7 +51,8 @@ fn is_removal(revision: &StackRevision) -> bool {
 fn take(state: &State, stack: &mut Stack, step: &StackStep, at: Timestamp) -> Result<(), Refusal> {
     if let StackStep::Begin { revision, before, pending } = step {
         begin(stack, revision)?;
-        let (before, pending) = (Arc::clone(before), pending.clone());
+        let before = Arc::clone(before);
+        let pending = pending.clone();
         stack.rollout = Some(Rollout { before, pending, stepped_at: at, ..Rollout::default() });
         return Ok(());
     }

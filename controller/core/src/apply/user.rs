@@ -73,7 +73,8 @@ pub(super) fn update(state: &mut State, user: &User) -> Result<Vec<Event>, Refus
     let Some(old) = state.user_by_name(&user.name) else {
         return Err(Refusal::NotFound { object: named(&user.name) });
     };
-    let (id, created_at) = (old.id, old.created_at);
+    let id = old.id;
+    let created_at = old.created_at;
     state.begin();
     state.users.remove_mut(&id);
     state.put_user(User { created_at, ..user.clone() });

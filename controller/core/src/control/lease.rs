@@ -92,7 +92,8 @@ impl Leases {
             return Vec::new();
         }
         let up_since = state.up_since();
-        let (mut ended, mut silent) = (Vec::new(), 0);
+        let mut ended = Vec::new();
+        let mut silent = 0;
         for (end, id) in past {
             match state.node(&id) {
                 Some(node) if node.is_ready() => {

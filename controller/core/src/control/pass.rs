@@ -73,7 +73,8 @@ impl Pass {
         if self.is_waiting(state, now) {
             return None;
         }
-        let (ended, heard) = (leases.ended(state, now), leases.heard(state, now));
+        let ended = leases.ended(state, now);
+        let heard = leases.heard(state, now);
         let services = self.take_dirty(now);
         let orphaned = self.take_orphaned(state, now);
         if services.is_empty()
@@ -203,7 +204,8 @@ impl Pass {
         if draft.changes.is_empty() {
             return None;
         }
-        let (base, seal) = (state.plan_seal(), ids.seal());
+        let base = state.plan_seal();
+        let seal = ids.seal();
         self.under_way = Some(UnderWay { base, seal, again_at: now.plus(PATIENCE), services });
         Some(Command::Plan(Plan { base, seal, at: now, changes: draft.changes }))
     }

@@ -211,7 +211,8 @@ impl Stack {
     /// What the revision in progress leads to, or undoing it.
     #[must_use]
     pub fn wanted(&self) -> Option<&StackContent> {
-        let (rollout, revision) = (self.rollout.as_ref()?, self.revisions.last()?);
+        let rollout = self.rollout.as_ref()?;
+        let revision = self.revisions.last()?;
         Some(if revision.state == StackState::RollingBack { &rollout.before } else { &revision.content })
     }
 

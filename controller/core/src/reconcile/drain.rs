@@ -31,7 +31,8 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         return outcome;
     }
     let stays = |task: &Task| !leaves(task);
-    let (mut busy, mut outdated) = (0, Vec::new());
+    let mut busy = 0;
+    let mut outdated = Vec::new();
     for (number, slot) in view.wanted_slots() {
         if !slot_moves(slot, &leaves) {
             // One that has just moved counts until it runs.

@@ -16,7 +16,8 @@ use crate::{
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     let mut outcome = Outcome::default();
     let Some(service) = view.job() else { return outcome };
-    let (mut busy, mut open) = (0, Vec::new());
+    let mut busy = 0;
+    let mut open = Vec::new();
     for (number, slot) in view.wanted_slots() {
         for task in slot.wanted_but_lost() {
             outcome.changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
@@ -51,12 +52,14 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
 
 /// What follows for a job that has nothing to do.
 fn schedule(service: &Service, now: Timestamp, outcome: &mut Outcome) {
-    let (id, version) = (service.id, service.version);
+    let id = service.id;
+    let version = service.version;
     match service.next_run {
         _ if service.spec.schedule.is_none() => {}
         Some(next) if next > now => outcome.look_again(next),
         known => {
-            let (next, runs) = (Timestamp::default(), known.is_some());
+            let next = Timestamp::default();
+            let runs = known.is_some();
             outcome.changes.push(Change::Schedule { service: id, version, next, runs });
         }
     }

@@ -34,7 +34,9 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         return outcome;
     }
     let stays = |task: &Task| task.spec_version == service.spec_version && !view.must_leave(task);
-    let (mut busy, mut outdated, mut monitored_until) = (0, Vec::new(), Some(now));
+    let mut busy = 0;
+    let mut outdated = Vec::new();
+    let mut monitored_until = Some(now);
     for (number, slot) in view.wanted_slots() {
         // What an earlier update had only prepared must not hold the room that this one waits for.
         let prepared =
@@ -118,7 +120,8 @@ fn words(policy: &UpdatePolicy, task: &Task) -> String {
         TaskState::Complete => "exited",
         TaskState::Failed => "failed",
         state => {
-            let (slot, seconds) = (task.slot, policy.progress().as_secs());
+            let slot = task.slot;
+            let seconds = policy.progress().as_secs();
             let said = if task.message.is_empty() { state.to_string() } else { task.message.clone() };
             return format!("the task in slot {slot} did not run within {seconds} s: {said}");
         }

@@ -113,7 +113,9 @@ fn siblings<'a>(
 }
 
 fn update(service: &Service, at: Timestamp, change: impl FnOnce(&mut ServiceSpec)) -> Command {
-    let (id, version, mut spec) = (service.id, service.version, service.spec.clone());
+    let id = service.id;
+    let version = service.version;
+    let mut spec = service.spec.clone();
     change(&mut spec);
     Command::UpdateService { id, version, spec, source: ImageSource::default(), trace: None, at }
 }

@@ -58,8 +58,10 @@ fn apply(
     at: Timestamp,
 ) -> (StackStep, Vec<Command>) {
     let is_undo = stack.revisions.last().is_some_and(|last| last.state == StackState::RollingBack);
-    let (mut trial, mut commands) = (state.clone(), Vec::new());
-    let (mut applied, mut skipped) = (Vec::new(), BTreeMap::new());
+    let mut trial = state.clone();
+    let mut commands = Vec::new();
+    let mut applied = Vec::new();
+    let mut skipped = BTreeMap::new();
     for service in services {
         let name = service.spec.name.clone();
         let mut next = trial.clone();

@@ -74,7 +74,8 @@ fn is_better(need: &Need, counts: &Counts<'_>, row: &Row<'_>, here: &Row<'_>) ->
     if rank(row, need.strategy, 0).0 > rank(here, need.strategy, 0).0 {
         return false;
     }
-    let (there, own) = (path(need, row), path(need, here));
+    let there = path(need, row);
+    let own = path(need, here);
     match there.iter().zip(&own).position(|(one, other)| one != other) {
         Some(at) => counts[&there[..=at]] + 1 < counts[&own[..=at]],
         None => need.strategy == Strategy::Spread && row.like + 1 < here.like,

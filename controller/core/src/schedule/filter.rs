@@ -155,12 +155,14 @@ pub(super) fn mismatch(node: &Node, need: &Need) -> Option<Reason> {
 }
 
 fn processor(row: &Row<'_>, need: &Need) -> Option<Reason> {
-    let (wanted, free) = (need.reserved.nano_cpus, row.free.nano_cpus);
+    let wanted = need.reserved.nano_cpus;
+    let free = row.free.nano_cpus;
     (wanted > free).then_some(Reason::Processor { wanted, free })
 }
 
 fn memory(row: &Row<'_>, need: &Need) -> Option<Reason> {
-    let (wanted, free) = (need.reserved.memory_bytes, row.free.memory_bytes);
+    let wanted = need.reserved.memory_bytes;
+    let free = row.free.memory_bytes;
     (wanted > free).then_some(Reason::Memory { wanted, free })
 }
 

@@ -102,7 +102,8 @@ impl<'a> Row<'a> {
             self.service_tasks += 1;
             self.like += u32::from(same);
         }
-        let (one, two) = (&other.spec, spec);
+        let one = &other.spec;
+        let two = spec;
         let same_image = same || one.container.image == two.container.image && one.digest == two.digest;
         self.has_image |= same_image && (TaskState::Ready..TaskState::Rejected).contains(&other.state);
         let stable = other.running_since.is_some_and(|since| other.since.since(since) >= STABLE);

@@ -76,7 +76,8 @@ fn why(first: &Key<'_>, other: &Key<'_>, service: &Service, strategy: Strategy) 
             false => "among equally good nodes".to_owned(),
         };
     }
-    let ((avoid, a, b, image, tasks, _), than) = (first.1, other.1);
+    let (avoid, a, b, image, tasks, _) = first.1;
+    let than = other.1;
     let fills = strategy == Strategy::Binpack;
     let words = match () {
         () if avoid != than.0 => "with fewer recent failures",

@@ -128,7 +128,8 @@ impl Constraint {
     pub fn parse(text: &str) -> Result<Self, ConstraintError> {
         let wrong = || ConstraintError { text: text.to_owned() };
         let at = text.find("==").into_iter().chain(text.find("!=")).min().ok_or_else(wrong)?;
-        let (subject, value) = (text[..at].trim(), text[at + 2..].trim());
+        let subject = text[..at].trim();
+        let value = text[at + 2..].trim();
         let subject = Subject::parse(subject).filter(|_| !value.is_empty()).ok_or_else(wrong)?;
         Ok(Self { subject, equal: text[at..].starts_with("=="), value: value.to_owned() })
     }

@@ -258,7 +258,8 @@ fn generic(wanted: &BTreeMap<String, u32>) -> Result<(), SpecError> {
 }
 
 fn amounts(container: &ContainerSpec) -> Result<(), SpecError> {
-    let (limits, reservations) = (container.limits, container.reservations);
+    let limits = container.limits;
+    let reservations = container.reservations;
     if limits.memory_bytes != 0 && limits.memory_bytes < LEAST_MEMORY {
         let rule = format!(
             "must be at least {}, not {}: a container cannot start in less",

@@ -91,7 +91,8 @@ mod tests {
 
     #[test]
     fn the_last_of_65000_addresses_is_found_as_fast_as_the_first() {
-        let (mut state, id) = (State::new(), Ids::new(1).network());
+        let mut state = State::new();
+        let id = Ids::new(1).network();
         let pools = vec!["10.64.0.0/16".parse::<Subnet>().unwrap().into()];
         let spec = NetworkSpec { name: "wide".into(), pools, ..NetworkSpec::default() };
         apply(&mut state, &Command::CreateNetwork { id, spec, at: Timestamp(0) });

@@ -157,7 +157,8 @@ impl TryFrom<Dump> for State {
         }
         for mut task in dump.tasks {
             let Some(template) = revisions.get(&(task.service, task.spec_version)) else {
-                let (service, spec_version) = (task.service, task.spec_version);
+                let service = task.service;
+                let spec_version = task.spec_version;
                 return Err(DumpError::NoRevision { task: task.id, service, spec_version });
             };
             Arc::make_mut(&mut task).spec = Arc::clone(template);

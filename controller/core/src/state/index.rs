@@ -267,7 +267,8 @@ impl Index {
             }
             _ => {}
         }
-        let (was, is) = (old.is_some_and(Task::is_unplaced), new.is_some_and(Task::is_unplaced));
+        let was = old.is_some_and(Task::is_unplaced);
+        let is = new.is_some_and(Task::is_unplaced);
         if was != is {
             if is {
                 self.unplaced.insert_mut(key);
@@ -276,7 +277,8 @@ impl Index {
                 self.unplaced.remove_mut(&key);
             }
         }
-        let (from, to) = (old.and_then(|t| t.node), new.and_then(|t| t.node));
+        let from = old.and_then(|t| t.node);
+        let to = new.and_then(|t| t.node);
         if from != to {
             if let Some(node) = from {
                 self.node_tasks.remove_mut(&(node, task.id));

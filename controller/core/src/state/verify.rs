@@ -6,7 +6,8 @@ impl State {
     /// The indexes that differ from what the tables say.
     pub(crate) fn broken_indexes(&self) -> Vec<&'static str> {
         let Ok(rebuilt) = Self::try_from(Dump::from(self.clone())) else { return vec!["revisions"] };
-        let (have, want) = (&self.index, &rebuilt.index);
+        let have = &self.index;
+        let want = &rebuilt.index;
         let usage = |index: &Index| {
             let held = index.usage.iter().filter(|(_, usage)| **usage != Usage::default());
             held.map(|(node, usage)| (*node, *usage)).collect::<Vec<_>>()

@@ -88,7 +88,8 @@ impl Cluster {
     }
 
     pub(crate) fn join_with(&mut self, name: &str, description: NodeDescription) -> NodeId {
-        let (id, at) = (self.ids.node(), self.now);
+        let id = self.ids.node();
+        let at = self.now;
         self.apply(&Command::AdmitNode { id, name: name.into(), token_hash: "secret".into(), at });
         self.apply(&Command::RegisterNode { id, description, at });
         self.agents.insert(id, Agent::connected());
@@ -121,7 +122,8 @@ impl Cluster {
     }
 
     pub(crate) fn create(&mut self, spec: ServiceSpec) {
-        let (id, at) = (self.ids.service(), self.now);
+        let id = self.ids.service();
+        let at = self.now;
         self.must(&Command::CreateService { id, spec, source: ImageSource::default(), trace: None, at });
     }
 
@@ -135,7 +137,10 @@ impl Cluster {
 
     pub(crate) fn update(&mut self, name: &str, change: impl FnOnce(&mut ServiceSpec)) {
         let service = self.service(name);
-        let (id, version, mut spec, at) = (service.id, service.version, service.spec.clone(), self.now);
+        let id = service.id;
+        let version = service.version;
+        let mut spec = service.spec.clone();
+        let at = self.now;
         change(&mut spec);
         self.must(&Command::UpdateService {
             id,
@@ -148,7 +153,8 @@ impl Cluster {
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
-        let (id, at) = (self.service(name).id, self.now);
+        let id = self.service(name).id;
+        let at = self.now;
         self.must(&Command::RemoveService { id, at });
     }
 

@@ -6,7 +6,8 @@ const AT: Timestamp = Timestamp(1_000);
 
 fn founded() -> State {
     let mut state = State::new();
-    let (name, address) = ("one".to_owned(), "192.0.2.1:7443".to_owned());
+    let name = "one".to_owned();
+    let address = "192.0.2.1:7443".to_owned();
     apply(
         &mut state,
         &Command::DescribeController {
@@ -26,7 +27,8 @@ fn founded() -> State {
 }
 
 fn admit(state: &mut State, token_hash: &str) -> Vec<Event> {
-    let (name, address) = ("more".to_owned(), "192.0.2.9:7443".to_owned());
+    let name = "more".to_owned();
+    let address = "192.0.2.9:7443".to_owned();
     apply(state, &Command::AdmitController { name, address, token_hash: token_hash.to_owned(), at: AT })
 }
 
@@ -38,7 +40,8 @@ fn a_number_is_never_given_twice() {
     let bytes = serde_json::to_vec(&state).expect("a state is JSON");
     let mut state: State = serde_json::from_slice(&bytes).expect("a state is JSON");
     assert_eq!(admit(&mut state, "controller"), [Event::ControllerAdmitted(3)]);
-    let (name, address) = ("back".to_owned(), "192.0.2.9:7443".to_owned());
+    let name = "back".to_owned();
+    let address = "192.0.2.9:7443".to_owned();
     let back = apply(
         &mut state,
         &Command::DescribeController {
@@ -58,7 +61,8 @@ fn a_token_lets_in_what_it_was_made_for() {
     let mut state = founded();
     assert_eq!(admit(&mut state, "agent"), [Event::Refused(Refusal::TokenUnknown)]);
     let id = controller_core::Ids::new(1).node();
-    let (name, token_hash) = ("n".to_owned(), "controller".to_owned());
+    let name = "n".to_owned();
+    let token_hash = "controller".to_owned();
     let node = apply(&mut state, &Command::AdmitNode { id, name, token_hash, at: AT });
     assert_eq!(node, [Event::Refused(Refusal::TokenUnknown)]);
 }
@@ -81,11 +85,14 @@ fn what_one_controller_does_not_know_is_not_for_any() {
     let lock = Command::LockKeys { unlock_key: None };
     assert_eq!(lock.generation(), 1);
     let user = "admin".to_owned();
-    let (command, at) = (Box::new(lock), AT);
+    let command = Box::new(lock);
+    let at = AT;
     assert_eq!(Command::By { user, command, at }.generation(), 1);
     assert_eq!(state.behind(1).map(|controller| controller.number), Some(1));
     assert_eq!(state.behind(0), None);
-    let (name, address, root) = ("one".to_owned(), "192.0.2.1:7443".to_owned(), String::new());
+    let name = "one".to_owned();
+    let address = "192.0.2.1:7443".to_owned();
+    let root = String::new();
     let release = Release::own();
     apply(&mut state, &Command::DescribeController { number: 1, name, address, root, release, at: AT });
     assert_eq!(state.behind(controller_core::GENERATION), None);

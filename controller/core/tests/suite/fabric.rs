@@ -207,7 +207,8 @@ fn a_task_leaves_the_balancing_in_the_change_that_stops_it() {
     cluster.create(spec("web", 4, 0));
     cluster.settle();
     cluster.update("web", |spec| spec.container.image = "better".into());
-    let (mut stopped, node) = (0, cluster.node("n1").id);
+    let mut stopped = 0;
+    let node = cluster.node("n1").id;
     for _ in 0..400 {
         let before = cluster.state.clone();
         cluster.turn();
@@ -234,7 +235,8 @@ fn a_changed_target_is_that_of_the_new_tasks_only() {
     cluster.create(web);
     cluster.settle();
     cluster.update("web", |spec| spec.ports = port(9090));
-    let (mut mixed, node) = (false, cluster.node("n1").id);
+    let mut mixed = false;
+    let node = cluster.node("n1").id;
     for _ in 0..200 {
         cluster.turn();
         let known = Known::whole(&cluster.state, &node);
@@ -328,14 +330,16 @@ fn one_change_costs_what_it_touches() {
 #[test]
 fn a_plain_container_has_an_address_until_its_node_gives_it_back() {
     let mut cluster = Cluster::new(2);
-    let (node, other) = (cluster.node("n1").id, cluster.node("n2").id);
+    let node = cluster.node("n1").id;
+    let other = cluster.node("n2").id;
     let closed = cluster.network("closed", "10.1.0.0/24");
     let network = cluster.ids.network();
     let pools = vec!["10.2.0.0/24".parse::<Subnet>().expect("a range").into()];
     let open = NetworkSpec { name: "open".into(), pools, attachable: true, ..NetworkSpec::default() };
     cluster.must(&Command::CreateNetwork { id: network, spec: open, at: cluster.now });
     let attach = |cluster: &mut Cluster, container: &str, network, address: Option<&str>| {
-        let (id, names) = (cluster.ids.task(), vec![format!("name-of-{container}")]);
+        let id = cluster.ids.task();
+        let names = vec![format!("name-of-{container}")];
         let addresses = address.map(|address| address.parse().expect("an address")).into_iter().collect();
         Command::AttachContainer { id, node, container: container.into(), network, names, addresses }
     };

@@ -30,7 +30,9 @@ fn create(cluster: &mut Cluster, kind: FileKind, name: &str) -> FileId {
 }
 
 fn rewrite(cluster: &mut Cluster, id: FileId, text: &str) {
-    let (version, value, at) = (cluster.state.file(&id).unwrap().version, value(cluster, text), cluster.now);
+    let version = cluster.state.file(&id).unwrap().version;
+    let value = value(cluster, text);
+    let at = cluster.now;
     let labels = BTreeMap::new();
     cluster.must(&Command::UpdateFile { id, version, labels, value: Some(value), at });
 }
@@ -116,7 +118,9 @@ fn names_are_of_one_kind_and_have_to_be_there() {
         (&[("none", None)], "there is no secret none"),
         (&[("key", Some(2))], "there is no version 2 of secret key"),
     ] {
-        let (id, spec, at) = (cluster.ids.service(), with("web", files), cluster.now);
+        let id = cluster.ids.service();
+        let spec = with("web", files);
+        let at = cluster.now;
         let command = Command::CreateService { id, spec, source: Default::default(), trace: None, at };
         assert_eq!(cluster.refused(&command).to_string(), words);
     }

@@ -7,7 +7,8 @@ use crate::cluster::{Cluster, spec};
 fn user(cluster: &mut Cluster, name: &str, services: &[&str]) -> UserId {
     let id = cluster.ids.user();
     let services = services.iter().map(|one| (*one).to_owned()).collect();
-    let (role, created_at) = (UserRole::Operator, cluster.now);
+    let role = UserRole::Operator;
+    let created_at = cluster.now;
     cluster.must(&Command::CreateUser {
         user: User {
             id,
@@ -23,7 +24,9 @@ fn user(cluster: &mut Cluster, name: &str, services: &[&str]) -> UserId {
 }
 
 fn by(cluster: &mut Cluster, user: &str, name: &str) -> Command {
-    let (id, spec, at) = (cluster.ids.service(), spec(name, 1, 0), cluster.now);
+    let id = cluster.ids.service();
+    let spec = spec(name, 1, 0);
+    let at = cluster.now;
     let command = Command::CreateService { id, spec, source: Default::default(), trace: None, at };
     Command::By { user: user.to_owned(), command: Box::new(command), at }
 }
@@ -44,7 +47,9 @@ fn a_limited_user_changes_only_those_services_and_a_removed_one_none() {
     cluster.must(&allowed);
     let other = by(&mut cluster, dora.as_str(), "apis");
     assert!(cluster.refused(&other).to_string().starts_with("user dora may not change service apis"));
-    let (hash, role, at) = ("x".to_owned(), controller_core::Role::Agent, cluster.now);
+    let hash = "x".to_owned();
+    let role = controller_core::Role::Agent;
+    let at = cluster.now;
     let token = Command::CreateToken { hash, role, expires: at, at };
     cluster.refused(&Command::By { user: dora.to_string(), command: Box::new(token), at });
     cluster.must(&Command::RemoveUser { name: "dora".into() });
@@ -66,7 +71,8 @@ fn a_limited_user_changes_only_those_services_and_a_removed_one_none() {
 fn the_oldest_entries_are_forgotten() {
     let mut cluster = Cluster::new(1);
     for number in 0..5_003 {
-        let (action, at) = ("look".to_owned(), cluster.now);
+        let action = "look".to_owned();
+        let at = cluster.now;
         let note = Command::Note { user: "admin".into(), action, object: number.to_string(), at };
         controller_core::apply(&mut cluster.state, &note);
     }

@@ -50,7 +50,8 @@ impl Wild {
         let tasks: Vec<TaskId> = cluster.state.tasks().map(|task| task.id).collect();
         let services: Vec<ServiceId> = cluster.state.services().map(|service| service.id).collect();
         let nodes: Vec<NodeId> = cluster.state.nodes().map(|node| node.id).collect();
-        let (task, node) = (tasks[self.task % tasks.len()], nodes[self.node % nodes.len()]);
+        let task = tasks[self.task % tasks.len()];
+        let node = nodes[self.node % nodes.len()];
         let service = services[self.service % services.len()];
         let desired = [Desired::Ready, Desired::Running, Desired::Shutdown, Desired::Remove];
         let desired = desired[usize::from(self.desired)];
@@ -60,8 +61,8 @@ impl Wild {
                 Change::Node { node, status, message: String::new() }
             }
             1 => {
-                let (task, slot) =
-                    (if self.task.is_multiple_of(5) { task } else { cluster.ids.task() }, self.slot);
+                let task = if self.task.is_multiple_of(5) { task } else { cluster.ids.task() };
+                let slot = self.slot;
                 Change::Create { task, service, slot, desired, failures: 0, attempts: Attempts::default() }
             }
             2 => Change::Desire { task, desired },
@@ -92,7 +93,8 @@ proptest! {
         let mut cluster = busy();
         for (seal, changes) in (1..).zip(wild) {
             let changes = changes.iter().map(|wild| wild.change(&mut cluster)).collect();
-            let (base, at) = (cluster.state.plan_seal(), cluster.now);
+            let base = cluster.state.plan_seal();
+            let at = cluster.now;
             // `must` checks every invariant afterwards.
             cluster.must(&Command::Plan(Plan { base, seal, at, changes }));
         }

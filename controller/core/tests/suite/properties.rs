@@ -98,7 +98,10 @@ fn source(image: &str, number: u8) -> ImageSource {
 
 fn update(cluster: &mut Cluster, number: u8, of: Option<u8>, change: impl FnOnce(&mut ServiceSpec)) {
     if let Some(service) = cluster.state.service_by_name(&name(number)) {
-        let (id, version, mut spec, at) = (service.id, service.version, service.spec.clone(), cluster.now);
+        let id = service.id;
+        let version = service.version;
+        let mut spec = service.spec.clone();
+        let at = cluster.now;
         change(&mut spec);
         let source = of.map(|number| source(&spec.container.image, number)).unwrap_or_default();
         cluster.apply(&Command::UpdateService { id, version, spec, source, trace: None, at });
@@ -126,7 +129,8 @@ fn perform(cluster: &mut Cluster, act: &Act) {
                 2 => (spec.mode, spec.replicas) = (Mode::Global, 0),
                 _ => {}
             }
-            let (id, at) = (cluster.ids.service(), cluster.now);
+            let id = cluster.ids.service();
+            let at = cluster.now;
             let source = source(&spec.container.image, u8::try_from(memory_mib % 6).unwrap_or_default());
             cluster.apply(&Command::CreateService { id, spec, source, trace: None, at });
         }
@@ -178,7 +182,8 @@ fn manage(cluster: &mut Cluster, act: &Act) {
     match act {
         Act::RollBack { name: number, revision } => {
             if let Some(id) = cluster.state.service_by_name(&name(*number)).map(|service| service.id) {
-                let (to, at) = ((*revision != 0).then_some(*revision), cluster.now);
+                let to = (*revision != 0).then_some(*revision);
+                let at = cluster.now;
                 cluster.apply(&Command::RollBackService { id, to, trace: None, at });
             }
         }
@@ -213,7 +218,9 @@ fn scale(spec: &mut ServiceSpec, replicas: u32) {
 fn steer(cluster: &mut Cluster, node: usize, availability: Availability) {
     let id = cluster.state.nodes().nth(node).map(|node| node.id);
     if let Some(id) = id {
-        let (availability, labels, at) = (Some(availability), BTreeMap::new(), cluster.now);
+        let availability = Some(availability);
+        let labels = BTreeMap::new();
+        let at = cluster.now;
         cluster.apply(&Command::UpdateNode { id, availability, labels, at });
     }
 }
@@ -353,7 +360,8 @@ proptest! {
         for act in acts.iter().filter(|act| matches!(act, Act::Turns { .. } | Act::Wait { .. } | Act::Kill { .. })) {
             perform(&mut cluster, act);
         }
-        let (mut a, mut b) = (start.clone(), start);
+        let mut a = start.clone();
+        let mut b = start;
         for command in &cluster.log[first..] {
             prop_assert_eq!(apply(&mut a, command), apply(&mut b, command));
         }
@@ -372,7 +380,8 @@ proptest! {
         if bad {
             spec.container.image = String::new();
         }
-        let (id, at) = (cluster.ids.service(), cluster.now);
+        let id = cluster.ids.service();
+        let at = cluster.now;
         let commands = [
             Command::UpdateService { id, version: 1, spec: spec.clone(), source: ImageSource::default(), trace: None, at },
             Command::CreateService { id, spec, source: ImageSource::default(), trace: None, at },

@@ -83,7 +83,8 @@ fn a_write_that_read_an_older_version_is_refused() {
 fn a_service_cannot_be_renamed() {
     let mut cluster = Cluster::new(1);
     cluster.create(spec("web", 1, 0));
-    let (id, at) = (cluster.service("web").id, cluster.now);
+    let id = cluster.service("web").id;
+    let at = cluster.now;
     let rename = Command::UpdateService {
         id,
         version: 1,
@@ -118,7 +119,8 @@ fn only_a_token_that_is_known_and_young_admits_a_node() {
         token_hash: hash.into(),
         at,
     };
-    let (hash, role) = ("short".to_owned(), Role::Agent);
+    let hash = "short".to_owned();
+    let role = Role::Agent;
     cluster.must(&Command::CreateToken { hash, role, expires: Timestamp(10), at: Timestamp(0) });
     let young = admit(&mut cluster.ids, "short", Timestamp(9));
     cluster.must(&young);

@@ -26,7 +26,8 @@ fn ten_thousand_replicas_on_a_thousand_nodes_take_few_entries() {
     let mut cluster = Cluster::empty();
     cluster.control = controller_core::Control::new();
     for number in 0..1000 {
-        let (id, at) = (cluster.ids.node(), cluster.now);
+        let id = cluster.ids.node();
+        let at = cluster.now;
         let name = format!("n{number}");
         let description = controller_core::NodeDescription::default();
         controller_core::apply(

@@ -138,7 +138,8 @@ fn a_placement_that_no_longer_fits_is_left_out() {
         });
         changes.push(Change::Place { task, node });
     }
-    let (base, at) = (cluster.state.plan_seal(), cluster.now);
+    let base = cluster.state.plan_seal();
+    let at = cluster.now;
     cluster.must(&Command::Plan(controller_core::Plan { base, seal: 9, at, changes }));
     assert_eq!(cluster.state.usage(&node).tasks, 1);
 }

@@ -185,8 +185,10 @@ fn network(cluster: &mut Cluster, words: &Words<'_>) -> String {
     } else {
         let range: Subnet = words.at(2).parse().expect("a range of addresses");
         let flag = |flag| words.0.contains(&flag);
-        let (internal, encrypted) = (flag("internal"), flag("encrypted"));
-        let (name, pools) = (words.at(1).into(), vec![range.into()]);
+        let internal = flag("internal");
+        let encrypted = flag("encrypted");
+        let name = words.at(1).into();
+        let pools = vec![range.into()];
         let spec = NetworkSpec { name, pools, internal, encrypted, ..NetworkSpec::default() };
         Command::CreateNetwork { id: cluster.ids.network(), spec, at: cluster.now }
     };
@@ -209,7 +211,8 @@ pub(crate) fn options(spec: &mut ServiceSpec, words: &Words<'_>) {
     }
     if let Some(number) = words.number("port") {
         let port = |port| u16::try_from(port).expect("a port");
-        let (published, target) = (port(number), port(words.number("target").unwrap_or(80)));
+        let published = port(number);
+        let target = port(words.number("target").unwrap_or(80));
         let mode = if words.option("mode") == Some("host") { PortMode::Host } else { PortMode::Mesh };
         spec.ports = vec![PublishedPort { published, target, mode, ..PublishedPort::default() }];
     }
@@ -240,21 +243,26 @@ fn create(cluster: &mut Cluster, words: &Words<'_>) -> String {
     let replicas = u32::try_from(words.number("replicas").unwrap_or(alone)).expect("a small number");
     let mut spec = spec(words.at(1), replicas, 0);
     options(&mut spec, words);
-    let (id, at) = (cluster.ids.service(), cluster.now);
+    let id = cluster.ids.service();
+    let at = cluster.now;
     let source = source(&spec, words);
     answer(&cluster.apply(&Command::CreateService { id, spec, source, trace: None, at }))
 }
 
 fn change(cluster: &mut Cluster, words: &Words<'_>, change: impl FnOnce(&mut ServiceSpec)) -> String {
     let service = cluster.service(words.at(1));
-    let (id, version, mut spec, at) = (service.id, service.version, service.spec.clone(), cluster.now);
+    let id = service.id;
+    let version = service.version;
+    let mut spec = service.spec.clone();
+    let at = cluster.now;
     change(&mut spec);
     let source = source(&spec, words);
     answer(&cluster.apply(&Command::UpdateService { id, version, spec, source, trace: None, at }))
 }
 
 fn kill(cluster: &mut Cluster, words: &Words<'_>) -> String {
-    let (service, slot) = (cluster.service(words.at(1)).id, words.at(2).parse().expect("a slot"));
+    let service = cluster.service(words.at(1)).id;
+    let slot = words.at(2).parse().expect("a slot");
     let running = cluster.state.tasks_in_slot(&service, slot).find(|task| task.state == TaskState::Running);
     let Some(task) = running.cloned() else { return "nothing runs there\n".into() };
     let agent =
@@ -291,7 +299,10 @@ fn ps(cluster: &Cluster, name: &str) -> String {
     let mut text = String::new();
     for task in tasks {
         let node = task.node.and_then(|id| cluster.state.node(&id)).map_or("-", |node| node.name.as_str());
-        let (slot, image, desired, state) = (task.slot, short(&task.spec.image()), task.desired, task.state);
+        let slot = task.slot;
+        let image = short(&task.spec.image());
+        let desired = task.desired;
+        let state = task.state;
         let said = if task.error.is_empty() { &task.message } else { &task.error };
         let line = format!("{slot} {image} {node} {desired}/{state} {said}");
         let _ = writeln!(text, "{}", line.trim_end());
@@ -315,7 +326,8 @@ fn nodes(cluster: &Cluster) -> String {
     let mut text = String::new();
     for node in nodes {
         let usage = cluster.state.usage(&node.id);
-        let (status, message) = (node.status, &node.status_message);
+        let status = node.status;
+        let message = &node.status_message;
         let line = format!("{} {status:?} {} tasks {message}", node.name, usage.tasks);
         let _ = writeln!(text, "{}", line.trim_end());
     }

@@ -31,14 +31,16 @@ fn begin(services: Vec<StackService>) -> StackStep {
 }
 
 fn create(cluster: &mut Cluster, service: &StackService) -> Command {
-    let (id, source) = (cluster.ids.service(), ImageSource::default());
+    let id = cluster.ids.service();
+    let source = ImageSource::default();
     Command::CreateService { id, spec: service.spec.clone(), source, trace: None, at: cluster.now }
 }
 
 /// Deploys new services, reading the State from a snapshot before each step. Answers the steps, with their seconds.
 fn deploy(cluster: &mut Cluster, services: Vec<StackService>) -> Vec<(u64, String)> {
     cluster.must(&change(cluster, begin(services), Vec::new()));
-    let (start, mut steps) = (cluster.now, Vec::new());
+    let start = cluster.now;
+    let mut steps = Vec::new();
     loop {
         let state: State = serde_json::from_str(&serde_json::to_string(&cluster.state).unwrap()).unwrap();
         let stack = state.stack("app").unwrap();
@@ -98,7 +100,8 @@ fn a_service_that_no_node_takes_fails_the_deploy_after_its_progress_timeout() {
 /// The first two steps of a deploy in which `proxy` takes the port of `web`, whose own turn comes after that of `proxy`.
 fn hand_over(new_tasks: Behaviour) -> (Cluster, Vec<&'static str>) {
     let mut cluster = Cluster::new(1);
-    let (mut web, mut proxy) = (service("web", &["proxy"]), service("proxy", &[]));
+    let mut web = service("web", &["proxy"]);
+    let mut proxy = service("proxy", &[]);
     web.spec.ports = vec![PublishedPort { published: 8080, target: 80, ..PublishedPort::default() }];
     cluster.create(web.spec.clone());
     cluster.settle();

@@ -156,7 +156,9 @@ fn update(cluster: &Cluster, words: &Words<'_>) -> Command {
     let service = cluster.service(words.at(1));
     let mut spec = service.spec.clone();
     all_options(&mut spec, words);
-    let (id, version, at) = (service.id, service.version, cluster.now);
+    let id = service.id;
+    let version = service.version;
+    let at = cluster.now;
     Command::UpdateService { id, version, spec, source: ImageSource::default(), trace: None, at }
 }
 
@@ -179,7 +181,9 @@ fn plan(cluster: &Cluster, command: &Command) -> String {
         let node = one.task.node.and_then(|id| cluster.state.node(&id));
         let node = node.map_or(one.task.message.as_str(), |node| node.name.as_str());
         let verb = if one.starts { "starts" } else { "stops" };
-        let (wave, slot, image) = (one.wave, one.task.slot, &one.task.spec.container.image);
+        let wave = one.wave;
+        let slot = one.task.slot;
+        let image = &one.task.spec.container.image;
         let _ = writeln!(text, "{wave}: {slot} {image} {verb} {node}");
     }
     if text.is_empty() { "nothing moves\n".into() } else { text }

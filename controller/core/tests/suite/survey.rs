@@ -54,7 +54,8 @@ fn a_path_is_looked_for_and_written_on_one_node_unless_it_is_shared() {
     assert_eq!(place("type=bind,src=/srv,dst=/d", &shared), 2);
 
     let pinned = |name, node| constrained(mounting(name, 1, &["type=bind,src=/srv,dst=/d"]), node);
-    let (one, two) = (pinned("a", "node.hostname==n1"), pinned("b", "node.hostname==n2"));
+    let one = pinned("a", "node.hostname==n1");
+    let two = pinned("b", "node.hostname==n2");
     assert_eq!(surveyed(&cluster, &[&one, &two], &both).unwrap().places, ["path /srv is on nodes n1, n2"]);
 }
 

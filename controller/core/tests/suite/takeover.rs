@@ -52,7 +52,8 @@ fn a_task_that_was_to_start_first_waits_for_a_volume_that_has_become_known_since
         failures: 0,
         attempts: Default::default(),
     };
-    let (base, seal) = (cluster.state.plan_seal(), cluster.ids.seal());
+    let base = cluster.state.plan_seal();
+    let seal = cluster.ids.seal();
     cluster.must(&Command::Plan(Plan { base, seal, at: cluster.now, changes: vec![create] }));
     assert_eq!(most_writers(&mut cluster), 1);
     let mut running = cluster.state.tasks().filter(|task| task.takes_connections());

@@ -73,7 +73,8 @@ fn other_changes_of_its_node_delay_nothing() {
     let mut cluster = cluster();
     cluster.create(of("good", 1));
     for labels in 0..25_u32 {
-        let (id, at) = (cluster.node("n1").id, cluster.now);
+        let id = cluster.node("n1").id;
+        let at = cluster.now;
         let labels = [("change".to_owned(), labels.to_string())].into();
         let description = NodeDescription { capacity: NODE, labels, ..NodeDescription::default() };
         cluster.must(&Command::RegisterNode { id, description, at });
@@ -134,7 +135,8 @@ fn the_way_back_is_a_failure_unless_somebody_asked_for_it() {
 
     cluster.update("web", |spec| spec.container.image = "better".into());
     cluster.settle();
-    let (id, at) = (cluster.service("web").id, cluster.now);
+    let id = cluster.service("web").id;
+    let at = cluster.now;
     cluster.must(&Command::RollBackService { id, to: None, trace: None, at });
     assert_eq!(end(&mut cluster, at).0, Convergence::Converged);
     assert_eq!(cluster.service("web").spec.container.image, "good");

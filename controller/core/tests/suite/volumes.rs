@@ -183,7 +183,8 @@ fn a_task_that_can_run_nowhere_else_keeps_serving_while_its_agent_is_away() {
         constrained(spec("db", 1, 0), "node.hostname==n2"),
     ] {
         let mut cluster = deployed([db]);
-        let (task, home) = (wanted(&cluster, "db")[0].id, nodes(&cluster, "db").remove(0));
+        let task = wanted(&cluster, "db")[0].id;
+        let home = nodes(&cluster, "db").remove(0);
         cluster.connect(&home, false);
         cluster.run(Duration::from_secs(120));
         let other = cluster.state.nodes().find(|node| node.is_ready()).unwrap();
@@ -271,7 +272,8 @@ fn volumes_that_are_older_than_their_records_stay_where_they_are() {
     let mut cluster = Cluster::new(3);
     let release = |generation| Release { version: String::new(), generation };
     let describe = |cluster: &mut Cluster, generation| {
-        let (name, address) = ("c1".to_owned(), "c1:7443".to_owned());
+        let name = "c1".to_owned();
+        let address = "c1:7443".to_owned();
         let release = release(generation);
         cluster.must(&Command::DescribeController {
             number: 1,
@@ -371,7 +373,9 @@ fn a_manager_is_a_node_with_a_controller_and_becoming_one_moves_no_task() {
     }
     cluster.settle();
     let others = wanted(&cluster, "other");
-    let (name, address, release) = ("c1".to_owned(), "10.0.0.2:7443".to_owned(), Release::own());
+    let name = "c1".to_owned();
+    let address = "10.0.0.2:7443".to_owned();
+    let release = Release::own();
     cluster.must(&Command::DescribeController {
         number: 1,
         name,

@@ -90,7 +90,9 @@ pub(super) async fn asked(
     }
     for mut wanted in spec.networks {
         wanted.labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
-        let (ipv4, ipv6, name) = (!wanted.no_ipv4, wanted.ipv6, wanted.name.clone());
+        let ipv4 = !wanted.no_ipv4;
+        let ipv6 = wanted.ipv6;
+        let name = wanted.name.clone();
         let spec = convert::network_spec(wanted).map_err(about("network", &name))?;
         content.networks.push(StackNetwork { spec, ipv4, ipv6 });
     }
@@ -116,8 +118,11 @@ fn file(
     kind: FileKind,
     wanted: v1::StackFile,
 ) -> Result<TaskFile, Status> {
-    let (context, at, name) = (trial.context, trial.at, wanted.name);
-    let (noun, value) = (kind.to_string(), wanted.value.unwrap_or_default().data);
+    let context = trial.context;
+    let at = trial.at;
+    let name = wanted.name;
+    let noun = kind.to_string();
+    let value = wanted.value.unwrap_or_default().data;
     let mut labels: BTreeMap<_, _> = wanted.labels.into_iter().collect();
     labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
     let seal = |id: &FileId, number: u64| match wanted.is_archive {
@@ -128,7 +133,8 @@ fn file(
         let id = context.ids.file();
         let first = seal(&id, 1);
         let versions = BTreeMap::from([(1, Arc::new(first.map_err(about(&noun, &name))?))]);
-        let (created_at, updated_at) = (at, at);
+        let created_at = at;
+        let updated_at = at;
         let file =
             File { id, version: 0, kind, name: name.clone(), labels, versions, created_at, updated_at };
         trial.set_up(Command::CreateFile { file: Box::new(file) }).map_err(about(&noun, &name))?;
@@ -194,7 +200,8 @@ async fn look_up(
     wanted: v1::StackService,
 ) -> Result<(StackService, Vec<String>), Status> {
     let state = context.store.state();
-    let (name, image) = (&service.spec.name, &service.spec.container.image);
+    let name = &service.spec.name;
+    let image = &service.spec.container.image;
     let before = state.service_by_name(name).map(AsRef::as_ref);
     let before =
         before.filter(|live| live.spec.labels.get(STACK_LABEL) == service.spec.labels.get(STACK_LABEL));
@@ -218,12 +225,14 @@ fn ordered(mut waiting: Vec<StackService>) -> Result<Vec<StackService>, Status> 
     let all: BTreeSet<String> = waiting.iter().map(|service| service.spec.name.clone()).collect();
     for service in &waiting {
         if let Some(unknown) = service.depends_on.iter().find(|other| !all.contains(&other.service)) {
-            let (name, other) = (&service.spec.name, &unknown.service);
+            let name = &service.spec.name;
+            let other = &unknown.service;
             let why = format!("service {name} depends on {other:?}, which is not in the stack");
             return Err(Status::invalid_argument(why));
         }
     }
-    let (mut ordered, mut done) = (Vec::new(), BTreeSet::new());
+    let mut ordered = Vec::new();
+    let mut done = BTreeSet::new();
     while !waiting.is_empty() {
         let is_free =
             |service: &mut StackService| service.depends_on.iter().all(|other| done.contains(&other.service));

@@ -71,7 +71,8 @@ fn update(state: &State, spec: &ServiceSpec) -> String {
 }
 
 fn details(old: &Service, new: &Service) -> Vec<String> {
-    let (a, b) = (&old.spec, &new.spec);
+    let a = &old.spec;
+    let b = &new.spec;
     let mut details = Vec::from_iter(image(old, new));
     if a.replicas != b.replicas && a.mode == b.mode {
         details.push(format!("replicas {} -> {}", a.replicas, b.replicas));
@@ -88,8 +89,10 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         (file.source.clone(), format!("{:?}", ServiceFile { version: None, ..file.clone() }))
     };
     details.extend(listed("files", a, b, |spec| spec.container.files.iter().map(file).collect()));
-    let (c, d) = (&a.container, &b.container);
-    let (o, p) = (&a.options, &b.options);
+    let c = &a.container;
+    let d = &b.container;
+    let o = &a.options;
+    let p = &b.options;
     let is_newer = |has: &TaskFile| old.template.files.iter().any(|had| had.file == has.file && had != has);
     let has_new_versions = new.template.files.iter().any(is_newer);
     let settings = [
@@ -138,7 +141,8 @@ fn listed(
     new: &ServiceSpec,
     entries: impl Fn(&ServiceSpec) -> BTreeMap<String, String>,
 ) -> Option<String> {
-    let (old, new) = (entries(old), entries(new));
+    let old = entries(old);
+    let new = entries(new);
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let mark = |name: &String| match (old.get(name), new.get(name)) {
         (None, _) => Some(format!("+{name}")),
@@ -162,7 +166,9 @@ pub(super) fn rest(
 ) -> Vec<Difference> {
     let mut all = Vec::new();
     let mut add = |kind: &str, name: &str, action, detail: Option<String>| {
-        let (kind, name, details) = (kind.to_owned(), name.to_owned(), Vec::from_iter(detail));
+        let kind = kind.to_owned();
+        let name = name.to_owned();
+        let details = Vec::from_iter(detail);
         all.push(Difference { kind, name, action, details, rollout: String::new() });
     };
     for old in before.services.iter().filter(|old| wanted.service(&old.spec.name).is_none()) {
@@ -171,7 +177,8 @@ pub(super) fn rest(
     let networks = |content: &StackContent| -> BTreeSet<String> {
         content.networks.iter().map(|network| network.spec.name.clone()).collect()
     };
-    let (old, new) = (networks(before), networks(wanted));
+    let old = networks(before);
+    let new = networks(wanted);
     new.difference(&old).for_each(|name| add("network", name, Action::Create, None));
     old.difference(&new).for_each(|name| add("network", name, Action::Remove, None));
     for has in &wanted.files {

@@ -96,11 +96,15 @@ pub(super) async fn plan(
     caller: &Caller,
     change: v1::StackChange,
 ) -> Result<Plan, Status> {
-    let (state, name, at) = (context.store.state(), change.stack, clock());
+    let state = context.store.state();
+    let name = change.stack;
+    let at = clock();
     let to = change.to.ok_or_else(|| Status::invalid_argument("change: must deploy, roll back or remove"))?;
     admit(&state, caller, &name, &to)?;
-    let (stack, before) = (state.stack(&name), content::live(&state, &name));
-    let (warnings, setup) = (Vec::new(), Vec::new());
+    let stack = state.stack(&name);
+    let before = content::live(&state, &name);
+    let warnings = Vec::new();
+    let setup = Vec::new();
     let mut trial = Trial { context, caller, stack: &name, at, state: state.clone(), warnings, setup };
     let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
     let mut revision =
@@ -244,7 +248,9 @@ fn try_services(
     live: &State,
     wanted: &mut StackContent,
 ) -> Result<Vec<Difference>, Status> {
-    let (mut state, mut differences, mut restarted) = (trial.state.clone(), Vec::new(), BTreeSet::new());
+    let mut state = trial.state.clone();
+    let mut differences = Vec::new();
+    let mut restarted = BTreeSet::new();
     let content = wanted.clone();
     for service in &mut wanted.services {
         let name = service.spec.name.clone();

@@ -43,7 +43,8 @@ impl Consensus {
         let before = self.raw.raft.raft_log.last_index();
         // raft would forward them to the leader, and this voter would never learn what became of them.
         let taken = self.raw.raft.state == StateRole::Leader && propose(&mut self.raw);
-        let (last, term) = (self.raw.raft.raft_log.last_index(), self.raw.raft.term);
+        let last = self.raw.raft.raft_log.last_index();
+        let term = self.raw.raft.term;
         if taken && (before + 1..=last).count() == ids.len() {
             let pending = (before + 1..).zip(ids).map(|(index, &id)| Pending { index, term, id });
             self.proposals.extend(pending);

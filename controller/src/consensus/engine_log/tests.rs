@@ -112,7 +112,8 @@ fn a_crash_loses_nothing_that_was_appended() -> Outcome {
 fn a_torn_final_write_is_removed_and_the_log_goes_on() -> Outcome {
     for torn in [1, 15, 16, 17, 100, 399] {
         let crashed = Crashed::new()?;
-        let (start, end) = (crashed.ends[7], crashed.ends[8]);
+        let start = crashed.ends[7];
+        let end = crashed.ends[8];
         // Half of what would have been the tenth batch.
         crashed.change(|bytes| {
             let half = bytes[start..end].to_vec();

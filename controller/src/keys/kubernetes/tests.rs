@@ -37,7 +37,8 @@ fn server(answers: Vec<(u16, Value)>) -> (Api, JoinHandle<Vec<String>>) {
 fn answer(listener: &TcpListener, tls: Arc<ServerConfig>, status: u16, body: &Value) -> String {
     let (socket, _) = listener.accept().unwrap();
     let mut stream = StreamOwned::new(ServerConnection::new(tls).unwrap(), socket);
-    let (mut request, mut buffer) = (String::new(), [0; 4096]);
+    let mut request = String::new();
+    let mut buffer = [0; 4096];
     let is_whole = |request: &str| {
         let length = request.lines().find_map(|line| line.strip_prefix("Content-Length: "));
         let body = request.split_once("\r\n\r\n").map(|(_, body)| body.len().to_string());

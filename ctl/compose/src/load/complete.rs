@@ -103,7 +103,8 @@ pub(super) fn read_files(model: &mut Node, variables: &Variables, session: &Sess
         for (key, files) in [("environment", env_files), ("labels", label_files)] {
             let own = service.entries_of(key).filter_map(|(name, node)| Some((name.clone(), node.scalar()?)));
             let own: Variables = own.collect();
-            let (mut found, mut positions) = (Variables::new(), Vec::new());
+            let mut found = Variables::new();
+            let mut positions = Vec::new();
             for file in files.iter().flat_map(Node::items) {
                 let path = Path::new(file.text().unwrap_or(file.text_of("path")));
                 if file.get("required").is_none_or(|required| !required.is_blank()) || path.exists() {

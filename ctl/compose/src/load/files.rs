@@ -105,7 +105,8 @@ impl Reader<'_> {
     fn include(&self, include: &Node) -> Result<Node, Error> {
         let paths =
             |key| include.items_of(key).iter().filter_map(Node::text).map(PathBuf::from).collect::<Vec<_>>();
-        let (files, mut env_files) = (paths("path"), paths("env_file"));
+        let files = paths("path");
+        let mut env_files = paths("env_file");
         let first = files.first().ok_or_else(|| include.at.error("include: path is missing"))?;
         if self.chain.contains(first) {
             return Err(include.at.error(format!("include: {} ends up including itself", first.display())));

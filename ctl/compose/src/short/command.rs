@@ -31,7 +31,8 @@ pub(crate) fn words(node: Node, context: &Context<'_>) -> Long {
 
 /// The words, and the shell operator at which Compose stops reading.
 fn split(line: &str) -> Option<(Vec<String>, Option<char>)> {
-    let (mut words, mut word) = (Vec::new(), None::<String>);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
     // The character that ends the quotes or the substitution that is open.
     let mut closer = None;
     let mut letters = line.chars();

@@ -32,7 +32,9 @@ pub(crate) fn ports(node: Node, context: &Context<'_>) -> Long {
 
 fn parse(text: &str, item: &Node) -> Result<Vec<Node>, &'static str> {
     let mut parts = text.rsplitn(3, ':');
-    let (inside, outside, address) = (parts.next().unwrap_or(""), parts.next().unwrap_or(""), parts.next());
+    let inside = parts.next().unwrap_or("");
+    let outside = parts.next().unwrap_or("");
+    let address = parts.next();
     let (inside, protocol) = inside.split_once('/').unwrap_or((inside, ""));
     let protocol = if protocol.is_empty() { "tcp".to_owned() } else { protocol.to_ascii_lowercase() };
     if !["tcp", "udp", "sctp"].contains(&protocol.as_str()) {

@@ -39,7 +39,8 @@ fn parse(text: &str, node: &Node, context: &Context<'_>) -> Long {
     if (1..=2).contains(&text.len()) {
         return Ok(node.object([("type", "volume".into()), ("target", text.into())]));
     }
-    let (mut parts, mut rest) = (Vec::new(), Some(text));
+    let mut parts = Vec::new();
+    let mut rest = Some(text);
     while let Some(text) = rest {
         let skip = if has_drive(text) { 2 } else { 0 };
         let end = text[skip..].find(':').map_or(text.len(), |index| skip + index);

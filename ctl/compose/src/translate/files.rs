@@ -58,7 +58,8 @@ pub(super) fn mounted(service: &Keys<'_>, stack: &Stack<'_>) -> Vec<ServiceFile>
     let mut files = Vec::new();
     for kind in [FileKind::Secret, FileKind::Config] {
         for keys in service.objects(section(kind)) {
-            let (source, target) = (keys.text("source"), keys.text("target"));
+            let source = keys.text("source");
+            let target = keys.text("target");
             let mode = keys.number::<u32>("mode");
             if mode.is_some_and(|mode| mode > 0o777) {
                 keys.error("mode", "must be at most 0777; write it with a leading 0, as in 0440");

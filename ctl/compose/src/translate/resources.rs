@@ -16,7 +16,8 @@ pub(super) fn fill(
     container: &mut ContainerSpec,
     isolation: &mut Isolation,
 ) {
-    let (limits, reservations) = (resources.object("limits"), resources.object("reservations"));
+    let limits = resources.object("limits");
+    let reservations = resources.object("reservations");
     let pids: Option<i64> = limits.nonzero("pids").or(service.nonzero("pids_limit"));
     container.limits = unless_empty(Resources {
         nano_cpus: cpus(&limits).or(cpus(service)).unwrap_or(0),
@@ -42,7 +43,8 @@ fn cpus(keys: &Keys<'_>) -> Option<u64> {
 }
 
 fn kernel_limits(keys: &Keys<'_>) -> isolation::Resources {
-    let (blkio, storage) = (keys.object("blkio_config"), keys.object("storage_opt"));
+    let blkio = keys.object("blkio_config");
+    let storage = keys.object("storage_opt");
     let per_device = |list, value| {
         let device =
             |keys: &Keys<'_>| DeviceValue { path: keys.text("path"), value: keys.number(value).unwrap_or(0) };

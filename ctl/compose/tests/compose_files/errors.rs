@@ -101,7 +101,8 @@ fn damaged_files_never_panic() {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from(seed >> 33).unwrap() % end
     };
-    let (top, mut loaded) = (folder(&[]), 0);
+    let top = folder(&[]);
+    let mut loaded = 0;
     let originals = [("compose.yaml", "syntax"), (".env", "variables")]
         .map(|(name, project)| (name, fs::read_to_string(sample(project).join(name)).unwrap()));
     for round in 0..500 {

@@ -72,7 +72,8 @@ pub(super) async fn run(global: &Global, detach: bool) -> Result<(), CommandErro
 
 /// Connects anew each time: the certificates of this very context are replaced meanwhile.
 async fn until_retired(global: &Global) -> Result<GetRootResponse, CommandError> {
-    let (end, mut waits_for) = (Instant::now() + PATIENCE, Vec::new());
+    let end = Instant::now() + PATIENCE;
+    let mut waits_for = Vec::new();
     while Instant::now() < end {
         let asked = async {
             let mut client = RootsClient::new(crate::cmd::controller(global).await?);

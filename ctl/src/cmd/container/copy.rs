@@ -84,7 +84,8 @@ impl End {
 /// # Errors
 /// With what could not be copied, and what was before.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let (mut source, mut destination) = (End::parse(&args.source)?, End::parse(&args.destination)?);
+    let mut source = End::parse(&args.source)?;
+    let mut destination = End::parse(&args.destination)?;
     let mut global = global.clone();
     if let (End::Container(name, _), _) | (_, End::Container(name, _)) = (&mut source, &mut destination) {
         global = super::locate::task(&global, name).await?;

@@ -62,7 +62,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 
 async fn accept(listener: TcpListener, client: ContainerPortsClient<Host>, target: PortTarget) {
     while let Ok((connection, _)) = listener.accept().await {
-        let (client, target) = (client.clone(), target.clone());
+        let client = client.clone();
+        let target = target.clone();
         tokio::spawn(async move {
             if let Err(status) = pass_on(client, connection, target).await {
                 output::note(status.message());

@@ -32,7 +32,8 @@ pub struct Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
     let is_one = args.containers.containers.len() == 1;
-    let (mut found, mut failures) = (Vec::new(), Failures::default());
+    let mut found = Vec::new();
+    let mut failures = Failures::default();
     for container in args.containers.containers {
         match one(&mut agent, container.clone(), args.size).await {
             Ok(document) => found.push(document),

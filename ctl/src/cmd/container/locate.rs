@@ -92,7 +92,9 @@ fn without_container(task: &Task) -> Option<String> {
         return None;
     }
     let why = if task.error.is_empty() { &task.message } else { &task.error };
-    let (service, slot, state) = (&task.service_name, task.slot, state_name(task.state));
+    let service = &task.service_name;
+    let slot = task.slot;
+    let state = state_name(task.state);
     let why = if *why == state { String::new() } else { format!(": {why}") };
     Some(format!("task {service}.{slot} has no container; it is {state}{why}"))
 }

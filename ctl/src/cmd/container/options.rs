@@ -122,7 +122,9 @@ impl Options {
         start_follows: bool,
     ) -> Result<String, CommandError> {
         self.refused.check()?;
-        let (pull, quiet, image) = (self.pull, self.quiet, self.image.first().cloned().unwrap_or_default());
+        let pull = self.pull;
+        let quiet = self.quiet;
+        let image = self.image.first().cloned().unwrap_or_default();
         let cidfile = self.cidfile.clone();
         if let Some(path) = cidfile.as_deref().filter(|path| path.exists()) {
             let text =

@@ -33,7 +33,8 @@ pub struct Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let agent = crate::cmd::agent(global).await?;
-    let (force, volumes) = (args.force, args.volumes);
+    let force = args.force;
+    let volumes = args.volumes;
     each(args.containers.containers, async |container| {
         let request = RemoveContainerRequest { container, force, volumes };
         agent.clone().remove_container(request).await.map(drop)

@@ -39,7 +39,8 @@ pub struct Args {
 impl Args {
     /// What this side does with the container's streams.
     fn session(&self) -> Result<attach::Options, CommandError> {
-        let (attach, process) = (&self.options.attach, &self.options.process);
+        let attach = &self.options.attach;
+        let process = &self.options.process;
         let wrong = |message: &str| CommandError::new(Kind::Usage, message);
         if self.detach && !attach.is_empty() {
             return Err(wrong("--attach and --detach cannot be used together"));
@@ -69,7 +70,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let session = args.session()?;
     terminal::needed_for(session.terminal && session.stdin && !args.detach)?;
     let mut agent = crate::cmd::agent(global).await?;
-    let (rm, command) = (args.options.rm, args.options.command().to_vec());
+    let rm = args.options.rm;
+    let command = args.options.command().to_vec();
     let id = args.options.create_for(&mut agent, true).await?;
     if args.detach {
         start(&mut agent, &id, rm).await.map_err(|error| misplaced(error, &command))?;

@@ -137,11 +137,9 @@ pub(super) async fn relay(
         signal(kind)
             .map_err(|error| CommandError::internal(format!("cannot install signal handlers: {error}")))
     };
-    let (mut resized, mut interrupted, mut ended) = (
-        signals(SignalKind::window_change())?,
-        signals(SignalKind::interrupt())?,
-        signals(SignalKind::terminate())?,
-    );
+    let mut resized = signals(SignalKind::window_change())?;
+    let mut interrupted = signals(SignalKind::interrupt())?;
+    let mut ended = signals(SignalKind::terminate())?;
     if options.terminal {
         send_size(&line.up).await;
     }

@@ -50,7 +50,8 @@ fn seconds(text: &str) -> Result<i64, String> {
 /// When there is no such container.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let agent = crate::cmd::agent(global).await?;
-    let ((grace_seconds, wait_forever), signal) = (args.grace(), args.signal);
+    let (grace_seconds, wait_forever) = args.grace();
+    let signal = args.signal;
     each(args.containers.containers, async |container| {
         let signal = signal.clone();
         let request = StopContainerRequest { container, grace_seconds, signal, wait_forever };
@@ -65,7 +66,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 /// When there is no such container, or it can't be started.
 pub(super) async fn restart(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let agent = crate::cmd::agent(global).await?;
-    let ((grace_seconds, wait_forever), signal) = (args.grace(), args.signal);
+    let (grace_seconds, wait_forever) = args.grace();
+    let signal = args.signal;
     each(args.containers.containers, async |container| {
         let signal = signal.clone();
         let request = RestartContainerRequest { container, grace_seconds, signal, wait_forever };

@@ -34,7 +34,8 @@ pub(super) async fn by_whom(global: &Global, error: CommandError) -> CommandErro
 fn holder<'s>(services: &'s [Service], ports: &str) -> Option<&'s str> {
     let (numbers, wanted) = ports.rsplit(':').next()?.split_once('/')?;
     let (first, last) = numbers.split_once('-').unwrap_or((numbers, numbers));
-    let (first, last): (u32, u32) = (first.parse().ok()?, last.parse().ok()?);
+    let first: u32 = first.parse().ok()?;
+    let last: u32 = last.parse().ok()?;
     let overlaps = |port: &PublishedPort| {
         let end = port.published + port.count.max(1);
         protocol(port.protocol()) == wanted && port.published <= last && first < end

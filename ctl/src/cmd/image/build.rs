@@ -36,7 +36,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let (request, mut offers) = request::prepare(&args)?;
     // The session outlives this function, and would leave the directory behind.
     let _temporary = offers.temporary.take();
-    let (offers, mut global) = (Arc::new(offers), global.clone());
+    let offers = Arc::new(offers);
+    let mut global = global.clone();
     if args.cluster {
         let nodes =
             crate::cmd::control(&global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
@@ -50,8 +51,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let mut client =
         ControlClient::new(crate::cmd::host(&global).await?).max_decoding_message_size(buildkit::MAX_MESSAGE);
     session::open(&mut client, &request.session, &offers).await?;
-    let (mut follower, r#ref, mut display) =
-        (client.clone(), request.r#ref.clone(), show::Display::new(&args));
+    let mut follower = client.clone();
+    let r#ref = request.r#ref.clone();
+    let mut display = show::Display::new(&args);
     let following = async {
         let mut events = follower.status(StatusRequest { r#ref }).await.ok()?.into_inner();
         while let Some(event) = events.message().await.ok()? {
@@ -114,7 +116,8 @@ fn choose<'n>(nodes: &'n [Node], project: &str) -> Option<&'n Node> {
             .memory_bytes
             .saturating_sub(node.reserved.unwrap_or_default().memory_bytes)
     };
-    let (most, hasher) = (usable().map(free).max()?, BuildHasherDefault::<DefaultHasher>::new());
+    let most = usable().map(free).max()?;
+    let hasher = BuildHasherDefault::<DefaultHasher>::new();
     usable().max_by_key(|node| {
         (node.status_message.is_empty(), free(node) >= most / 2, hasher.hash_one((&node.id, project)))
     })
@@ -133,7 +136,8 @@ mod tests {
             capacity: Some(proto::v1::Resources { memory_bytes, ..Default::default() }),
             ..Node::default()
         };
-        let (ready, down) = (node::Status::Ready, node::Status::Down);
+        let ready = node::Status::Ready;
+        let down = node::Status::Down;
         let nodes = [
             node("a", 8, ready, ""),
             node("b", 6, ready, ""),

@@ -28,7 +28,8 @@ pub struct Args {
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = crate::cmd::agent(global).await?;
-    let (platform, all_tags) = (args.platform, args.all_tags);
+    let platform = args.platform;
+    let all_tags = args.all_tags;
     let request = PullImageRequest { platform, all_tags, ..request(&args.image).await };
     let mut pulled = Vec::new();
     let outcome = if args.quiet {

@@ -33,7 +33,9 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         return from_cluster(global, args).await;
     }
     let mut client = super::images(global).await?;
-    let (mut untagged, mut deleted, mut failure) = (Vec::new(), Vec::new(), None);
+    let mut untagged = Vec::new();
+    let mut deleted = Vec::new();
+    let mut failure = None;
     for image in args.images {
         match client.remove_image(RemoveImageRequest { image, force: args.force }).await {
             Ok(done) => {
@@ -62,7 +64,8 @@ async fn from_cluster(global: &Global, args: Args) -> Result<ExitCode, CommandEr
     if global.node.is_some() {
         return Err(CommandError::new(Kind::Usage, "--cluster cannot be combined with --node"));
     }
-    let (mut removed, mut failures) = (Vec::new(), Vec::new());
+    let mut removed = Vec::new();
+    let mut failures = Vec::new();
     for image in &args.images {
         let done = super::ship::withdraw(global, image, args.force, Duration::ZERO).await?;
         if done.removed.is_empty() && done.failures.is_empty() && !args.force {

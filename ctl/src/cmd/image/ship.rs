@@ -110,7 +110,8 @@ pub(super) async fn withdraw(
     let image = format!("{PREFIX}{}", image.strip_prefix(PREFIX).unwrap_or(image));
     let is_meant =
         |name: &String| *name == image || name.split_once('@').is_some_and(|(name, _)| name == image);
-    let (mut done, until) = (Withdrawn::default(), Instant::now() + patience);
+    let mut done = Withdrawn::default();
+    let until = Instant::now() + patience;
     for node in ready(global).await? {
         let failed = |error: CommandError| {
             CommandError::new(error.kind, format!("cannot remove {image} from node {}: {error}", node.name))

@@ -98,7 +98,8 @@ impl Service<'_> {
         control: &mut Control,
         rebuild: &mut impl AsyncFnMut(&str) -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
-        let (mut rebuilds, mut restarts) = (false, false);
+        let mut rebuilds = false;
+        let mut restarts = false;
         for watch in &mut self.watches {
             let has_changed = watch.look().await?;
             rebuilds |= has_changed && matches!(watch.rule.action, Action::Rebuild);
@@ -168,7 +169,8 @@ impl Watch {
             let name = format!("{}.{} on {}", task.service_name, task.slot, task.node_name);
             match task::update(global, task, &self.rule.path, target, &changes, exec.as_ref()).await {
                 Ok(()) => {
-                    let (copied, deleted) = (changes.copy.len(), changes.delete.len());
+                    let copied = changes.copy.len();
+                    let deleted = changes.delete.len();
                     output::note(&format!(
                         "{name}: {copied} copied, {deleted} deleted in {}",
                         target.display()
@@ -190,7 +192,9 @@ async fn replace_tasks(control: &mut Control, name: &str) -> Result<(), CommandE
     let service = found.into_inner().service.unwrap_or_default();
     let mut spec = service.spec.unwrap_or_default();
     spec.force = spec.force.wrapping_add(1);
-    let (service, version, spec) = (service.id, service.version, Some(spec));
+    let version = service.version;
+    let service = service.id;
+    let spec = Some(spec);
     control
         .update_service(UpdateServiceRequest { service, version, spec, ..UpdateServiceRequest::default() })
         .await?;

@@ -154,7 +154,8 @@ impl Service<'_, '_> {
         for (source, target) in
             [("UpdateConfig", "deploy.update_config"), ("RollbackConfig", "deploy.rollback_config")]
         {
-            let (mut from, mut to) = (take(spec, source), Value::Null);
+            let mut from = take(spec, source);
+            let mut to = Value::Null;
             carry(&mut from, &mut to, UPDATE);
             put_set(&mut self.out, target, to);
             self.leave(&from, source);
@@ -213,7 +214,8 @@ impl Service<'_, '_> {
 
     fn networks(&mut self, spec: &mut Value) {
         // Old clients put them beside the task's template.
-        let (old, new) = (take_items(spec, "Networks"), take_items(spec, "TaskTemplate.Networks"));
+        let old = take_items(spec, "Networks");
+        let new = take_items(spec, "TaskTemplate.Networks");
         let attachments = if new.is_empty() { old } else { new };
         if attachments.is_empty() {
             self.note("it had no network, and will be on the stack's default network");

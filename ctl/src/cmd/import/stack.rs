@@ -180,7 +180,8 @@ impl Builder<'_> {
                 take(&mut network, "IPAM.Driver");
             }
             carry(&mut network, &mut to, NETWORK);
-            let (mut subnets, mut rest) = (Vec::new(), Vec::new());
+            let mut subnets = Vec::new();
+            let mut rest = Vec::new();
             for mut range in take_items(&mut network, "IPAM.Config") {
                 // Swarm fills in a gateway, which an overlay network does not use.
                 take(&mut range, "Gateway");
@@ -326,8 +327,8 @@ pub(super) fn outside(swarm: &Swarm) -> Vec<String> {
         }
     }
     for node in &swarm.nodes {
-        let (name, labels) =
-            (text(&node["Description"]["Hostname"]), flags("--label-add", &node["Spec"]["Labels"]));
+        let name = text(&node["Description"]["Hostname"]);
+        let labels = flags("--label-add", &node["Spec"]["Labels"]);
         if !labels.is_empty() {
             notes.push(format!(
                 "node {name} has labels; to set them:  ctl node update{labels} {}",

@@ -73,8 +73,8 @@ fn merged(mut own: Vec<Network>, shared: Vec<Network>) -> Vec<Network> {
     for network in shared {
         match own.iter_mut().find(|known| known.id == network.id) {
             Some(known) => {
-                let (endpoints, interface) =
-                    (std::mem::take(&mut known.endpoints), std::mem::take(&mut known.interface));
+                let endpoints = std::mem::take(&mut known.endpoints);
+                let interface = std::mem::take(&mut known.interface);
                 *known = Network { endpoints, interface, ..network };
             }
             None => own.push(network),

@@ -133,7 +133,8 @@ async fn check(
         packages: packages.as_deref(),
         asked: begun..=jiff::Timestamp::now().as_second(),
     };
-    let (plan, host) = (plan::plan(&facts, &known), args.host.host());
+    let plan = plan::plan(&facts, &known);
+    let host = args.host.host();
     output::warnings(&plan.warnings.iter().map(|text| format!("{host}: {text}")).collect::<Vec<_>>());
     if !plan.problems.is_empty() {
         let error = CommandError::new(Kind::Environment, format!("cannot add {host}; nothing was changed"));
@@ -186,8 +187,8 @@ impl Attempt<'_> {
         let listen = |kind| {
             signal(kind).map_err(|error| CommandError::internal(format!("cannot handle signals: {error}")))
         };
-        let (mut interrupt, mut terminate) =
-            (listen(SignalKind::interrupt())?, listen(SignalKind::terminate())?);
+        let mut interrupt = listen(SignalKind::interrupt())?;
+        let mut terminate = listen(SignalKind::terminate())?;
         let sizes: Vec<String> = self.plan.packages.iter().map(|package| package.size.to_string()).collect();
         let variables = [
             ("sizes", &*sizes.join(" ")),

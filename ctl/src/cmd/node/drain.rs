@@ -80,7 +80,8 @@ async fn wait(global: &Global, name: &str, timeout: u64) -> Result<(), CommandEr
 async fn empty(global: &Global, name: &str) -> Result<(), CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let mut progress = Progress::start(name);
-    let (mut most, lives) = (0, |task: &&Task| task.state < TaskState::Complete as i32);
+    let mut most = 0;
+    let lives = |task: &&Task| task.state < TaskState::Complete as i32;
     loop {
         let request = ListTasksRequest { node: name.to_owned(), ..ListTasksRequest::default() };
         let tasks = control.list_tasks(request).await?.into_inner().tasks;

@@ -41,7 +41,8 @@ impl GenericRow {
     fn of(node: &Node, resource: &GenericResource) -> Self {
         let count = |of: &GenericResource| u32::try_from(of.names.len()).unwrap_or(u32::MAX).max(of.count);
         let free = node.free_generic_resources.iter().find(|free| free.kind == resource.kind);
-        let (kind, names) = (resource.kind.clone(), resource.names.clone());
+        let kind = resource.kind.clone();
+        let names = resource.names.clone();
         Self { kind, total: count(resource), free: free.map_or(0, count), names }
     }
 }

@@ -82,7 +82,8 @@ pub(super) async fn wait(
     change: &Change,
     waiting: &Waiting,
 ) -> Result<bool, CommandError> {
-    let (mut progress, timeout) = (waiting.progress(name), waiting.timeout());
+    let mut progress = waiting.progress(name);
+    let timeout = waiting.timeout();
     let outcome = tokio::select! {
         outcome = tokio::time::timeout(timeout, follow(control, name, change, &mut progress)) => outcome,
         _ = tokio::signal::ctrl_c() => {

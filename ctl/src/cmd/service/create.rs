@@ -139,7 +139,8 @@ pub(super) fn replicas(text: &str) -> Result<u32, String> {
 /// When it is refused or does not come to run.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
-    let (waiting, no_resolve_image) = (args.waiting.clone(), args.no_resolve_image);
+    let waiting = args.waiting.clone();
+    let no_resolve_image = args.no_resolve_image;
     let auth = match args.with_registry_auth {
         true => Some(credentials::for_service(args.image.first().map_or("", String::as_str)).await),
         false => None,

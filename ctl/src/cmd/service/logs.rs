@@ -114,7 +114,8 @@ impl Told {
         printer: &Printer,
         heard: &mut Instant,
     ) -> Result<bool, CommandError> {
-        let (mut request, before) = (self.request.clone(), self.last.clone());
+        let mut request = self.request.clone();
+        let before = self.last.clone();
         if let Some(oldest) = self.last.values().min() {
             (request.since_ns, request.tail) = (Some(*oldest), None);
         }

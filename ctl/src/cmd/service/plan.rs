@@ -77,7 +77,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let service = control.get_service(request).await?.into_inner().service.unwrap_or_default();
     let mut spec = service.spec.unwrap_or_default();
     args.changes.make(&mut spec)?;
-    let (service, version) = (service.id, service.version);
+    let version = service.version;
+    let service = service.id;
     let update =
         UpdateServiceRequest { service, version, spec: Some(spec), ..UpdateServiceRequest::default() };
     show(global, plan_service_request::Change::Update(update)).await

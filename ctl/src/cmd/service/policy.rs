@@ -211,10 +211,12 @@ mod tests {
         let line = "x --update-parallelism 0 --update-delay 500ms --update-order start-first \
                     --rollback-max-failure-ratio 0.25 --rollback-monitor 1m --rollback-failure-action pause";
         let line = Line::parse_from(line.split_whitespace());
-        let (mut update, mut rollback) = (None, None);
+        let mut update = None;
+        let mut rollback = None;
         line.update.change(&mut update);
         line.rollback.change(&mut rollback);
-        let (update, rollback) = (update.unwrap(), rollback.unwrap());
+        let update = update.unwrap();
+        let rollback = rollback.unwrap();
         assert_eq!((update.parallelism, update.delay_ms), (u32::MAX, 500));
         assert_eq!(update.order(), update_policy::Order::StartFirst);
         assert_eq!(

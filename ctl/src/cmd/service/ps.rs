@@ -62,7 +62,8 @@ pub(in crate::cmd) async fn list(
     requests: impl Iterator<Item = ListTasksRequest>,
 ) -> Result<ExitCode, CommandError> {
     let mut control = crate::cmd::control(global).await?;
-    let (mut found, mut now_ms) = (Vec::new(), time::now_ms());
+    let mut found = Vec::new();
+    let mut now_ms = time::now_ms();
     for request in requests {
         let answer = control.list_tasks(request).await?.into_inner();
         now_ms = if answer.now_ms == 0 { now_ms } else { answer.now_ms };

@@ -23,7 +23,10 @@ fn short(text: &str) -> Result<PublishedPort, String> {
 }
 
 fn long(text: &str) -> Result<PublishedPort, String> {
-    let (mut published, mut target, mut protocol, mut mode) = ("", "", "tcp", Mode::Mesh);
+    let mut published = "";
+    let mut target = "";
+    let mut protocol = "tcp";
+    let mut mode = Mode::Mesh;
     let mut host = "";
     for field in text.split(',') {
         match field.split_once('=') {
@@ -56,7 +59,8 @@ fn address(text: &str) -> Result<String, String> {
 
 fn port(published: &str, target: &str, protocol: &str, mode: Mode) -> Result<PublishedPort, String> {
     let protocol = Protocol::from(protocol.parse::<container_spec::port::Protocol>()?);
-    let ((published, count), (target, targets)) = (range(published)?, range(target)?);
+    let (published, count) = range(published)?;
+    let (target, targets) = range(target)?;
     if count != targets {
         return Err(format!("{count} published ports cannot be mapped to {targets}"));
     }

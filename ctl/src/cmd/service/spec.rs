@@ -33,7 +33,9 @@ pub struct Words(pub Vec<String>);
 /// # Errors
 /// When a quote has no end.
 pub fn words(text: &str) -> Result<Words, String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut letters = text.chars();
     while let Some(letter) = letters.next() {
         match (quote, letter) {

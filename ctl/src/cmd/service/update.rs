@@ -127,8 +127,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let mut control = crate::cmd::control(global).await?;
     let request = GetServiceRequest { service: args.service.clone() };
     let service = control.get_service(request).await?.into_inner().service.unwrap_or_default();
-    let (mut before, mut wanted) =
-        (service.spec.clone().unwrap_or_default(), service.spec.unwrap_or_default());
+    let mut before = service.spec.clone().unwrap_or_default();
+    let mut wanted = service.spec.unwrap_or_default();
     args.changes.make(&mut wanted)?;
     // What is absent in one and empty in the other is the same.
     Changes::default().make(&mut before)?;

@@ -69,7 +69,8 @@ pub(super) fn confirm(
     if manner.yes || plan.differences.is_empty() {
         return Ok(());
     }
-    let (mut stderr, mut answer) = (std::io::stderr(), String::new());
+    let mut stderr = std::io::stderr();
+    let mut answer = String::new();
     // Without a question there is no answer either.
     let _ = write!(stderr, "Continue? [Y/n] ").and_then(|()| stderr.flush());
     // Ctrl-D is not Enter.

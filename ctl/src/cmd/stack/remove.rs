@@ -85,7 +85,8 @@ async fn images(global: &Global) -> Result<BTreeSet<(String, String)>, CommandEr
 /// Goes on when a node cannot be reached, and names all that were left. Answers how many were removed.
 async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandError> {
     let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
-    let (mut removed, mut failures) = (0, Vec::new());
+    let mut removed = 0;
+    let mut failures = Vec::new();
     for node in nodes {
         match remove_volumes_of_node(&global.on_node(&node.id), stack).await {
             Ok(count) => removed += count,

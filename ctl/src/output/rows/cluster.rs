@@ -28,7 +28,8 @@ impl Named for ServiceRow {
 impl Named for TaskRow {
     fn fields(&self) -> Vec<(&'static str, &'static str, Value)> {
         let mut cells = self.cells();
-        let (error, id) = (cells.pop().unwrap_or_default(), cells.swap_remove(0));
+        let error = cells.pop().unwrap_or_default();
+        let id = cells.swap_remove(0);
         vec![
             ("ID", "ID", id.into()),
             ("Name", "NAME", format!("{}.{}", self.service, self.slot).into()),
@@ -80,7 +81,8 @@ mod tests {
 
     #[test]
     fn tasks_and_nodes_are_described_as_in_docker() {
-        let (state, desired) = (v1::TaskState::Running.into(), v1::TaskState::Running.into());
+        let state = v1::TaskState::Running.into();
+        let desired = v1::TaskState::Running.into();
         let task = v1::Task {
             id: "abcdefghijklmnop".into(),
             service_name: "web".into(),

@@ -44,7 +44,8 @@ impl PortRow {
             "" => vec!["0.0.0.0"],
             address => vec![address],
         };
-        let (protocol, count) = (protocol(port.protocol()), port.count.max(1));
+        let protocol = protocol(port.protocol());
+        let count = port.count.max(1);
         let row = |host_address: &str| Self {
             target: port.target,
             protocol,
@@ -100,7 +101,8 @@ fn merged(ports: &[v1::PublishedPort]) -> Vec<v1::PublishedPort> {
 /// Published ports in a cell: `8080:80/tcp, 127.0.0.1:53:53/udp`.
 pub(super) fn ports(ports: &[v1::PublishedPort]) -> String {
     let one = |port: &v1::PublishedPort| {
-        let (published, target) = (row(port.published, port.count), row(port.target, port.count));
+        let published = row(port.published, port.count);
+        let target = row(port.target, port.count);
         let mode = if port.mode() == v1::published_port::Mode::Host { " (host)" } else { "" };
         format!("{}{published}:{target}/{}{mode}", place(&port.address), protocol(port.protocol()))
     };

@@ -24,7 +24,8 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     let mut exec = container.exec(ExecCommand::new(["sh", "-c", "echo out; exit 3"])).await?;
     assert_eq!((exec.stdout_to_vec().await?, exec.exit_code().await?), (b"out\n".to_vec(), Some(3)));
 
-    let (docker, id) = (Docker::connect_with_defaults()?.negotiate_version().await?, container.id());
+    let docker = Docker::connect_with_defaults()?.negotiate_version().await?;
+    let id = container.id();
     assert!(docker.info().await?.containers_running >= Some(1));
     assert!(docker.list_containers(None).await?.iter().any(|row| row.id.as_deref() == Some(id)));
     assert_eq!(docker.inspect_image(&image).await?.id, docker.inspect_container(id, None).await?.image);

@@ -23,7 +23,8 @@ struct Bench<'h> {
 }
 
 fn on_bench(test: impl FnOnce(&mut Bench<'_>)) {
-    let (lan, dir) = (Lan::new(), crate::scratch());
+    let lan = Lan::new();
+    let dir = crate::scratch();
     let disk = Disk::make(&dir.path().join("image"), &dir.path().join("one"), 200);
     // What the controller says is read here, so it goes to a disk with room.
     symlink(dir.path().join("log"), dir.path().join("one/c0.log")).expect("the disk is writable");
@@ -131,9 +132,11 @@ fn commands_lose_nothing() {
 #[test]
 fn a_snapshot_loses_nothing() {
     on_bench(|bench| {
-        let (data, saved) = (bench.group.data(0), crate::scratch());
+        let data = bench.group.data(0);
+        let saved = crate::scratch();
         let copy = |from: &_, to: &_| programs::succeed(Command::new("cp").arg("-aT").args([from, to]));
-        let (obstacle, value) = (data.join("raft/snapshot.new"), saved.path().join("value"));
+        let obstacle = data.join("raft/snapshot.new");
+        let value = saved.path().join("value");
         fs::create_dir(&obstacle).expect("the disk is writable");
         let names = (0..).map(|number| format!("large-{number}"));
         fs::write(&value, vec![b'x'; 1000 << 10]).expect("the test's directory is writable");

@@ -92,7 +92,8 @@ pub(super) fn serve(place: &Place, port: u16) -> Server {
         .spawn(move || (TcpListener::bind(("::", port)), UdpSocket::bind(("::", port))))
         .join()
         .expect("the container runs");
-    let (tcp, udp) = (tcp.expect("a free port"), udp.expect("a free port"));
+    let tcp = tcp.expect("a free port");
+    let udp = udp.expect("a free port");
     tcp.set_nonblocking(true).expect("a socket can wait");
     udp.set_read_timeout(Some(PATIENCE)).expect("a socket can wait");
     let stopped = Arc::clone(&stop);
@@ -148,7 +149,8 @@ impl Oracle {
         shared.phases.lock().unwrap_or_else(PoisonError::into_inner).push(Phase::default());
         let thread = |question: &Question| {
             let place = places.iter().find(|place| place.name == question.from).expect("a known source");
-            let (question, shared) = (question.clone(), Arc::clone(&shared));
+            let question = question.clone();
+            let shared = Arc::clone(&shared);
             place.spawn(move || shared.ask(&question))
         };
         let threads = questions.iter().map(thread).collect();
@@ -220,7 +222,8 @@ impl Shared {
     fn ask(&self, question: &Question) {
         let mut denied_since = None;
         while !self.stop.load(Ordering::SeqCst) {
-            let (number, start) = (self.phase.load(Ordering::SeqCst), Instant::now());
+            let number = self.phase.load(Ordering::SeqCst);
+            let start = Instant::now();
             let answered = ask(question.kind, question.to);
             let Question { from, what, kind, to, may } = question;
             let name = || format!("{from} -> {what} ({kind:?} {to})");

@@ -20,7 +20,8 @@ pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -
     let (remote, fragment) = address.split_once('#').unwrap_or((address, ""));
     let (reference, directory) = fragment.split_once(':').unwrap_or((fragment, ""));
     let url = options.get("git.fullurl").map_or_else(|| format!("https://{remote}"), str::to_owned);
-    let (url, shown) = (url.split('#').next().unwrap_or_default(), redacted(&url));
+    let shown = redacted(&url);
+    let url = url.split('#').next().unwrap_or_default();
     if url.starts_with('-') || reference.starts_with('-') {
         return Err(Error::invalid(format!("invalid repository {shown}#{reference}")));
     }

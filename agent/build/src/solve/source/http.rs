@@ -18,7 +18,8 @@ use crate::session::request;
 use crate::solve::{Build, Files};
 
 pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Result<Files> {
-    let (expected, shown) = (options.parse::<Digest>("http.checksum")?, redacted(url));
+    let expected = options.parse::<Digest>("http.checksum")?;
+    let shown = redacted(url);
     let (mut chunks, modified) =
         match url.strip_prefix(buildkit::UPLOADS).filter(|path| path.starts_with('/')) {
             Some(path) => {
@@ -41,7 +42,8 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
         file.write_all(&chunk).await?;
     }
     file.flush().await?;
-    let (digest, file) = (hasher.finish(), file.into_std().await);
+    let digest = hasher.finish();
+    let file = file.into_std().await;
     if let Some(expected) = expected.filter(|expected| *expected != digest) {
         return Err(Error::failed(format!("digest mismatch: {shown} has {digest}, not {expected}")));
     }

@@ -27,7 +27,8 @@ pub(crate) struct Resolved {
 
 impl Resolved {
     pub(crate) fn metadata(&self) -> Result<ResolveSourceImageResponse> {
-        let (digest, config) = (self.digest.to_string(), serde_json::to_vec(&self.config.0)?);
+        let digest = self.digest.to_string();
+        let config = serde_json::to_vec(&self.config.0)?;
         Ok(ResolveSourceImageResponse { digest, config, attestation_chain: None })
     }
 }
@@ -38,7 +39,8 @@ impl Build {
         source: SourceOp,
         platform: &Platform,
     ) -> Result<Arc<Resolved>> {
-        let (build, platform) = (Arc::clone(self), platform.clone());
+        let build = Arc::clone(self);
+        let platform = platform.clone();
         let resolving = self.images.get((source.identifier.clone(), platform.clone()), async move {
             let name = source.identifier.trim_start_matches("docker-image://");
             let vertex = build.progress.task(&format!("[internal] load metadata for {name}"));
@@ -72,8 +74,8 @@ pub(super) async fn load(
     vertex: &Vertex,
 ) -> Result<Resolved> {
     let (scheme, name) = source.identifier.split_once("://").unwrap_or_default();
-    let (options, (repository, pin)) =
-        (Options::new(&source.attrs), name.split_once('@').unwrap_or((name, "")));
+    let options = Options::new(&source.attrs);
+    let (repository, pin) = name.split_once('@').unwrap_or((name, ""));
     let (digest, draft) = match scheme {
         "oci-layout" => {
             let store = Store::Client(format!("oci:{}", options.get("oci.store").unwrap_or_default()));

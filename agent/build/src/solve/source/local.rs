@@ -59,15 +59,17 @@ pub(super) async fn sync(
     let other = options.get("local.session").and_then(|id| build.builder.0.sessions.get(id));
     let session = other.as_ref().map_or_else(|| build.session(), Ok)?;
     let list = |key| serde_json::from_str(options.get(key).unwrap_or("[]"));
-    let (follow, include, exclude) =
-        (list("local.followpaths")?, list("local.includepattern")?, list("local.excludepatterns")?);
+    let follow = list("local.followpaths")?;
+    let include = list("local.includepattern")?;
+    let exclude = list("local.excludepatterns")?;
     let filter = Filter { directory: name.to_owned(), follow, include, exclude };
     if filter.follow.len() + filter.include.len() + filter.exclude.len() > MAX_PATTERNS {
         return Err(Error::invalid(format!(".dockerignore may have at most {MAX_PATTERNS} patterns")));
     }
     let (listing, transfer) = session.list(&filter).await?;
 
-    let (copies, hint) = (&build.builder.0.copies, options.get("local.sharedkeyhint").unwrap_or_default());
+    let copies = &build.builder.0.copies;
+    let hint = options.get("local.sharedkeyhint").unwrap_or_default();
     let is_kept = !session.shared_key.is_empty() && options.get("local.differ") != Some("none");
     let key = is_kept.then(|| format!("{}\n{name}\n{hint}", session.shared_key));
     let (copy, before) = key.as_deref().and_then(|key| copies.take(key)).unzip();

@@ -22,7 +22,9 @@ pub(super) async fn admit(
     platform: &Platform,
     vertex: &Vertex,
 ) -> Result<SourceOp> {
-    let (id, mut source, mut image) = (&build.request.source_policy_session, source.clone(), None);
+    let id = &build.request.source_policy_session;
+    let mut source = source.clone();
+    let mut image = None;
     if id.is_empty() {
         return Ok(source);
     }

@@ -82,7 +82,9 @@ pub(super) fn is_plain(file: &v1::ServiceFile) -> bool {
 
 fn read(mount: model::Mount) -> Result<Mount, ApiError> {
     let kind = choice("mount type", &KINDS, &mount.r#type)?;
-    let (bind, volume, tmpfs) = (mount.bind_options, mount.volume_options, mount.tmpfs_options);
+    let bind = mount.bind_options;
+    let volume = mount.volume_options;
+    let tmpfs = mount.tmpfs_options;
     let mount = v1::Mount {
         kind: kind.into(),
         source: mount.source,
@@ -114,7 +116,8 @@ pub(super) fn show_files(
 ) -> Vec<model::FileReference> {
     let reference = |used: &v1::ServiceFile| {
         let known = names.files.iter().find(|file| file.kind() == kind && file.name == used.source);
-        let (id, name) = (known.map(|file| file.id.clone()).unwrap_or_default(), used.source.clone());
+        let id = known.map(|file| file.id.clone()).unwrap_or_default();
+        let name = used.source.clone();
         let file = Some(model::FileTarget {
             name: if used.target.is_empty() { name.clone() } else { used.target.clone() },
             uid: used.uid.to_string(),

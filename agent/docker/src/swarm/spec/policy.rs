@@ -26,7 +26,8 @@ const SPREAD: &str = "spread=";
 
 pub(super) fn show_mode(spec: &v1::ServiceSpec) -> model::Mode {
     let mut mode = model::Mode::default();
-    let (replicas, at_once) = (spec.replicas, spec.max_concurrent);
+    let replicas = spec.replicas;
+    let at_once = spec.max_concurrent;
     match spec.mode() {
         Mode::Replicated => mode.replicated = Some(model::Replicated { replicas: Some(replicas) }),
         Mode::Global => mode.global = Some(model::Nothing {}),

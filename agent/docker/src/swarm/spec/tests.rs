@@ -114,8 +114,9 @@ fn no_value_in_any_field_causes_a_panic() {
             pointers(&format!("{at}/{index}"), value, all);
         }
     }
-    let (full, names, mut all) =
-        (json!(show(&created(FULL), "", &Names::default())), Names::default(), Vec::new());
+    let full = json!(show(&created(FULL), "", &Names::default()));
+    let names = Names::default();
+    let mut all = Vec::new();
     pointers("", &full, &mut all);
     let odd = json!([null, "", "é:@/", -1, u64::MAX, u32::MAX, 1e300, [], [[]], {}, { "": {} }]);
     for (pointer, value) in all.iter().flat_map(|at| odd.as_array().unwrap().iter().map(move |odd| (at, odd)))

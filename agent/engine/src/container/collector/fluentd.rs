@@ -31,7 +31,8 @@ fn written(
     let mut bytes = Vec::with_capacity(line.len() + 256);
     write_array_len(&mut bytes, 3)?;
     write_str(&mut bytes, &source.tag)?;
-    let (seconds, rest) = (entry.time_ns / 1_000_000_000, entry.time_ns % 1_000_000_000);
+    let seconds = entry.time_ns / 1_000_000_000;
+    let rest = entry.time_ns % 1_000_000_000;
     if precise {
         let part = |number: u64| u32::try_from(number).unwrap_or(u32::MAX).to_be_bytes();
         write_ext_meta(&mut bytes, 8, 0)?;

@@ -65,7 +65,8 @@ impl Style {
         let severity = if entry.stderr { 3 } else { 6 };
         let priority = self.facility * 8 + severity;
         let time = Timestamp::from_nanosecond(i128::from(entry.time_ns)).unwrap_or_default();
-        let (tag, pid) = (&source.tag, std::process::id());
+        let tag = &source.tag;
+        let pid = std::process::id();
         let old = || time.to_zoned_datetime(TimeZone::system()).strftime("%b %e %H:%M:%S").to_string();
         let head = match self.format {
             Format::Local => format!("<{priority}>{} {tag}[{pid}]: ", old()),

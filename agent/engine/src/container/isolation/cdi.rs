@@ -150,7 +150,8 @@ pub(crate) fn mounts(edits: &Edits, asked: &[Mount]) -> Result<Vec<Mount>, Engin
             None => mounts.push(mount),
         }
     }
-    let (count, most) = (mounts.len() + asked.len(), super::super::mount::MOST);
+    let count = mounts.len() + asked.len();
+    let most = super::super::mount::MOST;
     if count > most {
         return Err(refuse(format!(
             "{count} mounts, counting those of CDI devices, are too many; the limit is {most}"
@@ -167,7 +168,9 @@ fn bind(asked: &Asked) -> Result<Mount, EngineError> {
         target: asked.container_path.clone(),
         ..Mount::default()
     };
-    let (mut once, mut recursive, mut bind) = (false, false, Bind::default());
+    let mut once = false;
+    let mut recursive = false;
+    let mut bind = Bind::default();
     for option in &asked.options {
         match option.as_str() {
             "ro" => mount.read_only = true,

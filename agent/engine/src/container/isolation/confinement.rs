@@ -46,7 +46,8 @@ fn capabilities(confinement: &Confinement, own_users: bool) -> HashSet<Capabilit
     if confinement.privileged {
         return all(own_users);
     }
-    let (added, dropped) = (names(&confinement.cap_add), names(&confinement.cap_drop));
+    let added = names(&confinement.cap_add);
+    let dropped = names(&confinement.cap_drop);
     let base = match (says_all(&confinement.cap_add), says_all(&confinement.cap_drop)) {
         (true, _) => all(own_users),
         (false, true) => return added,

@@ -57,7 +57,8 @@ fn most(kind: PosixRlimitType) -> (u64, &'static str) {
     };
     let open = || std::fs::read_to_string("/proc/sys/fs/nr_open").ok()?.trim().parse().ok();
     let of_host = if kind == PosixRlimitType::RlimitNofile { open() } else { None };
-    let (own, of_host) = (own.unwrap_or(u64::MAX), of_host.unwrap_or(u64::MAX));
+    let own = own.unwrap_or(u64::MAX);
+    let of_host = of_host.unwrap_or(u64::MAX);
     match own < of_host {
         true => (own, "the agent's own limit, which it may not raise"),
         false => (of_host, "fs.nr_open"),

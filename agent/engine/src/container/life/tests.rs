@@ -209,7 +209,8 @@ proptest! {
                 Outside::Ask(Event::Stop(_)) => is_stopped_by_user |= had_started,
                 _ => {}
             }
-            let (life, state) = (&world.life, world.life.state());
+            let life = &world.life;
+            let state = world.life.state();
             prop_assert_eq!([state.is_alive(), life.pid.is_some(), world.has_resources], [world.has_process; 3]);
             prop_assert!(!life.is_starting());
             if let Some(due) = life.restarts.due_at_ms {

@@ -119,7 +119,8 @@ fn existing_data_is_never_filled_over() {
 
 #[test]
 fn an_interrupted_fill_is_finished_by_the_next() {
-    let (volume, other) = (Volume::new(), Volume::new());
+    let volume = Volume::new();
+    let other = Volume::new();
     volume.fill(FIRST);
     other.fill(SECOND);
     let mut manifest = Manifest { digest: None, ..volume.job().read_manifest().unwrap() };
@@ -133,7 +134,8 @@ fn an_interrupted_fill_is_finished_by_the_next() {
 
 #[test]
 fn what_is_written_after_the_comparison_survives() {
-    let (volume, other) = (Volume::new(), Volume::new());
+    let volume = Volume::new();
+    let other = Volume::new();
     volume.fill(&[("a", "1"), ("b", "1"), ("d/c", "1")]);
     other.fill(&[("a", "2"), ("d/c", "2"), ("e", "2")]);
     let [data, unpacked, staging] =

@@ -79,7 +79,8 @@ async fn gathered(hosts: &[(&'static str, &[Does])]) -> (Gathered, Vec<Vec<u64>>
     let hosts: Vec<_> = hosts.iter().map(scripted).collect();
     let others = hosts.iter().map(|host| Arc::clone(host) as Arc<dyn Peer>).collect();
     let peers = Peers { own: None, others };
-    let (digest, (sink, mut taken)) = (Digest::of(b"layer"), mpsc::channel(1000));
+    let digest = Digest::of(b"layer");
+    let (sink, mut taken) = mpsc::channel(1000);
     let gathering = Gathering {
         patience: HASTE,
         wanted: Wanted { what: "layer", digest: &digest, size: 100, done: 0 },

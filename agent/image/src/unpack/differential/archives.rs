@@ -255,7 +255,8 @@ pub(crate) fn mend(archive: &mut [u8]) {
 /// The archive of a seed.
 pub(crate) fn archive(seed: u64) -> Vec<u8> {
     let random = &mut Random::new(seed);
-    let (mut bytes, mut headers) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut headers = Vec::new();
     for _ in 0..=random.below(5) {
         member(random, &mut bytes, &mut headers);
     }
@@ -302,7 +303,8 @@ fn spoil(random: &mut Random, bytes: &mut Vec<u8>, headers: &[usize]) {
         }
     }
     let blocks = bytes.len() / BLOCK;
-    let (from, to) = (random.below(blocks) * BLOCK, random.below(blocks) * BLOCK);
+    let from = random.below(blocks) * BLOCK;
+    let to = random.below(blocks) * BLOCK;
     match random.below(12) {
         0 => bytes.truncate(from + 1 + random.below(BLOCK)),
         1 => drop(bytes.drain(from..from + BLOCK)),

@@ -76,7 +76,8 @@ pub(super) struct Row {
 impl Row {
     /// Of archives, and where the data of the last entry of each ends.
     pub(super) fn of<'a>(archives: impl IntoIterator<Item = (&'a [u8], usize)>) -> Self {
-        let (mut row, mut begins) = (Vec::new(), Vec::new());
+        let mut row = Vec::new();
+        let mut begins = Vec::new();
         for (number, (archive, end)) in archives.into_iter().enumerate() {
             begins.push(row.len());
             row.extend_from_slice(&marker(number));
@@ -174,7 +175,11 @@ fn columns(line: &[u8]) -> Option<Columns<'_>> {
         rest = &rest[end..];
         word
     };
-    let (mode, owner, size, date, clock) = (next()?, next()?, next()?, next()?, next()?);
+    let mode = next()?;
+    let owner = next()?;
+    let size = next()?;
+    let date = next()?;
+    let clock = next()?;
     Some(Columns { mode, owner, size, time: seconds(date, clock)?, name: rest.get(1..)? })
 }
 
@@ -193,7 +198,9 @@ fn gnu_line(line: &[u8]) -> Option<String> {
     let owner = columns.owner.replace('/', ":");
     // Blanks that are not quoted fill the column of times.
     let path = path.split_at(path.iter().position(|byte| *byte != b' ').unwrap_or_default()).1;
-    let (mode, path, link) = (mode(columns.mode)?, canonical(&unquoted(path)), unquoted(link));
+    let mode = mode(columns.mode)?;
+    let path = canonical(&unquoted(path));
+    let link = unquoted(link);
     Some(format!(
         "{kind} {mode:o} {owner} {size} {device} {} {}.{}",
         columns.time,
@@ -229,7 +236,8 @@ fn unquoted(text: &[u8]) -> Vec<u8> {
 fn busybox_line(line: &[u8]) -> Option<String> {
     let columns = columns(line)?;
     let kind = columns.mode.chars().next()?;
-    let (mode, owner) = (mode(columns.mode)?, columns.owner.replace('/', ":"));
+    let mode = mode(columns.mode)?;
+    let owner = columns.owner.replace('/', ":");
     Some(format!(
         "{kind} {mode:o} {owner} {} {} {}",
         columns.size,
@@ -258,9 +266,13 @@ fn mode(text: &str) -> Option<u32> {
 /// `2023-11-14` and `22:13:20.25` as seconds since 1970.
 fn seconds(date: &str, clock: &str) -> Option<i64> {
     let mut date = date.rsplitn(3, '-').map(str::parse::<i64>);
-    let (day, month, year) = (date.next()?.ok()?, date.next()?.ok()?, date.next()?.ok()?);
+    let day = date.next()?.ok()?;
+    let month = date.next()?.ok()?;
+    let year = date.next()?.ok()?;
     let mut clock = clock.split('.').next()?.split(':').map(str::parse::<i64>);
-    let (hour, minute, second) = (clock.next()?.ok()?, clock.next()?.ok()?, clock.next()?.ok()?);
+    let hour = clock.next()?.ok()?;
+    let minute = clock.next()?.ok()?;
+    let second = clock.next()?.ok()?;
     // Howard Hinnant's days_from_civil.
     let year = if month <= 2 { year - 1 } else { year };
     let era = year.div_euclid(400);

@@ -26,7 +26,8 @@ impl World {
     fn start(address: &str) -> Self {
         let asked = Arc::new(AtomicUsize::new(0));
         let at = SocketAddr::new(ip(address), 53);
-        let (udp, count) = (UdpSocket::bind(at).expect("port 53, as root"), Arc::clone(&asked));
+        let udp = UdpSocket::bind(at).expect("port 53, as root");
+        let count = Arc::clone(&asked);
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok((length, client)) = udp.recv_from(&mut buffer) {
@@ -34,7 +35,8 @@ impl World {
                 udp.send_to(&say(&buffer[..length], false), client).unwrap();
             }
         });
-        let (tcp, count) = (std::net::TcpListener::bind(at).unwrap(), Arc::clone(&asked));
+        let tcp = std::net::TcpListener::bind(at).unwrap();
+        let count = Arc::clone(&asked);
         std::thread::spawn(move || {
             for mut stream in tcp.incoming().flatten() {
                 count.fetch_add(1, Ordering::SeqCst);

@@ -48,7 +48,8 @@ enum For {
 impl Rule {
     /// Reads a rule of a listing.
     pub(super) fn read(rule: &[u8], is_ours: impl Fn(&str) -> bool) -> Self {
-        let (mut does, mut whom) = (Does::Nothing, For::All);
+        let mut does = Does::Nothing;
+        let mut whom = For::All;
         for (_, expression) in each(find(rule, EXPRESSIONS).unwrap_or_default()) {
             let name = find(expression, 1).and_then(text).unwrap_or_default();
             let data = find(expression, 2).unwrap_or_default();

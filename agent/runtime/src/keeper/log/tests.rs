@@ -63,7 +63,9 @@ fn compact_lines(bytes: &[u8]) -> Vec<(String, String)> {
         assert!(bytes.is_empty());
         return Vec::new();
     };
-    let (mut lines, mut rest, mut last) = (Vec::new(), &bytes[compact::FILE_HEAD..], 0);
+    let mut lines = Vec::new();
+    let mut rest = &bytes[compact::FILE_HEAD..];
+    let mut last = 0;
     while !rest.is_empty() {
         let Found::Frame(frame) = compact::frame(seed, rest) else { panic!("no frame") };
         for line in frame.lines() {

@@ -65,8 +65,9 @@ impl Server {
         }
         let held = self.containers.get_mut(container).ok_or_else(|| Refused::not_found(container))?;
         let state = held.state();
-        let (cgroup, namespaces, container) =
-            (held.cgroup.beside(held.pid), held.namespaces.clone(), held.id.clone());
+        let cgroup = held.cgroup.beside(held.pid);
+        let namespaces = held.namespaces.clone();
+        let container = held.id.clone();
         let alive = held.alive().filter(|_| state == ContainerState::Running);
         let init = alive.ok_or_else(|| in_state(&container, state))?.process.fd.as_fd();
         let failed = |error: &dyn std::fmt::Display| Refused::new(ErrorKind::Failed, error.to_string());
@@ -86,7 +87,8 @@ impl Server {
         let entering =
             Entering { process, joining, watch, socket, streams: None, asker, gate, failed: false };
         let stage = Stage::Joining(Box::new(entering));
-        let (terminal, supervised) = (spec.terminal.is_some(), spec.supervised);
+        let terminal = spec.terminal.is_some();
+        let supervised = spec.supervised;
         self.executions.insert(id.clone(), Execution { id, container, pid, terminal, supervised, stage });
         Ok(())
     }
@@ -230,7 +232,8 @@ impl Server {
                 let finished = running.streams.finish(&mut self.buffer, &mut self.poller);
                 self.poller.close(running.process);
                 self.let_go(id, finished);
-                let (id, container) = (id.to_string(), container.to_string());
+                let id = id.to_string();
+                let container = container.to_string();
                 self.broadcast(&Reply::ExecExited { id, container, exit });
                 self.forget_oldest();
             }

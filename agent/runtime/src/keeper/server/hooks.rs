@@ -41,7 +41,8 @@ impl Server {
     /// The process that runs them has something to say.
     pub(super) fn hooks_ready(&mut self, id: &str) {
         let Some(held) = self.containers.get_mut(id) else { return };
-        let (pid, cgroup) = (held.pid, held.cgroup.clone());
+        let pid = held.pid;
+        let cgroup = held.cgroup.clone();
         let Some(alive) = held.alive().filter(|alive| alive.hooks.is_some() && !alive.start_failed) else {
             return;
         };

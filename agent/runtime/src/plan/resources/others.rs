@@ -21,7 +21,8 @@ pub(super) fn plan(asked: &LinuxResources, v1: bool) -> Result<Vec<HostStep>, Pl
     }
     for (device, limit) in sorted(asked.rdma()) {
         let count = |count: Option<u32>| count.map_or_else(|| "max".to_owned(), |count| count.to_string());
-        let (handles, objects) = (count(limit.hca_handles()), count(limit.hca_objects()));
+        let handles = count(limit.hca_handles());
+        let objects = count(limit.hca_objects());
         steps.push(set("rdma", "rdma.max", format!("{device} hca_handle={handles} hca_object={objects}")));
     }
     if let Some(network) = asked.network() {

@@ -59,7 +59,8 @@ impl Shelf {
     fn enter() -> io::Result<Shelf> {
         let open =
             |path| openat(CWD, path, OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC, Mode::empty());
-        let (before, root) = (open(".")?, open("/")?);
+        let before = open(".")?;
+        let root = open("/")?;
         let memory = mount::new_filesystem("tmpfs", &["mode=700".to_owned()], Attributes::default())?;
         rustix::process::fchdir(&memory)?;
         let mut shelf = Shelf { before, attached: false };

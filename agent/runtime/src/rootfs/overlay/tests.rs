@@ -37,7 +37,8 @@ impl Stack {
     }
 
     fn open(&self, lower: &[PathBuf], is_writable: bool, naming: Naming) -> io::Result<OwnedFd> {
-        let (upper, work) = (self.scratch.path().join("upper"), self.scratch.path().join("work"));
+        let upper = self.scratch.path().join("upper");
+        let work = self.scratch.path().join("work");
         for directory in [&upper, &work] {
             let _gone = fs::remove_dir_all(directory);
             fs::create_dir(directory).unwrap();

@@ -138,7 +138,8 @@ fn each_attack_fails_and_succeeds_where_its_defence_is_missing() {
     for Attack { name, script, loosen } in ATTACKS.iter().filter(applies) {
         let script = format!("alias mknod='busybox mknod'; {script}");
         let args = ["sh", "-c", script.as_str()];
-        let (defended, loosened) = (ran(&lab, &args, |_| ()), ran(&lab, &args, loosen));
+        let defended = ran(&lab, &args, |_| ());
+        let loosened = ran(&lab, &args, loosen);
         outcome.add(name, won(&defended), won(&loosened), &(&defended, &loosened));
     }
     outcome.finish();

@@ -158,7 +158,9 @@ fn a_tree_that_lies_is_refused_or_harmless() {
     let own = i32::try_from(std::process::id()).expect("a process id");
     let host = HostView::observe(Some(own)).expect("the host");
     let base: Vec<_> = crate::lab::names(&lab.lower());
-    let (mut refused, mut harmless, mut hidden) = (0, 0, Vec::new());
+    let mut refused = 0;
+    let mut harmless = 0;
+    let mut hidden = Vec::new();
     for (index, path) in PATHS.iter().enumerate() {
         for lie in LIES {
             let what = format!("{lie:?} at {path}");

@@ -33,10 +33,13 @@ fn exchanging_names_while_containers_start_changes_nothing_outside() {
     }
     symlink(&canary.path, volume.join("evil-deep")).expect("a link");
     pairs.push((volume.join("in/deep"), volume.join("evil-deep")));
-    let (over, exchanges) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let over = Arc::new(AtomicBool::new(false));
+    let exchanges = Arc::new(AtomicU64::new(0));
     let racers: Vec<_> = (0..2)
         .map(|_| {
-            let (pairs, over, exchanges) = (pairs.clone(), Arc::clone(&over), Arc::clone(&exchanges));
+            let pairs = pairs.clone();
+            let over = Arc::clone(&over);
+            let exchanges = Arc::clone(&exchanges);
             std::thread::spawn(move || {
                 while !over.load(Ordering::Relaxed) {
                     for (one, other) in &pairs {
@@ -48,7 +51,8 @@ fn exchanging_names_while_containers_start_changes_nothing_outside() {
             })
         })
         .collect();
-    let (mut started, mut refused) = (0, 0);
+    let mut started = 0;
+    let mut refused = 0;
     for _ in 0..starts {
         let mut spec = lab.spec(&["sh", "-c", "echo evil >/data/deep/evil; echo evil >/data/evil; exit 0"]);
         let mounts = spec.oci.mounts_mut().as_mut().expect("mounts");

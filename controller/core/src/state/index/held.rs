@@ -35,7 +35,8 @@ impl Held {
         if self.contains(held) {
             return;
         }
-        let (before, after) = (subnet::previous(address), subnet::next(address));
+        let before = subnet::previous(address);
+        let after = subnet::next(address);
         let first = self.run(network, before).map_or(address, |(first, _)| first);
         let last = self.runs.get(&(network, after)).copied().filter(|_| after != address);
         if last.is_some() {
@@ -65,7 +66,8 @@ impl Held {
 
     /// How many addresses from `first` to `last` nobody has; not counted beyond `most`.
     pub(crate) fn count_free(&self, network: NetworkId, first: IpAddr, last: IpAddr, most: usize) -> usize {
-        let (mut count, mut from) = (0, first);
+        let mut count = 0;
+        let mut from = first;
         while let Some(free) = self.first_free(network, from, last) {
             let next = self.runs.range((network, free)..=(network, last)).next();
             let end = next.map_or(last, |((_, held), _)| subnet::previous(*held));
@@ -99,7 +101,8 @@ mod tests {
             let address = |last: u8, old: bool| -> IpAddr {
                 if old { [255, 255, 255, 232 + last].into() } else { [0xfd00, 0, 0, 0, 0, 0, 0, last.into()].into() }
             };
-            let (mut held, mut set) = (Held::default(), BTreeSet::new());
+            let mut held = Held::default();
+            let mut set = BTreeSet::new();
             for (hold, last, old) in steps {
                 let one = NetworkAddress { network, address: address(last, old) };
                 if hold {
@@ -111,7 +114,8 @@ mod tests {
                 }
                 for old in [false, true] {
                     let free: Vec<IpAddr> = (3..24).map(|last| address(last, old)).filter(|a| !set.contains(a)).collect();
-                    let (from, to) = (address(3, old), address(23, old));
+                    let from = address(3, old);
+                    let to = address(23, old);
                     prop_assert_eq!(held.first_free(network, from, to), free.first().copied());
                     prop_assert_eq!(held.count_free(network, from, to, 10), free.len().min(10));
                 }

@@ -45,7 +45,8 @@ impl<'a> From<&'a Task> for Member<'a> {
 
 impl<'a> From<&'a AttachedContainer> for Member<'a> {
     fn from(container: &'a AttachedContainer) -> Self {
-        let (node, addresses) = (Some(container.node), container.addresses.as_slice());
+        let node = Some(container.node);
+        let addresses = container.addresses.as_slice();
         Self { id: container.id, node, addresses, has_mesh_ports: false }
     }
 }

@@ -44,7 +44,8 @@ fn network(text: &str) -> Result<EndpointSpec, String> {
         let (key, value) = field
             .split_once('=')
             .ok_or_else(|| format!("invalid field '{field}' must be a key=value pair"))?;
-        let (key, value) = (key.trim().to_ascii_lowercase(), value.trim());
+        let key = key.trim().to_ascii_lowercase();
+        let value = value.trim();
         match key.as_str() {
             "name" => value.clone_into(&mut endpoint.network),
             "alias" => endpoint.aliases.push(value.to_owned()),

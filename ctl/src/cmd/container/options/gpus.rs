@@ -11,7 +11,9 @@ pub(super) fn names(text: &str) -> Result<Vec<String>, String> {
     let wrong = || {
         format!("{text:?} is not valid; expected all, a number, or device=ID, for example --gpus device=0")
     };
-    let (mut devices, mut class, mut count) = (Vec::new(), NVIDIA.to_owned(), None);
+    let mut devices = Vec::new();
+    let mut class = NVIDIA.to_owned();
+    let mut count = None;
     let mut is_list = false;
     for field in fields(text) {
         match field.split_once('=') {
@@ -66,7 +68,9 @@ fn class_of(driver: &str) -> Result<String, String> {
 
 /// The fields between commas; Docker reads this as a line of CSV, so a field may be quoted as a whole.
 fn fields(text: &str) -> Vec<String> {
-    let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
+    let mut fields = Vec::new();
+    let mut field = String::new();
+    let mut quoted = false;
     for letter in text.chars() {
         match letter {
             '"' => quoted = !quoted,

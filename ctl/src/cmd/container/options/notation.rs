@@ -33,7 +33,8 @@ pub(super) fn storage(text: &str) -> Result<u64, String> {
 /// the end belong to a value, as with Docker.
 pub(super) fn lines_of(path: &std::path::Path) -> Result<Vec<String>, String> {
     const MOST: u64 = 4 << 20;
-    let (shown, mut bytes) = (path.display(), Vec::new());
+    let shown = path.display();
+    let mut bytes = Vec::new();
     let read = std::fs::File::open(path).and_then(|file| file.take(MOST + 1).read_to_end(&mut bytes));
     if read.map_err(|error| format!("cannot read {shown}: {error}"))? as u64 > MOST {
         return Err(format!("{shown} has more than {MOST} bytes"));

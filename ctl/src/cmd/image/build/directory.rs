@@ -69,7 +69,8 @@ impl Walk<'_> {
                 continue;
             }
             let is_wanted = !is_excluded && (self.include.is_empty() || self.include.exclude(&path));
-            let (found, place) = (entry.metadata().map_err(named)?, self.files.len());
+            let found = entry.metadata().map_err(named)?;
+            let place = self.files.len();
             let inside = found.is_dir().then(|| format!("{path}/"));
             self.files.push(Stat {
                 path,

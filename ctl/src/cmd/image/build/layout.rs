@@ -106,7 +106,8 @@ impl Content for Offers {
         &self,
         request: Request<Streaming<WriteRequest>>,
     ) -> Result<Response<Self::WriteStream>, Status> {
-        let (layout, mut messages) = (self.layout(&request)?, request.into_inner());
+        let layout = self.layout(&request)?;
+        let mut messages = request.into_inner();
         let mut file = temporary(&layout.blob("sha256:0")?)?;
         while let Some(message) = messages.message().await? {
             file.write_all(&message.data)?;

@@ -39,7 +39,8 @@ pub(super) fn is_url(text: &str) -> bool {
 }
 
 pub(super) fn prepare(args: &Args) -> Result<(SolveRequest, Offers)> {
-    let (mut offers, mut options) = (Offers::default(), options(args)?);
+    let mut offers = Offers::default();
+    let mut options = options(args)?;
     sources(args, &mut offers, &mut options)?;
     for text in &args.build_context {
         let (name, source) =
@@ -166,7 +167,8 @@ fn sources(args: &Args, offers: &mut Offers, options: &mut Fields) -> Result<()>
 }
 
 fn copy_dockerfile(file: &Path) -> std::io::Result<tempfile::TempDir> {
-    let (directory, ignore) = (tempfile::tempdir()?, file.with_added_extension("dockerignore"));
+    let directory = tempfile::tempdir()?;
+    let ignore = file.with_added_extension("dockerignore");
     let mut source: Box<dyn std::io::Read> = if file == Path::new("-") {
         Box::new(std::io::stdin())
     } else {
@@ -184,7 +186,8 @@ fn named_context(name: &str, source: &str, offers: &mut Offers) -> Result<String
         let (place, digest) =
             place.split_once('@').map_or((place, None), |(place, digest)| (place, Some(digest.to_owned())));
         let (path, tag) = place.rsplit_once(':').unwrap_or((place, "latest"));
-        let (layout, store) = (Layout(directory(path)?), format!("layout{}", offers.layouts.len()));
+        let layout = Layout(directory(path)?);
+        let store = format!("layout{}", offers.layouts.len());
         let digest = digest
             .or_else(|| layout.resolve(tag))
             .ok_or_else(|| usage("build-context", source, "its index.json has no such tag"))?;
@@ -204,8 +207,8 @@ fn cache(text: &str, key: &str, offers: &mut Offers) -> CacheOptionsEntry {
     let mut attrs = if text.contains('=') { fields(text) } else { fields(&format!("ref={text}")) };
     let r#type = attrs.remove("type").unwrap_or_else(|| "registry".to_owned());
     if let Some(path) = attrs.get(key).cloned() {
-        let (layout, tag) =
-            (Layout(path.clone().into()), attrs.remove("tag").unwrap_or_else(|| "latest".to_owned()));
+        let layout = Layout(path.clone().into());
+        let tag = attrs.remove("tag").unwrap_or_else(|| "latest".to_owned());
         attrs.entry("digest".to_owned()).or_insert_with(|| layout.resolve(&tag).unwrap_or_default());
         offers.written.extend((key == "dest").then(|| (layout.clone(), tag, "cache.manifest")));
         offers.layouts.insert(format!("local:{path}"), layout);
@@ -237,7 +240,8 @@ fn exporter(text: &str, mut attrs: Fields, number: usize, offers: &mut Offers) -
     let short =
         [pair(if text == "-" { "type=tar" } else { "type=local" }), ("dest".to_owned(), text.to_owned())];
     attrs.extend(if text.contains('=') { fields(text) } else { short.into() });
-    let (kind, dest) = (attrs.remove("type").unwrap_or_default(), attrs.remove("dest"));
+    let kind = attrs.remove("type").unwrap_or_default();
+    let dest = attrs.remove("dest");
     attrs.extend((kind == "registry").then(|| pair("push=true")));
     let (kind, destination) = match (kind.as_str(), dest.as_deref()) {
         ("cacheonly", _) => return Ok(None),

@@ -159,7 +159,8 @@ impl Destination {
                 Ok(file.persist(path).map(drop)?)
             }
             Self::Directory(path) => {
-                let (mut file, path) = (temporary(&path.join("archive"))?.into_file(), path.clone());
+                let mut file = temporary(&path.join("archive"))?.into_file();
+                let path = path.clone();
                 drain(messages, &mut file).await?;
                 file.rewind()?;
                 tokio::task::spawn_blocking(|| tar::Archive::new(io::BufReader::new(file)).unpack(path))

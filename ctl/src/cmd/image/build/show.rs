@@ -98,7 +98,8 @@ impl Display {
     }
 
     fn begin(&mut self, vertex: Vertex) {
-        let (name, mut bar) = (printable(&vertex.name), ProgressBar::hidden());
+        let name = printable(&vertex.name);
+        let mut bar = ProgressBar::hidden();
         if let (Style::Tty, Ok(style)) = (self.style, ProgressStyle::with_template("{elapsed:>8} {wide_msg}"))
         {
             bar = self.bars.add(bar.with_style(style).with_message(name.clone()));

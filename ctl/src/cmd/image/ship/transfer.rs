@@ -61,7 +61,9 @@ pub(in crate::cmd::image) async fn distribute(
     let mut nodes = super::ready(global).await?;
     // A node that has it already goes first: then nothing needs to pass through here.
     nodes.sort_by_key(|node| node.id != own);
-    let (mut holders, mut stored, mut failures) = (Vec::new(), Vec::new(), Vec::new());
+    let mut holders = Vec::new();
+    let mut stored = Vec::new();
+    let mut failures = Vec::new();
     for node in &nodes {
         if stored.len() >= copies || failures.len() >= FAILURES {
             break;
@@ -126,7 +128,8 @@ async fn store(
     peers: &[ImageHolder],
 ) -> Result<Stored, CommandError> {
     let (requests, stream) = mpsc::channel(QUEUE);
-    let (reference, blobs) = (source.image.reference.clone(), source.image.blobs.clone());
+    let reference = source.image.reference.clone();
+    let blobs = source.image.blobs.clone();
     let open = Message::Open(ReceiveImageOpen { reference, blobs, peers: peers.to_vec() });
     // There is room, and its reader is right here.
     let _ = requests.try_send(ReceiveImageRequest { message: Some(open) });
@@ -137,7 +140,8 @@ async fn store(
     let ((), last) = tokio::try_join!(upload(source, &missing.blobs, node, &requests), next(&mut answers))?;
     let Answer::Stored(StoredImage { runnable, peer_bytes }) = last else { return Err(unexpected()) };
     if !runnable {
-        let (name, architecture) = (&node.name, &node.architecture);
+        let name = &node.name;
+        let architecture = &node.architecture;
         output::warnings(&[format!(
             "the image is not built for node {name} ({architecture}); build it for that platform"
         )]);
@@ -172,11 +176,13 @@ async fn upload(
     }
     let title =
         format!("sending {} of {} blobs to node {}", blobs.len(), source.image.blobs.len(), node.name);
-    let (mut shown, mut client) = (Transfers::start("sending", &title), source.client.clone());
+    let mut shown = Transfers::start("sending", &title);
+    let mut client = source.client.clone();
     for blob in blobs {
         // By id: the name may move to another image meanwhile.
         let request = ReadImageBlobRequest { image: source.image.id.clone(), digest: blob.digest.clone() };
-        let (mut pieces, mut bytes) = (client.read_image_blob(request).await?.into_inner(), 0);
+        let mut pieces = client.read_image_blob(request).await?.into_inner();
+        let mut bytes = 0;
         while let Some(piece) = pieces.message().await? {
             bytes += piece.data.len() as u64;
             if requests.send(ReceiveImageRequest { message: Some(Message::Data(piece.data)) }).await.is_err()

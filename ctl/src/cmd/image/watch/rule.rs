@@ -125,6 +125,8 @@ fn exec(hook: &Value) -> Result<ExecSpec, String> {
     let text = |key: &str| hook[key].as_str().unwrap_or_default().to_owned();
     let mut env = list(&hook["environment"])?;
     env.retain(|variable| variable.contains('='));
-    let (user, working_dir, privileged) = (text("user"), text("working_dir"), hook["privileged"] == true);
+    let user = text("user");
+    let working_dir = text("working_dir");
+    let privileged = hook["privileged"] == true;
     Ok(ExecSpec { command, env, user, working_dir, privileged, ..ExecSpec::default() })
 }

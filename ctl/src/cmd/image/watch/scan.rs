@@ -47,7 +47,9 @@ pub(super) async fn files(rule: &Arc<Rule>) -> Result<Files, CommandError> {
 
 /// What is not there, or goes meanwhile, is left out. Links below the path are not followed.
 fn walk(rule: &Rule) -> Result<Files, CommandError> {
-    let (mut files, mut waiting, mut entries) = (Files::new(), vec![PathBuf::new()], 0);
+    let mut files = Files::new();
+    let mut waiting = vec![PathBuf::new()];
+    let mut entries = 0;
     if let Some(file @ Stamp::File { .. }) = rule.path.metadata().ok().as_ref().and_then(stamp) {
         return Ok(Files::from([(PathBuf::new(), file)]));
     }

@@ -38,7 +38,9 @@ pub(super) async fn update(
         run(&host, task, ExecSpec { command, user: "0".to_owned(), ..ExecSpec::default() }).await?;
     }
     if !changes.copy.is_empty() {
-        let (source, target, paths) = (source.to_owned(), target.to_owned(), changes.copy.clone());
+        let source = source.to_owned();
+        let target = target.to_owned();
+        let paths = changes.copy.clone();
         let packed = tokio::task::spawn_blocking(move || pack(&source, &target, &paths)).await;
         let packed = packed.map_err(std::io::Error::other).flatten();
         let file = packed.map_err(|error| CommandError::new(Kind::Environment, error.to_string()))?;
@@ -72,7 +74,8 @@ fn pack(source: &Path, target: &Path, paths: &[PathBuf]) -> std::io::Result<std:
     builder.sparse(false);
     for path in paths {
         builder.follow_symlinks(path.as_os_str().is_empty());
-        let (from, to) = (below(source, path), below(target.strip_prefix("/").unwrap_or(target), path));
+        let from = below(source, path);
+        let to = below(target.strip_prefix("/").unwrap_or(target), path);
         match builder.append_path_with_name(&from, to) {
             // The next look finds it deleted.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}

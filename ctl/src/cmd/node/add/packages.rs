@@ -32,7 +32,9 @@ pub(super) fn list(directory: &Path) -> Result<Vec<Package>, CommandError> {
     };
     let package = |path: PathBuf| {
         let mut parts = path.file_name()?.to_str()?.strip_suffix(".deb")?.split('_').map(str::to_owned);
-        let (name, version, architecture) = (parts.next()?, parts.next()?, parts.next()?);
+        let name = parts.next()?;
+        let version = parts.next()?;
+        let architecture = parts.next()?;
         Some(Package { size: path.metadata().ok()?.len(), path, name, version, architecture })
     };
     let entries = std::fs::read_dir(directory).map_err(|error| refused(error.to_string()))?;

@@ -68,10 +68,13 @@ pub(super) fn plan(facts: &Facts, known: &Known<'_>) -> Plan {
 }
 
 fn system(facts: &Facts) -> Vec<String> {
-    let (user, kernel, data) = (facts.text("user"), facts.text("kernel"), facts.text("data"));
+    let user = facts.text("user");
+    let kernel = facts.text("kernel");
+    let data = facts.text("data");
     let mut numbers = kernel.split(|c: char| !c.is_ascii_digit()).map(|number| number.parse().unwrap_or(0));
     let release = (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0));
-    let (filesystem, free) = (facts.text("filesystem"), facts.text("free").parse().unwrap_or(u64::MAX));
+    let filesystem = facts.text("filesystem");
+    let free = facts.text("free").parse().unwrap_or(u64::MAX);
     let missing = facts.all("missing").join(", ");
     let checks = [
         (facts.has("root"), format!("user {user} cannot use sudo without a password; allow that, or log in as root")),
@@ -186,7 +189,9 @@ mod tests {
         let mut facts = Facts::default();
         lines.split('|').for_each(|line| _ = facts.add(line));
         let controllers = ["c:7443".to_owned()];
-        let (name, packages, asked) = (None, None, 990..=1010);
+        let name = None;
+        let packages = None;
+        let asked = 990..=1010;
         plan(
             &facts,
             &Known { cluster_id: "c1", nodes: &[], controllers: &controllers, name, packages, asked },

@@ -55,7 +55,8 @@ impl Deployed {
                     mount.source.clone_from(&old.source);
                     mount.labels.clone_from(&old.labels);
                 } else if is_shared(mount) && is_anonymous(old) {
-                    let (name, target) = (&spec.name, &mount.target);
+                    let name = &spec.name;
+                    let target = &mount.target;
                     let message = format!(
                         "volumes_from cannot share {target:?} of {name}: its data is in an anonymous volume of each task"
                     );

@@ -135,7 +135,8 @@ fn a_missing_path_is_an_error_unless_it_is_a_folder_for_data() {
 
 #[test]
 fn a_bind_stays_wherever_the_next_deploy_comes_from() {
-    let (node, laptop) = (Checkout::with(&["data/x"]), Checkout::with(&["data/x"]));
+    let node = Checkout::with(&["data/x"]);
+    let laptop = Checkout::with(&["data/x"]);
     let first = node.on_the_node(DB, None).unwrap();
     let bound = [format!("/db={}[]", node.path("data"))];
     assert_eq!((first.mounts(), first.outcome.warnings.len()), (bound.to_vec(), 0));

@@ -169,7 +169,8 @@ fn compressed_files_are_read_as_they_were_and_nobody_loses_his_place() {
         let log = Log::new(layout);
         let compress = || packed::compress(log.dir.path(), "abc", layout, 3).unwrap();
         log.append(0..600);
-        let (mut read_all, mut amid) = (log.reader(None), log.reader(None));
+        let mut read_all = log.reader(None);
+        let mut amid = log.reader(None);
         assert_eq!(all(&mut read_all).len(), 600);
         let first = amid.read().unwrap().len();
         assert!(first < 600);
@@ -262,7 +263,8 @@ fn half_a_record_waits_for_its_other_half_also_when_it_is_cut_off_first() {
             let torn = [&before[..], &record[..cut]].concat();
             fs::write(log.path(0), &torn).unwrap();
             assert_eq!(log.tail(1), ["1"], "{layout:?} {cut}");
-            let (mut one, mut other) = (log.reader(None), log.reader(None));
+            let mut one = log.reader(None);
+            let mut other = log.reader(None);
             assert_eq!((all(&mut one).len(), all(&mut other).len()), (2, 2));
             let file = File::options().append(true).open(log.path(0)).unwrap();
             (&file).write_all(&record[cut..]).unwrap();
@@ -335,7 +337,8 @@ fn under_load_nothing_is_lost_or_repeated() {
     for layout in [Layout::Compact, Layout::Json] {
         let log = Log::new(layout);
         let mut reader = log.reader(None);
-        let (mut seen, last) = (0_usize, 30_000);
+        let mut seen = 0_usize;
+        let last = 30_000;
         let (sender, receiver) = std::sync::mpsc::sync_channel::<()>(0);
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| {
