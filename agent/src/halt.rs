@@ -20,7 +20,7 @@ use crate::publish::Publisher;
 /// Between two looks whether the agent has ended.
 const PAUSE: Duration = Duration::from_millis(50);
 /// An agent that is just starting answers within this time.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Ends the agent that has the directories of `config`, with all containers. Where only containers are left of it, they are
 /// taken over for that; where nothing runs, there is nothing to do.
@@ -34,7 +34,7 @@ pub async fn run(config: &Config) -> Result<(), Failure> {
         match preflight::check(config, false) {
             Ok(held) => break held,
             // Until its last container has ended.
-            Err(Obstacle::InUse { .. }) if is_told || begun.elapsed() < PATIENCE => {}
+            Err(Obstacle::InUse { .. }) if is_told || begun.elapsed() < TIMEOUT => {}
             Err(obstacle) => return Err(obstacle.into()),
         }
         is_told = is_told || tell(&config.agent_socket()).await;

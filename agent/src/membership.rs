@@ -29,7 +29,7 @@ const MERGE: Duration = Duration::from_secs(1);
 /// Until what could not be told is told again.
 const AGAIN: Duration = Duration::from_secs(30);
 /// The controller's time for an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The plain containers of this host, as members of the cluster's networks.
 #[derive(Debug)]
@@ -114,8 +114,8 @@ impl Membership {
 
 /// What the controller answers, or in words why there is nothing.
 async fn within<T>(call: impl Future<Output = Result<Response<T>, Status>>) -> Result<T, String> {
-    match timeout(PATIENCE, call).await {
+    match timeout(TIMEOUT, call).await {
         Ok(answer) => answer.map(Response::into_inner).map_err(|status| status.message().to_owned()),
-        Err(_) => Err(format!("no controller answered within {} s", PATIENCE.as_secs())),
+        Err(_) => Err(format!("no controller answered within {} s", TIMEOUT.as_secs())),
     }
 }

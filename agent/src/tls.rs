@@ -19,7 +19,7 @@ use tonic::transport::{Channel, Endpoint};
 pub const CONTROLLER_NAME: &str = "controller.roadstead";
 
 /// Time for connecting and the handshake, each.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// A controller is asked for a sign of life this often, and given up after as long again: a node whose controller has
 /// vanished is to find the next leader before it is missed.
 const PULSE: Duration = Duration::from_secs(2);
@@ -126,8 +126,8 @@ pub async fn connect(
 }
 
 async fn within<T>(work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-    tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(|_| {
-        Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", PATIENCE.as_secs())))
+    tokio::time::timeout(TIMEOUT, work).await.unwrap_or_else(|_| {
+        Err(io::Error::new(io::ErrorKind::TimedOut, format!("no answer within {} s", TIMEOUT.as_secs())))
     })
 }
 

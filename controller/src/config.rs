@@ -193,7 +193,7 @@ impl Config {
     }
 
     /// How long a silent voter is kept.
-    pub fn patience(&self) -> Option<Duration> {
+    pub fn dead_voter_timeout(&self) -> Option<Duration> {
         Some(self.remove_dead_after).filter(|seconds| *seconds > 0).map(Duration::from_secs)
     }
 }

@@ -23,7 +23,7 @@ const AT_ONCE: usize = 16;
 /// For one question and its answer.
 const LIMIT: Duration = Duration::from_secs(5);
 /// The longest request that is looked at, in bytes.
-const LONGEST: usize = 4096;
+const MAX_REQUEST_BYTES: usize = 4096;
 
 /// Answers until it is dropped. `store` is `None` until the state is there.
 pub async fn serve(listener: TcpListener, store: watch::Receiver<Option<Store>>) {
@@ -48,7 +48,7 @@ pub async fn serve(listener: TcpListener, store: watch::Receiver<Option<Store>>)
 async fn answer(mut stream: TcpStream, store: &watch::Receiver<Option<Store>>) -> std::io::Result<()> {
     let mut request = Vec::new();
     while !request.windows(4).any(|end| end == b"\r\n\r\n") {
-        if request.len() > LONGEST || stream.read_buf(&mut request).await? == 0 {
+        if request.len() > MAX_REQUEST_BYTES || stream.read_buf(&mut request).await? == 0 {
             return Ok(());
         }
     }
@@ -119,7 +119,7 @@ mod tests {
         let _silent = TcpStream::connect(address).await.unwrap();
         assert_eq!(ask(address, "/livez").await, "200");
         let mut endless = TcpStream::connect(address).await.unwrap();
-        let _ = endless.write_all(&[b'x'; 3 * LONGEST]).await;
+        let _ = endless.write_all(&[b'x'; 3 * MAX_REQUEST_BYTES]).await;
         let mut rest = Vec::new();
         let _ = endless.read_to_end(&mut rest).await;
         assert!(rest.is_empty(), "a request without end is not answered");

@@ -10,8 +10,8 @@ use proto::v1;
 use crate::ca::{Ca, CaError};
 
 /// Docker's limits, in bytes.
-const LARGEST_SECRET: usize = 500 << 10;
-const LARGEST_CONFIG: usize = 1000 << 10;
+const MAX_SECRET_BYTES: usize = 500 << 10;
+const MAX_CONFIG_BYTES: usize = 1000 << 10;
 
 /// Ties what is encrypted to its place.
 fn purpose(id: &FileId, number: u64) -> String {
@@ -24,8 +24,8 @@ fn purpose(id: &FileId, number: u64) -> String {
 /// When the log cannot carry so much.
 pub(crate) fn size(kind: FileKind, value: &[u8]) -> Result<u32, SpecError> {
     let most = match kind {
-        FileKind::Secret => LARGEST_SECRET,
-        FileKind::Config => LARGEST_CONFIG,
+        FileKind::Secret => MAX_SECRET_BYTES,
+        FileKind::Config => MAX_CONFIG_BYTES,
     };
     let rule = format!("a {kind} has at most {most} bytes, not {}", value.len());
     let size = u32::try_from(value.len()).ok().filter(|_| value.len() <= most);

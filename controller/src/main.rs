@@ -148,8 +148,13 @@ async fn control(
     let Some(Seat { number, incarnation }) = seat else { return Ok(()) };
     let ca = unlocked.map_or_else(|| Ca::open_or_create(&config.ca_dir()), Ok)?;
     let log = EngineLog::open(&config.raft_dir())?;
-    let own =
-        Own { name, address: advertised.clone(), incarnation, patience: config.patience(), ..Own::alone() };
+    let own = Own {
+        name,
+        address: advertised.clone(),
+        incarnation,
+        dead_voter_timeout: config.dead_voter_timeout(),
+        ..Own::alone()
+    };
     let mut exiled = own.exile.subscribe();
     let settings = RaftSettings { founders: vec![FOUNDER], ..RaftSettings::single(number) };
     let (store, mut raft) =

@@ -4,7 +4,7 @@
 use controller_core::{FileKind, Refusal, State};
 
 /// The most names that are offered.
-const MOST: usize = 3;
+const MAX_SUGGESTIONS: usize = 3;
 
 /// The end of a sentence that says that there is no such object: `: did you mean "web"?`, or nothing.
 pub(crate) fn hint(state: &State, kind: &str, name: &str) -> String {
@@ -58,7 +58,11 @@ fn nearest<'a>(name: &str, known: Vec<&'a str>) -> Vec<&'a str> {
         .collect();
     near.sort_unstable();
     let fewest = near.first().map_or(0, |(changes, _)| *changes);
-    near.into_iter().take_while(|(changes, _)| *changes == fewest).map(|(_, name)| name).take(MOST).collect()
+    near.into_iter()
+        .take_while(|(changes, _)| *changes == fewest)
+        .map(|(_, name)| name)
+        .take(MAX_SUGGESTIONS)
+        .collect()
 }
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ use crate::ca::Role;
 use crate::tls::VerifiedPeer;
 
 const FIRST_BACK_OFF: Duration = Duration::from_millis(100);
-const LONGEST_BACK_OFF: Duration = Duration::from_secs(8);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// TCP and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
@@ -217,7 +217,7 @@ impl Dialler {
                 );
                 back_off.until = Some((Instant::now() + back_off.wait, why.clone()));
                 if self.node.role == Role::Node {
-                    back_off.wait = (back_off.wait * 2).min(LONGEST_BACK_OFF);
+                    back_off.wait = (back_off.wait * 2).min(MAX_BACKOFF);
                 }
                 Err(io::Error::other(NotConnected(why)))
             }

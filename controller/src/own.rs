@@ -19,7 +19,7 @@ pub struct Own {
     /// Messages for the others.
     pub outbox: Outbox,
     /// How long a voter may be silent before it is removed, where enough others are left; none: for ever.
-    pub patience: Option<Duration>,
+    pub dead_voter_timeout: Option<Duration>,
     /// Where controllers that called said they are, by number.
     pub heard: watch::Sender<BTreeMap<u64, String>>,
     /// Told when the others do not want this controller any more.
@@ -35,7 +35,7 @@ impl Own {
             address: String::new(),
             incarnation: 0,
             outbox: Outbox::default(),
-            patience: None,
+            dead_voter_timeout: None,
             heard: watch::Sender::default(),
             exile: watch::Sender::new(None),
         }

@@ -9,7 +9,7 @@ use crate::ca::Ca;
 use crate::error::ApiError;
 
 /// The most bytes of one credential: tokens of clouds are long, and the log has to carry them.
-const MOST_BYTES: usize = 64 << 10;
+const MAX_BYTES: usize = 64 << 10;
 
 /// Ties what is encrypted to its place.
 fn purpose(service: &ServiceId, registry: &str) -> String {
@@ -33,8 +33,8 @@ pub(crate) fn seal(
         return Err(refuse(format!("is {shown:?}, but the image is in {registry}")).into());
     }
     let parts = [&auth.username, &auth.password, &auth.identity_token];
-    if parts.iter().map(|part| part.len()).sum::<usize>() > MOST_BYTES {
-        return Err(refuse(format!("has credentials of more than {MOST_BYTES} bytes")).into());
+    if parts.iter().map(|part| part.len()).sum::<usize>() > MAX_BYTES {
+        return Err(refuse(format!("has credentials of more than {MAX_BYTES} bytes")).into());
     }
     let registry = registry.to_owned();
     if parts.iter().all(|part| part.is_empty()) {

@@ -17,9 +17,9 @@ use crate::systemd;
 
 const SOCKET: &str = "unlock.sock";
 /// How long who has connected may take to send a key.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest text that is read as a key, in bytes.
-const LONGEST: u64 = 1024;
+const MAX_KEY_BYTES: u64 = 1024;
 /// What the controller answers to the right key.
 const UNLOCKED: &str = "unlocked";
 
@@ -78,7 +78,7 @@ pub async fn wait(data_dir: &Path, key_file: Option<&Path>) -> Result<Option<Ca>
     tracing::warn!("the cluster's keys are locked on this disk; provide the unlock key:  {command}");
     loop {
         let (stream, _) = listener.accept().await.map_err(failed)?;
-        match timeout(PATIENCE, attempt(&keys, stream)).await {
+        match timeout(TIMEOUT, attempt(&keys, stream)).await {
             Ok(Ok(ca)) => {
                 // The next start clears it away as well.
                 let _ = std::fs::remove_file(&path);
@@ -104,7 +104,7 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
 async fn attempt(keys: &Path, mut stream: UnixStream) -> Result<Ca, CaError> {
     let mut text = String::new();
     // What is cut off is no key.
-    let _ = (&mut stream).take(LONGEST).read_to_string(&mut text).await;
+    let _ = (&mut stream).take(MAX_KEY_BYTES).read_to_string(&mut text).await;
     let opened = UnlockKey::parse(&text).and_then(|key| Ca::unlock(keys, key));
     let answer = opened.as_ref().map_or_else(ToString::to_string, |_| UNLOCKED.to_owned());
     // They see from the log too whether it runs.

@@ -41,7 +41,7 @@ pub type Host = InterceptedService<Channel, Propagate>;
 const CONTROLLER_NAME: &str = "controller.roadstead";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A snapshot of ten thousand tasks with their history is larger than tonic's 4 MB.
-const LARGEST_MESSAGE: usize = 64 << 20;
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// Connects to the cluster, through the first controller of the context that answers. `stale`: any of them may answer
 /// from what it knows.
@@ -50,7 +50,7 @@ const LARGEST_MESSAGE: usize = 64 << 20;
 /// [`Kind::Unavailable`] with the addresses and the reasons when none does.
 pub async fn control(context: &Context, stale: bool) -> Result<Control, CommandError> {
     let client = ControlClient::new(cluster(context, stale).await?);
-    Ok(client.max_decoding_message_size(LARGEST_MESSAGE))
+    Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 /// As [`control`], about the controllers.
@@ -59,7 +59,7 @@ pub async fn control(context: &Context, stale: bool) -> Result<Control, CommandE
 /// As there.
 pub async fn controllers(context: &Context, stale: bool) -> Result<Controllers, CommandError> {
     let client = ControllersClient::new(cluster(context, stale).await?);
-    Ok(client.max_decoding_message_size(LARGEST_MESSAGE))
+    Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 /// As [`control`], to steer services and nodes.
@@ -68,7 +68,7 @@ pub async fn controllers(context: &Context, stale: bool) -> Result<Controllers, 
 /// As there.
 pub async fn steer(context: &Context, stale: bool) -> Result<Steer, CommandError> {
     let client = SteerClient::new(cluster(context, stale).await?);
-    Ok(client.max_decoding_message_size(LARGEST_MESSAGE))
+    Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 /// As [`control`], for any service of the cluster.
@@ -92,7 +92,7 @@ pub async fn control_if_any(context: &Context, stale: bool) -> Result<Option<Con
     Ok(tunnel::channel(&host, Peer::Cluster).await?.map(|channel| {
         let cluster =
             InterceptedService::new(Patient::over(channel), Propagate { stale, ..Propagate::default() });
-        ControlClient::new(cluster).max_decoding_message_size(LARGEST_MESSAGE)
+        ControlClient::new(cluster).max_decoding_message_size(MAX_MESSAGE_BYTES)
     }))
 }
 

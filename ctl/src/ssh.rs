@@ -14,7 +14,7 @@ use crate::error::{CommandError, Kind};
 /// What an address of this kind begins with.
 pub const SCHEME: &str = "ssh://";
 /// Longer lines from a host are split.
-const LONGEST_LINE: u64 = 4096;
+const MAX_LINE_BYTES: u64 = 4096;
 /// How much of the end of a command's standard error is kept, in bytes.
 const KEPT_ERRORS: usize = 4096;
 /// The exit code of `ssh` itself.
@@ -175,7 +175,7 @@ impl Ending {
 /// The next line from a host, safe to print; none at the end.
 pub async fn line(output: &mut BufReader<impl AsyncRead + Unpin>) -> Option<String> {
     let mut line = Vec::new();
-    let count = output.take(LONGEST_LINE).read_until(b'\n', &mut line).await.ok()?;
+    let count = output.take(MAX_LINE_BYTES).read_until(b'\n', &mut line).await.ok()?;
     (count > 0).then(|| printable(&line))
 }
 

@@ -17,7 +17,7 @@ use crate::beside::requests::{self, Step};
 use crate::scratch;
 
 /// Without an answer for so long something hangs.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// What may go on for ever, or run something.
 const LEFT_OUT: [&str; 8] =
     ["/attach", "/events", "/exec", "/logs", "/start", "/stats", "/wait", "/images/create"];
@@ -102,13 +102,13 @@ fn damaged(dice: &mut Dice, request: &requests::Request) -> Vec<u8> {
 /// Whether there was an answer, or an end.
 fn is_answered(socket: &Path, bytes: &[u8]) -> bool {
     let mut stream = UnixStream::connect(socket).expect("the agent listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a time");
+    stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(std::net::Shutdown::Write);
     let began = Instant::now();
     let mut answer = [0; 64];
     let _ = stream.read(&mut answer);
-    began.elapsed() < PATIENCE
+    began.elapsed() < TIMEOUT
 }
 
 fn memory(pid: u32) -> u64 {

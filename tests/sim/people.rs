@@ -82,8 +82,8 @@ impl World {
             let at = self.now + self.network.delay(&mut self.rng);
             self.queue.put(at, Event::Call { person, ask, member, call });
         }
-        let patience = self.rng.between(SECOND, 8 * SECOND);
-        self.queue.put(self.now + patience, Event::GiveUp { person, ask });
+        let timeout = self.rng.between(SECOND, 8 * SECOND);
+        self.queue.put(self.now + timeout, Event::GiveUp { person, ask });
     }
 
     /// An answer arrives.

@@ -7,7 +7,7 @@ use crate::queue::SECOND;
 use crate::world::{Broken, World};
 
 /// How long a cluster may take to come to rest after the last fault, in seconds.
-const PATIENCE: u64 = 240;
+const TIMEOUT: u64 = 240;
 
 /// What became of a run.
 #[derive(Debug, Default)]
@@ -70,7 +70,7 @@ fn play(world: &mut World) -> Result<u64, Broken> {
     let calm_from = world.plan.calm_from;
     world.run(calm_from)?;
     world.tell(|| "--- calm".to_owned());
-    for second in 0..PATIENCE {
+    for second in 0..TIMEOUT {
         world.run(calm_from + (second + 1) * SECOND)?;
         if world.unrest().is_none() {
             return Ok(second + 1);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 /// The most that counts between two looks: while the whole machine was held up, nothing could become true.
-const LONGEST_STEP: Duration = Duration::from_secs(5);
+const MAX_STEP: Duration = Duration::from_secs(5);
 
 /// Polls `probe` every 50 ms until it answers; panics with `what` and the last
 /// refusal after `timeout`.
@@ -20,6 +20,6 @@ pub fn until<T>(what: &str, timeout: Duration, mut probe: impl FnMut() -> Result
             Err(last) if waited > timeout => panic!("{what}: {last}; not within {timeout:?}"),
             Err(_) => std::thread::sleep(Duration::from_millis(50)),
         }
-        waited += begun.elapsed().min(LONGEST_STEP);
+        waited += begun.elapsed().min(MAX_STEP);
     }
 }

@@ -22,8 +22,8 @@ fn logs(root: &Path) -> Vec<(String, String)> {
     ["controller.log", "agent.log"].map(read).into()
 }
 
-/// Works with a cluster whose collector is `endpoint`; `patience` is what its silence may cost each command.
-fn work_goes_on(host: &Host, endpoint: &str, patience: Duration) {
+/// Works with a cluster whose collector is `endpoint`; `timeout` is what its silence may cost each command.
+fn work_goes_on(host: &Host, endpoint: &str, timeout: Duration) {
     let dir = scratch();
     let variables =
         [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.to_owned()), ("OTEL_BSP_SCHEDULE_DELAY", "50".to_owned())];
@@ -43,7 +43,7 @@ fn work_goes_on(host: &Host, endpoint: &str, patience: Duration) {
     });
     for _ in 0..3 {
         let took = run(&["service", "ls"]);
-        assert!(took < Duration::from_secs(1) + patience, "ctl service ls took {took:?}");
+        assert!(took < Duration::from_secs(1) + timeout, "ctl service ls took {took:?}");
     }
     run(&["container", "run", "-d", "roadstead/hello"]);
     dev.stop();

@@ -14,7 +14,7 @@ use crate::table::{Outcome, Row};
 /// What is written and has to be found again.
 const SHIP: &str = "Vasa";
 /// What a first start may take on a busy machine, or an emulated one.
-const PATIENCE: Duration = Duration::from_secs(180);
+const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Why a use was not seen to work.
 enum Not {
@@ -146,7 +146,7 @@ impl Trial<'_> {
         while let Err(last) = self.line(name, ready) {
             let state =
                 self.client.run(&["inspect", "--format", "{{.State.Status}} {{.State.ExitCode}}", name])?;
-            if !state.starts_with("running") || begun.elapsed() > PATIENCE {
+            if !state.starts_with("running") || begun.elapsed() > TIMEOUT {
                 let log = programs::said(&self.client.output(&["logs", "--tail", "8", name], b""));
                 return Err(format!("it is {state} after {:?}: {last}: {log}", begun.elapsed()));
             }
@@ -229,7 +229,7 @@ fn health(trial: &Trial<'_>) -> Done {
         let status = trial.client.run(&["ps", "--filter", &filter, "--format", "{{.Status}}"])?;
         if status.contains("(healthy)") {
             return Ok(());
-        } else if begun.elapsed() > PATIENCE / 4 {
+        } else if begun.elapsed() > TIMEOUT / 4 {
             let state = trial.client.run(&["inspect", "--format", "{{json .State.Health}}", &trial.name])?;
             return Err(Not::Working(format!("ps says {status:?}, and inspect {state}")));
         }

@@ -12,7 +12,7 @@ use rustls::pki_types::pem::PemObject as _;
 use crate::unavailable;
 
 /// Bytes of a token service's answer.
-const MOST: usize = 1 << 20;
+const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
 pub(crate) fn context(client: &Client) -> Context {
     Context::new()
@@ -56,8 +56,11 @@ impl HttpSend for Http {
         let mut body = Vec::new();
         while let Some(piece) = response.chunk().await.map_err(failed)? {
             body.extend_from_slice(&piece);
-            if body.len() > MOST {
-                return Err(failed(format!("the answer of {} is longer than {MOST} bytes", response.url())));
+            if body.len() > MAX_RESPONSE_BYTES {
+                return Err(failed(format!(
+                    "the answer of {} is longer than {MAX_RESPONSE_BYTES} bytes",
+                    response.url()
+                )));
             }
         }
         Ok(http::Response::from(response).map(|_| body.into()))

@@ -11,11 +11,11 @@ use crate::error::ApiError;
 mod names;
 
 /// Most bytes of a body that is read whole.
-const MOST: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// The body of a request whose connection goes on as something else.
 pub(crate) async fn whole(request: Request) -> Result<Bytes, ApiError> {
-    let bytes = axum::body::to_bytes(request.into_body(), MOST).await;
+    let bytes = axum::body::to_bytes(request.into_body(), MAX_BODY_BYTES).await;
     bytes.map_err(|error| ApiError::BadRequest(format!("the body cannot be read: {error}")))
 }
 

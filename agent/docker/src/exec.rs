@@ -24,7 +24,7 @@ use crate::stream::{self, Line, Wanted};
 /// How long a client waits for the exit code of a program that says nothing more.
 const SETTLED: std::time::Duration = std::time::Duration::from_secs(10);
 /// So many are remembered.
-const MOST: usize = 1024;
+const MAX_EXECS: usize = 1024;
 
 /// Those that clients have prepared, the oldest first. Clones are the same.
 #[derive(Debug, Clone, Default)]
@@ -140,7 +140,7 @@ pub(crate) async fn create(
         new_id().map_err(|error| EngineError::File { action: "read", path: RANDOM.into(), source: error })?;
     let exec = Exec { id: id.clone(), container: container.id, config, wanted, phase: Phase::Prepared };
     let mut all = execs.all();
-    if all.len() >= MOST {
+    if all.len() >= MAX_EXECS {
         all.pop_front();
     }
     all.push_back(exec);

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// Longest first line that is looked at whole.
-const MOST: usize = 64 << 10;
+const MAX_REQUEST_LINE_BYTES: usize = 64 << 10;
 
 /// A connection whose first line has no quotation marks.
 #[derive(Debug)]
@@ -55,7 +55,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Unquoted<S> {
             ready!(Pin::new(&mut own.stream).poll_read(context, &mut buffer))?;
             let read = buffer.filled();
             own.line.extend_from_slice(read);
-            if read.is_empty() || read.contains(&b'\n') || own.line.len() > MOST {
+            if read.is_empty() || read.contains(&b'\n') || own.line.len() > MAX_REQUEST_LINE_BYTES {
                 own.line = written_out(&own.line);
                 own.passed = Some(0);
             }

@@ -14,7 +14,7 @@ use crate::query::{Filters, Params, text};
 /// Results of a search, unless the client says how many.
 const USUAL: usize = 25;
 /// The most of them.
-const MOST: usize = 100;
+const MAX_RESULTS: usize = 100;
 
 /// `GET /distribution/{name}/json`: what a name stands for in its registry.
 pub(crate) async fn distribution(
@@ -46,9 +46,11 @@ pub(crate) async fn search(
     let term = term.ok_or_else(|| ApiError::BadRequest("a search needs a term".to_owned()))?;
     let most = match text(&params, "limit").filter(|limit| !matches!(*limit, "" | "0")) {
         None => USUAL,
-        Some(limit) => limit.parse().ok().filter(|limit| (1..=MOST).contains(limit)).ok_or_else(|| {
-            ApiError::BadRequest(format!("limit {limit} is outside the range of [1, {MOST}]"))
-        })?,
+        Some(limit) => {
+            limit.parse().ok().filter(|limit| (1..=MAX_RESULTS).contains(limit)).ok_or_else(|| {
+                ApiError::BadRequest(format!("limit {limit} is outside the range of [1, {MAX_RESULTS}]"))
+            })?
+        }
     };
     let filters = Filters::of(&params, &["is-automated", "is-official", "stars"], &[])?;
     let official = filters.boolean("is-official")?;

@@ -31,9 +31,9 @@ pub use self::specification::{DeviceNode, Edits, Hook, Mount};
 pub const DIRECTORIES: [&str; 2] = ["/etc/cdi", "/var/run/cdi"];
 
 /// Most files of a directory that are read.
-const MOST_FILES: usize = 256;
+const MAX_FILES: usize = 256;
 /// Longest file, in bytes.
-const LONGEST: u64 = 4 << 20;
+const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// Why a device cannot be given.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -99,7 +99,7 @@ impl Registry {
             let Ok(entries) = fs::read_dir(directory) else { continue };
             let mut files: Vec<PathBuf> = entries.filter_map(|entry| Some(entry.ok()?.path())).collect();
             files.sort();
-            for file in files.into_iter().take(MOST_FILES) {
+            for file in files.into_iter().take(MAX_FILES) {
                 match file.extension().and_then(|extension| extension.to_str()) {
                     Some("json" | "yaml" | "yml") => {}
                     _ => continue,
@@ -225,10 +225,11 @@ fn text_of(file: &Path) -> Result<String, String> {
         return Err("it is writable by users other than root; chown root and chmod go-w it".to_owned());
     }
     let mut text = String::new();
-    let read = opened.take(LONGEST + 1).read_to_string(&mut text).map_err(|error| error.to_string())?;
+    let read =
+        opened.take(MAX_FILE_BYTES + 1).read_to_string(&mut text).map_err(|error| error.to_string())?;
     match u64::try_from(read) {
-        Ok(read) if read <= LONGEST => Ok(text),
-        _ => Err(format!("it has more than {LONGEST} bytes")),
+        Ok(read) if read <= MAX_FILE_BYTES => Ok(text),
+        _ => Err(format!("it has more than {MAX_FILE_BYTES} bytes")),
     }
 }
 

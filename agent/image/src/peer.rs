@@ -74,7 +74,7 @@ pub struct LayerRequest {
     /// The place of the host that asks; 0 when it wants the layer only if all of it is there.
     pub place: u64,
     /// How long the other one may take to hear of the layer at all.
-    pub patience: Duration,
+    pub timeout: Duration,
 }
 
 /// Why another host does not send a layer, or no more of it.

@@ -15,7 +15,7 @@ use agent_base::events::Subject;
 use agent_base::now_ms;
 
 /// Manifests whose last use is remembered; of more, the later half.
-const MOST_USED: usize = 4096;
+const MAX_USED: usize = 4096;
 
 /// A container that uses an image.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -184,7 +184,7 @@ impl Images {
     /// Says that a container was made of this manifest, or is gone.
     pub fn touch(&self, manifest: &Digest) {
         let mut used = self.used();
-        if used.len() >= MOST_USED {
+        if used.len() >= MAX_USED {
             let mut times: Vec<u64> = used.values().copied().collect();
             times.sort_unstable();
             let middle = times.get(times.len() / 2).copied().unwrap_or_default();

@@ -13,7 +13,7 @@ use agent_records::{Batch, Durability, Records, RecordsError, Table};
 /// How long a pull is waited for, in milliseconds: a day.
 const KEPT_MS: u64 = 24 * 60 * 60 * 1000;
 /// Pulls that are waited for; of more, the latest.
-const MOST: usize = 16;
+const MAX_PULLS: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Unfinished {
@@ -53,7 +53,7 @@ impl Unfinished {
         let mut pulls = self.table.scan::<Begun>().await?;
         pulls.sort_by_key(|(_, begun)| std::cmp::Reverse(begun.at_ms));
         let oldest = now_ms().saturating_sub(KEPT_MS);
-        let count = pulls.iter().take(MOST).take_while(|(_, begun)| begun.at_ms >= oldest).count();
+        let count = pulls.iter().take(MAX_PULLS).take_while(|(_, begun)| begun.at_ms >= oldest).count();
         let given_up = pulls.split_off(count);
         self.forget(given_up).await?;
         Ok(pulls.into_iter().flat_map(|(_, begun)| begun.digests).collect())
@@ -92,10 +92,10 @@ mod tests {
         unfinished.end("one").await.unwrap();
         assert_eq!(unfinished.kept().await.unwrap(), of("two"));
         assert_eq!(unfinished.table.scan::<Begun>().await.unwrap().len(), 1, "the old one is forgotten");
-        for index in 0..MOST + 3 {
+        for index in 0..MAX_PULLS + 3 {
             unfinished.begin(&index.to_string(), of(&index.to_string())).await.unwrap();
         }
-        assert_eq!(unfinished.kept().await.unwrap().len(), MOST);
+        assert_eq!(unfinished.kept().await.unwrap().len(), MAX_PULLS);
         unfinished.give_up().await.unwrap();
         assert!(unfinished.kept().await.unwrap().is_empty());
     }

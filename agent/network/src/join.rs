@@ -27,7 +27,7 @@ use super::wiring::{Medium, Wire};
 const INTERFACE_NAME: &str = "com.docker.network.endpoint.ifname";
 
 /// Most link-local addresses of one interface.
-const MOST_LINK_LOCAL: usize = 64;
+const MAX_LINK_LOCAL: usize = 64;
 
 /// An interface with what it has of its network.
 #[derive(Debug)]
@@ -339,8 +339,8 @@ impl Networks {
 }
 
 fn check_link_local(entry: &Entry, addresses: &[IpAddr]) -> Result<(), NetworkError> {
-    if addresses.len() > MOST_LINK_LOCAL {
-        return Err(entry.refused(format!("at most {MOST_LINK_LOCAL} link-local addresses are allowed")));
+    if addresses.len() > MAX_LINK_LOCAL {
+        return Err(entry.refused(format!("at most {MAX_LINK_LOCAL} link-local addresses are allowed")));
     }
     for address in addresses {
         let rule = match address {

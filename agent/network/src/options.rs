@@ -14,7 +14,7 @@ const PARENT: &str = "parent";
 const MODE: &str = "macvlan_mode";
 
 /// The smallest that IPv4 works with, and IPv6.
-const SMALLEST: [u32; 2] = [68, 1280];
+const MIN_MTU: [u32; 2] = [68, 1280];
 
 /// What a network's options say.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,7 +78,7 @@ impl Options {
 
 fn mtu(options: &BTreeMap<String, String>, ipv6: bool) -> Result<Option<u32>, String> {
     let Some(text) = options.get(MTU).filter(|text| *text != "0") else { return Ok(None) };
-    let smallest = SMALLEST[usize::from(ipv6)];
+    let smallest = MIN_MTU[usize::from(ipv6)];
     let fits = text.parse().ok().filter(|mtu| (smallest..=65_535).contains(mtu));
     fits.map(Some).ok_or_else(|| format!("option {MTU} must be {smallest} to 65535, not {text:?}"))
 }

@@ -82,7 +82,7 @@ impl Held {
 
 /// More ports in a row than this are looked for in the kernel's tables of sockets and not held: each would cost descriptors and
 /// some KiB.
-const MOST_HELD: u16 = 256;
+const MAX_HELD_PORTS: u16 = 256;
 
 /// Connections that wait for the relay.
 const BACKLOG: i32 = 128;
@@ -95,7 +95,7 @@ pub(super) const NAMES: u16 = 53;
 /// # Errors
 /// [`NetworkError::PortInUse`] when any other socket has one of them, [`NetworkError::PortHold`] for anything else.
 pub(super) fn hold(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError> {
-    if ports.count > MOST_HELD && ports.first > 0 && ports.protocol != Protocol::Sctp {
+    if ports.count > MAX_HELD_PORTS && ports.first > 0 && ports.protocol != Protocol::Sctp {
         let taken = sockets(ports.protocol).into_iter().find(|socket| socket.conflicts(ports));
         return taken.map_or(Ok(Held::default()), |socket| {
             Err(NetworkError::PortInUse { ports: HostPorts { first: socket.port, count: 1, ..ports } })

@@ -23,7 +23,7 @@ use super::{guard, port::Targets};
 /// Connections at once, of all ports; others wait.
 static PLACES: Semaphore = Semaphore::const_new(1024);
 /// A container that does not answer is on this host, or on a node near by.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One port.
 #[derive(Debug)]
@@ -105,7 +105,7 @@ async fn serve(listener: Arc<TcpListener>, targets: Arc<Mutex<Vec<SocketAddr>>>)
 async fn carry(mut client: TcpStream, target: Option<SocketAddr>) -> std::io::Result<()> {
     // Without an answer it is as if nobody had listened.
     let Some(target) = target else { return client.set_zero_linger() };
-    let Ok(Ok(mut target)) = timeout(PATIENCE, TcpStream::connect(target)).await else {
+    let Ok(Ok(mut target)) = timeout(TIMEOUT, TcpStream::connect(target)).await else {
         return client.set_zero_linger();
     };
     client.set_nodelay(true)?;

@@ -23,7 +23,7 @@ const ANYWHERE: [IpAddr; 2] =
 /// The way out may change at any time, and many containers start at once.
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 /// What an interface of a container can have. The loopback interface has more.
-const LARGEST: u32 = 65_535;
+const MAX_MTU: u32 = 65_535;
 
 /// What was found last, and when.
 pub(super) type Uplink = tokio::sync::Mutex<Option<(Instant, Option<u32>)>>;
@@ -77,6 +77,6 @@ impl Links {
             LinkAttribute::Mtu(mtu) => Some(*mtu),
             _ => None,
         });
-        [of_link, of_route].into_iter().flatten().min().filter(|mtu| *mtu <= LARGEST)
+        [of_link, of_route].into_iter().flatten().min().filter(|mtu| *mtu <= MAX_MTU)
     }
 }

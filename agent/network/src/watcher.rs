@@ -20,7 +20,7 @@ const CHANGES: u32 = 1 << (7 - 1);
 const SETTLE: Duration = Duration::from_millis(100);
 /// So many times as long as it took is waited before the next look, and no longer than this.
 const SHARE: u32 = 20;
-const LONGEST: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// No socket's number: nobody known has made the change.
 const KERNEL: u32 = 0;
 /// After an error, before the next try.
@@ -68,7 +68,7 @@ async fn watch(mut announcements: TokioSocket, publisher: Arc<Mutex<Publisher>>)
         // At once: until then containers are open to whoever routes to them.
         let took = restore(&publisher, authors).await;
         // Some firewalls change all the time, and are large.
-        tokio::time::sleep((took * SHARE).clamp(SETTLE, LONGEST)).await;
+        tokio::time::sleep((took * SHARE).clamp(SETTLE, MAX_PAUSE)).await;
     }
 }
 

@@ -46,8 +46,8 @@ pub fn run(control_socket: &Path) -> Result<(), Error> {
     runtime.block_on(async {
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::io("handle SIGTERM"))?;
         let control = router.start(control_socket).await?;
-        let patience = router.obey(control, control_socket, &mut terminate).await;
-        let _ = tokio::time::timeout(patience, async {
+        let timeout = router.obey(control, control_socket, &mut terminate).await;
+        let _ = tokio::time::timeout(timeout, async {
             terminate_or(&mut terminate, router.workers.drained()).await;
             let _ = tokio::time::timeout(STOP_TIMEOUT, router.workers.drained()).await;
         })

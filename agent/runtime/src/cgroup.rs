@@ -38,7 +38,7 @@ pub use usage::{BlockIo, Usage};
 use crate::plan::step::DeviceRule;
 
 /// How long a removal waits for dying processes.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// Deepest tree a container may have left below its cgroup.
 const DEPTH: u32 = 16;
 
@@ -276,7 +276,7 @@ impl Cgroup {
 
     /// Removes it in all hierarchies; waits up to two seconds for dying processes. Absence is success.
     pub fn remove(&self) -> Result<(), CgroupError> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let mut pause = Duration::from_micros(500);
         for hierarchy in self.layout.hierarchies() {
             loop {

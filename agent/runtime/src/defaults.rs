@@ -29,11 +29,11 @@ pub fn pids_limit(ids: Option<i64>, threads: Option<i64>) -> i64 {
     (most / 2).max(PIDS_LIMIT)
 }
 
-/// Files that a program can have open. Docker's limit of old is [`MOST_OPEN_FILES`] for both; but programs that go through
+/// Files that a program can have open. Docker's limit of old is [`MAX_OPEN_FILES`] for both; but programs that go through
 /// all possible descriptors before they execute another one would do that a million times.
 const OPEN_FILES: u64 = 65_536;
 /// To how many a program may raise that.
-const MOST_OPEN_FILES: u64 = 1_048_576;
+const MAX_OPEN_FILES: u64 = 1_048_576;
 
 /// `PATH` where the image does not set one.
 pub const PATH: &str = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -104,7 +104,7 @@ fn process() -> Process {
     let open_files = PosixRlimitBuilder::default()
         .typ(PosixRlimitType::RlimitNofile)
         .soft(OPEN_FILES)
-        .hard(MOST_OPEN_FILES)
+        .hard(MAX_OPEN_FILES)
         .build()
         .expect("a limit of open files has all its fields");
     let mut process = Process::default();

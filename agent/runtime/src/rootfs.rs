@@ -62,7 +62,7 @@ pub(crate) enum Target {
 const RETRIES: u32 = 16;
 
 /// How many links a walk follows, as the kernel.
-const MOST_LINKS: u32 = 40;
+const MAX_LINKS: u32 = 40;
 
 impl RootFd {
     pub(crate) fn new(mount: OwnedFd) -> RootFd {
@@ -192,7 +192,7 @@ impl RootFd {
             }
             let here = at.last().unwrap_or(&self.root);
             match rustix::fs::readlinkat(here, &name, Vec::new()) {
-                Ok(text) if links == Links::InRoot && followed < MOST_LINKS => {
+                Ok(text) if links == Links::InRoot && followed < MAX_LINKS => {
                     followed += 1;
                     let text = Path::new(OsStr::from_bytes(text.as_bytes())).to_owned();
                     if text.is_absolute() {

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::Invalid;
 
 /// The shortest interval, period or timeout that makes sense, as in Docker.
-const SHORTEST: Duration = Duration::from_millis(1);
+const MIN_DURATION: Duration = Duration::from_millis(1);
 
 /// A health check as somebody asks for it; what is `None` or empty is the image's, else Docker's default.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,7 +104,7 @@ impl Healthcheck {
             ("start period", self.start_period),
             ("start interval", self.start_interval),
         ] {
-            if value.is_some_and(|value| !value.is_zero() && value < SHORTEST) {
+            if value.is_some_and(|value| !value.is_zero() && value < MIN_DURATION) {
                 return invalid(format!("{name}: at least one millisecond, or 0 for the default"));
             }
         }

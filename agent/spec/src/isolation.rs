@@ -29,7 +29,7 @@ pub use resources::{DeviceValue, REAL_TIME_PERIOD, Resources};
 pub use ulimit::Ulimit;
 
 /// Most entries in one list: a request is no place for a database.
-const MOST: usize = 256;
+const MAX_ENTRIES: usize = 256;
 
 /// What a caller may ask for; `Default` is the default confinement.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -149,8 +149,8 @@ impl Isolation {
 }
 
 fn bounded(field: &'static str, count: usize) -> Result<(), Invalid> {
-    if count > MOST {
-        return Err(Invalid::new(field, format!("given {count} times, the maximum is {MOST}")));
+    if count > MAX_ENTRIES {
+        return Err(Invalid::new(field, format!("given {count} times, the maximum is {MAX_ENTRIES}")));
     }
     Ok(())
 }
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn lists_have_an_end() {
-        let groups = vec!["1".to_owned(); MOST + 1];
+        let groups = vec!["1".to_owned(); MAX_ENTRIES + 1];
         assert!(refused(&Isolation { groups, ..Isolation::default() }).contains("group-add"));
     }
 

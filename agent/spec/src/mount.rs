@@ -17,7 +17,7 @@ pub mod short;
 pub use data::Storage;
 
 /// The most mounts a container can be given.
-pub const MOST: usize = 100;
+pub const MAX_MOUNTS: usize = 100;
 
 /// One thing mounted into a container.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -316,10 +316,10 @@ fn check_tmpfs_option(option: &str) -> Result<(), Invalid> {
 
 /// Checks the mounts a caller asks for: each by itself, and that no two have one target.
 pub fn check(mounts: &mut [Mount]) -> Result<(), Invalid> {
-    if mounts.len() > MOST {
+    if mounts.len() > MAX_MOUNTS {
         return Err(Invalid::new(
             "mounts",
-            format!("{} mounts are too many; the maximum is {MOST}", mounts.len()),
+            format!("{} mounts are too many; the maximum is {MAX_MOUNTS}", mounts.len()),
         ));
     }
     mounts.iter_mut().try_for_each(Mount::check)?;
@@ -371,7 +371,8 @@ mod tests {
     fn two_mounts_on_one_target_and_too_many_are_refused() {
         let twice = &mut [mount(Kind::Bind, "/a", "/x"), mount(Kind::Tmpfs, "", "/x/")];
         assert!(check(twice).unwrap_err().to_string().contains("Duplicate mount point: /x"));
-        let mut many: Vec<Mount> = (0..=MOST).map(|n| mount(Kind::Tmpfs, "", &format!("/x{n}"))).collect();
+        let mut many: Vec<Mount> =
+            (0..=MAX_MOUNTS).map(|n| mount(Kind::Tmpfs, "", &format!("/x{n}"))).collect();
         assert!(check(&mut many).is_err());
     }
 

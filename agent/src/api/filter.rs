@@ -9,7 +9,7 @@ use tonic::Status;
 use crate::error;
 
 /// Most conditions of one request.
-const MOST: usize = 256;
+const MAX_FILTERS: usize = 256;
 
 /// Conditions whose keys are known.
 #[derive(Debug, Default)]
@@ -20,10 +20,10 @@ pub(super) struct Filters {
 impl Filters {
     /// Takes the conditions of a request, whose keys must be among `known`.
     pub(super) fn new(given: Vec<v1::Filter>, known: &[&str]) -> Result<Filters, Status> {
-        if given.len() > MOST {
+        if given.len() > MAX_FILTERS {
             return Err(error::invalid_field(
                 "filters",
-                format!("{} were given, the limit is {MOST}", given.len()),
+                format!("{} were given, the limit is {MAX_FILTERS}", given.len()),
             ));
         }
         let mut values: BTreeMap<String, Vec<String>> = BTreeMap::new();

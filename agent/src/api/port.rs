@@ -19,7 +19,7 @@ use crate::error;
 /// The most bytes in one message.
 const PIECE: usize = 32 * 1024;
 /// How long the container may take to answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 type Answer = Result<v1::ConnectPortResponse, Status>;
 
@@ -69,9 +69,9 @@ async fn reach(container: &Container, target: &v1::PortTarget) -> Result<TcpStre
     let refused = |why: String| {
         Status::unavailable(format!("nothing answers on port {port} of container {name}: {why}"))
     };
-    match tokio::time::timeout(PATIENCE, TcpStream::connect((address, port))).await {
+    match tokio::time::timeout(TIMEOUT, TcpStream::connect((address, port))).await {
         Ok(connected) => connected.map_err(|fault| refused(fault.to_string())),
-        Err(_) => Err(refused(format!("no answer within {} s", PATIENCE.as_secs()))),
+        Err(_) => Err(refused(format!("no answer within {} s", TIMEOUT.as_secs()))),
     }
 }
 

@@ -19,7 +19,7 @@ const MTU: &str = "com.docker.network.driver.mtu";
 /// The first port from which clients are led on.
 const FIRST_LEADING: usize = 1024;
 /// Each share has some thousand ports: as many clients of one address as one task can have through one node.
-const MOST_SHARES: usize = 32;
+const MAX_SHARES: usize = 32;
 
 /// All of it, by id.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -189,7 +189,7 @@ impl Known {
     /// The ports from which a node leads clients on to others: no other node has them, as long as there are not too many.
     pub(super) fn leading(&self, own: &str) -> RangeInclusive<u16> {
         let place = self.nodes.keys().position(|id| id == own).unwrap_or_default();
-        let shares = self.nodes.len().clamp(1, MOST_SHARES);
+        let shares = self.nodes.len().clamp(1, MAX_SHARES);
         let size = (usize::from(u16::MAX) + 1 - FIRST_LEADING) / shares;
         let first = FIRST_LEADING + place % shares * size;
         let port = |port| u16::try_from(port).unwrap_or(u16::MAX);

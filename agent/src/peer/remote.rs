@@ -73,7 +73,7 @@ impl Peer for Remote {
                 digest: request.digest.to_string(),
                 offset: request.offset,
                 place: request.place,
-                patience_ms: milliseconds(request.patience),
+                patience_ms: milliseconds(request.timeout),
             };
             let client = PeerClient::new(self.channel().await?);
             let answer = client.max_decoding_message_size(MESSAGE_MAX).get_layer(request).await;

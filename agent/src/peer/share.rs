@@ -84,8 +84,8 @@ impl Peer for Share {
         let digest = digest.parse().map_err(|_| Status::invalid_argument("the digest is malformed"))?;
         let room = Arc::clone(&self.requests).try_acquire_owned();
         let room = room.map_err(|_| status(&PeerFault::Busy))?;
-        let patience = Duration::from_millis(patience_ms.into());
-        let layer = self.images.open_layer(&digest, offset, place, patience).await;
+        let timeout = Duration::from_millis(patience_ms.into());
+        let layer = self.images.open_layer(&digest, offset, place, timeout).await;
         let layer = layer.map_err(|fault| status(&fault))?;
         let (sender, pieces) = mpsc::channel(1);
         let share = self.clone();

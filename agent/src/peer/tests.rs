@@ -71,7 +71,7 @@ async fn only_nodes_are_answered_and_only_the_node_that_is_meant_is_asked() {
     let ask = async |role: &str, meant: &str, address: &str| {
         let remote = Remote::new(node(meant, address), joined(&authority, role, "n2"));
         let digest = Digest::of(b"layer");
-        let request = LayerRequest { digest, offset: 0, place: 0, patience: Duration::ZERO };
+        let request = LayerRequest { digest, offset: 0, place: 0, timeout: Duration::ZERO };
         remote.layer(request).await.err()
     };
     assert_eq!(ask("node", "n1", &address).await, Some(PeerFault::Absent));

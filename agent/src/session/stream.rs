@@ -22,7 +22,7 @@ use agent_task::assignment::{AssignmentSet, ChainError};
 /// Messages that may wait to go up; a session that does not take them has ended.
 const QUEUE: usize = 64;
 /// The controller's time for its Welcome, and for taking a message.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest set of assignments, in bytes.
 const MESSAGE_MAX: usize = 64 * 1024 * 1024;
 /// Between two looks at the disk.
@@ -39,7 +39,7 @@ pub(super) enum SessionError {
     Transport(#[from] tonic::transport::Error),
     #[error("{}", .0.message())]
     Status(#[from] tonic::Status),
-    #[error("timed out: no message from the controller for {} s", PATIENCE.as_secs())]
+    #[error("timed out: no message from the controller for {} s", TIMEOUT.as_secs())]
     Silence,
     #[error("the controller broke the protocol: {0}")]
     Protocol(&'static str),
@@ -175,7 +175,7 @@ async fn send(up: &mpsc::Sender<SessionRequest>, message: Up) -> Result<(), Sess
 }
 
 async fn within<T>(work: impl Future<Output = T>) -> Result<T, SessionError> {
-    tokio::time::timeout(PATIENCE, work).await.map_err(|_| SessionError::Silence)
+    tokio::time::timeout(TIMEOUT, work).await.map_err(|_| SessionError::Silence)
 }
 
 /// The address by which others reach this node's API, or by which it reaches the controller.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::function;
 
 /// So deep may blocks and parentheses lie in each other.
-const DEEPEST: usize = 64;
+const MAX_DEPTH: usize = 64;
 
 /// A part of a template.
 #[derive(Debug, Clone, PartialEq)]
@@ -170,7 +170,7 @@ fn keys(path: &str) -> Result<Vec<String>, String> {
 
 /// Nodes up to `end` or `else`, which is answered.
 fn block(pieces: &mut IntoIter<Piece>, depth: usize) -> Result<(Vec<Node>, Option<Vec<Token>>), String> {
-    if depth > DEEPEST {
+    if depth > MAX_DEPTH {
         return Err("blocks are nested too deeply".to_owned());
     }
     let mut nodes = Vec::new();
@@ -268,7 +268,7 @@ fn whole(tokens: Vec<Token>) -> Result<Pipeline, String> {
 }
 
 fn pipeline(tokens: &mut Tokens, depth: usize) -> Result<Pipeline, String> {
-    if depth > DEEPEST {
+    if depth > MAX_DEPTH {
         return Err("parentheses are nested too deeply".to_owned());
     }
     let mut commands = vec![Command(Vec::new())];

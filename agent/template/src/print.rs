@@ -9,9 +9,9 @@ use super::parse::{Command, Node, Operand, Origin, Pipeline};
 use super::{Find, function};
 
 /// So many bytes may be printed of one value.
-const MOST: usize = 16 << 20;
+const MAX_OUTPUT_BYTES: usize = 16 << 20;
 /// So many parts of a file may be printed: it is filled in by a program that others depend on.
-const MOST_PARTS: u32 = 20_000;
+const MAX_PARTS: u32 = 20_000;
 
 /// How a file is filled in.
 pub(super) struct Filling<'f> {
@@ -26,10 +26,10 @@ impl<'f> Filling<'f> {
 
     /// Counts a part, and what had to be copied for it.
     fn count(&self, bytes: usize) -> Result<(), String> {
-        let parts = u32::try_from(bytes >> 10).unwrap_or(MOST_PARTS) + 1;
+        let parts = u32::try_from(bytes >> 10).unwrap_or(MAX_PARTS) + 1;
         self.parts.set(self.parts.get().saturating_add(parts));
-        match self.parts.get() > MOST_PARTS {
-            true => Err(format!("the template prints more than {MOST_PARTS} parts")),
+        match self.parts.get() > MAX_PARTS {
+            true => Err(format!("the template prints more than {MAX_PARTS} parts")),
             false => Ok(()),
         }
     }
@@ -66,8 +66,8 @@ pub(super) fn print(nodes: &[Node], value: &Value, filling: Option<&Filling<'_>>
 
 fn block<'v>(nodes: &'v [Node], mut scope: Scope<'v>, out: &mut String) -> Result<(), String> {
     for node in nodes {
-        if out.len() > MOST {
-            return Err(format!("the template prints more than {MOST} bytes"));
+        if out.len() > MAX_OUTPUT_BYTES {
+            return Err(format!("the template prints more than {MAX_OUTPUT_BYTES} bytes"));
         }
         scope.filling.map_or(Ok(()), |filling| filling.count(0))?;
         match node {

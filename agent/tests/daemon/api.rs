@@ -5,7 +5,7 @@ use proto::v1::attach_container_request::Message;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Code;
 
-use super::harness::{Agent, PATIENCE, hello};
+use super::harness::{Agent, TIMEOUT, hello};
 
 #[tokio::test]
 async fn a_container_lives_from_create_to_remove() {
@@ -27,7 +27,7 @@ async fn a_container_lives_from_create_to_remove() {
     client.kill_container(kill).await.unwrap();
     let wait = v1::WaitContainerRequest { container: "web".into(), ..Default::default() };
     assert_eq!(client.wait_container(wait).await.unwrap().into_inner().exit_code, 137);
-    let end = tokio::time::timeout(PATIENCE, lines.message()).await.unwrap().unwrap();
+    let end = tokio::time::timeout(TIMEOUT, lines.message()).await.unwrap().unwrap();
     assert!(end.is_none(), "{end:?}");
     let remove = v1::RemoveContainerRequest { container: "web".into(), force: false, ..Default::default() };
     client.remove_container(remove).await.unwrap();
@@ -88,13 +88,13 @@ async fn an_attachment_opened_before_the_start_misses_nothing_and_ends_with_the_
     up.send(v1::AttachContainerRequest { message: Some(Message::Open(open)) }).await.unwrap();
     let mut output = client.attach_container(ReceiverStream::new(requests)).await.unwrap().into_inner();
     client.start_container(v1::StartContainerRequest { container: "web".into() }).await.unwrap();
-    let first = tokio::time::timeout(PATIENCE, output.message()).await.unwrap().unwrap().unwrap();
+    let first = tokio::time::timeout(TIMEOUT, output.message()).await.unwrap().unwrap().unwrap();
     assert_eq!((first.data.as_slice(), first.stderr), (&b"listening on 0.0.0.0:80\n"[..], false));
     client
         .kill_container(v1::KillContainerRequest { container: "web".into(), signal: 9, ..Default::default() })
         .await
         .unwrap();
-    let end = tokio::time::timeout(PATIENCE, output.message()).await.unwrap().unwrap();
+    let end = tokio::time::timeout(TIMEOUT, output.message()).await.unwrap().unwrap();
     assert!(end.is_none(), "{end:?}");
 }
 

@@ -16,7 +16,7 @@ use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 
 /// Longer than anything here takes.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) type Client = NodeControlClient<Channel>;
 
@@ -59,7 +59,7 @@ impl Agent {
         let begun = Instant::now();
         while connect(&self.home).await.is_none() {
             let ended = self.process.try_wait().unwrap();
-            assert!(ended.is_none() && begun.elapsed() < PATIENCE, "not ready: {ended:?}\n{}", self.log());
+            assert!(ended.is_none() && begun.elapsed() < TIMEOUT, "not ready: {ended:?}\n{}", self.log());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
         self
@@ -85,7 +85,7 @@ impl Agent {
         self.process = launch(command, &self.home);
         let begun = Instant::now();
         while connect(&self.home).await.is_none() {
-            assert!(begun.elapsed() < PATIENCE, "not ready again\n{}", self.log());
+            assert!(begun.elapsed() < TIMEOUT, "not ready again\n{}", self.log());
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     }
@@ -97,7 +97,7 @@ impl Agent {
             if let Some(status) = self.process.try_wait().unwrap() {
                 return status;
             }
-            assert!(begun.elapsed() < PATIENCE, "it does not end\n{}", self.log());
+            assert!(begun.elapsed() < TIMEOUT, "it does not end\n{}", self.log());
             std::thread::sleep(Duration::from_millis(20));
         }
     }
@@ -126,7 +126,7 @@ impl Drop for Agent {
         drop(self.process.stdin.take());
         let begun = Instant::now();
         while self.process.try_wait().is_ok_and(|status| status.is_none()) {
-            if begun.elapsed() > PATIENCE {
+            if begun.elapsed() > TIMEOUT {
                 let _ = self.process.kill();
             }
             std::thread::sleep(Duration::from_millis(20));

@@ -30,7 +30,7 @@ pub const SEARCH: Duration = Duration::from_secs(60);
 /// nobody could have been heard meanwhile.
 pub const GAP: Duration = Duration::from_secs(2);
 /// How long a proposal may take before it is made again. Making it twice does no harm.
-pub const PATIENCE: Duration = Duration::from_secs(2);
+pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most changes of one plan, which is one entry of the log.
 pub const BUDGET: usize = 5_000;
 

@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// The most moves that are foreseen.
-const MOST: usize = 2_000;
+const MAX_MOVES: usize = 2_000;
 /// How far ahead is looked while a task waits for a node.
 const SOON: Duration = Duration::from_secs(300);
 /// The most changes of one pass.
@@ -63,8 +63,8 @@ pub fn forecast(state: &State, command: &Command, now: Timestamp) -> Result<Fore
         let moves = future.act(&services, wave);
         wave += u32::from(!moves.is_empty());
         forecast.moves.extend(moves);
-        if forecast.moves.len() > MOST {
-            forecast.moves.truncate(MOST);
+        if forecast.moves.len() > MAX_MOVES {
+            forecast.moves.truncate(MAX_MOVES);
             forecast.is_cut = true;
             return Ok(forecast);
         }

@@ -13,9 +13,9 @@ use crate::{
 
 /// Nodes that are named for one service. All nodes are told of the same ones, so more of them share less evenly, but
 /// each asks the registry no more often.
-const MOST: usize = 32;
+const MAX_PEERS: usize = 32;
 /// Nodes that are named for an image of the cluster; an agent asks no more than these.
-const MOST_OF_CLUSTER: usize = 64;
+const MAX_CLUSTER_PEERS: usize = 64;
 /// The registry in references to images that were distributed to the cluster.
 const CLUSTER: &str = "cluster.invalid";
 /// Tasks of one service that are looked at, history included.
@@ -62,13 +62,13 @@ fn of_service(state: &State, like: &Assignment) -> Vec<ImagePeer> {
         address: node.description.address.clone(),
         has_image: having.contains(&node.id),
     };
-    let mut peers: Vec<_> = ready.take(MOST).map(peer).collect();
+    let mut peers: Vec<_> = ready.take(MAX_PEERS).map(peer).collect();
     if crate::spec::registry(&like.spec.container.image) == CLUSTER {
         // `ctl` stores images on the nodes that joined first.
         let is_new = |id: &NodeId| peers.iter().all(|peer| peer.node != *id);
         let mut others: Vec<_> = state.nodes().filter(|node| node.is_ready() && is_new(&node.id)).collect();
         others.sort_by_key(|node| (node.joined_at, node.id));
-        others.truncate(MOST_OF_CLUSTER - peers.len());
+        others.truncate(MAX_CLUSTER_PEERS - peers.len());
         peers.extend(others.into_iter().map(peer));
     }
     peers

@@ -33,5 +33,5 @@ pub use self::{
     service::{EndpointMode, PortMode, Protocol, PublishedPort, ServiceNetwork, ServiceSpec},
     subnet::Subnet,
     update::{FailureAction, Order, UpdatePolicy},
-    validate::{LEAST_MEMORY, MOST_REPLICAS, SpecError, is_kind},
+    validate::{MAX_REPLICAS, MIN_MEMORY, SpecError, is_kind},
 };

@@ -16,7 +16,7 @@ use crate::node_client::Destination;
 use crate::registry_login;
 
 /// For all of it: the person waits.
-const PATIENCE: Duration = Duration::from_secs(6);
+const TIMEOUT: Duration = Duration::from_secs(6);
 /// Nodes that are tried when one cannot be asked.
 const NODES: usize = 3;
 
@@ -93,8 +93,8 @@ async fn resolve(
 ) -> Result<Option<String>, String> {
     let nodes = candidates(&context.store.state(), wanted);
     let request = v1::ResolveImageRequest { image: wanted.container.image.clone(), auth };
-    let Ok(answer) = timeout(PATIENCE, ask(context, &nodes, &request)).await else {
-        return Err(format!("its registry did not answer within {} s", PATIENCE.as_secs()));
+    let Ok(answer) = timeout(TIMEOUT, ask(context, &nodes, &request)).await else {
+        return Err(format!("its registry did not answer within {} s", TIMEOUT.as_secs()));
     };
     let v1::ResolveImageResponse { digest, reason, here } = answer?;
     if !digest.is_empty() {

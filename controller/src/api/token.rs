@@ -12,7 +12,7 @@ use crate::error::ApiError;
 
 const DEFAULT_LIFE: Duration = Duration::from_secs(60 * 60);
 /// A token that leaks should have expired long ago.
-const LONGEST_LIFE: Duration = Duration::from_secs(30 * 24 * 60 * 60);
+const MAX_LIFETIME: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
 pub(super) async fn create(
     context: &Context,
@@ -31,8 +31,8 @@ pub(super) async fn create(
         0 => DEFAULT_LIFE,
         seconds => Duration::from_secs(seconds),
     };
-    if life > LONGEST_LIFE {
-        let rule = format!("must be at most {}, not {}", LONGEST_LIFE.as_secs(), request.ttl_seconds);
+    if life > MAX_LIFETIME {
+        let rule = format!("must be at most {}, not {}", MAX_LIFETIME.as_secs(), request.ttl_seconds);
         return Err(broken("ttl_seconds", rule).into());
     }
     let token = context.ca.make_token()?;

@@ -17,12 +17,12 @@ use crate::host_access;
 
 /// Life of a certificate when nobody says, and the longest, in days.
 const DAYS: u32 = 90;
-const MOST_DAYS: u32 = 365;
+const MAX_DAYS: u32 = 365;
 /// Longest signing request that is looked at.
 const MAX_REQUEST: usize = 16 * 1024;
 /// Entries of the audit log in one answer, when nobody says, and at most.
 const ENTRIES: usize = 100;
-const MOST_ENTRIES: usize = 5_000;
+const MAX_ENTRIES: usize = 5_000;
 
 /// Serves the Users service.
 #[derive(Clone, Debug)]
@@ -142,7 +142,7 @@ impl Users for UsersApi {
         let v1::ListAuditRequest { limit, user, before } = request.into_inner();
         let limit = match usize::try_from(limit) {
             Ok(0) | Err(_) => ENTRIES,
-            Ok(limit) => limit.min(MOST_ENTRIES),
+            Ok(limit) => limit.min(MAX_ENTRIES),
         };
         let state = self.context.store.state();
         let fits = |entry: &&std::sync::Arc<controller_core::AuditEntry>| {
@@ -167,7 +167,7 @@ fn certify(context: &Context, id: &UserId, csr: &[u8], days: u32) -> Result<Vec<
     }
     let days = match days {
         0 => DAYS,
-        1..=MOST_DAYS => days,
+        1..=MAX_DAYS => days,
         _ => return Err(ApiError::Protocol("days: must be at most 365")),
     };
     let name = PeerName::new(context.ca.cluster_id(), Role::User, id.as_str());

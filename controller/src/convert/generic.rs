@@ -8,9 +8,9 @@ use proto::v1;
 use super::broken;
 
 /// Most kinds that a node has, and most units of one that have names.
-const MOST: usize = 256;
+const MAX_RESOURCES: usize = 256;
 /// Longest name of a unit, in bytes.
-const LONGEST: usize = 256;
+const MAX_NAME_LEN: usize = 256;
 
 /// What a node says it has.
 ///
@@ -20,16 +20,24 @@ pub(super) fn from_wire(
     field: &str,
     resources: Vec<v1::GenericResource>,
 ) -> Result<GenericResources, SpecError> {
-    if resources.len() > MOST {
-        return Err(broken(field, format!("at most {MOST} kinds are allowed, not {}", resources.len())));
+    if resources.len() > MAX_RESOURCES {
+        return Err(broken(
+            field,
+            format!("at most {MAX_RESOURCES} kinds are allowed, not {}", resources.len()),
+        ));
     }
     let mut read = GenericResources::new();
     for v1::GenericResource { kind, count, names } in resources {
         let is_name = |name: &String| {
-            (1..=LONGEST).contains(&name.len()) && !name.contains(',') && !name.chars().any(char::is_control)
+            (1..=MAX_NAME_LEN).contains(&name.len())
+                && !name.contains(',')
+                && !name.chars().any(char::is_control)
         };
         let different: BTreeSet<&String> = names.iter().filter(|name| is_name(name)).collect();
-        if !is_kind(&kind) || names.len() > MOST || different.len() < names.len() || read.contains_key(&kind)
+        if !is_kind(&kind)
+            || names.len() > MAX_RESOURCES
+            || different.len() < names.len()
+            || read.contains_key(&kind)
         {
             let rule = "each kind must have a plain name, and at most 256 units with different names";
             return Err(broken(field, rule));

@@ -11,8 +11,8 @@ use crate::convert;
 use crate::error::ApiError;
 
 /// The most bytes of an id or a name, and the most of either in one request.
-const LONGEST: usize = 253;
-const MOST: usize = 64;
+const MAX_NAME_LEN: usize = 253;
+const MAX_NAMES: usize = 64;
 
 pub(super) async fn attach(
     context: &Context,
@@ -20,9 +20,10 @@ pub(super) async fn attach(
     request: v1::JoinNetworkRequest,
 ) -> Result<v1::JoinNetworkResponse, ApiError> {
     let v1::JoinNetworkRequest { container_id, network, names, addresses } = request;
-    let too_long = |text: &String| text.len() > LONGEST || text.chars().any(char::is_control);
-    if container_id.is_empty() || names.len() > MOST || names.iter().chain([&container_id]).any(too_long) {
-        let rule = format!("ids and names have 1 to {LONGEST} bytes, and there are at most {MOST}");
+    let too_long = |text: &String| text.len() > MAX_NAME_LEN || text.chars().any(char::is_control);
+    if container_id.is_empty() || names.len() > MAX_NAMES || names.iter().chain([&container_id]).any(too_long)
+    {
+        let rule = format!("ids and names have 1 to {MAX_NAME_LEN} bytes, and there are at most {MAX_NAMES}");
         return Err(SpecError { field: "names".to_owned(), rule }.into());
     }
     let parsed: Result<Vec<IpAddr>, _> = addresses.iter().map(|address| address.parse()).collect();

@@ -19,7 +19,7 @@ use crate::node_client::Destination;
 /// How often the group is looked at.
 const LOOK: Duration = Duration::from_millis(250);
 /// The longest wait for one change; it goes on by itself.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Until the controller ends.
 pub(crate) async fn run(context: Context) {
@@ -30,7 +30,7 @@ pub(crate) async fn run(context: Context) {
         looks.tick().await;
         let state = context.store.state();
         let own = context.store.status().id;
-        if !is_described(&context, &state, own) && timeout(PATIENCE, describe(&context, own)).await.is_err() {
+        if !is_described(&context, &state, own) && timeout(TIMEOUT, describe(&context, own)).await.is_err() {
             tracing::info!("timed out sending this controller's address to the leader; will retry");
         }
         if !context.store.status().leading {
@@ -39,14 +39,15 @@ pub(crate) async fn run(context: Context) {
         }
         let group = context.store.group();
         note_silence(&mut silent, &group.members);
-        let over = |since: &Instant| context.own.patience.is_some_and(|patience| since.elapsed() > patience);
+        let over =
+            |since: &Instant| context.own.dead_voter_timeout.is_some_and(|timeout| since.elapsed() > timeout);
         let dead: BTreeSet<u64> = silent.iter().filter(|(_, since)| over(since)).map(|(id, _)| *id).collect();
         let wanted: Vec<_> = state.controllers().map(|wanted| (wanted.number, wanted.standing)).collect();
         let view =
             View { own, wanted: &wanted, members: &group.members, last: group.last_index, dead: &dead };
         if let Some(step) = view.step() {
             // What takes longer is looked at again.
-            let _ = timeout(PATIENCE, perform(&context, step)).await;
+            let _ = timeout(TIMEOUT, perform(&context, step)).await;
         }
     }
 }

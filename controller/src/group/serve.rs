@@ -14,7 +14,7 @@ use crate::own::Exile;
 use crate::tls::Peer;
 
 /// The largest snapshot that is taken, in bytes; a State of a million tasks has some 500 MB.
-const LARGEST: usize = 4 << 30;
+const MAX_SNAPSHOT_BYTES: usize = 4 << 30;
 
 /// How often a caller is looked up again: its call lasts for days, and it may be removed meanwhile.
 const LOOK: Duration = Duration::from_secs(1);
@@ -101,7 +101,7 @@ impl Raft for RaftApi {
         let mut stream = request.into_inner();
         let mut message = Vec::new();
         while let Some(RaftSnapshotPiece { data }) = stream.message().await? {
-            if message.len() + data.len() > LARGEST {
+            if message.len() + data.len() > MAX_SNAPSHOT_BYTES {
                 return Err(Status::resource_exhausted("the snapshot is too large"));
             }
             message.extend(data);

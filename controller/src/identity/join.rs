@@ -18,7 +18,7 @@ use crate::seat::{Seat, SeatError};
 use crate::tls::{self, TlsError};
 
 /// How long a cluster may take to answer, elections included.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Why this controller could not join.
 #[derive(Debug, thiserror::Error)]
@@ -118,7 +118,7 @@ fn member_config(
 }
 
 async fn within<T>(call: impl Future<Output = Result<tonic::Response<T>, Status>>) -> Result<T, JoinError> {
-    let answer = tokio::time::timeout(PATIENCE, call).await;
+    let answer = tokio::time::timeout(TIMEOUT, call).await;
     let answer = answer.map_err(|_| JoinError::Unavailable("timed out".to_owned()))?;
     answer.map(tonic::Response::into_inner).map_err(|status| match status.code() {
         Code::PermissionDenied | Code::InvalidArgument | Code::Unauthenticated => {

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const LIMIT: Duration = Duration::from_secs(30);
 /// The largest answer: a Secret holds 1 MiB at most.
-const LARGEST: u64 = 4 << 20;
+const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 
 /// Why a Secret could not be made or read.
 #[derive(Debug, thiserror::Error)]
@@ -145,7 +145,7 @@ impl Api {
         );
         stream.write_all(request.as_bytes())?;
         let mut answer = Vec::new();
-        match stream.take(LARGEST).read_to_end(&mut answer) {
+        match stream.take(MAX_RESPONSE_BYTES).read_to_end(&mut answer) {
             // Some close without a goodbye; whether the answer is whole shows when it is read.
             Err(error) if error.kind() != io::ErrorKind::UnexpectedEof => return Err(error),
             _ => {}

@@ -13,7 +13,7 @@ use tokio::net::TcpStream;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::rig::{PATIENCE, Rig, card, csr};
+use crate::rig::{Rig, TIMEOUT, card, csr};
 
 async fn control(channel: Channel) -> Code {
     code(ControlClient::new(channel).get_cluster(v1::GetClusterRequest {}).await)
@@ -113,10 +113,10 @@ async fn silent_strangers_are_hung_up_on_and_do_not_keep_others_out() {
     }
     let began = Instant::now();
     rig.admin().get_cluster(v1::GetClusterRequest {}).await.unwrap();
-    assert!(began.elapsed() < PATIENCE);
+    assert!(began.elapsed() < TIMEOUT);
     for mut stream in silent {
         let mut byte = [0];
-        let end = tokio::time::timeout(PATIENCE, stream.read(&mut byte)).await.unwrap();
+        let end = tokio::time::timeout(TIMEOUT, stream.read(&mut byte)).await.unwrap();
         assert!(matches!(end, Ok(0) | Err(_)), "a silent connection was kept");
     }
     // One without a certificate at a time, and not for long.

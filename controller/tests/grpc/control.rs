@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use proto::v1;
 use tonic::Code;
 
-use crate::rig::{PATIENCE, Rig, create, spec};
+use crate::rig::{Rig, TIMEOUT, create, spec};
 
 fn port(published: u32) -> v1::PublishedPort {
     v1::PublishedPort { published, target: 80, ..v1::PublishedPort::default() }
@@ -129,7 +129,7 @@ async fn a_watcher_sees_merged_snapshots_and_the_end() {
         .await
         .unwrap();
     let end = loop {
-        match tokio::time::timeout(PATIENCE, watch.message()).await.expect("no end") {
+        match tokio::time::timeout(TIMEOUT, watch.message()).await.expect("no end") {
             Ok(Some(_)) => snapshots += 1,
             Ok(None) => panic!("it ended without a reason"),
             Err(status) => break status,
@@ -159,5 +159,5 @@ async fn open_watches_end_when_the_controller_stops() {
             }
         }
     };
-    assert_eq!(tokio::time::timeout(PATIENCE, end).await.unwrap(), Code::Unavailable);
+    assert_eq!(tokio::time::timeout(TIMEOUT, end).await.unwrap(), Code::Unavailable);
 }

@@ -10,7 +10,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
-use crate::rig::{Card, PATIENCE, Rig, create, spec};
+use crate::rig::{Card, Rig, TIMEOUT, create, spec};
 
 /// An agent's side of a session.
 pub(crate) struct Agent {
@@ -47,7 +47,7 @@ impl Agent {
     }
 
     pub(crate) async fn hear(&mut self) -> Result<Option<Down>, Status> {
-        let message = tokio::time::timeout(PATIENCE, self.down.message()).await.expect("silence")?;
+        let message = tokio::time::timeout(TIMEOUT, self.down.message()).await.expect("silence")?;
         Ok(message.and_then(|response| response.message))
     }
 
@@ -130,7 +130,7 @@ async fn assignments_come_complete_first_and_then_as_a_chain() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, running).await.expect("the reports were not heard");
+    tokio::time::timeout(TIMEOUT, running).await.expect("the reports were not heard");
     // A new session begins with everything again.
     let (mut again, _) = Agent::join(&rig, &card, "127.0.0.1:1").await;
     let complete = again.assignments().await;
@@ -223,6 +223,6 @@ async fn a_node_writes_the_status_of_its_own_tasks_only() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, running).await.expect("the other node's word was taken");
+    tokio::time::timeout(TIMEOUT, running).await.expect("the other node's word was taken");
     rig.stop().await;
 }

@@ -7,7 +7,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::dispatch::Agent;
 use crate::node_api::{CUT, NodeApi};
-use crate::rig::{PATIENCE, Rig, create, spec};
+use crate::rig::{Rig, TIMEOUT, create, spec};
 
 const MS: u64 = 1_000_000;
 
@@ -27,7 +27,7 @@ async fn running(admin: &mut ControlClient<Channel>, count: u32) {
     let watch = v1::WatchServiceRequest { service: "web".to_owned(), since_ms: 0 };
     let mut watch = admin.watch_service(watch).await.unwrap().into_inner();
     let done = async { while watch.message().await.unwrap().unwrap().service.unwrap().running != count {} };
-    tokio::time::timeout(PATIENCE, done).await.expect("the tasks do not run");
+    tokio::time::timeout(TIMEOUT, done).await.expect("the tasks do not run");
 }
 
 async fn logs(
@@ -45,7 +45,7 @@ async fn logs(
 }
 
 async fn next(logs: &mut Streaming<v1::ServiceLogsResponse>) -> Result<Option<(u32, String)>, Status> {
-    let message = tokio::time::timeout(PATIENCE, logs.message()).await.expect("silence")?;
+    let message = tokio::time::timeout(TIMEOUT, logs.message()).await.expect("silence")?;
     Ok(message.map(|message| {
         assert_eq!(message.node_name, "n1");
         (message.slot, String::from_utf8(message.line.unwrap().data).unwrap())

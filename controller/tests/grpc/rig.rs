@@ -21,7 +21,7 @@ use tokio::task::JoinHandle;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
 /// Long enough for a slow machine, short enough to notice a hang.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(crate) struct Rig {
     pub(crate) address: SocketAddr,
@@ -74,7 +74,7 @@ impl Rig {
         });
         let mut status = store.status_changes();
         let lead = status.wait_for(|status| status.leading);
-        drop(tokio::time::timeout(PATIENCE, lead).await.unwrap().unwrap());
+        drop(tokio::time::timeout(TIMEOUT, lead).await.unwrap().unwrap());
         controller::ingress::ensure_ingress(&store, &SharedIds::new(3), &pools).await.unwrap();
         // The server writes the bundle before it answers, and the certificate last.
         let bundle = async {
@@ -82,14 +82,14 @@ impl Rig {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(PATIENCE, bundle).await.unwrap();
+        tokio::time::timeout(TIMEOUT, bundle).await.unwrap();
         Self { address, ca, store, raft, leader, server, stop, dir }
     }
 
     /// Stops everything; the server must not hang on open calls.
     pub(crate) async fn stop(self) {
         drop(self.stop);
-        tokio::time::timeout(PATIENCE, self.server).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, self.server).await.unwrap().unwrap();
         self.raft.stop(&self.store).await.unwrap();
         self.leader.abort();
     }
@@ -107,7 +107,7 @@ impl Rig {
             tls = tls.identity(Identity::from_pem(&card.certificate, &card.key));
         }
         let endpoint = Endpoint::from_shared(format!("https://{}", self.address)).unwrap();
-        endpoint.tls_config(tls).unwrap().timeout(PATIENCE).connect_lazy()
+        endpoint.tls_config(tls).unwrap().timeout(TIMEOUT).connect_lazy()
     }
 
     /// The administrator, with the bundle that the server wrote.

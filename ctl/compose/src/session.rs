@@ -9,10 +9,10 @@ use std::path::{Component, Path, PathBuf};
 use crate::error::{Error, Position, printable};
 
 /// The largest file that is read.
-const MOST_FILE_BYTES: u64 = 4 << 20;
+const MAX_FILE_BYTES: u64 = 4 << 20;
 /// What files, aliases, `extends`, variables and port ranges may expand to, together.
-const MOST_BYTES: usize = 64 << 20;
-const MOST_WARNINGS: usize = 200;
+const MAX_BYTES: usize = 64 << 20;
+const MAX_WARNINGS: usize = 200;
 
 pub(crate) struct Session {
     pub(crate) working_dir: PathBuf,
@@ -36,10 +36,10 @@ impl Session {
 
     pub(crate) fn spend(&self, bytes: usize, at: &Position) -> Result<(), Error> {
         self.spent.set(self.spent.get().saturating_add(bytes));
-        match self.spent.get() > MOST_BYTES {
+        match self.spent.get() > MAX_BYTES {
             true => Err(at.error(format!(
                 "the project expands to more than {} MiB; use fewer aliases, includes or port ranges",
-                MOST_BYTES >> 20
+                MAX_BYTES >> 20
             ))),
             false => Ok(()),
         }
@@ -47,7 +47,7 @@ impl Session {
 
     pub(crate) fn warn(&self, at: &Position, message: impl Into<String>) {
         let mut warnings = self.warnings.borrow_mut();
-        if warnings.len() < MOST_WARNINGS {
+        if warnings.len() < MAX_WARNINGS {
             warnings.insert((at.clone(), message.into()));
         }
     }
@@ -62,7 +62,7 @@ impl Session {
         let unset = self.unset.into_inner();
         if let Some(first) = unset.values().min() {
             // Each name is something to look up, so none is left out.
-            let names = unset.keys().take(MOST_WARNINGS).cloned().collect::<Vec<_>>().join(", ");
+            let names = unset.keys().take(MAX_WARNINGS).cloned().collect::<Vec<_>>().join(", ");
             let text = match unset.len() {
                 1 => format!("the variable {names} is not set; using an empty string"),
                 _ => format!("the variables {names} are not set; using empty strings"),
@@ -98,9 +98,9 @@ impl Session {
 /// Reads a file of bounded size.
 pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(MOST_FILE_BYTES + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MOST_FILE_BYTES {
-        return Err(io::Error::other(format!("it is larger than {} MiB", MOST_FILE_BYTES >> 20)));
+    File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        return Err(io::Error::other(format!("it is larger than {} MiB", MAX_FILE_BYTES >> 20)));
     }
     Ok(bytes)
 }

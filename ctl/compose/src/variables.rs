@@ -8,7 +8,7 @@ use crate::session::Session;
 
 pub(crate) type Variables = BTreeMap<String, String>;
 
-const MOST_DEPTH: usize = 32;
+const MAX_DEPTH: usize = 32;
 
 /// Replaces variables in all strings below `node`, but not in keys.
 pub(crate) fn interpolate(node: &mut Node, variables: &Variables, session: &Session) -> Result<(), Error> {
@@ -36,8 +36,8 @@ impl Scope<'_> {
     }
 
     fn nested(&self, mut rest: &str, depth: usize) -> Result<String, Error> {
-        if depth > MOST_DEPTH {
-            return Err(self.at.error(format!("variables are nested more than {MOST_DEPTH} levels deep")));
+        if depth > MAX_DEPTH {
+            return Err(self.at.error(format!("variables are nested more than {MAX_DEPTH} levels deep")));
         }
         let mut result = String::new();
         while let Some((before, after)) = rest.split_once('$') {

@@ -11,9 +11,9 @@ use crate::error::{Error, Position};
 use crate::node::{Map, Node, Tag, Value};
 use crate::session::Session;
 
-const MOST_DEPTH: usize = 64;
+const MAX_DEPTH: usize = 64;
 /// Each document of a file is merged with all before it.
-const MOST_DOCUMENTS: usize = 100;
+const MAX_DOCUMENTS: usize = 100;
 
 /// The documents of a file that are not empty.
 pub(crate) fn parse(text: &str, start: &Position, session: &Session) -> Result<Vec<Node>, Error> {
@@ -33,8 +33,8 @@ pub(crate) fn parse(text: &str, start: &Position, session: &Session) -> Result<V
     let mut reader = Reader { events: events.into_iter(), anchors: HashMap::new(), session, start };
     let mut documents = Vec::new();
     while let Some((event, at)) = reader.events.next() {
-        if documents.len() > MOST_DOCUMENTS {
-            return Err(at.error(format!("a file may have at most {MOST_DOCUMENTS} documents")));
+        if documents.len() > MAX_DOCUMENTS {
+            return Err(at.error(format!("a file may have at most {MAX_DOCUMENTS} documents")));
         }
         if matches!(event, Event::DocumentStart(_)) {
             documents.extend(reader.node(0)?.filter(|document| !document.is_null()));
@@ -55,8 +55,8 @@ impl Reader<'_> {
     fn node(&mut self, depth: usize) -> Result<Option<Node>, Error> {
         let (event, at) =
             self.events.next().ok_or_else(|| self.start.error("invalid YAML: it ends early"))?;
-        let too_deep = || at.error(format!("values are nested more than {MOST_DEPTH} levels deep"));
-        if depth > MOST_DEPTH {
+        let too_deep = || at.error(format!("values are nested more than {MAX_DEPTH} levels deep"));
+        if depth > MAX_DEPTH {
             return Err(too_deep());
         }
         let (value, anchor, tag) = match event {
@@ -64,7 +64,7 @@ impl Reader<'_> {
                 let node =
                     self.anchors.get(&anchor).ok_or_else(|| at.error("an alias refers to its own anchor"))?;
                 self.session.spend(node.weight(), &at)?;
-                return if depth + node.depth() > MOST_DEPTH {
+                return if depth + node.depth() > MAX_DEPTH {
                     Err(too_deep())
                 } else {
                     Ok(Some(node.clone()))

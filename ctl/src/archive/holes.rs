@@ -10,7 +10,7 @@ use rustix::fs::{SeekFrom, seek};
 const BLOCK: usize = 512;
 
 /// Parts of one file; what is behind so many counts as one.
-const MOST: usize = 100_000;
+const MAX_RUNS: usize = 100_000;
 
 /// Places and lengths of data.
 pub(super) type Parts = Vec<(u64, u64)>;
@@ -32,7 +32,7 @@ pub(super) fn parts(file: &File, metadata: &Metadata) -> Parts {
         };
         let begin = (data / 4096 * 4096).max(at);
         let hole = seek(file, SeekFrom::Hole(data)).unwrap_or(size);
-        let end = if parts.len() < MOST { hole.next_multiple_of(4096).min(size) } else { size };
+        let end = if parts.len() < MAX_RUNS { hole.next_multiple_of(4096).min(size) } else { size };
         if begin >= end {
             break;
         }
@@ -65,7 +65,7 @@ pub(super) fn read_list(source: &mut impl Read, size: u64) -> io::Result<Parts> 
                 b'\n' if numbers.len() < expected => {
                     numbers.push(std::mem::take(&mut line).parse::<u64>().map_err(|_| wrong())?);
                     if let [count] = *numbers {
-                        let count = usize::try_from(count).ok().filter(|count| *count <= 5 * MOST);
+                        let count = usize::try_from(count).ok().filter(|count| *count <= 5 * MAX_RUNS);
                         expected += 2 * count.ok_or_else(wrong)?;
                     }
                 }

@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use tower::{Service, ServiceExt as _};
 
 /// How long a call is tried again: longer than an election takes.
-const PATIENCE: Duration = Duration::from_secs(15);
+const TIMEOUT: Duration = Duration::from_secs(15);
 const PAUSE: Duration = Duration::from_millis(200);
 /// The next address is tried after this, while the ones before it still may answer.
 const HEAD_START: Duration = Duration::from_millis(250);
@@ -54,7 +54,7 @@ impl Patient {
         let question = parts.uri.path().rsplit('/').next().is_some_and(is_question);
         // Of these calls none sends more than one message; one that breaks off has nothing to repeat.
         let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             let body = Body::new(Full::new(bytes.clone()));
             let answer = self.channel().oneshot(http::Request::from_parts(parts.clone(), body)).await;

@@ -17,7 +17,7 @@ pub const READY: &str = "roadstead: connected";
 /// The line instead of that, from a host whose `ctl` knows no cluster.
 pub const NO_CLUSTER: &str = "roadstead: no cluster";
 /// How many lines a login shell may print before them.
-const MOST_GREETINGS: usize = 1000;
+const MAX_GREETINGS: usize = 1000;
 /// The exit code of a shell that did not find the command.
 const NOT_FOUND: i32 = 127;
 
@@ -67,7 +67,7 @@ async fn dial(host: &Destination, peer: Peer) -> Result<Option<Session>, Command
         Peer::Cluster => ("ctl system dial-stdio --to cluster".to_owned(), "reach the cluster"),
     };
     let mut session = host.start(&line)?;
-    for _ in 0..MOST_GREETINGS {
+    for _ in 0..MAX_GREETINGS {
         match ssh::line(&mut session.output).await {
             Some(line) if line.ends_with(READY) => return Ok(Some(session)),
             Some(line) if line.ends_with(NO_CLUSTER) => return Ok(None),

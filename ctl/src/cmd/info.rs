@@ -14,7 +14,7 @@ use crate::output::rows::{bytes as size, short};
 use crate::output::{self, Format};
 
 /// How long a controller may take: the host's answer is there already.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Show system information about a host, including missing features
 #[derive(Debug, clap::Args)]
@@ -120,7 +120,7 @@ pub async fn run(global: &Global, _: Args) -> Result<ExitCode, CommandError> {
     let answer = agent.get_info(GetInfoRequest {}).await?.into_inner();
     let cluster = match answer.node_id.is_empty() {
         true => None,
-        false => tokio::time::timeout(PATIENCE, cluster(global)).await.ok().flatten(),
+        false => tokio::time::timeout(TIMEOUT, cluster(global)).await.ok().flatten(),
     };
     let info = Info::new(answer, cluster);
     match global.output {

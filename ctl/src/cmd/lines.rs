@@ -10,7 +10,7 @@ use crate::moment;
 use crate::output::time;
 
 /// A longer line is shown in several, in bytes.
-const LONGEST: usize = 1 << 20;
+const MAX_LINE_BYTES: usize = 1 << 20;
 
 /// Which lines, and what is shown with each.
 #[derive(Debug, Clone, clap::Args)]
@@ -126,7 +126,7 @@ impl<K: Ord> Joiner<K> {
             }
             None => piece,
         };
-        if goes_on && line.data.len() < LONGEST {
+        if goes_on && line.data.len() < MAX_LINE_BYTES {
             self.begun.insert(source, line);
             return None;
         }
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(joiner.add("a", piece("one ", true)), None);
         assert_eq!(joiner.add("b", piece("other", false)).map(|line| line.data), Some(b"other".to_vec()));
         assert_eq!(joiner.add("a", piece("two", false)).map(|line| line.data), Some(b"one two".to_vec()));
-        let long = "x".repeat(LONGEST / 2);
+        let long = "x".repeat(MAX_LINE_BYTES / 2);
         assert_eq!(joiner.add("a", piece(&long, true)), None);
         assert!(joiner.add("a", piece(&long, true)).is_some());
         joiner.add("b", piece("no end", true));

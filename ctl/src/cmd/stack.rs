@@ -22,7 +22,7 @@ use crate::error::CommandError;
 use crate::global::Global;
 
 /// A stack with 500 services and ten revisions is larger than tonic's 4 MB.
-const LARGEST_MESSAGE: usize = 64 << 20;
+const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 type Stacks = StacksClient<Cluster>;
 
@@ -81,7 +81,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
 }
 
 async fn client(global: &Global) -> Result<Stacks, CommandError> {
-    Ok(StacksClient::new(super::controller(global).await?).max_decoding_message_size(LARGEST_MESSAGE))
+    Ok(StacksClient::new(super::controller(global).await?).max_decoding_message_size(MAX_MESSAGE_BYTES))
 }
 
 async fn get(stacks: &mut Stacks, name: &str) -> Result<Stack, CommandError> {

@@ -13,7 +13,7 @@ use tokio::process::Command;
 use crate::error::{CommandError, Kind};
 
 /// People may have to touch a key or type something.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 const MAX_OUTPUT: u64 = 64 << 10;
 /// What helpers print when they have nothing for a registry; it is no failure.
 const NONE: &str = "credentials not found";
@@ -69,8 +69,8 @@ async fn run(name: &str, verb: &str, input: &str) -> Result<Option<Vec<u8>>, Com
         return Err(failed(&name.escape_debug().to_string(), "invalid credential helper name"));
     }
     let running = exchange(name, verb, input);
-    let ended = tokio::time::timeout(PATIENCE, running).await;
-    ended.unwrap_or_else(|_| Err(failed(name, &format!("it did not answer in {} s", PATIENCE.as_secs()))))
+    let ended = tokio::time::timeout(TIMEOUT, running).await;
+    ended.unwrap_or_else(|_| Err(failed(name, &format!("it did not answer in {} s", TIMEOUT.as_secs()))))
 }
 
 async fn exchange(name: &str, verb: &str, input: &str) -> Result<Option<Vec<u8>>, CommandError> {

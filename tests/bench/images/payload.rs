@@ -11,7 +11,7 @@ use itest::programs;
 /// Directories with enough of them, and files that are not mostly of one kind.
 const SOURCES: [&str; 3] = ["/usr/bin", "/usr/lib", "/usr/share"];
 /// No file is larger: the rest would be one program.
-const LARGEST: u64 = 64 << 20;
+const MAX_FILE_BYTES: u64 = 64 << 20;
 
 /// A compressed layer.
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ fn collect(directory: &Path, files: &mut Vec<(PathBuf, u64)>) {
         let Ok(stat) = entry.path().symlink_metadata() else { continue };
         if stat.is_dir() {
             collect(&entry.path(), files);
-        } else if stat.is_file() && stat.size() <= LARGEST {
+        } else if stat.is_file() && stat.size() <= MAX_FILE_BYTES {
             files.push((entry.path(), stat.size()));
         }
     }

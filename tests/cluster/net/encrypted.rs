@@ -20,7 +20,7 @@ use crate::{SOON, scratch};
 const CANARY: &str = "nobody on the wire may read this canary";
 /// Where encrypted packets go.
 const PORT: u16 = 4790;
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Every frame that passes between the hosts.
 struct Wire(OwnedFd);
@@ -57,8 +57,8 @@ fn tell(from: &Value, to: SocketAddr) -> io::Result<()> {
         nix::sched::setns(namespace, nix::sched::CloneFlags::CLONE_NEWNET)?;
         // Whether anybody hears it or not.
         let _ = UdpSocket::bind("0.0.0.0:0")?.send_to(CANARY.as_bytes(), to);
-        let mut stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let mut stream = TcpStream::connect_timeout(&to, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         writeln!(stream, "{CANARY}")?;
         let mut said = String::new();
         BufReader::new(stream).read_line(&mut said)?;
@@ -73,7 +73,7 @@ fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
     let dir = scratch();
     let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
     let mut cluster = Cluster::start(&hosts, dir.path());
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let image = cluster.image();
     cluster.controller.ctl(&["network", "create", "--driver", "overlay", "--opt", "encrypted", "secret"]);
     let create = ["service", "create", "--network", "secret", "--replicas", "2", "--name"];

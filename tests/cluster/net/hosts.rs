@@ -57,7 +57,7 @@ impl<'h> Cluster<'h> {
     }
 
     /// Has the cluster leave a node its tasks, however long a busy machine takes to bring its agent back.
-    pub(crate) fn be_patient(&self) {
+    pub(crate) fn extend_timeouts(&self) {
         self.controller.ctl(&["cluster", "update", "--lost-after", "120s"]);
     }
 
@@ -142,7 +142,7 @@ fn commands_run_in_tasks_of_all_hosts() {
         cluster.tasks("idle").iter().map(|task| text(task, "node")).collect()
     };
     assert_eq!(nodes(&cluster).len(), 3, "one on each");
-    cluster.be_patient();
+    cluster.extend_timeouts();
     cluster.kill_agent(2);
     cluster.start_agent(2);
     cluster.controller.wait_for_nodes(3);

@@ -40,7 +40,7 @@ fn what_must_not_get_through_never_does() {
     let dir = crate::scratch();
     let hosts = [lan.host("n0"), lan.host("n1"), lan.host("peer")];
     let mut cluster = Cluster::start(&hosts[..2], dir.path());
-    cluster.be_patient();
+    cluster.extend_timeouts();
     address(&hosts);
     let ctl = |line: &str| {
         let output = run(&hosts[0], dir.path(), line);

@@ -141,7 +141,7 @@ fn a_restart_of_an_agent_fails_no_request() {
     let outside = lan.host("client");
     let mut cluster = Cluster::start(&hosts, dir.path());
     serve(&cluster);
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicUsize::new(0));
     let address = |number: usize| format!("{}:8080", hosts[number % 2].address());

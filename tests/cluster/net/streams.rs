@@ -80,7 +80,7 @@ fn no_stream_notices_that_agents_are_killed_and_started_again() {
     let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
     let outside = lan.host("outside");
     let mut cluster = Cluster::start(&hosts, dir.path());
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let image = cluster.image();
     let echo = ["busybox", "nc", "-ll", "-p", "7", "-e", "cat"];
     let create = ["service", "create", "--name", "echo", "--replicas", "3", "--publish", "7007:7", &image];

@@ -70,7 +70,7 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     let outside = lan.host("client");
     let root = dir.path();
     let mut cluster = Cluster::start(&hosts, root);
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let _pebble = pebble(&hosts[0], &hosts[1], root, 86_400);
     let browser = Browser { host: &outside, roots: root.join("acme.pem") };
     let everywhere = |url: &str| hosts.iter().for_each(|node| drop(browser.sees(node, url, "HTTP/2 200")));
@@ -119,7 +119,7 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
     let hosts = [lan.host("n0")];
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let _pebble = pebble(&hosts[0], &hosts[0], root, 15);
     let mut curl = hosts[0].command("curl");
     curl.args(["-fsS", "--noproxy", "*", "-d", r#"{"host":"lost.test."}"#]);

@@ -71,7 +71,7 @@ fn caddy_issues_certificates_and_trusts_the_routers_that_have_them() {
     let hosts = [lan.host("n0"), lan.host("n1")];
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let _caddy = caddy(&hosts[0], &hosts[1], root);
     let browser = Browser { host: &hosts[0], roots: root.join("root.pem") };
     let ca = browser.roots.display();

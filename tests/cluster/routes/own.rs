@@ -14,7 +14,7 @@ fn a_certificate_from_secrets_is_served_until_a_good_one_replaces_it() {
     let outside = lan.host("client");
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let file = |name: &str| root.join(name).display().to_string();
     self_signed(root, "old", "DNS:*.shop.test");
     self_signed(root, "new", "DNS:www.shop.test");

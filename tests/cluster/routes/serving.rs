@@ -80,7 +80,7 @@ fn every_node_serves_a_route_through_updates_and_restarts() {
     let outside = lan.host("client");
     let root = dir.path();
     let mut cluster = Cluster::start(&hosts, root);
-    cluster.be_patient();
+    cluster.extend_timeouts();
     // Two tasks on a network of their own: one node has nothing to do with it but the route.
     ctl(&cluster, "network create --driver overlay back");
     ctl(&cluster, &format!("service create --name web --replicas 2 --network back {HELLO}"));
@@ -136,7 +136,7 @@ fn services_share_a_host_by_path_and_by_weight() {
     let outside = lan.host("client");
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let create = |name: &str, options: &str| format!("service create --name {name} {options} {HELLO}");
     let task = |name: &str| text(&cluster.tasks(name)[0], "id")[..12].to_owned();
     ctl(

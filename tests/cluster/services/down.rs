@@ -14,7 +14,7 @@ fn tasks_are_stopped_with_their_host_and_there_again_after_its_boot() {
     let hosts = hosts(&lan, 1);
     let mut cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
-    cluster.be_patient();
+    cluster.extend_timeouts();
     let traps = "trap 'exit 0' TERM; while true; do sleep 0.1; done";
     let create = ["service", "create", "--name", "web", "--restart-max-attempts", "1", &image];
     cluster.controller.ctl(&[&create[..], &["sh", "-c", traps]].concat());

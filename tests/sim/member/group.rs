@@ -17,7 +17,7 @@ use crate::world::{Broken, World};
 /// How often each controller looks at the group.
 pub(crate) const LOOK: Time = 250 * MS;
 /// How long a voter may be silent before it is removed.
-const PATIENCE: Time = 15 * SECOND;
+const TIMEOUT: Time = 15 * SECOND;
 
 /// What becomes of a controller that was let in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ impl World {
         if process.proposals.values().any(|(purpose, _)| matches!(purpose, Purpose::Members)) {
             return Ok(());
         }
-        let over = process.silent.iter().filter(|(_, since)| now - **since > PATIENCE);
+        let over = process.silent.iter().filter(|(_, since)| now - **since > TIMEOUT);
         let dead: BTreeSet<u64> = over.map(|(id, _)| *id).collect();
         let wanted: Vec<_> = process.state.controllers().map(|one| (one.number, one.standing)).collect();
         let last = process.driver.last_entry().1;

@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{CONFIG, Inputs};
 use crate::error::{Error, Result, SourceFile};
 use crate::graph::Llb;
-use crate::language::lines::MOST;
+use crate::language::lines::MAX_DOCKERFILE_BYTES;
 use crate::options::Options;
 use crate::plan::source::{self, source};
 use crate::plan::{Config, Origin};
@@ -200,7 +200,7 @@ fn extract(graph: &Definition, path: &str) -> Definition {
 }
 
 fn read(tree: &Tree, path: &str) -> Result<Option<String>> {
-    Ok(tree.read(path.as_bytes(), MOST as u64)?.map(|bytes| decode(&bytes)))
+    Ok(tree.read(path.as_bytes(), MAX_DOCKERFILE_BYTES as u64)?.map(|bytes| decode(&bytes)))
 }
 
 /// Windows tools save text as UTF-16 with a byte order mark, or in a code page, which is taken for Latin-1.

@@ -3,7 +3,7 @@
 use super::Fault;
 
 /// Longest Dockerfile, in bytes.
-pub(crate) const MOST: usize = 4 << 20;
+pub(crate) const MAX_DOCKERFILE_BYTES: usize = 4 << 20;
 
 /// What an instruction is called.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,8 +100,11 @@ pub(crate) struct Dockerfile {
 /// # Errors
 /// With the line of the first thing that makes no sense.
 pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
-    if text.len() > MOST {
-        return Err(Fault::new(1, format!("the file has {} bytes, the limit is {MOST}", text.len())));
+    if text.len() > MAX_DOCKERFILE_BYTES {
+        return Err(Fault::new(
+            1,
+            format!("the file has {} bytes, the limit is {MAX_DOCKERFILE_BYTES}", text.len()),
+        ));
     }
     let text = text.trim_start_matches('\u{feff}');
     let lines: Vec<&str> = text.split('\n').map(|line| line.strip_suffix('\r').unwrap_or(line)).collect();

@@ -5,7 +5,7 @@ use dockerignore::fits;
 /// Variables in variables, as in `${a:-${b:-c}}`.
 const DEPTH: usize = 30;
 /// Bytes that one word may become.
-const MOST: usize = 1 << 20;
+const MAX_WORD_BYTES: usize = 1 << 20;
 
 /// Who knows the values.
 pub(crate) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
@@ -29,7 +29,7 @@ pub(crate) fn expand_text(text: &str, escape: char, values: Values<'_>) -> Resul
     let mut text = String::new();
     while let Some(letter) = reader.next() {
         match (letter, reader.peek()) {
-            _ if text.len() > super::lines::MOST => {
+            _ if text.len() > super::lines::MAX_DOCKERFILE_BYTES => {
                 return Err("a heredoc expands beyond the size limit of a Dockerfile".to_owned());
             }
             ('$', _) => text.push_str(&reader.variable(0)?),
@@ -89,8 +89,8 @@ impl Reader<'_> {
         let mut text = String::new();
         let mut pattern = String::new();
         while let Some(letter) = self.next() {
-            if text.len() > MOST {
-                return Err(format!("a word expands to more than {MOST} bytes"));
+            if text.len() > MAX_WORD_BYTES {
+                return Err(format!("a word expands to more than {MAX_WORD_BYTES} bytes"));
             }
             match letter {
                 letter if Some(letter) == stop => return Ok((text, pattern)),

@@ -16,9 +16,9 @@ use tonic::{Code, Response, Status};
 use crate::error::ApiError;
 
 /// The time for one call, including an election.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest answer: all tasks of a large cluster.
-const LARGEST_ANSWER: usize = 64 << 20;
+const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// This node's place in its cluster.
 #[derive(Debug, Clone)]
@@ -56,15 +56,15 @@ pub(super) struct Clients(Channel);
 
 impl Clients {
     pub(super) fn control(self) -> ControlClient<Channel> {
-        ControlClient::new(self.0).max_decoding_message_size(LARGEST_ANSWER)
+        ControlClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
     pub(super) fn secrets(self) -> SecretsClient<Channel> {
-        SecretsClient::new(self.0).max_decoding_message_size(LARGEST_ANSWER)
+        SecretsClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
     pub(super) fn steer(self) -> SteerClient<Channel> {
-        SteerClient::new(self.0).max_decoding_message_size(LARGEST_ANSWER)
+        SteerClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 }
 
@@ -113,9 +113,8 @@ impl Cluster {
             *self.channel() = Some(channel.clone());
             call(Clients(channel), request).await
         };
-        let late =
-            |_| Err(Status::unknown(format!("no controller answered within {} s", PATIENCE.as_secs())));
-        let outcome = tokio::time::timeout(PATIENCE, attempts).await.unwrap_or_else(late);
+        let late = |_| Err(Status::unknown(format!("no controller answered within {} s", TIMEOUT.as_secs())));
+        let outcome = tokio::time::timeout(TIMEOUT, attempts).await.unwrap_or_else(late);
         let failure = outcome.as_ref().err();
         if failure.is_some_and(|status| matches!(status.code(), Code::Unknown | Code::Cancelled)) {
             *self.channel() = None;

@@ -33,7 +33,7 @@ const SECOND: u64 = 1_000_000_000;
 const MILLISECOND: u64 = 1_000_000;
 const HOST: &str = "host";
 /// The most fields that warnings name.
-const MOST_WARNINGS: usize = 32;
+const MAX_WARNINGS: usize = 32;
 const ENDPOINT_MODES: [(&str, EndpointMode); 2] =
     [("vip", EndpointMode::Vip), ("dnsrr", EndpointMode::Dnsrr)];
 
@@ -137,7 +137,7 @@ fn ignored(path: &str, sent: &Value, understood: &Value, warnings: &mut Vec<Stri
         }
         (_, Value::Null) => {
             let is_empty = sent.is_null() || sent == "" || sent == false || sent.as_f64() == Some(0.0);
-            if !is_empty && warnings.len() < MOST_WARNINGS {
+            if !is_empty && warnings.len() < MAX_WARNINGS {
                 let field = path.trim_start_matches('.').escape_debug();
                 warnings.push(format!("{field} is not supported by Roadstead and was ignored"));
             }

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use super::CdiError;
 
 /// The longest part of a name.
-const LONGEST: usize = 128;
+const MAX_PART_LEN: usize = 128;
 
 /// `vendor/class`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -35,7 +35,7 @@ impl FromStr for Kind {
     type Err = CdiError;
 
     fn from_str(text: &str) -> Result<Kind, CdiError> {
-        let wrong = || CdiError::Name(text.chars().take(LONGEST).collect());
+        let wrong = || CdiError::Name(text.chars().take(MAX_PART_LEN).collect());
         let (vendor, class) = text.split_once('/').ok_or_else(wrong)?;
         let starts = |part: &str| part.starts_with(|first: char| first.is_ascii_alphabetic());
         if starts(vendor) && starts(class) && is_part(vendor, "-_.") && is_part(class, "-_") {
@@ -49,7 +49,7 @@ impl FromStr for Name {
     type Err = CdiError;
 
     fn from_str(text: &str) -> Result<Name, CdiError> {
-        let wrong = || CdiError::Name(text.chars().take(LONGEST).collect());
+        let wrong = || CdiError::Name(text.chars().take(MAX_PART_LEN).collect());
         let (kind, device) = text.split_once('=').ok_or_else(wrong)?;
         let kind = kind.parse().map_err(|_| wrong())?;
         match is_device(device) {
@@ -67,7 +67,7 @@ pub(super) fn is_device(name: &str) -> bool {
 /// Letters, digits and these, beginning and ending with a letter or digit.
 fn is_part(text: &str, inner: &str) -> bool {
     let plain = |letter: char| letter.is_ascii_alphanumeric();
-    text.len() <= LONGEST
+    text.len() <= MAX_PART_LEN
         && text.starts_with(plain)
         && text.ends_with(plain)
         && text.chars().all(|letter| plain(letter) || inner.contains(letter))

@@ -16,7 +16,7 @@ const VERSIONS: [&str; 10] =
 const HOOK: &str = "createContainer";
 
 /// Most entries of one list of edits.
-const MOST: usize = 512;
+const MAX_EDITS: usize = 512;
 
 /// A whole file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -199,8 +199,8 @@ impl Edits {
         self.hooks.extend(new);
         let most =
             [self.env.len(), self.device_nodes.len(), self.mounts.len(), self.groups.len(), self.hooks.len()];
-        match most.iter().any(|count| *count > MOST) {
-            true => Err(format!("more than {MOST} changes of one kind")),
+        match most.iter().any(|count| *count > MAX_EDITS) {
+            true => Err(format!("more than {MAX_EDITS} changes of one kind")),
             false => Ok(()),
         }
     }

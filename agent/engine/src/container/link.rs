@@ -10,7 +10,7 @@ use crate::EngineError;
 use crate::records::Durability;
 
 /// Ports of one container that get variables, the lowest first; an environment has no room for thousands.
-const MOST_PORTS: usize = 64;
+const MAX_PORTS: usize = 64;
 
 impl Networking {
     /// Adds the variables of all linked containers that run on the default network together with this one. Its own win.
@@ -74,7 +74,7 @@ fn variables(
     let mut all = vec![format!("{prefix}_NAME=/{own}/{alias}")];
     let main = exposed.iter().find(|(_, protocol)| *protocol == Protocol::Tcp).or(exposed.first());
     all.extend(main.map(|(port, protocol)| format!("{prefix}_PORT={protocol}://{address}:{port}")));
-    for (port, protocol) in exposed.iter().take(MOST_PORTS) {
+    for (port, protocol) in exposed.iter().take(MAX_PORTS) {
         let name = format!("{prefix}_PORT_{port}_{protocol}").to_ascii_uppercase();
         all.extend([
             format!("{name}={protocol}://{address}:{port}"),

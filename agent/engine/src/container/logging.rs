@@ -15,16 +15,16 @@ use super::record::Record;
 use crate::EngineError;
 
 /// A rotated file is renamed with each rotation, so there is a limit to their number.
-const MOST_FILES: u32 = 1_000;
+const MAX_FILES: u32 = 1_000;
 /// A file of less would be rotated with nearly each line, in bytes.
-const LEAST_BYTES: u64 = 1_000;
+const MIN_BYTES: u64 = 1_000;
 /// Labels, variables and tag together, in bytes: they stand in each record.
-const MOST_ATTRIBUTES: usize = 16 * 1024;
+const MAX_ATTRIBUTES: usize = 16 * 1024;
 
 /// The buffer of a log that never holds its program up, in bytes, when none is asked for.
 const BUFFER: u64 = 1 << 20;
 /// The keeper holds it in memory while the log cannot be written.
-const MOST_BUFFER: u64 = 256 << 20;
+const MAX_BUFFER_BYTES: u64 = 256 << 20;
 
 const COMMON: &str =
     "max-size, max-file, compress, mode, max-buffer-size, labels, labels-regex, env, env-regex, tag";
@@ -168,9 +168,9 @@ pub(crate) fn policy(record: &Record) -> Result<LogPolicy, EngineError> {
         attributes.insert("tag".to_owned(), tag(template, record)?);
     }
     let size: usize = attributes.iter().map(|(key, value)| key.len() + value.len()).sum();
-    if size > MOST_ATTRIBUTES {
+    if size > MAX_ATTRIBUTES {
         let rule = format!(
-            "the labels and variables to add to each log record have {size} bytes; the limit is {MOST_ATTRIBUTES}"
+            "the labels and variables to add to each log record have {size} bytes; the limit is {MAX_ATTRIBUTES}"
         );
         return Err(EngineError::invalid("log options", rule));
     }
@@ -211,9 +211,9 @@ fn select<'a>(
 /// The size of a file; its units are of thousands, as in Docker.
 fn size(text: &str) -> Result<u64, EngineError> {
     match notation::decimal_size(text.trim()).ok() {
-        Some(bytes) if bytes >= LEAST_BYTES => Ok(bytes),
+        Some(bytes) if bytes >= MIN_BYTES => Ok(bytes),
         Some(bytes) => {
-            refuse("max-size", format!("{bytes} bytes are too few, at least {LEAST_BYTES} are needed"))
+            refuse("max-size", format!("{bytes} bytes are too few, at least {MIN_BYTES} are needed"))
         }
         None => refuse("max-size", format!("{text:?} is not a size; for example, 10m is ten million bytes")),
     }
@@ -221,19 +221,19 @@ fn size(text: &str) -> Result<u64, EngineError> {
 
 fn files(text: &str) -> Result<u32, EngineError> {
     match text.parse() {
-        Ok(files) if (1..=MOST_FILES).contains(&files) => Ok(files),
-        _ => refuse("max-file", format!("{text:?} is not a number of files from 1 to {MOST_FILES}")),
+        Ok(files) if (1..=MAX_FILES).contains(&files) => Ok(files),
+        _ => refuse("max-file", format!("{text:?} is not a number of files from 1 to {MAX_FILES}")),
     }
 }
 
 /// Unlike that of a file, its units are of 1024 in Docker.
 fn buffer_size(text: &str) -> Result<u64, EngineError> {
     let bytes = notation::size(text.trim()).ok();
-    match bytes.filter(|bytes| (1..=MOST_BUFFER).contains(bytes)) {
+    match bytes.filter(|bytes| (1..=MAX_BUFFER_BYTES).contains(bytes)) {
         Some(bytes) => Ok(bytes),
         None => refuse(
             "max-buffer-size",
-            format!("{text:?} is not a size up to {} MiB; write for example 4m", MOST_BUFFER >> 20),
+            format!("{text:?} is not a size up to {} MiB; write for example 4m", MAX_BUFFER_BYTES >> 20),
         ),
     }
 }

@@ -92,8 +92,8 @@ impl Mounter {
             }
         }
         mounts.sort_by_key(Mount::depth);
-        if mounts.len() > mount::MOST {
-            let rule = format!("{} mounts are too many; the limit is {}", mounts.len(), mount::MOST);
+        if mounts.len() > mount::MAX_MOUNTS {
+            let rule = format!("{} mounts are too many; the limit is {}", mounts.len(), mount::MAX_MOUNTS);
             return Err(EngineError::invalid("mounts", rule));
         }
         config.mounts = mounts;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 /// The pause before the first restart, in milliseconds; it doubles from one restart to the next.
 pub const FIRST_PAUSE_MS: u64 = 100;
 /// The longest pause, in milliseconds.
-pub const LONGEST_PAUSE_MS: u64 = 60_000;
+pub const MAX_PAUSE_MS: u64 = 60_000;
 /// Who ran for so long, in milliseconds, starts over with the first pause.
 pub const SETTLED_MS: u64 = 10_000;
 
@@ -52,7 +52,7 @@ pub(crate) fn after_end(policy: RestartPolicy, past: &Restarts, end: End, now_ms
     let pause_ms = match past.pause_ms {
         0 => FIRST_PAUSE_MS,
         _ if end.ran_ms >= SETTLED_MS => FIRST_PAUSE_MS,
-        last => last.saturating_mul(2).min(LONGEST_PAUSE_MS),
+        last => last.saturating_mul(2).min(MAX_PAUSE_MS),
     };
     Restarts {
         count: past.count.saturating_add(1),

@@ -19,7 +19,7 @@ use crate::blocking::blocking;
 /// Most bytes of a process's arguments that are shown.
 const COMMAND: u64 = 4096;
 /// Most processes that are looked at.
-const MOST: usize = 32_768;
+const MAX_PROCESSES: usize = 32_768;
 /// Bytes of a page, and the ticks of a second that the kernel shows whatever its own clock does.
 const PAGE: u64 = 4096;
 const TICKS: u64 = 100;
@@ -69,7 +69,7 @@ fn processes(cgroup: &Cgroup) -> Vec<Process> {
     let boot_ms = boot_ms();
     let listed = cgroup.all_processes();
     let found: Vec<Process> =
-        listed.into_iter().take(MOST).filter_map(|pid| Process::read(pid, boot_ms)).collect();
+        listed.into_iter().take(MAX_PROCESSES).filter_map(|pid| Process::read(pid, boot_ms)).collect();
     // A number may have become somebody else's while it was looked at.
     let still: std::collections::BTreeSet<i32> = cgroup.all_processes().into_iter().collect();
     found.into_iter().filter(|process| still.contains(&process.pid)).collect()

@@ -28,7 +28,7 @@ use agent_base::caller::{Caller, Waiting};
 
 /// What is kept for builds may take this part of the disk, and in any case so many bytes.
 const PART: u64 = 10;
-const LEAST: u64 = 2 << 30;
+const MIN_CACHE_BYTES: u64 = 2 << 30;
 /// The label of containers of steps.
 const STEP: &str = "roadstead.build-step";
 /// The label of volumes that steps of several builds share, with the name of their cache.
@@ -69,7 +69,7 @@ impl Engine {
     pub async fn trim_builds(&self) {
         let images = &self.context.images;
         let room = Room::on(&self.context.config.data_dir);
-        let keep_bytes = room.map_or(u64::MAX, |room| room.total / PART).max(LEAST);
+        let keep_bytes = room.map_or(u64::MAX, |room| room.total / PART).max(MIN_CACHE_BYTES);
         if let Err(error) = images.forget_steps(CacheFilter { unused_since_ms: None, keep_bytes }).await {
             tracing::warn!(%error, "cannot trim the build cache");
         }

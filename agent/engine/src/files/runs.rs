@@ -10,7 +10,7 @@ use rustix::fs::{SeekFrom, Stat, seek};
 const BLOCK: u64 = 4096;
 
 /// Runs of one file. What is behind so many counts as one.
-const MOST: usize = 100_000;
+const MAX_RUNS: usize = 100_000;
 
 /// Places and lengths of a file's data, in order.
 pub(super) fn of(file: &File, stat: &Stat) -> Vec<(u64, u64)> {
@@ -31,7 +31,7 @@ pub(super) fn of(file: &File, stat: &Stat) -> Vec<(u64, u64)> {
         };
         let begin = data / BLOCK * BLOCK;
         let hole = seek(file, SeekFrom::Hole(data)).unwrap_or(size);
-        let end = if runs.len() < MOST { hole.next_multiple_of(BLOCK).min(size) } else { size };
+        let end = if runs.len() < MAX_RUNS { hole.next_multiple_of(BLOCK).min(size) } else { size };
         match runs.last_mut() {
             Some((before, length)) if *before + *length >= begin => *length = end - *before,
             _ if begin < end => runs.push((begin, end - begin)),

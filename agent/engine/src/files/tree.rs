@@ -16,7 +16,7 @@ use super::{FileInfo, FileKind, FilesError};
 use agent_image::chunks;
 
 /// Links on the way to one path.
-const MOST_LINKS: usize = 40;
+const MAX_LINKS: usize = 40;
 
 /// See the module. Clones are the same tree.
 #[derive(Debug, Clone)]
@@ -175,7 +175,7 @@ impl Tree {
                 continue;
             }
             links += 1;
-            if links > MOST_LINKS {
+            if links > MAX_LINKS {
                 return Err(FilesError::refused(path, "too many levels of symbolic links"));
             }
             let text = link_text(marked.as_fd()).map_err(|fault| FilesError::system("read", path, fault))?;

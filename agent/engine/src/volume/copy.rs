@@ -16,10 +16,10 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 /// Directories in directories, at most; each costs two descriptors while it is walked.
-const DEEPEST: usize = 128;
+const MAX_DEPTH: usize = 128;
 
 /// Most bytes of names of extended attributes, and of one value: the kernel's own limit.
-const MOST_XATTR: usize = 64 * 1024;
+const MAX_XATTR_BYTES: usize = 64 * 1024;
 
 /// Copies what is in `source` into `target`, and how `source` itself is owned.
 pub(super) fn tree(source: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
@@ -56,8 +56,8 @@ struct Copy<'a> {
 
 impl Copy<'_> {
     fn directory(&mut self, source: BorrowedFd<'_>, target: BorrowedFd<'_>) -> io::Result<()> {
-        if self.path.len() > DEEPEST {
-            return Err(io::Error::other(format!("directories are nested deeper than {DEEPEST}")));
+        if self.path.len() > MAX_DEPTH {
+            return Err(io::Error::other(format!("directories are nested deeper than {MAX_DEPTH}")));
         }
         for entry in Dir::read_from(source)? {
             let entry = entry?;
@@ -163,7 +163,7 @@ fn times(stat: &Stat) -> Timestamps {
 
 /// Those that mean something to a container; overlayfs's own stay behind.
 fn extended(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
-    let mut names = vec![0; MOST_XATTR];
+    let mut names = vec![0; MAX_XATTR_BYTES];
     let length = match rustix::fs::flistxattr(from, names.as_mut_slice()) {
         Err(Errno::OPNOTSUPP) => return Ok(()),
         other => other?,
@@ -176,7 +176,7 @@ fn extended(from: BorrowedFd<'_>, to: BorrowedFd<'_>) -> io::Result<()> {
             continue;
         }
         let name = CString::new(name)?;
-        let mut value = vec![0; MOST_XATTR];
+        let mut value = vec![0; MAX_XATTR_BYTES];
         let length = rustix::fs::fgetxattr(from, &name, value.as_mut_slice())?;
         match rustix::fs::fsetxattr(to, &name, &value[..length], XattrFlags::empty()) {
             // A file system without them: the content is worth more.
@@ -263,7 +263,7 @@ mod tests {
         let scratch = tempfile::tempdir_in("/tmp").unwrap();
         let from = scratch.path().join("from");
         let to = scratch.path().join("to");
-        std::fs::create_dir_all(from.join("d/".repeat(DEEPEST + 2))).unwrap();
+        std::fs::create_dir_all(from.join("d/".repeat(MAX_DEPTH + 2))).unwrap();
         std::fs::create_dir(&to).unwrap();
         let error = tree(open(&from).as_fd(), open(&to).as_fd()).unwrap_err();
         assert!(error.to_string().contains("nested"), "{error}");

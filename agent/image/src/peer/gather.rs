@@ -17,7 +17,7 @@ const SLOWEST: u64 = 64 << 10;
 
 /// How long others are waited for.
 #[derive(Debug, Clone, Copy)]
-struct Patience {
+struct Timeouts {
     /// They may take so long to hear of the image, from the moment this host knows the layers.
     hearing: Duration,
     /// Without a word a host is passed over; it says something more often even when it has nothing to send.
@@ -28,7 +28,7 @@ struct Patience {
     pauses: (Duration, Duration),
 }
 
-const USUAL: Patience = Patience {
+const USUAL: Timeouts = Timeouts {
     hearing: Duration::from_secs(5),
     silence: Duration::from_secs(15),
     layer: Duration::from_secs(120),
@@ -45,7 +45,7 @@ pub(crate) struct Gathered {
 }
 
 struct Gathering<'a> {
-    patience: Patience,
+    timeout: Timeouts,
     wanted: Wanted<'a>,
     sink: &'a Sender<Bytes>,
     progress: &'a (dyn Fn(u64) + Send + Sync),
@@ -68,15 +68,15 @@ pub(crate) async fn gather(
     progress: &(dyn Fn(u64) + Send + Sync),
 ) -> Result<Gathered, PullError> {
     let gathered = Gathered { done: wanted.done, from: Vec::new() };
-    let patience = USUAL;
+    let timeout = USUAL;
     let waited = Duration::ZERO;
-    let gathering = Gathering { patience, wanted, sink, progress, gathered, waited };
+    let gathering = Gathering { timeout, wanted, sink, progress, gathered, waited };
     gathering.run(peers, since, doubted).await
 }
 
 impl Gathering<'_> {
     async fn run(mut self, peers: &Peers, since: Instant, doubted: &[String]) -> Result<Gathered, PullError> {
-        let (mut pause, longest) = self.patience.pauses;
+        let (mut pause, longest) = self.timeout.pauses;
         let mut again = false;
         loop {
             let mut is_busy = false;
@@ -88,7 +88,7 @@ impl Gathering<'_> {
                     digest: self.wanted.digest.clone(),
                     offset: self.gathered.done,
                     place,
-                    patience: self.patience.hearing.saturating_sub(since.elapsed()),
+                    timeout: self.timeout.hearing.saturating_sub(since.elapsed()),
                 };
                 match self.take(peer.as_ref(), request).await? {
                     Ok(()) => return Ok(self.gathered),
@@ -98,7 +98,7 @@ impl Gathering<'_> {
                     }
                 }
             }
-            if !is_busy || self.waited >= self.patience.layer {
+            if !is_busy || self.waited >= self.timeout.layer {
                 return Ok(self.gathered);
             }
             sleep(pause).await;
@@ -118,7 +118,7 @@ impl Gathering<'_> {
         peer: &dyn Peer,
         request: LayerRequest,
     ) -> Result<Result<(), PeerFault>, PullError> {
-        let silence = self.patience.silence;
+        let silence = self.timeout.silence;
         let silent = || PeerFault::Failed(format!("timed out: no data received in {} s", silence.as_secs()));
         let mut stream = match timeout(silence, peer.layer(request)).await {
             Ok(Ok(stream)) => stream,
@@ -141,7 +141,7 @@ impl Gathering<'_> {
             // What comes in time counts as work, the rest as waiting.
             let worth = Duration::from_micros(piece.len() as u64 * 1_000_000 / SLOWEST);
             self.waited += asked.elapsed().saturating_sub(worth);
-            if self.waited > self.patience.layer {
+            if self.waited > self.timeout.layer {
                 return Ok(Err(PeerFault::Failed("it is too slow".into())));
             }
             let piece = piece.slice(..piece.len().min(usize::try_from(self.missing()).unwrap_or(usize::MAX)));

@@ -30,7 +30,7 @@ use super::arriving::Progress;
 /// Bytes that are read at once. Some such pieces of each layer wait for the disk of the host that asked.
 const PIECE: usize = 64 << 10;
 /// The longest that a request may wait for a pull that does not exist yet.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A layer that is read for another host.
 #[derive(Debug)]
@@ -43,7 +43,7 @@ pub struct OpenLayer {
 impl Images {
     /// Opens a layer for another host, from byte `offset` on. One that is still arriving, or will, is opened only for a
     /// host with a lower `place` than this one's; see the module `peer`. One that this host has not heard of is waited
-    /// for, since both may just have been told to run the image: at most for `patience`, and never for a request with
+    /// for, since both may just have been told to run the image: at most for `timeout`, and never for a request with
     /// place 0.
     ///
     /// # Errors
@@ -53,9 +53,9 @@ impl Images {
         digest: &Digest,
         offset: u64,
         place: u64,
-        patience: Duration,
+        timeout: Duration,
     ) -> Result<OpenLayer, PeerFault> {
-        let until = Instant::now() + patience.min(PATIENCE);
+        let until = Instant::now() + timeout.min(TIMEOUT);
         let mut news = self.inner.arrivals.news();
         loop {
             let coming = self.inner.arrivals.find(digest);

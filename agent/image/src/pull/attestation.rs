@@ -11,9 +11,9 @@ use crate::{Inner, PullError};
 use super::{Asked, keep, named_document, small};
 
 /// Attestations of one variant that are fetched.
-const MOST: usize = 8;
+const MAX_ATTESTATIONS: usize = 8;
 /// Blobs of one attestation.
-const MOST_BLOBS: usize = 32;
+const MAX_BLOBS: usize = 32;
 /// Longest blob of an attestation, in bytes; lists of everything in an image have some megabytes.
 const MAX_BLOB: u64 = 64 << 20;
 
@@ -32,7 +32,7 @@ pub(super) async fn bring(
     };
     let about = about.to_string();
     let attestations = found.children().iter().filter(|link| link.annotation(ABOUT) == Some(&about));
-    for link in attestations.take(MOST) {
+    for link in attestations.take(MAX_ATTESTATIONS) {
         if let Err(error) = bring_one(inner, asked, link, lease).await {
             tracing::warn!(image = %asked.name, attestation = %link.digest, %error, "skipping an attestation");
         }
@@ -51,7 +51,7 @@ async fn bring_one(
     keep(inner, fetched, link.digest.clone()).await?;
     let node = read(inner, &link.digest).await?;
     let blobs: Vec<&Link> = node.leaves().collect();
-    if blobs.len() > MOST_BLOBS || blobs.iter().any(|blob| blob.size > MAX_BLOB) {
+    if blobs.len() > MAX_BLOBS || blobs.iter().any(|blob| blob.size > MAX_BLOB) {
         return Err(refuse("it exceeds the size limit for attestations"));
     }
     for blob in blobs {

@@ -131,7 +131,7 @@ async fn ask(peer: &dyn Peer, digest: &Digest, limit: u64) -> Result<Vec<u8>, Pe
 }
 
 async fn read(peer: &dyn Peer, digest: &Digest, limit: u64) -> Result<Vec<u8>, PeerFault> {
-    let request = LayerRequest { digest: digest.clone(), offset: 0, place: 0, patience: Duration::ZERO };
+    let request = LayerRequest { digest: digest.clone(), offset: 0, place: 0, timeout: Duration::ZERO };
     let mut pieces = peer.layer(request).await?;
     let mut bytes = Vec::new();
     while let Some(piece) = pieces.next().await {

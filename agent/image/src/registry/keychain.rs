@@ -12,7 +12,7 @@ use tokio::process::Command;
 
 use super::credentials::Credentials;
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_OUTPUT: u64 = 64 << 10;
 /// JSON objects that are looked at in it.
 const MAX_OBJECTS: usize = 64;
@@ -36,9 +36,9 @@ pub(super) async fn get(name: &str, registry: &str) -> Result<Option<Credentials
     }
     let program = PathBuf::from(format!("docker-credential-{name}"));
     let asking = ask(&program, registry);
-    tokio::time::timeout(PATIENCE, asking)
+    tokio::time::timeout(TIMEOUT, asking)
         .await
-        .unwrap_or_else(|_| Err(format!("{} did not answer in {} s", program.display(), PATIENCE.as_secs())))
+        .unwrap_or_else(|_| Err(format!("{} did not answer in {} s", program.display(), TIMEOUT.as_secs())))
 }
 
 async fn ask(program: &Path, registry: &str) -> Result<Option<Credentials>, String> {

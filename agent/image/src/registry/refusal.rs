@@ -12,7 +12,7 @@ use super::transport::text;
 /// Longest answer that is looked at, in bytes.
 const MAX_BODY: usize = 16 << 10;
 /// The time for it.
-const PATIENCE: Duration = Duration::from_secs(3);
+const TIMEOUT: Duration = Duration::from_secs(3);
 /// Characters of its words that are shown.
 const SHOWN: usize = 200;
 /// Docker Hub's, such as `100;w=21600`.
@@ -80,7 +80,7 @@ pub(super) async fn read(mut response: Response) -> Refusal {
         }
     };
     // Its words are of use, not needed.
-    let _ = tokio::time::timeout(PATIENCE, reading).await;
+    let _ = tokio::time::timeout(TIMEOUT, reading).await;
     let (code, message) = words(&body).unwrap_or_default();
     Refusal { status, wait, limit, code, message }
 }

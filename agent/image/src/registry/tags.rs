@@ -12,7 +12,7 @@ use crate::{PullError, Reference};
 /// Tags asked for at a time.
 const PAGE: usize = 1000;
 /// Tags of one repository that are listened to.
-const MOST: usize = 10_000;
+const MAX_TAGS: usize = 10_000;
 /// Longest page, in bytes.
 const MAX_PAGE: u64 = 4 << 20;
 
@@ -57,8 +57,8 @@ async fn list_at(
                 request.unacceptable(&format!("it lists {tag:.150?}, which is not a valid tag"))
             })?);
         }
-        if found.len() > MOST {
-            return Err(request.unacceptable(&format!("it lists more than {MOST} tags")));
+        if found.len() > MAX_TAGS {
+            return Err(request.unacceptable(&format!("it lists more than {MAX_TAGS} tags")));
         }
         match next {
             Some(next) if !tags.is_empty() => path = next,

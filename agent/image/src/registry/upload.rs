@@ -29,7 +29,7 @@ const AT_ONCE: u64 = 1 << 20;
 /// The time for a registry to look over all of a blob, beside that for its bytes.
 const SETTLING: Duration = Duration::from_secs(300);
 /// The least that a piece must have but for the last one.
-const LEAST: HeaderName = HeaderName::from_static("oci-chunk-min-length");
+const CHUNK_MIN_LENGTH: HeaderName = HeaderName::from_static("oci-chunk-min-length");
 
 /// A blob to bring.
 #[derive(Debug, Clone)]
@@ -177,7 +177,7 @@ impl Upload<'_> {
         if response.status() == StatusCode::CREATED {
             return Ok(Some(source.map_or(Brought::Present, Brought::Mounted)));
         }
-        let least = text(response.headers(), &LEAST).and_then(|least| least.trim().parse().ok());
+        let least = text(response.headers(), &CHUNK_MIN_LENGTH).and_then(|least| least.trim().parse().ok());
         self.least = least.unwrap_or_default();
         self.stage = Stage::Open(self.location(&response, &request)?);
         // Whatever range it names: ECR names one that it would like to have.
@@ -312,18 +312,18 @@ impl Upload<'_> {
 
     /// Ends when nothing more goes out although there is more; tells of progress meanwhile.
     async fn watch(&self, sent: &AtomicU64, from: u64, length: u64) {
-        let patience = self.registry.options().stall_timeout;
+        let timeout = self.registry.options().stall_timeout;
         let mut last = 0;
         let mut since = tokio::time::Instant::now();
         loop {
             tokio::time::sleep(Duration::from_millis(100)).await;
             let now = sent.load(Ordering::Relaxed);
             // When all has gone out the registry looks it over.
-            let patience = if now < length { patience } else { SETTLING };
+            let timeout = if now < length { timeout } else { SETTLING };
             if now != last {
                 (last, since) = (now, tokio::time::Instant::now());
                 (self.progress)(from + now);
-            } else if since.elapsed() > patience {
+            } else if since.elapsed() > timeout {
                 return;
             }
         }

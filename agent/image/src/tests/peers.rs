@@ -29,9 +29,9 @@ impl Peer for Neighbour {
     }
 
     fn layer(&self, request: LayerRequest) -> BoxFuture<'_, Result<LayerStream, PeerFault>> {
-        let LayerRequest { digest, offset, place, patience } = request;
+        let LayerRequest { digest, offset, place, timeout } = request;
         let opened = async move {
-            let layer = self.images.open_layer(&digest, offset, place, patience).await?;
+            let layer = self.images.open_layer(&digest, offset, place, timeout).await?;
             let pieces = stream::unfold(layer, |mut layer| async {
                 layer.next().await.transpose().map(|piece| (piece, layer))
             });

@@ -19,7 +19,7 @@ use tokio::{
 use super::answer::{Forwarded, Transport};
 
 /// What every client of UDP takes, in bytes.
-const SMALLEST: u16 = 512;
+const MIN_UDP_PAYLOAD: u16 = 512;
 
 /// What a server said.
 #[derive(Debug)]
@@ -39,7 +39,7 @@ pub(super) async fn ask(server: SocketAddr, packet: &[u8], asked: &Forwarded) ->
     let (mut bytes, code) = match asked.transport {
         Transport::Udp => match by_udp(server, &packet, asked).await? {
             // The server's own limit may be smaller than the client's, who has more room than the least that all have.
-            (cut, code) if is_cut(&cut) && asked.room > SMALLEST => {
+            (cut, code) if is_cut(&cut) && asked.room > MIN_UDP_PAYLOAD => {
                 let whole = by_tcp(server, &packet, asked).await.ok();
                 whole.filter(|(bytes, _)| bytes.len() <= usize::from(asked.room)).unwrap_or((cut, code))
             }

@@ -21,14 +21,14 @@ use super::{
     answer::{Forwarded, failure},
     directory::{Directory, Servers},
     exchange::{Answer, ask},
-    resolvers::{MOST, Resolvers},
+    resolvers::{MAX_NAMESERVERS, Resolvers},
     search,
 };
 
 /// A server that is silent for so long is no longer waited for alone.
-const PATIENCE: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 /// The C library asks again after 5 seconds; by then it has heard of the failure.
-const AT_MOST: Duration = Duration::from_millis(4500);
+const TOTAL_TIMEOUT: Duration = Duration::from_millis(4500);
 /// Questions under way, each with a socket.
 const ALL: usize = 1024;
 /// The part of them that one container can have.
@@ -77,7 +77,7 @@ impl Forwarder {
             Servers::Host => guard(&self.resolvers).now().to_vec(),
             Servers::These(list) => list.iter().map(|address| SocketAddr::new(*address, PORT)).collect(),
         };
-        order.truncate(MOST);
+        order.truncate(MAX_NAMESERVERS);
         order.retain(|server| !self.directory.is_gateway(server.ip()));
         if *servers == Servers::Host && !order.is_empty() {
             let first = self.first.load(Ordering::Relaxed) % order.len();
@@ -101,7 +101,7 @@ impl Place {
             }
             self.ask(packet, asked).await
         };
-        timeout(AT_MOST, work).await.ok().flatten().unwrap_or_else(|| failure(asked))
+        timeout(TOTAL_TIMEOUT, work).await.ok().flatten().unwrap_or_else(|| failure(asked))
     }
 
     /// Where else the name is to be looked for.
@@ -140,12 +140,12 @@ impl Drop for Place {
 async fn first_answer(order: &[SocketAddr], packet: &[u8], asked: &Forwarded) -> Option<(usize, Answer)> {
     let mut under_way = FuturesUnordered::new();
     let mut failed = None;
-    for (turn, place) in (0..order.len()).cycle().take(MOST).enumerate() {
+    for (turn, place) in (0..order.len()).cycle().take(MAX_NAMESERVERS).enumerate() {
         if turn >= order.len() && failed.is_some() {
             break;
         }
         under_way.push(async move { (place, ask(order[place], packet, asked).await) });
-        if let Ok(Some(answered)) = timeout(PATIENCE, under_way.next()).await {
+        if let Ok(Some(answered)) = timeout(TIMEOUT, under_way.next()).await {
             match judge(order, answered) {
                 Some((place, answer)) if !answer.is_failure => return Some((place, answer)),
                 other => failed = failed.or(other),

@@ -13,7 +13,7 @@ use std::{
 use super::PORT;
 
 /// As many as the C library asks (resolv.conf(5)).
-pub(super) const MOST: usize = 3;
+pub(super) const MAX_NAMESERVERS: usize = 3;
 const LOOK_AGAIN: Duration = Duration::from_secs(1);
 
 /// What the file said last.
@@ -65,7 +65,7 @@ fn parse(text: &str) -> Arc<[SocketAddr]> {
         let mut words = line.split_ascii_whitespace();
         (words.next() == Some("nameserver")).then(|| address(words.next()?)).flatten()
     };
-    let servers: Vec<SocketAddr> = text.lines().filter_map(server).take(MOST).collect();
+    let servers: Vec<SocketAddr> = text.lines().filter_map(server).take(MAX_NAMESERVERS).collect();
     match servers.is_empty() {
         true => [SocketAddr::from((Ipv4Addr::LOCALHOST, PORT))].into(),
         false => servers.into(),

@@ -17,7 +17,7 @@ use rustix::net::{
 
 use crate::lab::within;
 
-const PATIENCE: Duration = Duration::from_millis(1500);
+const TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A TCP server that greets with `<name> <address of the client>` and then repeats each line.
 pub(crate) struct Server {
@@ -85,8 +85,8 @@ impl Talk {
 pub(crate) fn talk(namespace: &impl AsFd, to: impl Into<SocketAddr>) -> io::Result<Talk> {
     let to = to.into();
     within(namespace, move || {
-        let stream = TcpStream::connect_timeout(&to, PATIENCE)?;
-        stream.set_read_timeout(Some(PATIENCE))?;
+        let stream = TcpStream::connect_timeout(&to, TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         let mut talk = Talk { stream: BufReader::new(stream), greeting: String::new() };
         talk.stream.read_line(&mut talk.greeting)?;
         talk.greeting = talk.greeting.trim().to_owned();
@@ -104,7 +104,7 @@ pub(crate) fn ping(namespace: &impl AsFd, to: Ipv4Addr) -> io::Result<()> {
     within(namespace, move || {
         let kind = SocketType::DGRAM;
         let socket = socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, Some(ipproto::ICMP))?;
-        sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(PATIENCE))?;
+        sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(TIMEOUT))?;
         let request = [8, 0, 0, 0, 0, 0, 0, 1, b'p'];
         sendto(&socket, &request, SendFlags::empty(), &SocketAddrV4::new(to, 0))?;
         let mut answer = [0u8; 64];
@@ -116,7 +116,7 @@ pub(crate) fn ping(namespace: &impl AsFd, to: Ipv4Addr) -> io::Result<()> {
 /// Answers one datagram with the address it came from.
 pub(crate) fn answer_one_datagram(namespace: &impl AsFd, at: (Ipv4Addr, u16)) {
     let socket = within(namespace, move || UdpSocket::bind(at).unwrap());
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     std::thread::spawn(move || {
         let mut buffer = [0u8; 64];
         if let Ok((_, client)) = socket.recv_from(&mut buffer) {
@@ -130,7 +130,7 @@ pub(crate) fn answer_one_datagram(namespace: &impl AsFd, at: (Ipv4Addr, u16)) {
 pub(crate) fn ask_by_datagram(namespace: &impl AsFd, to: (Ipv4Addr, u16)) -> io::Result<String> {
     within(namespace, move || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
-        socket.set_read_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
         socket.connect(SocketAddr::from(to))?;
         socket.send(b"who am I")?;
         let mut buffer = [0u8; 64];

@@ -106,16 +106,16 @@ async fn watch<T>(
     progress: Option<&Progress>,
     stall_ms: u32,
 ) -> Result<T, Page> {
-    let mut patience = u64::from(stall_ms);
+    let mut timeout = u64::from(stall_ms);
     let page = loop {
-        match tokio::time::timeout(Duration::from_millis(patience), &mut sending).await {
+        match tokio::time::timeout(Duration::from_millis(timeout), &mut sending).await {
             Ok(Ok(sent)) => return Ok(sent),
             Ok(Err(page)) => break page,
             Err(_) => {}
         }
         let moved_at = progress.map_or(0, |progress| progress.moved_at.load(Relaxed)).max(began_at);
-        patience = (moved_at + u64::from(stall_ms)).saturating_sub(clock::millis());
-        if patience == 0 {
+        timeout = (moved_at + u64::from(stall_ms)).saturating_sub(clock::millis());
+        if timeout == 0 {
             let awaits_client = progress.is_some_and(|progress| progress.awaits_client.load(Relaxed));
             break if awaits_client { Page::SlowUpload } else { Page::BackendSilent };
         }

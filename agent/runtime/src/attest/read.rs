@@ -69,7 +69,7 @@ const FOLDER: OFlags = OFlags::PATH.union(OFlags::DIRECTORY).union(OFlags::CLOEX
 
 const HALF_A_PAGE: usize = 2048;
 /// Longest file read; what is beyond is not there, and missed by the comparison.
-const LONGEST: usize = 4 << 20;
+const MAX_FILE_BYTES: usize = 4 << 20;
 
 /// The namespaces that the container is to join.
 pub(super) fn outside(spec: &ContainerSpec, netns: Option<BorrowedFd<'_>>) -> Result<Outside, Failure> {
@@ -177,7 +177,7 @@ fn text(process: &OwnedFd, name: &str) -> io::Result<String> {
         // A page is filled as long as whole lines fit, so less than half of one is all there is: no line of
         // these files is longer than the other half, but those of a mount table.
         let is_all = count == 0 || (count < HALF_A_PAGE && name != "mountinfo");
-        if is_all || text.len() > LONGEST {
+        if is_all || text.len() > MAX_FILE_BYTES {
             return Ok(String::from_utf8_lossy(&text).into_owned());
         }
     }

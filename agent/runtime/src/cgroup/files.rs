@@ -10,7 +10,7 @@ use super::{DEPTH, DIRECTORY_MODE};
 use crate::plan::step::DeviceRule;
 
 /// Longest file read.
-const MOST: usize = 4 << 20;
+const MAX_FILE_BYTES: usize = 4 << 20;
 /// Controllers a container is limited by; enabled above it where version 2 has them.
 const CONTROLLERS: [&str; 5] = ["cpu", "cpuset", "io", "memory", "pids"];
 
@@ -45,7 +45,7 @@ pub(crate) fn read_all(file: &OwnedFd) -> io::Result<String> {
             0 => break,
             count => text.extend_from_slice(&buffer[..count]),
         }
-        if text.len() > MOST {
+        if text.len() > MAX_FILE_BYTES {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
     }

@@ -8,7 +8,7 @@ use super::layout::Hierarchy;
 use super::{Cgroup, CgroupError, files};
 
 /// How long the processes of a cgroup may take to stop; one that sleeps in the kernel may take longer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(1);
 
 impl Cgroup {
@@ -52,7 +52,7 @@ impl Cgroup {
     }
 
     fn freeze_in(&self, hierarchy: &Hierarchy) -> io::Result<()> {
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         loop {
             // Version 1 gives up on what forks meanwhile: it is told again.
             self.order(hierarchy, true)?;

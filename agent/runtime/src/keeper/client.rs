@@ -24,7 +24,7 @@ use crate::container::{ContainerSpec, ExecSpec, WindowSize};
 
 /// How long a keeper may take to answer. It does one thing at a time, and
 /// deleting a container may wait for its last processes.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A connection to a keeper.
 #[derive(Debug)]
@@ -111,8 +111,8 @@ impl Client {
     /// when a keeper of another version does.
     pub fn connect(socket: &Path) -> Result<Client, ClientError> {
         let socket = UnixStream::connect(socket).map_err(ClientError::Connect)?;
-        socket.set_read_timeout(Some(PATIENCE))?;
-        socket.set_write_timeout(Some(PATIENCE))?;
+        socket.set_read_timeout(Some(TIMEOUT))?;
+        socket.set_write_timeout(Some(TIMEOUT))?;
         let mut client = Client { socket, pid: 0, large_ids: false, traceparent: None };
         match client.ask(Request::Hello { version: VERSION }, &[])? {
             Reply::Hello { version: VERSION, pid, large_ids } => {

@@ -9,7 +9,7 @@ use super::OciError;
 use super::error::cannot;
 
 /// Longest configuration read, in bytes.
-const MOST: u64 = 8 << 20;
+const MAX_CONFIG_BYTES: u64 = 8 << 20;
 
 /// A bundle's configuration and where it is.
 #[derive(Debug)]
@@ -44,8 +44,8 @@ pub(super) fn load(directory: &Path) -> Result<Loaded, OciError> {
 pub(super) fn read(path: &Path) -> io::Result<Vec<u8>> {
     use std::io::Read;
     let mut bytes = Vec::new();
-    std::fs::File::open(path)?.take(MOST + 1).read_to_end(&mut bytes)?;
-    if bytes.len() as u64 > MOST {
+    std::fs::File::open(path)?.take(MAX_CONFIG_BYTES + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > MAX_CONFIG_BYTES {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
     Ok(bytes)

@@ -165,7 +165,7 @@ struct Said {
 
 impl Said {
     /// Most bytes that are kept.
-    const MOST: usize = 1024;
+    const MAX_OUTPUT_BYTES: usize = 1024;
 
     fn new() -> io::Result<Said> {
         let (pipe, writer) = rustix::pipe::pipe_with(rustix::pipe::PipeFlags::CLOEXEC)?;
@@ -183,7 +183,7 @@ impl Said {
         for _ in 0..64 {
             let Ok(count @ 1..) = rustix::io::read(&self.pipe, &mut buffer) else { return };
             self.last.extend_from_slice(&buffer[..count]);
-            let beyond = self.last.len().saturating_sub(Self::MOST);
+            let beyond = self.last.len().saturating_sub(Self::MAX_OUTPUT_BYTES);
             self.last.drain(..beyond);
         }
     }

@@ -17,7 +17,7 @@ use crate::process::channel::KeeperEnd;
 use crate::process::report;
 
 /// How long a killed container may take to be gone.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// `SIGKILL`.
 const KILL: i32 = 9;
 
@@ -129,7 +129,7 @@ impl Runtime {
             // On version 1 a frozen process does not die before it goes on.
             let _ = cgroup.thaw();
         }
-        let until = Instant::now() + PATIENCE;
+        let until = Instant::now() + TIMEOUT;
         let pause = Timespec { tv_sec: 1, tv_nsec: 0 };
         while record.process().is_some() {
             if Instant::now() >= until {

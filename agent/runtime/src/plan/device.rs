@@ -35,7 +35,7 @@ const LINKS: [(&str, &str); 6] = [
 ];
 
 /// Most nodes: a privileged container has all of the host's.
-const MOST: usize = 4096;
+const MAX_DEVICES: usize = 4096;
 
 /// Permissions where none are given, as in runc.
 const MODE: u32 = 0o666;
@@ -55,8 +55,8 @@ pub(super) struct Devices<'a> {
 impl<'a> Devices<'a> {
     pub(super) fn of(linux: &Linux, mounts: &[Mount], namespaces: &'a Namespaces) -> Result<Self, PlanError> {
         let listed = linux.devices().as_deref().unwrap_or_default();
-        if listed.len() > MOST {
-            return Err(PlanError::new(FIELD, format!("more than {MOST} entries")));
+        if listed.len() > MAX_DEVICES {
+            return Err(PlanError::new(FIELD, format!("more than {MAX_DEVICES} entries")));
         }
         if !listed.is_empty() && !namespaces.mount {
             return Err(PlanError::new(FIELD, "need a mount namespace"));

@@ -43,7 +43,7 @@ impl Identity {
 const FIRST_UMASK: u32 = 0o022;
 
 /// Most supplementary groups, as in the kernel.
-const MOST_GROUPS: usize = 65_535;
+const MAX_GROUPS: usize = 65_535;
 
 /// `maps` are those of the container's user namespace, if it has one.
 pub(super) fn plan(request: &ProcessRequest<'_>, maps: Option<&IdMaps>) -> Result<Identity, PlanError> {
@@ -51,8 +51,8 @@ pub(super) fn plan(request: &ProcessRequest<'_>, maps: Option<&IdMaps>) -> Resul
     let user = process.user();
     let owner = Owner { uid: user.uid(), gid: user.gid() };
     let extra = user.additional_gids().clone().unwrap_or_default();
-    if extra.len() > MOST_GROUPS {
-        return Err(PlanError::new("process.user.additionalGids", format!("more than {MOST_GROUPS} groups")));
+    if extra.len() > MAX_GROUPS {
+        return Err(PlanError::new("process.user.additionalGids", format!("more than {MAX_GROUPS} groups")));
     }
     // The primary group is named explicitly: left out, dropping it later would regain what it was denied.
     let mut groups = vec![owner.gid];

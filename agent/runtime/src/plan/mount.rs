@@ -28,9 +28,9 @@ pub(super) struct Mounts {
 }
 
 /// Most mounts and paths of each kind.
-const MOST: usize = 4096;
+const MAX_MOUNTS: usize = 4096;
 /// Most mounts that are handed over as descriptors.
-const MOST_GIVEN: usize = 256;
+const MAX_GIVEN_MOUNTS: usize = 256;
 
 /// The steps so far, and what decides the next ones.
 struct Planner<'a> {
@@ -225,7 +225,7 @@ impl Planner<'_> {
         options: &Options,
     ) -> Result<(), PlanError> {
         let number = mount.source().as_deref().and_then(Path::to_str).and_then(|text| text.parse().ok());
-        let index = number.filter(|index| *index < MOST_GIVEN).ok_or_else(|| {
+        let index = number.filter(|index| *index < MAX_GIVEN_MOUNTS).ok_or_else(|| {
             PlanError::new(field, "its source must be the number of a passed file descriptor")
         })?;
         // Flags are set already; the options repeat them for whoever compares.
@@ -309,8 +309,8 @@ pub(super) fn destination(field: &str, path: &Path) -> Result<PathBuf, PlanError
 }
 
 fn bounded(field: &str, count: usize) -> Result<(), PlanError> {
-    if count > MOST {
-        return Err(PlanError::new(field, format!("more than {MOST} entries")));
+    if count > MAX_MOUNTS {
+        return Err(PlanError::new(field, format!("more than {MAX_MOUNTS} entries")));
     }
     Ok(())
 }

@@ -118,7 +118,7 @@ pub enum Network {
 }
 
 /// Most runs of ids in a map; the kernel takes 340.
-const MOST_RUNS: usize = 32;
+const MAX_RUNS: usize = 32;
 
 impl Namespaces {
     /// The `CLONE_NEW*` bits of the clone. Who joins users makes what belongs to them afterwards, and the view of cgroups is
@@ -190,8 +190,8 @@ pub(super) fn maps(
 
 /// The runs of a map, each within what the kernel takes.
 fn runs(field: &str, given: &[LinuxIdMapping]) -> Result<Vec<IdMap>, PlanError> {
-    if given.len() > MOST_RUNS {
-        return Err(PlanError::new(field, format!("more than {MOST_RUNS} ranges")));
+    if given.len() > MAX_RUNS {
+        return Err(PlanError::new(field, format!("more than {MAX_RUNS} ranges")));
     }
     let mut maps = Vec::with_capacity(given.len());
     for run in given {

@@ -1,7 +1,7 @@
 //! The socket between the keeper and one child: whole messages, with descriptors.
 //!
 //! Two ends with a role each, so that neither can say what only the other may. A child whose keeper is gone
-//! reads the end of the channel and leaves; a keeper never waits for a child longer than [`PATIENCE`].
+//! reads the end of the channel and leaves; a keeper never waits for a child longer than [`TIMEOUT`].
 
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
@@ -18,11 +18,11 @@ use serde::de::DeserializeOwned;
 use super::message::{FromInit, ToInit};
 
 /// How long the keeper waits for a child before it gives it up.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Longest message.
-const MOST_BYTES: usize = 32 << 10;
+const MAX_BYTES: usize = 32 << 10;
 /// Most descriptors with a message.
-const MOST_DESCRIPTORS: usize = 4;
+const MAX_DESCRIPTORS: usize = 4;
 
 /// The keeper's end.
 #[derive(Debug)]
@@ -35,7 +35,7 @@ pub(crate) struct InitEnd(OwnedFd);
 /// A new channel.
 pub(crate) fn pair() -> io::Result<(KeeperEnd, InitEnd)> {
     let (keeper, init) = socketpair(AddressFamily::UNIX, SocketType::SEQPACKET, SocketFlags::CLOEXEC, None)?;
-    sockopt::set_socket_timeout(&keeper, sockopt::Timeout::Recv, Some(PATIENCE))?;
+    sockopt::set_socket_timeout(&keeper, sockopt::Timeout::Recv, Some(TIMEOUT))?;
     Ok((KeeperEnd(keeper), InitEnd(init)))
 }
 
@@ -85,7 +85,7 @@ impl InitEnd {
 
 fn send(socket: BorrowedFd<'_>, message: &impl Serialize, descriptors: &[BorrowedFd<'_>]) -> io::Result<()> {
     let bytes = serde_json::to_vec(message).map_err(io::Error::from)?;
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MOST_DESCRIPTORS))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
     if !descriptors.is_empty() && !ancillary.push(SendAncillaryMessage::ScmRights(descriptors)) {
         return Err(io::ErrorKind::InvalidInput.into());
@@ -99,8 +99,8 @@ fn send(socket: BorrowedFd<'_>, message: &impl Serialize, descriptors: &[Borrowe
 }
 
 fn receive<M: DeserializeOwned>(socket: BorrowedFd<'_>) -> io::Result<Option<(M, Vec<OwnedFd>)>> {
-    let mut bytes = vec![0_u8; MOST_BYTES];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MOST_DESCRIPTORS))];
+    let mut bytes = vec![0_u8; MAX_BYTES];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(MAX_DESCRIPTORS))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let count = loop {
         match recvmsg(socket, &mut [IoSliceMut::new(&mut bytes)], &mut ancillary, RecvFlags::CMSG_CLOEXEC) {

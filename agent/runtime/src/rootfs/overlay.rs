@@ -20,7 +20,7 @@ use crate::sys::mount::MountAttr;
 mod named;
 
 /// The most layers that the kernel stacks (`OVL_MAX_STACK`).
-const MOST_LAYERS: usize = 500;
+const MAX_LAYERS: usize = 500;
 
 /// What is turned off so that an upper directory has whole files, and directories with their own names, as its readers
 /// take it: whatever of it this kernel was built or set to do unasked. Looked up once.
@@ -99,8 +99,8 @@ pub(crate) fn wants_names(error: &io::Error) -> bool {
 
 pub(crate) fn open_named(layers: &Layers<'_>, naming: Naming) -> io::Result<OwnedFd> {
     let lower = distinct(layers.lower);
-    if lower.len() > MOST_LAYERS {
-        let text = format!("overlayfs supports {MOST_LAYERS} layers at most, but there are {}", lower.len());
+    if lower.len() > MAX_LAYERS {
+        let text = format!("overlayfs supports {MAX_LAYERS} layers at most, but there are {}", lower.len());
         return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
     }
     let mut set = if layers.userns.is_some() { libc::MOUNT_ATTR_NODEV } else { 0 };

@@ -31,7 +31,7 @@ const RET_KILL_PROCESS: u32 = 0x8000_0000;
 const EPERM: u16 = 1;
 
 /// The longest program the kernel takes.
-pub(super) const MOST: usize = 4096;
+pub(super) const MAX_INSTRUCTIONS: usize = 4096;
 
 pub(super) const LOAD_ZERO: u16 = 0x00; // BPF_LD | BPF_W | BPF_IMM
 

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 
 use oci_spec::runtime::{Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompOperator};
 
-use super::compile::{self, Instruction, MOST};
+use super::compile::{self, Instruction, MAX_INSTRUCTIONS};
 use super::profile::{Argument, Check, Compare, Decision, Decisions, Table};
 
 /// Most rules, and names in all of them.
-const MOST_NAMES: usize = 20_000;
+const MAX_NAMES: usize = 20_000;
 
 const ENOSYS: u32 = 38;
 
@@ -37,8 +37,10 @@ pub(crate) fn filter(profile: &LinuxSeccomp) -> Result<Vec<Instruction>, String>
         listed.contains(&Arch::ScmpArchX86).then(|| decisions(profile, Table::I386)).transpose()?;
     let program = compile::compile(&decisions(profile, Table::X86_64)?, of_32_bit.as_ref());
     match program.len() {
-        0..=MOST => Ok(program),
-        length => Err(format!("it needs {length} instructions, but the kernel's limit is {MOST}")),
+        0..=MAX_INSTRUCTIONS => Ok(program),
+        length => {
+            Err(format!("it needs {length} instructions, but the kernel's limit is {MAX_INSTRUCTIONS}"))
+        }
     }
 }
 
@@ -50,8 +52,8 @@ fn decisions(profile: &LinuxSeccomp, table: Table) -> Result<Decisions, String> 
     let mut names = 0;
     for rule in profile.syscalls().iter().flatten() {
         names += rule.names().len();
-        if names > MOST_NAMES {
-            return Err(format!("more than {MOST_NAMES} names"));
+        if names > MAX_NAMES {
+            return Err(format!("more than {MAX_NAMES} names"));
         }
         let result = action(rule.action(), rule.errno_ret())?;
         let arguments = rule.args().iter().flatten().map(|given| argument(given, table));

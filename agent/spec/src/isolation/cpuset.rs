@@ -5,13 +5,13 @@ use std::collections::BTreeSet;
 use crate::Invalid;
 
 /// More than any machine has.
-const MOST: u32 = 65_536;
+const MAX_CPUS: u32 = 65_536;
 
 /// Reads a list; `None` when it is none.
 pub fn parse(text: &str) -> Option<BTreeSet<u32>> {
     let number = |text: &str| -> Option<u32> {
         let plain = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-        text.parse().ok().filter(|number| plain && *number < MOST)
+        text.parse().ok().filter(|number| plain && *number < MAX_CPUS)
     };
     let mut set = BTreeSet::new();
     for run in text.split(',') {

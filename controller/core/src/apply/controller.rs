@@ -12,10 +12,10 @@ use crate::{
 };
 
 /// The most characters of a name or an address.
-const LONGEST: usize = 255;
+const MAX_NAME_LEN: usize = 255;
 
 fn bounded(text: &str) -> String {
-    text.chars().filter(|c| !c.is_control()).take(LONGEST).collect()
+    text.chars().filter(|c| !c.is_control()).take(MAX_NAME_LEN).collect()
 }
 
 fn find(state: &State, number: u64) -> Result<Controller, Refusal> {

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The most bytes of a node's name; it is also a host name.
-const LONGEST_NAME: usize = 63;
+const MAX_NAME_LEN: usize = 63;
 
 pub(super) fn admit(
     state: &mut State,
@@ -56,7 +56,7 @@ fn unique_name(state: &State, wished: &str) -> String {
     let keep = |c: char| {
         if c.is_ascii_alphanumeric() || c == '-' || c == '.' { c.to_ascii_lowercase() } else { '-' }
     };
-    let mut name: String = wished.chars().map(keep).take(LONGEST_NAME - 6).collect();
+    let mut name: String = wished.chars().map(keep).take(MAX_NAME_LEN - 6).collect();
     if name.trim_matches(['-', '.']).is_empty() {
         name = "node".into();
     }

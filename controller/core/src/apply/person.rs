@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The most bytes of a text in an entry.
-const LONGEST: usize = 256;
+const MAX_TEXT_BYTES: usize = 256;
 
 /// What a command does to what.
 struct Deed {
@@ -73,7 +73,7 @@ pub(super) fn note(state: &mut State, user: &str, action: &str, object: &str, at
 
 /// Writes an entry.
 fn write(state: &mut State, user: String, action: &str, object: String, refused: String, at: Timestamp) {
-    let short = |text: String| match text.char_indices().nth(LONGEST) {
+    let short = |text: String| match text.char_indices().nth(MAX_TEXT_BYTES) {
         Some((end, _)) => text[..end].to_owned(),
         None => text,
     };

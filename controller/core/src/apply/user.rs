@@ -9,12 +9,12 @@ use crate::{
 };
 
 /// The most limits of one user.
-const MOST_SERVICES: usize = 256;
+const MAX_SERVICES: usize = 256;
 /// The most bytes of one thing that a user may ask of hosts.
-const LONGEST_RULE: usize = 4096;
+const MAX_RULE_LEN: usize = 4096;
 
 /// The most nodes that one user lists.
-const MOST_NODES: usize = 1024;
+const MAX_NODES: usize = 1024;
 
 fn check(state: &State, user: &User) -> Result<(), Refusal> {
     let broken = |field: &str, rule: &str| {
@@ -28,15 +28,15 @@ fn check(state: &State, user: &User) -> Result<(), Refusal> {
     if user.name == ADMIN {
         return Err(broken("name", "admin is reserved for the built-in administrator"));
     }
-    if user.services.len() > MOST_SERVICES || user.services.iter().any(|one| one.is_empty() || one.len() > 64)
+    if user.services.len() > MAX_SERVICES || user.services.iter().any(|one| one.is_empty() || one.len() > 64)
     {
         return Err(broken("services", "must be at most 256 service names, or prefixes that end in \"*\""));
     }
-    let is_rule = |one: &String| (1..=LONGEST_RULE).contains(&one.len());
-    if user.allowed.len() > MOST_SERVICES || !user.allowed.iter().all(is_rule) {
+    let is_rule = |one: &String| (1..=MAX_RULE_LEN).contains(&one.len());
+    if user.allowed.len() > MAX_SERVICES || !user.allowed.iter().all(is_rule) {
         return Err(broken("allowed", "must be at most 256 rules of at most 4096 bytes"));
     }
-    if user.nodes.len() > MOST_NODES {
+    if user.nodes.len() > MAX_NODES {
         return Err(broken("nodes", "must be at most 1024 nodes, or \"*\" for all"));
     }
     // A socket acts as one user.

@@ -44,7 +44,7 @@ pub struct TaskStatus {
 }
 
 /// The most bytes of a text in a status that are kept.
-const LONGEST_TEXT: usize = 1024;
+const MAX_TEXT_LEN: usize = 1024;
 /// The most anonymous volumes of one task that are kept track of; any one of them keeps the slot on its node.
 const MAX_SLOT_VOLUMES: usize = 256;
 
@@ -68,7 +68,7 @@ impl TaskStatus {
     #[must_use]
     pub fn bounded(mut self) -> Self {
         for text in [&mut self.message, &mut self.error, &mut self.address] {
-            let mut end = text.len().min(LONGEST_TEXT);
+            let mut end = text.len().min(MAX_TEXT_LEN);
             while !text.is_char_boundary(end) {
                 end -= 1;
             }

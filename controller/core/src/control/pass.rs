@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::{
     apply::carry_out,
     command::{Change, Command, Plan},
-    control::{BUDGET, PATIENCE, lease::Leases},
+    control::{BUDGET, TIMEOUT, lease::Leases},
     ids::{Ids, NodeId, ServiceId},
     reconcile::{RECONCILERS, View, node_health},
     schedule,
@@ -206,7 +206,7 @@ impl Pass {
         }
         let base = state.plan_seal();
         let seal = ids.seal();
-        self.under_way = Some(UnderWay { base, seal, again_at: now.plus(PATIENCE), services });
+        self.under_way = Some(UnderWay { base, seal, again_at: now.plus(TIMEOUT), services });
         Some(Command::Plan(Plan { base, seal, at: now, changes: draft.changes }))
     }
 }

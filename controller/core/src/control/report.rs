@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     command::{Command, NodeReport, TaskStatus},
-    control::PATIENCE,
+    control::TIMEOUT,
     ids::{NodeId, TaskId},
     state::State,
     time::Timestamp,
@@ -55,7 +55,7 @@ impl Reports {
             return None;
         }
         self.proposed = std::mem::take(&mut self.waiting);
-        self.again_at = now.plus(PATIENCE);
+        self.again_at = now.plus(TIMEOUT);
         let mut by_node: BTreeMap<NodeId, Vec<TaskStatus>> = BTreeMap::new();
         for (node, status) in self.proposed.values() {
             by_node.entry(*node).or_default().push(status.clone());

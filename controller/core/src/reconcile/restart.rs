@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The longest pause between two attempts.
-pub const LONGEST_DELAY: Duration = Duration::from_secs(30);
+pub const MAX_DELAY: Duration = Duration::from_secs(30);
 /// A task that ran this long was no failure of its start.
 pub const STABLE: Duration = Duration::from_secs(30);
 
@@ -32,7 +32,7 @@ pub fn failures(task: &Task) -> u32 {
 pub fn delay(failures: u32) -> Duration {
     match failures {
         0 | 1 => Duration::ZERO,
-        n => Duration::from_secs(1_u64.checked_shl(n - 2).unwrap_or(u64::MAX)).min(LONGEST_DELAY),
+        n => Duration::from_secs(1_u64.checked_shl(n - 2).unwrap_or(u64::MAX)).min(MAX_DELAY),
     }
 }
 
@@ -121,6 +121,6 @@ mod tests {
     fn the_pauses_double_up_to_half_a_minute() {
         let seconds: Vec<u64> = (1..=9).map(|n| delay(n).as_secs()).collect();
         assert_eq!(seconds, [0, 1, 2, 4, 8, 16, 30, 30, 30]);
-        assert_eq!(delay(u32::MAX), LONGEST_DELAY);
+        assert_eq!(delay(u32::MAX), MAX_DELAY);
     }
 }

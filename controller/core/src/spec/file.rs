@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use super::{SpecError, validate::broken};
 
 /// The most secrets and configs one container may have.
-const MOST_FILES: usize = 64;
+const MAX_FILES: usize = 64;
 /// The highest user and group of a container.
 const HIGHEST_ID: u32 = 65_535;
 
@@ -99,8 +99,8 @@ impl ServiceFile {
 
 /// Checks the files of one container.
 pub(super) fn check(files: &[ServiceFile]) -> Result<(), SpecError> {
-    if files.len() > MOST_FILES {
-        let rule = format!("at most {MOST_FILES} are allowed, not {}", files.len());
+    if files.len() > MAX_FILES {
+        let rule = format!("at most {MAX_FILES} are allowed, not {}", files.len());
         return Err(broken("container.files", rule));
     }
     let place = |file: &ServiceFile| match file.variable.as_str() {

@@ -23,7 +23,7 @@ const OPTIONS: [&str; 10] = [
 ];
 
 /// The most bytes of one value.
-const MOST_VALUE: usize = 4096;
+const MAX_VALUE_LEN: usize = 4096;
 
 /// A log driver and its options; empty is the default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,8 +52,8 @@ impl Logging {
             if !OPTIONS.contains(&option.as_str()) {
                 return Err(format!("unknown option {option:?}; valid options are {}", OPTIONS.join(", ")));
             }
-            if value.len() > MOST_VALUE || value.contains('\0') {
-                return Err(format!("{option} must be at most {MOST_VALUE} bytes without a zero byte"));
+            if value.len() > MAX_VALUE_LEN || value.contains('\0') {
+                return Err(format!("{option} must be at most {MAX_VALUE_LEN} bytes without a zero byte"));
             }
         }
         Ok(())

@@ -6,25 +6,25 @@ use crate::resources::Bytes;
 use crate::spec::{Constraint, ContainerSpec, Placement, ServiceSpec, file, image, placement::preference};
 
 /// The most replicas one service may have.
-pub const MOST_REPLICAS: u32 = 10_000;
+pub const MAX_REPLICAS: u32 = 10_000;
 /// The smallest memory limit a container can start under, in bytes.
-pub const LEAST_MEMORY: u64 = container_spec::limits::MEMORY_MINIMUM;
+pub const MIN_MEMORY: u64 = container_spec::limits::MEMORY_MINIMUM;
 /// The most bytes the lists of one container may hold together; an entry of the log has to carry them.
-const MOST_TEXT: usize = 256 << 10;
+const MAX_TEXT_LEN: usize = 256 << 10;
 /// The most ports one service may publish.
-const MOST_PORTS: usize = 256;
+const MAX_PORTS: usize = 256;
 /// The most networks the tasks of one service may be on.
-const MOST_NETWORKS: usize = 32;
+const MAX_NETWORKS: usize = 32;
 /// The most further names of a service on one network.
-const MOST_ALIASES: usize = 64;
+const MAX_ALIASES: usize = 64;
 
 /// The most levels of preferences for nodes.
-const MOST_PREFERENCES: usize = 8;
+const MAX_PREFERENCES: usize = 8;
 /// The most bytes that options of containers may take.
-const MOST_OPTIONS: usize = 1 << 20;
+const MAX_OPTIONS: usize = 1 << 20;
 
 /// The most kinds of generic resources that one task takes.
-const MOST_KINDS: usize = 64;
+const MAX_KINDS: usize = 64;
 
 /// A field of a specification that breaks a rule.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error, serde::Serialize, serde::Deserialize)]
@@ -47,11 +47,8 @@ impl ServiceSpec {
     /// The first field that breaks a rule.
     pub fn validate(&self) -> Result<(), SpecError> {
         name(&self.name)?;
-        if self.replicas > MOST_REPLICAS {
-            return Err(broken(
-                "replicas",
-                format!("must be at most {MOST_REPLICAS}, not {}", self.replicas),
-            ));
+        if self.replicas > MAX_REPLICAS {
+            return Err(broken("replicas", format!("must be at most {MAX_REPLICAS}, not {}", self.replicas)));
         }
         slots(self)?;
         labels("labels", self.labels.iter())?;
@@ -59,8 +56,8 @@ impl ServiceSpec {
         networks(self)?;
         container_spec::route::validate_all(&self.routes).map_err(|error| broken("routes", error.rule))?;
         placement(&self.placement)?;
-        if self.options.encoded().is_some_and(|text| text.len() > MOST_OPTIONS) {
-            let rule = format!("must be at most {} as the log holds them", Bytes(MOST_OPTIONS as u64));
+        if self.options.encoded().is_some_and(|text| text.len() > MAX_OPTIONS) {
+            let rule = format!("must be at most {} as the log holds them", Bytes(MAX_OPTIONS as u64));
             return Err(broken("options", rule));
         }
         container(&self.container)
@@ -83,8 +80,8 @@ fn slots(spec: &ServiceSpec) -> Result<(), SpecError> {
 }
 
 fn placement(placement: &Placement) -> Result<(), SpecError> {
-    if placement.preferences.len() > MOST_PREFERENCES {
-        let rule = format!("at most {MOST_PREFERENCES} are allowed, not {}", placement.preferences.len());
+    if placement.preferences.len() > MAX_PREFERENCES {
+        let rule = format!("at most {MAX_PREFERENCES} are allowed, not {}", placement.preferences.len());
         return Err(broken("placement.preferences", rule));
     }
     let mut read = placement.preferences.iter().map(|text| preference(text));
@@ -121,18 +118,18 @@ pub(crate) fn labels<'a>(
         }
         bytes += key.len() + value.len();
     }
-    if bytes > MOST_TEXT {
-        Err(broken(field, format!("must be at most {} together", Bytes(MOST_TEXT as u64))))
+    if bytes > MAX_TEXT_LEN {
+        Err(broken(field, format!("must be at most {} together", Bytes(MAX_TEXT_LEN as u64))))
     } else {
         Ok(())
     }
 }
 
 fn ports(spec: &ServiceSpec) -> Result<(), SpecError> {
-    if spec.ports.len() > MOST_PORTS {
+    if spec.ports.len() > MAX_PORTS {
         return Err(broken(
             "ports",
-            format!("at most {MOST_PORTS} may be published, not {}", spec.ports.len()),
+            format!("at most {MAX_PORTS} may be published, not {}", spec.ports.len()),
         ));
     }
     for (index, port) in spec.ports.iter().enumerate() {
@@ -158,8 +155,8 @@ fn networks(spec: &ServiceSpec) -> Result<(), SpecError> {
         let rule = "with the network mode host or none a service has no networks, published ports or routes";
         return Err(broken("networks", rule));
     }
-    if spec.networks.len() > MOST_NETWORKS {
-        let rule = format!("at most {MOST_NETWORKS} are allowed, not {}", spec.networks.len());
+    if spec.networks.len() > MAX_NETWORKS {
+        let rule = format!("at most {MAX_NETWORKS} are allowed, not {}", spec.networks.len());
         return Err(broken("networks", rule));
     }
     for (index, network) in spec.networks.iter().enumerate() {
@@ -171,8 +168,8 @@ fn networks(spec: &ServiceSpec) -> Result<(), SpecError> {
             let rule = format!("{alias:?} must be a host name: letters, digits, \"-\", \"_\" and \".\"");
             return Err(broken(format!("networks[{index}].aliases"), rule));
         }
-        if network.aliases.len() > MOST_ALIASES {
-            let rule = format!("at most {MOST_ALIASES} are allowed, not {}", network.aliases.len());
+        if network.aliases.len() > MAX_ALIASES {
+            let rule = format!("at most {MAX_ALIASES} are allowed, not {}", network.aliases.len());
             return Err(broken(format!("networks[{index}].aliases"), rule));
         }
     }
@@ -201,8 +198,8 @@ fn container(container: &ContainerSpec) -> Result<(), SpecError> {
                 return Err(broken(field, "must not contain a zero byte"));
             }
         }
-        if bytes > MOST_TEXT {
-            return Err(broken(field, format!("is too long: at most {} in all", Bytes(MOST_TEXT as u64))));
+        if bytes > MAX_TEXT_LEN {
+            return Err(broken(field, format!("is too long: at most {} in all", Bytes(MAX_TEXT_LEN as u64))));
         }
     }
     for variable in &container.env {
@@ -243,8 +240,8 @@ pub fn is_kind(kind: &str) -> bool {
 }
 
 fn generic(wanted: &BTreeMap<String, u32>) -> Result<(), SpecError> {
-    if wanted.len() > MOST_KINDS {
-        let rule = format!("at most {MOST_KINDS} kinds are allowed, not {}", wanted.len());
+    if wanted.len() > MAX_KINDS {
+        let rule = format!("at most {MAX_KINDS} kinds are allowed, not {}", wanted.len());
         return Err(broken("container.generic_resources", rule));
     }
     if let Some(kind) = wanted.keys().find(|kind| !is_kind(kind)) {
@@ -260,10 +257,10 @@ fn generic(wanted: &BTreeMap<String, u32>) -> Result<(), SpecError> {
 fn amounts(container: &ContainerSpec) -> Result<(), SpecError> {
     let limits = container.limits;
     let reservations = container.reservations;
-    if limits.memory_bytes != 0 && limits.memory_bytes < LEAST_MEMORY {
+    if limits.memory_bytes != 0 && limits.memory_bytes < MIN_MEMORY {
         let rule = format!(
             "must be at least {}, not {}: a container cannot start in less",
-            Bytes(LEAST_MEMORY),
+            Bytes(MIN_MEMORY),
             Bytes(limits.memory_bytes)
         );
         return Err(broken("container.limits.memory_bytes", rule));

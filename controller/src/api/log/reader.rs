@@ -14,7 +14,7 @@ use crate::node_client::Destination;
 use crate::telemetry::current_traceparent;
 
 const FIRST_WAIT: Duration = Duration::from_millis(100);
-const LONGEST_WAIT: Duration = Duration::from_secs(4);
+const MAX_WAIT: Duration = Duration::from_secs(4);
 
 /// Which lines are wanted.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ impl Reader {
                 Err(status) => tracing::debug!(task = %self.task, %status, "reading a log was interrupted"),
                 Ok(()) => {}
             }
-            wait = if self.last_ns == before { (wait * 2).min(LONGEST_WAIT) } else { FIRST_WAIT };
+            wait = if self.last_ns == before { (wait * 2).min(MAX_WAIT) } else { FIRST_WAIT };
             tokio::time::sleep(wait).await;
         }
     }

@@ -20,7 +20,7 @@ use crate::context::Context;
 use crate::{convert, kept_file};
 
 /// The most services, networks, or secrets and configs of one stack.
-const MOST_OBJECTS: usize = 500;
+const MAX_OBJECTS: usize = 500;
 
 /// The stack as it runs, with whatever was changed by hand.
 pub(super) fn live(state: &State, stack: &str) -> StackContent {
@@ -64,8 +64,8 @@ pub(super) async fn asked(
     spec: v1::StackSpec,
 ) -> Result<StackContent, Status> {
     let most = spec.services.len().max(spec.networks.len()).max(spec.files.len());
-    if most > MOST_OBJECTS {
-        let why = format!("a stack has at most {MOST_OBJECTS} objects of a kind, not {most}; split it");
+    if most > MAX_OBJECTS {
+        let why = format!("a stack has at most {MAX_OBJECTS} objects of a kind, not {most}; split it");
         return Err(Status::invalid_argument(why));
     }
     let archives = spec.files.iter().filter(|file| file.is_archive).filter_map(|file| file.value.as_ref());

@@ -13,7 +13,7 @@ use crate::ca::Ca;
 use crate::registry_login;
 
 /// The most names in one detail.
-const MOST_NAMES: usize = 8;
+const MAX_NAMES: usize = 8;
 
 /// Whether an update would change anything.
 pub(super) fn differs(ca: &Ca, old: &Service, new: &Service) -> bool {
@@ -150,8 +150,8 @@ fn listed(
         (a, b) => (a != b).then(|| format!("~{name}")),
     };
     let mut marks: Vec<String> = names.into_iter().filter_map(mark).collect();
-    if marks.len() > MOST_NAMES {
-        let more = marks.split_off(MOST_NAMES).len();
+    if marks.len() > MAX_NAMES {
+        let more = marks.split_off(MAX_NAMES).len();
         marks.push(format!("and {more} more"));
     }
     (!marks.is_empty()).then(|| format!("{title} {}", marks.join(" ")))

@@ -6,15 +6,15 @@ use super::{SECTIONS, complete};
 use crate::error::{Error, suggestion};
 use crate::node::{Map, Node, Value};
 
-const MOST_SERVICES: usize = 1000;
+const MAX_SERVICES: usize = 1000;
 
 /// `inactive` are the services whose profiles are not active.
 pub(super) fn project(model: &Node, inactive: &Map) -> Result<(), Error> {
     if model.entries().keys().all(|key| key == "name") {
         return Err(model.at.error("the file is empty; add \"services:\""));
     }
-    if model.entries_of("services").count() > MOST_SERVICES {
-        return Err(model.at.error(format!("a project may have at most {MOST_SERVICES} services")));
+    if model.entries_of("services").count() > MAX_SERVICES {
+        return Err(model.at.error(format!("a project may have at most {MAX_SERVICES} services")));
     }
     for section in ["services", "volumes", "secrets", "configs", "networks"] {
         for (name, node) in model.entries_of(section) {

@@ -12,7 +12,7 @@ use crate::variables::{Variables, interpolate};
 use crate::{schema, yaml};
 
 /// How deep `include` and `extends` may go.
-const MOST_DEPTH: usize = 32;
+const MAX_DEPTH: usize = 32;
 
 /// The documents of all files, in order; at least one.
 pub(super) fn read(
@@ -111,8 +111,8 @@ impl Reader<'_> {
         if self.chain.contains(first) {
             return Err(include.at.error(format!("include: {} ends up including itself", first.display())));
         }
-        if self.chain.len() > MOST_DEPTH {
-            return Err(include.at.error(format!("include: nested more than {MOST_DEPTH} files deep")));
+        if self.chain.len() > MAX_DEPTH {
+            return Err(include.at.error(format!("include: nested more than {MAX_DEPTH} files deep")));
         }
         let directory = match include.text_of("project_directory") {
             "" => first.parent().unwrap_or(first),
@@ -151,9 +151,9 @@ impl Reader<'_> {
         let Some(extends) = service.remove("extends").filter(|node| node.tag != Tag::Reset) else {
             return Ok(service);
         };
-        if depth > MOST_DEPTH {
+        if depth > MAX_DEPTH {
             let message =
-                format!("extends: services extend each other in a circle, or more than {MOST_DEPTH} deep");
+                format!("extends: services extend each other in a circle, or more than {MAX_DEPTH} deep");
             return Err(extends.at.error(message));
         }
         let name = extends.text_of("service");

@@ -7,7 +7,7 @@ use proto::v1::{ContainerSpec, Resources};
 use super::keys::{Keys, unless_empty};
 use crate::units;
 
-const MOST_GPUS: i64 = 64;
+const MAX_GPUS: i64 = 64;
 
 /// `resources` are those below `deploy`. Loading has checked that they agree with the service's own keys.
 pub(super) fn fill(
@@ -118,9 +118,9 @@ fn requested(keys: &Keys<'_>) -> Vec<String> {
     let ids = match keys.number("count") {
         None => keys.texts("device_ids"),
         Some(-1) => vec!["all".to_owned()],
-        Some(count @ 0..=MOST_GPUS) => (0..count).map(|index| index.to_string()).collect(),
+        Some(count @ 0..=MAX_GPUS) => (0..count).map(|index| index.to_string()).collect(),
         Some(_) => {
-            keys.error("count", format!("must be all, or at most {MOST_GPUS}"));
+            keys.error("count", format!("must be all, or at most {MAX_GPUS}"));
             Vec::new()
         }
     };

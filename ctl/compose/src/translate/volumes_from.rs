@@ -49,7 +49,7 @@ fn resolve<'a>(name: &'a str, stack: &Stack<'a>, done: &mut BTreeMap<&'a str, Ve
         for volume in shared {
             let is_taken = volumes.iter().any(|own| own.mount.target == volume.mount.target);
             // One more than allowed is enough for the error.
-            if !is_taken && volumes.len() <= mount::MOST {
+            if !is_taken && volumes.len() <= mount::MAX_MOUNTS {
                 let mut volume = volume.clone();
                 volume.mount.read_only |= read_only;
                 volumes.push(volume);

@@ -14,7 +14,7 @@ use crate::output::{self, Row};
 /// Between two looks at how far it is.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// A node renews its certificate within a second of being told; one that fails tries again after half a minute.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The root, and who has yet to follow it.
 #[derive(Debug, Serialize)]
@@ -72,7 +72,7 @@ pub(super) async fn run(global: &Global, detach: bool) -> Result<(), CommandErro
 
 /// Connects anew each time: the certificates of this very context are replaced meanwhile.
 async fn until_retired(global: &Global) -> Result<GetRootResponse, CommandError> {
-    let end = Instant::now() + PATIENCE;
+    let end = Instant::now() + TIMEOUT;
     let mut waits_for = Vec::new();
     while Instant::now() < end {
         let asked = async {

@@ -25,7 +25,7 @@ use crate::output;
 use crate::terminal::RawMode;
 
 /// How long a lost agent is waited for.
-pub(super) const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) const RETRY: Duration = Duration::from_millis(200);
 
 /// The exit code of a program that SIGKILL ended.
@@ -228,7 +228,7 @@ async fn reconnect(
     id: &str,
     options: Options,
 ) -> Result<Option<(Node, Session)>, CommandError> {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let attempt = async {
             let mut agent = crate::cmd::agent(global).await?;

@@ -5,19 +5,19 @@
 use std::str::FromStr;
 
 /// More keys are nobody's idea of leaving.
-const MOST: usize = 16;
+const MAX_KEYS: usize = 16;
 
 /// A sequence of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Keys {
-    keys: [u8; MOST],
+    keys: [u8; MAX_KEYS],
     length: usize,
 }
 
 impl Default for Keys {
     /// Ctrl-P, Ctrl-Q.
     fn default() -> Self {
-        let mut keys = [0; MOST];
+        let mut keys = [0; MAX_KEYS];
         keys[..2].copy_from_slice(&[0x10, 0x11]);
         Self { keys, length: 2 }
     }
@@ -27,10 +27,10 @@ impl FromStr for Keys {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let mut keys = [0; MOST];
+        let mut keys = [0; MAX_KEYS];
         let mut length = 0;
         for word in text.split(',').filter(|_| !text.is_empty()) {
-            let slot = keys.get_mut(length).ok_or_else(|| format!("at most {MOST} keys"))?;
+            let slot = keys.get_mut(length).ok_or_else(|| format!("at most {MAX_KEYS} keys"))?;
             *slot = key(word)?;
             length += 1;
         }

@@ -16,7 +16,7 @@ use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Streaming;
 
-use super::attach::{PATIENCE, RETRY};
+use super::attach::{RETRY, TIMEOUT};
 use super::detach::Keys;
 use super::options::variables_of;
 use super::session::{Down, End, Input, Line, Options, Up, relay};
@@ -215,7 +215,7 @@ async fn kill(client: &Client, id: &str, signal: i32) {
 
 /// Attaches again, for as long as patience lasts.
 async fn reconnect(global: &Global, id: &str) -> Result<(Client, Line), CommandError> {
-    let deadline = tokio::time::Instant::now() + PATIENCE;
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {
         let attempt = async {
             let mut client = connect(global).await?;

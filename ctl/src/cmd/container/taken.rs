@@ -9,7 +9,7 @@ use crate::global::Global;
 use crate::output::rows::protocol;
 
 /// The error can be told without.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The error, with the service's name if it is about the port of one.
 pub(super) async fn by_whom(global: &Global, error: CommandError) -> CommandError {
@@ -20,7 +20,7 @@ pub(super) async fn by_whom(global: &Global, error: CommandError) -> CommandErro
         let mut control = crate::cmd::control(global).await.ok()?;
         Some(control.list_services(ListServicesRequest {}).await.ok()?.into_inner().services)
     };
-    let services = tokio::time::timeout(PATIENCE, asked).await.ok().flatten().unwrap_or_default();
+    let services = tokio::time::timeout(TIMEOUT, asked).await.ok().flatten().unwrap_or_default();
     match holder(&services, port) {
         Some(name) => CommandError {
             message: format!("port {port} is already in use on this host: service {name} publishes it"),

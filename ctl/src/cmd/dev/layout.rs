@@ -7,7 +7,7 @@ use crate::error::{CommandError, Kind};
 /// Marks a directory as one that `ctl dev --reset` may empty.
 const MARKER: &str = "roadstead-dev";
 /// A unix socket's path ends at 108 bytes, and the longest one here adds this much.
-const LONGEST_PATH: usize = 108 - "/run/keeper.sock".len() - 1;
+const MAX_PATH_LEN: usize = 108 - "/run/keeper.sock".len() - 1;
 
 /// The paths below one data directory.
 #[derive(Debug, Clone)]
@@ -25,9 +25,9 @@ impl Layout {
         let root = std::path::absolute(root).map_err(|error| {
             CommandError::new(Kind::Environment, format!("data directory {}: {error}", root.display()))
         })?;
-        if root.as_os_str().len() > LONGEST_PATH {
+        if root.as_os_str().len() > MAX_PATH_LEN {
             let text = format!(
-                "the path of the data directory is longer than {LONGEST_PATH} bytes: {}",
+                "the path of the data directory is longer than {MAX_PATH_LEN} bytes: {}",
                 root.display()
             );
             return Err(CommandError::new(Kind::Environment, text)

@@ -14,9 +14,9 @@ use super::fields::{items, text};
 use crate::error::{CommandError, Kind};
 use crate::ssh::{self, Destination, Session};
 
-const LARGEST_ANSWER: usize = 256 << 20;
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// For all requests together.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The objects as Docker describes them.
 #[derive(Debug, Default)]
@@ -69,8 +69,8 @@ pub(super) async fn read(host: &str) -> Result<Swarm, CommandError> {
 type Why = Box<dyn std::error::Error + Send + Sync>;
 
 async fn within(reading: impl Future<Output = Result<Swarm, Why>>) -> Result<Swarm, Why> {
-    let late = |_| Err(format!("no answer within {} s", PATIENCE.as_secs()).into());
-    tokio::time::timeout(PATIENCE, Box::pin(reading)).await.unwrap_or_else(late)
+    let late = |_| Err(format!("no answer within {} s", TIMEOUT.as_secs()).into());
+    tokio::time::timeout(TIMEOUT, Box::pin(reading)).await.unwrap_or_else(late)
 }
 
 async fn objects(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Swarm, Why> {
@@ -112,7 +112,7 @@ async fn get(api: &mut SendRequest<String>, path: &str) -> Result<Value, Why> {
     let answer =
         api.send_request(http::Request::get(path).header("host", "docker").body(String::new())?).await?;
     let status = answer.status();
-    let body = Limited::new(answer.into_body(), LARGEST_ANSWER).collect().await?.to_bytes();
+    let body = Limited::new(answer.into_body(), MAX_RESPONSE_BYTES).collect().await?.to_bytes();
     match serde_json::from_slice::<Value>(&body) {
         Ok(value) if status.is_success() => Ok(value),
         Ok(value) if value["message"].is_string() => Err(text(&value["message"])

@@ -11,7 +11,7 @@ use super::fields::{As, NAMESPACE, Rule, carry, entry, items, left, put, put_set
 /// The stack for services that were created one by one.
 const LOOSE: &str = "swarm";
 /// Longer keys are cut: they become file names.
-const LONGEST_KEY: usize = 120;
+const MAX_KEY_LEN: usize = 120;
 
 const NETWORK: &[Rule] = &[
     ("Driver", "driver", As::Set),
@@ -76,7 +76,7 @@ pub(super) struct Builder<'s> {
 /// `name` reduced to the characters of a Compose key, and numbered if `is_taken`.
 fn unique(name: &str, is_taken: impl Fn(&str) -> bool) -> String {
     let plain = |c: char| if c.is_ascii_alphanumeric() || "-._".contains(c) { c } else { '-' };
-    let plain: String = name.chars().take(LONGEST_KEY).map(plain).collect();
+    let plain: String = name.chars().take(MAX_KEY_LEN).map(plain).collect();
     let plain =
         Some(plain.trim_start_matches(['-', '.'])).filter(|plain| !plain.is_empty()).unwrap_or("unnamed");
     let mut candidates =

@@ -12,7 +12,7 @@ use crate::ssh::{self, Destination, Session};
 /// The node label in which `node add` records how to log in to the host.
 pub(super) const SSH_LABEL: &str = "roadstead.ssh";
 /// The most lines that are read while waiting for a script.
-const MOST_LINES: usize = 10_000;
+const MAX_LINES: usize = 10_000;
 const COMMON: &str = include_str!("host/common.sh");
 
 /// What can be done on a host.
@@ -61,7 +61,7 @@ impl Facts {
     /// Reads reports up to the one called `last`; none if the script ends before that.
     pub(super) async fn until(session: &mut Session, last: &str) -> Option<Self> {
         let mut facts = Self::default();
-        for _ in 0..MOST_LINES {
+        for _ in 0..MAX_LINES {
             if facts.add(&ssh::line(&mut session.output).await?) == Some(last) {
                 return Some(facts);
             }

@@ -12,7 +12,7 @@ use crate::{output, terminal};
 /// The directory that purging the package deletes.
 const PURGED: &str = "/var/lib/roadstead/agent";
 /// How many volumes are named.
-const MOST_NAMED: usize = 20;
+const MAX_NAMED: usize = 20;
 
 /// The options of `node rm` that are about the host.
 #[derive(Debug, clap::Args)]
@@ -109,8 +109,8 @@ fn agreed(options: &Options, host: &Destination, facts: &Facts) -> Result<bool, 
     }
     let volumes = match facts.all("volume") {
         [] => "; it has no volumes".to_owned(),
-        all if all.len() > MOST_NAMED => {
-            format!(", and these volumes: {}, and more", all[..MOST_NAMED].join(", "))
+        all if all.len() > MAX_NAMED => {
+            format!(", and these volumes: {}, and more", all[..MAX_NAMED].join(", "))
         }
         all => format!(", and these volumes: {}", all.join(", ")),
     };

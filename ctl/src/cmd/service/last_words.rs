@@ -11,7 +11,7 @@ use crate::error::CommandError;
 /// How many lines are enough to see a cause.
 const LINES: usize = 8;
 /// Nodes may be gone, too.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The error of a change that failed, with the last lines of the tasks that it made and that do not run, each with the slot
 /// that wrote it. None where nobody can tell.
@@ -28,7 +28,7 @@ pub(super) async fn told(
 pub(in crate::cmd) async fn lines(control: &mut Control, service: &str, since_ms: u64) -> Vec<String> {
     let mut lines = Vec::new();
     // What came until then is still worth showing.
-    let _ = tokio::time::timeout(PATIENCE, read(control, service, since_ms, &mut lines)).await;
+    let _ = tokio::time::timeout(TIMEOUT, read(control, service, since_ms, &mut lines)).await;
     lines.sort();
     let surplus = lines.len().saturating_sub(LINES);
     lines.into_iter().skip(surplus).map(|(_, line)| line).collect()

@@ -12,7 +12,7 @@ use crate::error::{CommandError, Kind};
 use crate::global::Global;
 
 /// The longest chain of builds that is put in order; it also ends a cycle.
-const MOST_DEPTH: usize = 6;
+const MAX_DEPTH: usize = 6;
 
 /// Builds, and gives services the references that their images will have in the cluster. Answers the names of the
 /// images that have to be sent.
@@ -36,7 +36,7 @@ pub(super) async fn prepare(
     let key = |name: &str| stack.names.iter().find(|(_, known)| *known == name).map(|(key, _)| key.as_str());
     let mut images: Vec<_> =
         specs.filter_map(|spec| Some((key(&spec.name)?, &mut spec.container.as_mut()?.image))).collect();
-    images.sort_by_key(|(key, _)| depth(&model, key, MOST_DEPTH));
+    images.sort_by_key(|(key, _)| depth(&model, key, MAX_DEPTH));
     // All builds first: a service may use the image that another one builds.
     for (key, image) in images.iter().filter(|_| builds) {
         let Some(build) = model["services"][*key].get("build") else { continue };

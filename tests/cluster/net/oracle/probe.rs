@@ -15,7 +15,7 @@ use itest::host::Host;
 use super::forged::HONEST;
 
 /// How long an answer may take.
-const PATIENCE: Duration = Duration::from_millis(250);
+const TIMEOUT: Duration = Duration::from_millis(250);
 /// Between two questions of one kind.
 const PAUSE: Duration = Duration::from_millis(60);
 
@@ -67,11 +67,11 @@ pub(super) struct Question {
 fn ask(kind: Kind, to: SocketAddr) -> bool {
     let mut byte = [0];
     match kind {
-        Kind::Tcp => TcpStream::connect_timeout(&to, PATIENCE).is_ok(),
+        Kind::Tcp => TcpStream::connect_timeout(&to, TIMEOUT).is_ok(),
         Kind::Udp => {
             let own = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
             let Ok(socket) = UdpSocket::bind(own) else { return false };
-            let asked = socket.set_read_timeout(Some(PATIENCE)).and_then(|()| socket.connect(to));
+            let asked = socket.set_read_timeout(Some(TIMEOUT)).and_then(|()| socket.connect(to));
             asked.and_then(|()| socket.send(b"?")).and_then(|_| socket.recv(&mut byte)).is_ok()
         }
     }
@@ -95,7 +95,7 @@ pub(super) fn serve(place: &Place, port: u16) -> Server {
     let tcp = tcp.expect("a free port");
     let udp = udp.expect("a free port");
     tcp.set_nonblocking(true).expect("a socket can wait");
-    udp.set_read_timeout(Some(PATIENCE)).expect("a socket can wait");
+    udp.set_read_timeout(Some(TIMEOUT)).expect("a socket can wait");
     let stopped = Arc::clone(&stop);
     std::thread::spawn(move || {
         while !stopped.load(Ordering::Relaxed) {
@@ -194,7 +194,7 @@ impl Oracle {
         work();
         self.shared.phase.store(0, Ordering::SeqCst);
         // Whoever asked in this phase has an answer by then.
-        std::thread::sleep(PATIENCE * 2);
+        std::thread::sleep(TIMEOUT * 2);
         let phase = self.shared.phases.lock().unwrap_or_else(PoisonError::into_inner)[number].clone();
         eprintln!(
             "{name}: {} questions, {} wrongly answered, wrongly denied for {:?} at most: {:?}",

@@ -11,7 +11,7 @@ use super::{LogEntry, Source, text};
 
 /// What a packet may carry, and the most pieces of a message.
 const PACKET: usize = 1408;
-const MOST: usize = 128;
+const MAX_CHUNKS: usize = 128;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Compression {
@@ -86,7 +86,7 @@ pub(super) fn encode(
     }
     // Writing to memory does not fail.
     let message = compression.compress(message).unwrap_or_default();
-    let pieces: Vec<&[u8]> = message.chunks(PACKET).take(MOST).collect();
+    let pieces: Vec<&[u8]> = message.chunks(PACKET).take(MAX_CHUNKS).collect();
     if let [one] = pieces[..] {
         return vec![one.to_vec()];
     }

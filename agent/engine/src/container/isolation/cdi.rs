@@ -151,7 +151,7 @@ pub(crate) fn mounts(edits: &Edits, asked: &[Mount]) -> Result<Vec<Mount>, Engin
         }
     }
     let count = mounts.len() + asked.len();
-    let most = super::super::mount::MOST;
+    let most = super::super::mount::MAX_MOUNTS;
     if count > most {
         return Err(refuse(format!(
             "{count} mounts, counting those of CDI devices, are too many; the limit is {most}"

@@ -11,7 +11,7 @@ use super::{Device, Devices};
 use crate::EngineError;
 
 /// Most nodes a container gets.
-const MOST_NODES: usize = 2000;
+const MAX_NODES: usize = 2000;
 /// How deep directories of devices are looked into.
 const DEPTH: u32 = 8;
 
@@ -45,7 +45,7 @@ pub(super) fn apply(
     for rule in &devices.rules {
         rules.push(parse_rule(rule)?);
     }
-    if nodes.len() > MOST_NODES {
+    if nodes.len() > MAX_NODES {
         return Err(too_many());
     }
     let Some(linux) = oci.linux_mut() else { return Ok(()) };
@@ -80,7 +80,7 @@ fn nodes_of(device: &Device) -> Result<Vec<(PathBuf, Metadata)>, EngineError> {
 }
 
 fn too_many() -> EngineError {
-    EngineError::invalid("device", format!("more than {MOST_NODES} devices"))
+    EngineError::invalid("device", format!("more than {MAX_NODES} devices"))
 }
 
 pub(super) fn is_device(found: &Metadata) -> bool {
@@ -105,7 +105,7 @@ fn walk(
         } else if found.is_dir() && depth > 0 {
             walk(&entry.path(), &place, depth - 1, nodes)?;
         }
-        if nodes.len() > MOST_NODES {
+        if nodes.len() > MAX_NODES {
             return Err(too_many());
         }
     }

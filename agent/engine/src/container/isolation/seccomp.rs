@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use crate::EngineError;
 
 /// Longest profile, in bytes; Docker's own has 13,000, and records are not made for more.
-const MOST: usize = 64 * 1024;
+const MAX_PROFILE_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -79,8 +79,8 @@ fn resolve_for(
     capabilities: &HashSet<Capability>,
     here: (u32, u32),
 ) -> Result<LinuxSeccomp, String> {
-    if text.len() > MOST {
-        return Err(format!("the profile has {} bytes, the limit is {MOST}", text.len()));
+    if text.len() > MAX_PROFILE_BYTES {
+        return Err(format!("the profile has {} bytes, the limit is {MAX_PROFILE_BYTES}", text.len()));
     }
     let profile: Profile =
         serde_json::from_str(text).map_err(|error| format!("the profile does not parse: {error}"))?;
@@ -240,7 +240,7 @@ mod tests {
         }
         assert!(
             resolve("[", &HashSet::new()).is_err()
-                && resolve(&" ".repeat(MOST + 1), &HashSet::new()).is_err()
+                && resolve(&" ".repeat(MAX_PROFILE_BYTES + 1), &HashSet::new()).is_err()
         );
     }
 

@@ -11,7 +11,7 @@ use tokio::net::unix::pipe::Receiver;
 /// Between two looks when nothing tells.
 const LOOK: Duration = Duration::from_millis(50);
 /// The same when the kernel does, in case it once does not.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// What is written in so short a time is read at once.
 const GATHER: Duration = Duration::from_millis(5);
 
@@ -46,7 +46,7 @@ impl Wake {
             self.watch = self.open().ok();
             return;
         };
-        if let Ok(Ok(())) = tokio::time::timeout(PATIENCE.min(most), watch.readable()).await {
+        if let Ok(Ok(())) = tokio::time::timeout(TIMEOUT.min(most), watch.readable()).await {
             tokio::time::sleep(GATHER).await;
             // What was told does not matter: everything is looked at.
             let mut told = [0; 4096];

@@ -63,7 +63,7 @@ impl Peer for Scripted {
     }
 }
 
-const HASTE: Patience = Patience {
+const HASTE: Timeouts = Timeouts {
     hearing: Duration::from_millis(50),
     silence: Duration::from_millis(150),
     layer: Duration::from_millis(1200),
@@ -82,7 +82,7 @@ async fn gathered(hosts: &[(&'static str, &[Does])]) -> (Gathered, Vec<Vec<u64>>
     let digest = Digest::of(b"layer");
     let (sink, mut taken) = mpsc::channel(1000);
     let gathering = Gathering {
-        patience: HASTE,
+        timeout: HASTE,
         wanted: Wanted { what: "layer", digest: &digest, size: 100, done: 0 },
         sink: &sink,
         progress: &|_| {},

@@ -1,7 +1,7 @@
 //! A log that cannot be written for a while: the disk is full, or answers with errors.
 //!
 //! Records wait in memory and are tried again. What the program does meanwhile is its policy: by default it waits too,
-//! as with a pipe that nobody reads, but not for longer than [`PATIENCE`], since a full disk must not stop a service for
+//! as with a pipe that nobody reads, but not for longer than [`TIMEOUT`], since a full disk must not stop a service for
 //! good. With a buffer of its own it never waits. What does not fit is counted, and the log says so as soon as it can.
 
 use std::io;
@@ -11,7 +11,7 @@ use super::Log;
 use crate::keeper::output::Source;
 
 /// How long a program waits for a log that takes nothing.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Bytes of records that wait where no number was asked for.
 const ROOM: u64 = 1 << 20;
@@ -39,7 +39,7 @@ impl Log {
     /// Whether the program is to wait for its log.
     pub(crate) fn holds_up(&self) -> bool {
         let outage = self.outage.as_ref().filter(|_| self.policy.buffer.is_none());
-        outage.is_some_and(|outage| outage.since.elapsed() < PATIENCE)
+        outage.is_some_and(|outage| outage.since.elapsed() < TIMEOUT)
     }
 
     /// What was gathered goes to the file, unless that is for [`Log::retry`] now.

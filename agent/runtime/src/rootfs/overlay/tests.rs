@@ -74,7 +74,7 @@ fn write(root: &OwnedFd, name: &str) -> io::Result<()> {
 
 #[test]
 fn any_number_of_layers_shows_the_files_of_all() {
-    for (count, naming) in [1, 3, 14, MOST_LAYERS].into_iter().flat_map(|n| BOTH.map(|way| (n, way))) {
+    for (count, naming) in [1, 3, 14, MAX_LAYERS].into_iter().flat_map(|n| BOTH.map(|way| (n, way))) {
         let stack = Stack::new(count);
         for is_writable in [true, false] {
             let root = stack.open(&stack.lower, is_writable, naming);
@@ -116,7 +116,7 @@ fn the_same_layer_again_changes_nothing() {
 
 #[test]
 fn more_layers_than_the_kernel_takes_are_refused_with_their_number() {
-    let lower: Vec<PathBuf> = (0..=MOST_LAYERS).map(|number| PathBuf::from(number.to_string())).collect();
+    let lower: Vec<PathBuf> = (0..=MAX_LAYERS).map(|number| PathBuf::from(number.to_string())).collect();
     let said =
         open(&Layers { lower: &lower, writable: None, userns: None, options: &[] }).unwrap_err().to_string();
     assert!(said.contains("500 layers at most") && said.contains("501"), "{said}");

@@ -9,7 +9,7 @@ use super::notation;
 use crate::error::{CommandError, Kind};
 
 /// Most networks of one container.
-const MOST: usize = 64;
+const MAX_NETWORKS: usize = 64;
 
 /// Networks of a container.
 #[derive(Debug, clap::Args)]
@@ -86,9 +86,9 @@ impl Endpoints {
     /// The networks that it joins; none if a mode is named instead, which is stored in `network_mode`.
     pub(super) fn read(mut self, network_mode: &mut NetworkMode) -> Result<Vec<EndpointSpec>, CommandError> {
         let wrong = |text: String| CommandError::new(Kind::Usage, text);
-        if self.network.len() > MOST {
+        if self.network.len() > MAX_NETWORKS {
             return Err(wrong(format!(
-                "a container is on at most {MOST} networks, not {}",
+                "a container is on at most {MAX_NETWORKS} networks, not {}",
                 self.network.len()
             )));
         }

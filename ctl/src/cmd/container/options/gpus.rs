@@ -4,7 +4,7 @@
 const NVIDIA: &str = "nvidia.com/gpu";
 
 /// Most of them: no host has more.
-const MOST: u32 = 64;
+const MAX_GPUS: u32 = 64;
 
 /// Reads `all`, a number, or a list such as `device=0,driver=nvidia,capabilities=gpu`; answers CDI names.
 pub(super) fn names(text: &str) -> Result<Vec<String>, String> {
@@ -40,7 +40,7 @@ pub(super) fn names(text: &str) -> Result<Vec<String>, String> {
     match (count.as_deref(), devices.is_empty()) {
         (Some("all" | "-1"), true) => Ok(vec![format!("{class}=all")]),
         (Some(number), true) => match number.parse() {
-            Ok(number @ 1..=MOST) => Ok((0..number).map(|index| format!("{class}={index}")).collect()),
+            Ok(number @ 1..=MAX_GPUS) => Ok((0..number).map(|index| format!("{class}={index}")).collect()),
             _ => Err(wrong()),
         },
         (None, false) => {

@@ -32,12 +32,13 @@ pub(super) fn storage(text: &str) -> Result<u64, String> {
 /// The lines of a file of variables or labels: blank ones and those that start with `#` are left out. Quotes and blanks at
 /// the end belong to a value, as with Docker.
 pub(super) fn lines_of(path: &std::path::Path) -> Result<Vec<String>, String> {
-    const MOST: u64 = 4 << 20;
+    const MAX_FILE_BYTES: u64 = 4 << 20;
     let shown = path.display();
     let mut bytes = Vec::new();
-    let read = std::fs::File::open(path).and_then(|file| file.take(MOST + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| format!("cannot read {shown}: {error}"))? as u64 > MOST {
-        return Err(format!("{shown} has more than {MOST} bytes"));
+    let read =
+        std::fs::File::open(path).and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| format!("cannot read {shown}: {error}"))? as u64 > MAX_FILE_BYTES {
+        return Err(format!("{shown} has more than {MAX_FILE_BYTES} bytes"));
     }
     if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
         return Err(format!("{shown} is written in UTF-16: save it as UTF-8"));

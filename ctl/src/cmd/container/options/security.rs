@@ -72,10 +72,10 @@ fn read(option: &str, confinement: &mut Confinement) -> Result<(), String> {
 
 /// The profile in a file, in one line.
 fn profile(file: &str) -> Result<String, String> {
-    const MOST: u64 = 4 << 20;
+    const MAX_PROFILE_BYTES: u64 = 4 << 20;
     let size = std::fs::metadata(file).map_err(|error| format!("cannot read {file}: {error}"))?.len();
-    if size > MOST {
-        return Err(format!("{file} has more than {MOST} bytes"));
+    if size > MAX_PROFILE_BYTES {
+        return Err(format!("{file} has more than {MAX_PROFILE_BYTES} bytes"));
     }
     let text = std::fs::read(file).map_err(|error| format!("cannot read {file}: {error}"))?;
     let value: serde_json::Value =

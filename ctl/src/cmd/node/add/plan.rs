@@ -8,7 +8,7 @@ use super::packages::{self, Package};
 use crate::cmd::node::host::Facts;
 
 const OLDEST_KERNEL: (u32, u32) = (5, 10);
-const LEAST_FREE_KIB: u64 = 1 << 20;
+const MIN_FREE_KIB: u64 = 1 << 20;
 /// File systems that cannot hold the layers of images, as `stat` calls them.
 const UNFIT: [&str; 7] = ["overlayfs", "nfs", "cifs", "smb2", "fuseblk", "msdos", "ramfs"];
 /// From this many seconds on `node ls` warns of a clock.
@@ -16,7 +16,7 @@ const SKEW_NOTICED: i64 = 60;
 /// From this many seconds on a node does not accept the cluster's certificates.
 const SKEW_FATAL: i64 = 86_400;
 /// The controller shortens longer names.
-const LONGEST_NAME: usize = 57;
+const MAX_NAME_LEN: usize = 57;
 
 /// What is known without asking the host.
 #[derive(Debug)]
@@ -50,10 +50,10 @@ pub(super) struct Plan {
 /// Checks a name for a node.
 pub(super) fn name(text: &str) -> Result<String, String> {
     let is_plain = text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.'));
-    match is_plain && text.len() <= LONGEST_NAME && text.starts_with(|c: char| c.is_ascii_alphanumeric()) {
+    match is_plain && text.len() <= MAX_NAME_LEN && text.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         true => Ok(text.to_owned()),
         false => Err(format!(
-            "a node name has at most {LONGEST_NAME} characters of a-z, 0-9, \"-\" and \".\", and begins with a letter or digit"
+            "a node name has at most {MAX_NAME_LEN} characters of a-z, 0-9, \"-\" and \".\", and begins with a letter or digit"
         )),
     }
 }
@@ -90,7 +90,7 @@ fn system(facts: &Facts) -> Vec<String> {
         (!UNFIT.contains(&filesystem), format!("{data} is on {filesystem}; mount ext4, xfs or btrfs there")),
         (
             // A node with a full disk is still a node.
-            free >= LEAST_FREE_KIB || facts.has("identity"),
+            free >= MIN_FREE_KIB || facts.has("identity"),
             format!("{data} has {} MiB free; make room for at least 1 GiB", free / 1024),
         ),
         (
