@@ -3,7 +3,7 @@
 use crate::tree::{File, Violation};
 
 /// Folders at the root whose contents documents may name.
-const ROOTS: [&str; 6] = ["agent/", "controller/", "ctl/", "docs/", "proto/", "tests/"];
+const ROOTS: [&str; 7] = ["agent/", "controller/", "ctl/", "docs/", "lib/", "proto/", "tests/"];
 
 /// Refuses a path between backquotes, written from the root, that is not in the tree.
 /// `paths` is every file's. Patterns (`<name>`, `*`) and what follows `::` are not looked at.

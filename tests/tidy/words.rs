@@ -31,7 +31,7 @@ const PURE: &[&str] = &[
     "agent/runtime/src/attest/expected",
     "agent/runtime/src/attest/observed",
     "agent/engine/src/container/life.rs",
-    "agent/spec/src",
+    "lib/spec/src",
     "agent/task/src",
     "controller/src/consensus/driver.rs",
     "controller/src/consensus/step.rs",
@@ -89,7 +89,7 @@ const RULES: &[Rule] = &[
     ),
     only_in(
         "protobuf::",
-        &["agent/buildkit/", "controller/src/consensus", "tests/tidy/"],
+        &["lib/buildkit/", "controller/src/consensus", "tests/tidy/"],
         "the old protobuf stays behind the driver; BuildKit's messages have a module of that name",
     ),
     only_in("slog::", &["controller/src/consensus", "tests/tidy/"], "slog stays behind the driver"),
@@ -180,7 +180,7 @@ const RULES: &[Rule] = &[
         within: EVERYWHERE,
         except: &[
             "agent/hello/src/",
-            "agent/buildkit/build.rs",
+            "lib/buildkit/build.rs",
             "proto/build.rs",
             "agent/build.rs",
             "tests/",
