@@ -10,9 +10,10 @@ mod remote;
 pub mod share;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use agent_engine::image::{Peer, Peers};
+use parking_lot::{Mutex, MutexGuard};
 use proto::v1::{PeerNode, ServicePeers};
 use tokio::sync::watch;
 
@@ -78,7 +79,7 @@ impl Neighbours {
 
     /// Data behind this lock is valid between any two statements.
     fn services(&self) -> MutexGuard<'_, VecDeque<ServicePeers>> {
-        self.0.services.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.services.lock()
     }
 }
 

@@ -4,11 +4,12 @@
 //! about to be stopped, and whoever stops them after a crash says so again.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, MutexGuard, PoisonError};
 
 use agent_engine::network::{HostPorts, NetworkError, PublishedPort};
 use agent_engine::{ContainerEventKind, ContainerState, Engine, EngineError, PortMapping};
+use parking_lot::MutexGuard;
 use tokio::sync::Mutex;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;
@@ -39,9 +40,9 @@ pub struct Publisher {
     engine: Engine,
     turn: Arc<Turn>,
     /// Tasks about to be stopped.
-    leaving: Arc<std::sync::Mutex<BTreeSet<String>>>,
+    leaving: Arc<parking_lot::Mutex<BTreeSet<String>>>,
     /// Ports that every node serves.
-    mesh: Arc<std::sync::Mutex<Vec<PublishedPort>>>,
+    mesh: Arc<parking_lot::Mutex<Vec<PublishedPort>>>,
 }
 
 /// Requests that came while one was served are served together by the next.
@@ -59,7 +60,7 @@ impl Publisher {
 
     /// Exactly these are to be served beside those of this host's own tasks, from the next refresh on.
     pub fn serve(&self, mesh: Vec<PublishedPort>) {
-        *self.mesh.lock().unwrap_or_else(PoisonError::into_inner) = mesh;
+        *self.mesh.lock() = mesh;
     }
 
     /// When this answers, ports lead to the containers that ran when it was called.
@@ -101,7 +102,7 @@ impl Publisher {
         let live: BTreeSet<_> = live.filter_map(|container| container.config.task.as_deref()).collect();
         leaving.retain(|task| live.contains(task.as_str()));
         let mut ports = convert::service_ports(&containers, &leaving);
-        for port in self.mesh.lock().unwrap_or_else(PoisonError::into_inner).iter() {
+        for port in self.mesh.lock().iter() {
             // Tasks of this host are among those of all.
             match ports.iter_mut().find(|own| own.host_ports() == port.host_ports()) {
                 Some(own) => own.targets.extend(&port.targets),
@@ -112,7 +113,7 @@ impl Publisher {
     }
 
     fn leaving(&self) -> MutexGuard<'_, BTreeSet<String>> {
-        self.leaving.lock().unwrap_or_else(PoisonError::into_inner)
+        self.leaving.lock()
     }
 
     /// Whether a task may have these ports: free, or held for tasks already.

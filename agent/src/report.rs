@@ -5,9 +5,10 @@
 //! the supervisor, which compares with the set that opens the next one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use proto::v1::TaskStatus;
 use tokio::sync::Notify;
 
@@ -32,7 +33,7 @@ struct Inner {
 
 impl Reports {
     fn waiting(&self) -> MutexGuard<'_, BTreeMap<String, Status>> {
-        self.inner.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.waiting.lock()
     }
 
     /// Has `status` sent, instead of what waits for the same task.

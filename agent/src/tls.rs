@@ -2,10 +2,11 @@
 //! one connection: who loses it dials again with what the identity is then.
 
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use rustls::ClientConfig;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -181,7 +182,7 @@ async fn over(
 ) -> Result<Channel, tonic::transport::Error> {
     let stream = Mutex::new(Some(stream));
     let connector = tower::service_fn(move |_: http::Uri| {
-        let stream = stream.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let stream = stream.lock().take();
         std::future::ready(match stream {
             Some(stream) => Ok(TokioIo::new(stream)),
             None => Err(io::Error::new(io::ErrorKind::NotConnected, "the connection was closed")),

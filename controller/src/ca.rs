@@ -23,11 +23,12 @@ mod seal;
 mod token;
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, SystemTime};
 
 use controller_core::object::ABSENCE;
+use parking_lot::{Mutex, RwLock};
 use rcgen::CertificateParams;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{GeneralName, X509Certificate};
@@ -215,7 +216,7 @@ impl Ca {
 
     /// What certificates are signed with now.
     fn root(&self) -> Arc<Root> {
-        Arc::clone(&self.0.root.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.root.read())
     }
 }
 

@@ -1,8 +1,9 @@
 //! New ids for the objects that users and agents create.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use controller_core::{FileId, Ids, NetworkId, NodeId, ServiceId, TaskId, UserId};
+use parking_lot::Mutex;
 
 /// The operating system's random source failed.
 #[derive(Debug, thiserror::Error)]
@@ -35,36 +36,36 @@ impl SharedIds {
     /// A new service id.
     #[must_use]
     pub fn service(&self) -> ServiceId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).service()
+        self.0.lock().service()
     }
 
     /// A new id of a secret or config.
     #[must_use]
     pub fn file(&self) -> FileId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).file()
+        self.0.lock().file()
     }
 
     /// A new id of a user.
     #[must_use]
     pub fn user(&self) -> UserId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).user()
+        self.0.lock().user()
     }
 
     /// A new network id.
     #[must_use]
     pub fn network(&self) -> NetworkId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).network()
+        self.0.lock().network()
     }
 
     /// An id for a plain container on a network of the cluster.
     #[must_use]
     pub fn task(&self) -> TaskId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).task()
+        self.0.lock().task()
     }
 
     /// A new node id.
     #[must_use]
     pub fn node(&self) -> NodeId {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).node()
+        self.0.lock().node()
     }
 }

@@ -10,10 +10,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use parking_lot::{Mutex, MutexGuard};
 use proto::v1::node_control_client::NodeControlClient;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -177,7 +178,7 @@ impl NodeClients {
     }
 
     fn pool(&self) -> MutexGuard<'_, BTreeMap<String, Pooled>> {
-        self.0.pool.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.pool.lock()
     }
 }
 
@@ -242,6 +243,6 @@ impl Dialler {
     }
 
     fn back_off(&self) -> MutexGuard<'_, BackOff> {
-        self.back_off.lock().unwrap_or_else(PoisonError::into_inner)
+        self.back_off.lock()
     }
 }

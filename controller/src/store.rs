@@ -7,10 +7,11 @@
 //! Deliberately absent: any way to change the state but a proposal, and any
 //! knowledge of Raft's messages or files.
 
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use controller_core::{Command, Event, Refusal, State, apply};
+use parking_lot::RwLock;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::caller::Caller;
@@ -164,7 +165,7 @@ pub(crate) fn open(state: State, status: RaftStatus) -> (Store, Publisher, Inbox
 impl Store {
     /// The state as of now. A consistent version; costs a pointer.
     pub fn state(&self) -> State {
-        self.shared.state.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.shared.state.read().clone()
     }
 
     /// Follows the index of the last applied entry; read [`Store::state`] after each change.
@@ -298,7 +299,7 @@ impl Publisher {
             return;
         }
         let state = self.next.clone();
-        let mut published = self.shared.state.write().unwrap_or_else(PoisonError::into_inner);
+        let mut published = self.shared.state.write();
         let old = std::mem::replace(&mut *published, state);
         drop(published);
         // What the new state no longer shares is freed while nobody waits.

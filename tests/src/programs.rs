@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 /// No command of a test takes longer: it hangs, and the test must fail rather than wait with it.
@@ -18,7 +19,7 @@ static ELSEWHERE: Mutex<BTreeMap<String, PathBuf>> = Mutex::new(BTreeMap::new())
 
 /// From now on [`ours`] answers the program in `folder`, which holds those of another version; `None`: its own again.
 pub fn take(name: &str, folder: Option<&Path>) {
-    let mut elsewhere = ELSEWHERE.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut elsewhere = ELSEWHERE.lock();
     match folder {
         Some(folder) => _ = elsewhere.insert(name.to_owned(), folder.join(name)),
         None => _ = elsewhere.remove(name),
@@ -31,7 +32,7 @@ pub fn take(name: &str, folder: Option<&Path>) {
 /// When it was not built.
 #[track_caller]
 pub fn ours(name: &str) -> PathBuf {
-    if let Some(path) = ELSEWHERE.lock().unwrap_or_else(PoisonError::into_inner).get(name) {
+    if let Some(path) = ELSEWHERE.lock().get(name) {
         return path.clone();
     }
     let own = std::env::current_exe().expect("a running test has a path");

@@ -2,9 +2,11 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use crate::host::Host;
 
@@ -78,7 +80,7 @@ impl Relay {
     /// # Panics
     /// When a connection has panicked.
     pub fn heads(&self) -> Vec<String> {
-        self.state.heads.lock().expect("no connection panics").clone()
+        self.state.heads.lock().clone()
     }
 }
 
@@ -147,7 +149,7 @@ fn introduce(client: &mut TcpStream, state: &State) -> std::io::Result<TcpStream
     let text = String::from_utf8_lossy(&head).into_owned();
     let target = text.split(' ').nth(1).unwrap_or_default().to_owned();
     let is_tunnel = text.starts_with("CONNECT ");
-    state.heads.lock().expect("no connection panics").push(text);
+    state.heads.lock().push(text);
     let authority = target.trim_start_matches("http://").split('/').next().unwrap_or_default();
     let mut server = TcpStream::connect(authority)?;
     if is_tunnel {

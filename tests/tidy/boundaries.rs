@@ -5,7 +5,7 @@ use crate::manifests;
 use crate::tree::{File, Violation};
 
 /// Our own crates.
-const OURS: [&str; 23] = [
+const OURS: &[&str] = &[
     "agent",
     "agent-base",
     "agent-build",
@@ -24,6 +24,7 @@ const OURS: [&str; 23] = [
     "controller",
     "controller-core",
     "ctl",
+    "ctl-client",
     "disk",
     "dockerignore",
     "hello",
@@ -45,7 +46,7 @@ enum Others {
     Never(&'static [&'static str]),
 }
 
-const BOUNDARIES: [Boundary; 24] = [
+const BOUNDARIES: &[Boundary] = &[
     // The brain: no IO, no clock, no async, none of the API's messages. prost and hex only decode old logs.
     Boundary {
         manifest: "controller/core",
@@ -72,7 +73,7 @@ const BOUNDARIES: [Boundary; 24] = [
             "thiserror",
         ]),
     },
-    Boundary { manifest: "agent/base", ours: &[], others: Others::Only(&["hex", "tokio"]) },
+    Boundary { manifest: "agent/base", ours: &[], others: Others::Only(&["hex", "parking_lot", "tokio"]) },
     Boundary {
         manifest: "agent/records",
         ours: &["disk"],
@@ -143,8 +144,14 @@ const BOUNDARIES: [Boundary; 24] = [
     Boundary { manifest: "lib/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
-        ours: &["buildkit", "compose", "container-spec", "dockerignore", "proto", "template"],
+        ours: &["buildkit", "compose", "container-spec", "ctl-client", "dockerignore", "proto", "template"],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
+    },
+    // For every front end: nothing that parses a command line or draws on a terminal.
+    Boundary {
+        manifest: "ctl/client",
+        ours: &["buildkit", "compose", "container-spec", "dockerignore", "proto", "template"],
+        others: Others::Never(&["clap", "comfy-table", "indicatif", "sled", "raft", "nix", "libc"]),
     },
     Boundary {
         manifest: "ctl/compose",
@@ -156,7 +163,8 @@ const BOUNDARIES: [Boundary; 24] = [
         ours: &["container-spec"],
         others: Others::Only(&["prost", "tonic", "tonic-prost"]),
     },
-    Boundary { manifest: "tests", ours: &OURS, others: Others::Never(&[]) },
+    Boundary { manifest: "tests", ours: OURS, others: Others::Never(&[]) },
+    Boundary { manifest: "tests/tidy", ours: &[], others: Others::Only(&[]) },
 ];
 
 /// Refuses a manifest without a boundary, and every import across one.

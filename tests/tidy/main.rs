@@ -56,7 +56,7 @@ fn words_stay_in_their_folders() {
 }
 
 #[test]
-fn files_and_functions_fit() {
+fn files_fit() {
     check("too large", &tree::sources(), sizes::judge);
 }
 

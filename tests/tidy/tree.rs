@@ -71,7 +71,7 @@ impl File {
 fn root() -> PathBuf {
     // As cargo says when it runs this: the tree may have been moved since it was compiled.
     let own = std::env::var_os("CARGO_MANIFEST_DIR").unwrap_or_else(|| env!("CARGO_MANIFEST_DIR").into());
-    Path::new(&own).parent().map(Path::to_owned).unwrap_or_default()
+    Path::new(&own).ancestors().nth(2).map(Path::to_owned).unwrap_or_default()
 }
 
 fn read(keep: impl Fn(&str) -> bool) -> Vec<File> {

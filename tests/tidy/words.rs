@@ -178,13 +178,7 @@ const RULES: &[Rule] = &[
     Rule {
         word: "println!",
         within: EVERYWHERE,
-        except: &[
-            "agent/hello/src/",
-            "lib/buildkit/build.rs",
-            "proto/build.rs",
-            "agent/build.rs",
-            "tests/",
-        ],
+        except: &["agent/hello/src/", "lib/buildkit/build.rs", "proto/build.rs", "agent/build.rs", "tests/"],
         in_tests: true,
         why: "only ctl's output module prints",
     },

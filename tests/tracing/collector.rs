@@ -1,7 +1,7 @@
 //! An OpenTelemetry collector that only remembers: OTLP over gRPC, on one host's
 //! loopback.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use itest::host::Host;
@@ -14,6 +14,7 @@ use opentelemetry_proto::tonic::collector::trace::v1::{
 };
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::resource::v1::Resource;
+use parking_lot::Mutex;
 use tonic::{Request, Response, Status};
 
 /// What is asked of a span.
@@ -77,7 +78,7 @@ impl Collector {
 
     /// All spans so far.
     pub(crate) fn spans(&self) -> Vec<Span> {
-        self.spans.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.spans.lock().clone()
     }
 
     /// Waits for the span of `service` with this name below the span `parent`, or anywhere.
@@ -116,7 +117,7 @@ impl TraceService for Memory {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
-        let mut kept = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.0.lock();
         for of_resource in request.into_inner().resource_spans {
             let service = service_name(of_resource.resource.unwrap_or_default());
             for span in of_resource.scope_spans.into_iter().flat_map(|scope| scope.spans) {

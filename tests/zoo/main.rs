@@ -16,11 +16,11 @@ mod uses;
 
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::sync::Mutex;
 
 use itest::host::Host;
 use itest::programs;
 use itest::solo::Solo;
+use parking_lot::Mutex;
 
 use crate::client::Client;
 use crate::software::Software;
@@ -83,12 +83,12 @@ fn software_works_as_its_users_use_it() {
         for _ in 0..at_once.min(all.len()) {
             scope.spawn(|| {
                 loop {
-                    let next = queue.lock().expect("nobody panics with it").next();
+                    let next = queue.lock().next();
                     let Some(software) = next else { break };
                     let rows = rows(&clients, software, dir.path());
                     // An emulated machine takes an hour for the table.
                     eprintln!("{}: done. {}", software.name, table::failures(&rows).join("\n"));
-                    done.lock().expect("nobody panics with it").extend(rows);
+                    done.lock().extend(rows);
                 }
             });
         }

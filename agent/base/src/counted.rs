@@ -2,7 +2,8 @@
 
 use std::ops::{Deref, DerefMut};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 /// A value that others may have changed when its number is another one.
 #[derive(Debug, Default)]
@@ -26,7 +27,7 @@ impl<T> Counted<T> {
 
     /// What it guards is valid between any two statements, so a panic of another thread does not matter.
     pub fn lock(&self) -> Guard<'_, T> {
-        let value = self.value.lock().unwrap_or_else(PoisonError::into_inner);
+        let value = self.value.lock();
         Guard { value, changes: &self.changes }
     }
 

@@ -9,9 +9,10 @@
 //! Deliberately absent: a history that outlives the agent.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::broadcast;
 
 /// So many events are kept.
@@ -146,7 +147,7 @@ impl Events {
 
     /// The data behind this lock is valid between any two statements.
     fn kept(&self) -> MutexGuard<'_, Kept> {
-        self.inner.kept.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.kept.lock()
     }
 }
 

@@ -4,14 +4,13 @@
 //! itself (`type=inline`) or a manifest of its own. A layer is downloaded when a step turns out to need it.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::sync::Mutex;
 
 use agent_engine::content::Digest;
 use agent_engine::image::{Draft, DraftLayer};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result};
-use crate::lock;
 use crate::options::{Options, parse};
 use crate::solve::{Build, source};
 use crate::store::Store;
@@ -79,7 +78,7 @@ impl Build {
     /// A cache that cannot be read is shown as a failed step, and the build goes on: before the first build there is none.
     async fn import_cache(&self, kind: &str, options: &Options) {
         let name = options.get("ref").or(options.get("src")).unwrap_or(kind);
-        if !lock(&self.cache.sources).insert(format!("{name} {:?}", options.get("digest"))) {
+        if !self.cache.sources.lock().insert(format!("{name} {:?}", options.get("digest"))) {
             return;
         }
         let vertex = self.progress.task(&format!("importing cache manifest from {name}"));
@@ -106,9 +105,13 @@ impl Build {
         let records = draft.config.get(RECORDS).and_then(|records| Vec::<Record>::deserialize(records).ok());
         for record in records.unwrap_or_default() {
             let Some(&layer) = layers.get(&record.layer) else { continue };
-            lock(&self.cache.recipes)
+            self.cache
+                .recipes
+                .lock()
                 .extend(record.recipe.clone().map(|recipe| (recipe, record.key.clone())));
-            lock(&self.cache.imported)
+            self.cache
+                .imported
+                .lock()
                 .entry(record.key.clone())
                 .or_insert_with(|| (record.with(layer.clone()), store.clone()));
         }
@@ -116,7 +119,7 @@ impl Build {
 
     /// The key that a recipe came to last time.
     pub(crate) async fn key_of(&self, recipe: &str) -> Result<Option<String>> {
-        Ok(self.staging().alias(recipe).await?.or_else(|| lock(&self.cache.recipes).get(recipe).cloned()))
+        Ok(self.staging().alias(recipe).await?.or_else(|| self.cache.recipes.lock().get(recipe).cloned()))
     }
 
     /// The result of a step, with its layer on this host. `name` is for people.
@@ -129,7 +132,7 @@ impl Build {
                 created_ms: step.created_ms,
             }));
         }
-        let Some((entry, store)) = lock(&self.cache.imported).get(key).cloned() else { return Ok(None) };
+        let Some((entry, store)) = self.cache.imported.lock().get(key).cloned() else { return Ok(None) };
         let vertex =
             self.progress.task(&format!("[internal] load cached layer {:.12}", entry.layer.diff_id.hex()));
         if vertex.end(store.fetch_layer(self, &entry.layer).await).is_err() {
@@ -143,7 +146,7 @@ impl Build {
         if let Some(recipe) = &entry.recipe {
             self.staging().set_alias(recipe, &entry.key).await?;
         }
-        lock(&self.cache.used).insert(entry.key.clone(), entry);
+        self.cache.used.lock().insert(entry.key.clone(), entry);
         Ok(())
     }
 }

@@ -7,16 +7,16 @@ pub(crate) mod dockerfile;
 mod image;
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use buildkit::gateway::{self, Ref, SolveRequest, result};
 use buildkit::pb::Definition;
 use futures::future::{BoxFuture, FutureExt as _};
+use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use crate::error::{Error, Result};
 use crate::graph::{Graph, State};
-use crate::lock;
 use crate::options::Options;
 use crate::solve::Build;
 
@@ -54,12 +54,12 @@ impl Bridge {
     pub(crate) fn register(&self, definition: Definition) -> Result<Ref> {
         let state = Graph::load(&definition)?.result;
         let id = state.as_ref().map(|output| output.id()).unwrap_or_default();
-        lock(&self.refs).insert(id.clone(), state);
+        self.refs.lock().insert(id.clone(), state);
         Ok(Ref { id, def: Some(definition) })
     }
 
     pub(crate) fn state(&self, id: &str) -> Result<State> {
-        let found = if id.is_empty() { Some(None) } else { lock(&self.refs).get(id).cloned() };
+        let found = if id.is_empty() { Some(None) } else { self.refs.lock().get(id).cloned() };
         found.ok_or_else(|| Error::invalid(format!("no such ref: {id}")))
     }
 

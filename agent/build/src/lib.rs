@@ -31,8 +31,3 @@ mod store;
 pub use builder::Builder;
 pub use classic::Classic;
 pub use error::Error;
-
-/// No data behind our locks is invalid between two statements, so a panic elsewhere poisons nothing.
-fn lock<T>(mutex: &std::sync::Mutex<T>) -> std::sync::MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
-}

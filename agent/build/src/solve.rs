@@ -12,7 +12,7 @@ pub(crate) mod source;
 mod step;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use agent_engine::content::Digest;
 use agent_engine::files::{LayerWriter, Rewrite, Tree};
@@ -21,6 +21,7 @@ use agent_engine::{Building, Engine};
 use buildkit::control::SolveRequest;
 use buildkit::pb::Definition;
 use futures::future::{BoxFuture, try_join_all};
+use parking_lot::Mutex;
 
 use self::memo::Memo;
 use crate::builder::Builder;

@@ -2,7 +2,7 @@
 //! so what is prepared is kept here until then.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use agent_engine::{Attachment, ContainerState, Engine, EngineError, ExecConfig, ExecInfo};
 use axum::Json;
@@ -10,6 +10,7 @@ use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
+use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -52,7 +53,7 @@ enum Phase {
 impl Execs {
     /// The data behind this lock is valid between any two statements.
     fn all(&self) -> MutexGuard<'_, VecDeque<Exec>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn get(&self, id: &str) -> Result<Exec, ApiError> {

@@ -3,11 +3,12 @@
 //! runtime's.
 
 use std::os::fd::BorrowedFd;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
 use agent_runtime::attest::{AttestError, HostView, attest, attest_exec};
 use agent_runtime::container::{ContainerSpec, ExecSpec};
+use parking_lot::Mutex;
 
 /// What the attested starts of one engine came to, since it was opened.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -68,7 +69,7 @@ impl Attestor {
     fn host(&self, keeper: i32) -> Result<Arc<HostView>, AttestError> {
         let unreadable =
             |source| AttestError::Unreadable { object: "the namespaces".to_owned(), pid: keeper, source };
-        let mut known = self.host.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.host.lock();
         if let Some((of, host)) = &*known
             && *of == keeper
         {

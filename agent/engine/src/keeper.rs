@@ -6,12 +6,13 @@ use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI32, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use agent_runtime::keeper::client::{Client, ClientError, Event};
 use agent_runtime::keeper::protocol::VERSION;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::{EngineConfig, EngineError};
@@ -77,7 +78,7 @@ impl Keeper {
     /// Adopts the keeper that listens, or starts one, and follows its events.
     /// The first event is a snapshot; the channel ends when the keeper is lost.
     pub(crate) async fn adopt_or_start(&self) -> Result<mpsc::Receiver<Event>, EngineError> {
-        lock(&self.pool).clear();
+        self.pool.lock().clear();
         let client = match self.connect().await? {
             Some(client) => client,
             None => {
@@ -92,9 +93,9 @@ impl Keeper {
         };
         self.pid.store(client.pid(), Ordering::Relaxed);
         self.large_ids.store(client.takes_large_ids(), Ordering::Relaxed);
-        *lock(&self.lost.since) = None;
+        *self.lost.since.lock() = None;
         // Requests that ended in the meantime may have left connections to the one that was lost.
-        lock(&self.pool).retain(|pooled| pooled.pid() == client.pid());
+        self.pool.lock().retain(|pooled| pooled.pid() == client.pid());
         self.follow(client).await
     }
 
@@ -159,7 +160,7 @@ impl Keeper {
             tokio::task::spawn_blocking(move || client.events()).await.map_err(|_| EngineError::Closed)?;
         let mut reader = reader.map_err(|error| failed(&error))?;
         let connection = reader.connection().map_err(|error| failed(&error))?;
-        *lock(&self.events) = Some(connection);
+        *self.events.lock() = Some(connection);
         let (sender, receiver) = mpsc::channel(EVENTS);
         std::thread::Builder::new()
             .name("keeper-events".to_owned())
@@ -177,11 +178,11 @@ impl Keeper {
     /// Lets go of the keeper; it goes on.
     pub(crate) fn leave(&self) {
         self.lost.for_good.store(true, Ordering::Relaxed);
-        if let Some(connection) = lock(&self.events).take() {
+        if let Some(connection) = self.events.lock().take() {
             // Gone already is as good.
             let _ = connection.shutdown(Shutdown::Both);
         }
-        lock(&self.pool).clear();
+        self.pool.lock().clear();
     }
 
     /// Runs requests on one connection. The outer error is the engine's or the
@@ -191,7 +192,7 @@ impl Keeper {
         traceparent: Option<String>,
         requests: impl FnOnce(&mut Client) -> Result<T, E> + Send + 'static,
     ) -> Result<Result<T, E>, EngineError> {
-        let pooled = lock(&self.pool).pop();
+        let pooled = self.pool.lock().pop();
         let socket = self.socket.clone();
         let lost = Arc::clone(&self.lost);
         let work = move || {
@@ -207,7 +208,7 @@ impl Keeper {
         let (client, result) = done.map_err(|error| EngineError::Keeper(error.to_string()))?;
         // After a failure it may be out of step; a fresh one costs little.
         if result.is_ok() {
-            let mut pool = lock(&self.pool);
+            let mut pool = self.pool.lock();
             if pool.len() < POOL && client.pid() == self.pid() {
                 pool.push(client);
             }
@@ -266,7 +267,7 @@ impl Loss {
     }
 
     fn may_end(&self) -> bool {
-        let since = *lock(&self.since).get_or_insert_with(Instant::now);
+        let since = *self.since.lock().get_or_insert_with(Instant::now);
         since.elapsed() < REPLACED && !self.for_good.load(Ordering::Relaxed)
     }
 }
@@ -275,9 +276,4 @@ impl Drop for Keeper {
     fn drop(&mut self) {
         self.leave();
     }
-}
-
-/// The data behind these locks is valid between any two statements.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

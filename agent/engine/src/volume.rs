@@ -33,8 +33,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
 use crate::records::{Durability, Records, Table};
@@ -125,7 +126,7 @@ impl Entry {
 
     /// Data behind this lock is valid between any two statements.
     fn record(&self) -> MutexGuard<'_, Option<Record>> {
-        self.record.lock().unwrap_or_else(PoisonError::into_inner)
+        self.record.lock()
     }
 
     /// Its record, if it can be used.
@@ -412,7 +413,7 @@ impl Volumes {
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Entry>>> {
-        self.inner.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.entries.lock()
     }
 
     fn snapshot(&self) -> Vec<(String, Arc<Entry>)> {

@@ -7,7 +7,9 @@
 //! because who works dies with the agent; what is left then is swept when the agent starts.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::content::Digest;
 
@@ -66,14 +68,14 @@ impl Leases {
 
     /// Data behind this lock is valid between any two statements.
     fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 }
 
 impl Lease {
     /// Holds a digest, whether it is here or not.
     pub(super) fn hold(&self, digest: &Digest) {
-        let mut own = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut own = self.held.lock();
         if own.insert(digest.clone()) {
             *self.leases.state().held.entry(digest.clone()).or_default() += 1;
         }
@@ -86,13 +88,13 @@ impl Lease {
 
     /// What it holds.
     pub(super) fn held(&self) -> BTreeSet<Digest> {
-        self.held.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.held.lock().clone()
     }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let own = std::mem::take(&mut *self.held.lock().unwrap_or_else(PoisonError::into_inner));
+        let own = std::mem::take(&mut *self.held.lock());
         let mut state = self.leases.state();
         for digest in own {
             if let Some(count) = state.held.get_mut(&digest) {

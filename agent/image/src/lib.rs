@@ -18,9 +18,10 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
 use futures::FutureExt as _;
+use parking_lot::Mutex;
 use tokio::sync::{Notify, RwLock, Semaphore, watch};
 
 use crate::content::{ContentStore, Digest, LocalContent};
@@ -262,7 +263,7 @@ impl Images {
         let known = Mutex::new(Standing::default());
         let progress = &progress;
         let hear = |now: &Standing| {
-            let news = known.lock().unwrap_or_else(PoisonError::into_inner).catch_up(now);
+            let news = known.lock().catch_up(now);
             news.into_iter().for_each(progress);
         };
         let work = |standing: watch::Sender<Standing>| async move {

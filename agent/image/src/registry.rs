@@ -12,10 +12,11 @@
 
 use std::collections::HashMap;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use reqwest::header::HeaderName;
 use reqwest::{Method, Response};
 use tokio::sync::Semaphore;
@@ -260,7 +261,7 @@ impl Registry {
     }
 
     fn rests(&self, mirror: &str) -> bool {
-        let resting = self.resting.lock().unwrap_or_else(PoisonError::into_inner);
+        let resting = self.resting.lock();
         resting.get(mirror).is_some_and(|since| since.elapsed() < MIRROR_REST)
     }
 
@@ -273,7 +274,7 @@ impl Registry {
             return;
         }
         tracing::warn!(mirror = name, %error, "skipping a mirror");
-        let mut resting = self.resting.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut resting = self.resting.lock();
         resting.retain(|_, since| since.elapsed() < MIRROR_REST);
         resting.insert(name.clone(), Instant::now());
     }

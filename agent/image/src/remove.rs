@@ -2,7 +2,9 @@
 //! it: then it stays without a name until they are gone.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::MutexGuard;
 
 use crate::content::Digest;
 
@@ -195,7 +197,7 @@ impl Images {
 
     /// Data behind this lock is valid between any two statements.
     fn used(&self) -> MutexGuard<'_, BTreeMap<Digest, u64>> {
-        self.inner.used.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.used.lock()
     }
 
     /// The images that a registry has, too, and that were neither named nor used since `before_ms`; the longest unused

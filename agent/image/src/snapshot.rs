@@ -46,8 +46,10 @@ use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::content::Digest;
 
@@ -274,7 +276,7 @@ impl Snapshots {
 
     /// Data behind this lock is valid between any two statements.
     fn sizes(&self) -> MutexGuard<'_, BTreeMap<DiffId, u64>> {
-        self.inner.sizes.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.sizes.lock()
     }
 
     /// Makes the snapshot of a container, or answers the one it has. `layers` are in the image's order, base first.

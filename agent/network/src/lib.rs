@@ -33,10 +33,11 @@ use std::{
     collections::BTreeMap,
     net::{IpAddr, Ipv4Addr, Ipv6Addr},
     path::PathBuf,
-    sync::{Arc, Mutex, MutexGuard, PoisonError, Weak},
+    sync::{Arc, Weak},
 };
 
 use ipnet::Ipv6Net;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::{
     home::{choose_subnet, rules, set_up_bridge},
@@ -447,5 +448,5 @@ async fn spawned<T: Send + 'static>(
 
 /// The data behind these locks is valid between any two statements, so a panic elsewhere does not spoil it.
 fn guard<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+    mutex.lock()
 }

@@ -2,13 +2,9 @@
 //! the kernel wait 8 to 30 ms for its readers, with its link lock held, which nobody can make a link without; deleting
 //! a group waits once. One task takes whatever is waiting, deletes it as one group and answers those who asked.
 
-use std::{
-    io,
-    path::PathBuf,
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+use parking_lot::Mutex;
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, timeout_at},

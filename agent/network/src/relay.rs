@@ -5,10 +5,11 @@
 use std::{
     net::{IpAddr, SocketAddr},
     os::fd::OwnedFd,
-    sync::{Arc, Mutex},
+    sync::Arc,
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use rustix::net::{Shutdown, shutdown};
 use tokio::{
     io::copy_bidirectional,

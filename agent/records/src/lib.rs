@@ -10,8 +10,8 @@
 #![forbid(unsafe_code)]
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -132,7 +132,7 @@ impl Records {
     {
         let inner = Arc::clone(&self.inner);
         tokio::task::spawn_blocking(move || {
-            let database = inner.database.read().unwrap_or_else(PoisonError::into_inner);
+            let database = inner.database.read();
             read(database.as_ref().ok_or(RecordsError::Closed)?)
                 .map_err(|fault| RecordsError::Read { dir: inner.dir.clone(), reason: fault.to_string() })
         })

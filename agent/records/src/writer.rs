@@ -9,12 +9,13 @@ use std::fs::{DirBuilder, File};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use disk::Reserve;
+use parking_lot::RwLock;
 use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use super::sync::Syncer;
@@ -191,9 +192,7 @@ impl Writer {
     fn writable(&self) -> Result<sled::Db, RecordsError> {
         match &self.failed {
             Some(failure) => Err(failure.error.clone()),
-            None => {
-                self.slot.read().unwrap_or_else(PoisonError::into_inner).clone().ok_or(RecordsError::Closed)
-            }
+            None => self.slot.read().clone().ok_or(RecordsError::Closed),
         }
     }
 
@@ -230,7 +229,7 @@ impl Writer {
 
     /// Readers wait meanwhile.
     fn reopen(&self) -> sled::Result<()> {
-        let mut slot = self.slot.write().unwrap_or_else(PoisonError::into_inner);
+        let mut slot = self.slot.write();
         *slot = None;
         let deadline = Instant::now() + UNLOCK;
         let database = loop {
@@ -246,7 +245,7 @@ impl Writer {
         self.recover();
         // Errors were logged by fail(), and there is nobody left to tell.
         let _ = self.sync();
-        self.slot.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.slot.write().take();
         drop(self.lock);
     }
 }

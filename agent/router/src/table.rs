@@ -8,10 +8,11 @@ mod route;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, PoisonError, RwLock};
 
 use ipnet::IpNet;
+use parking_lot::RwLock;
 
 pub(crate) use self::balance::Task;
 pub(crate) use self::hosts::{Hosts, is_name};
@@ -26,13 +27,12 @@ pub(crate) struct Current(RwLock<Arc<Table>>);
 
 impl Current {
     pub(crate) fn get(&self) -> Arc<Table> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.read().clone()
     }
 
     pub(crate) fn set(&self, table: Table) {
         // Freeing the old table takes time, so it happens after the lock is released.
-        let _old =
-            std::mem::replace(&mut *self.0.write().unwrap_or_else(PoisonError::into_inner), table.into());
+        let _old = std::mem::replace(&mut *self.0.write(), table.into());
     }
 }
 

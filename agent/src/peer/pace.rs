@@ -1,8 +1,8 @@
 //! A limit of bytes per second that all streams share.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 /// Hands out time for bytes, in the order in which it is asked.
@@ -23,7 +23,7 @@ impl Pace {
     pub(super) async fn take(&self, bytes: usize) {
         let takes = Duration::from_nanos((bytes as u64).saturating_mul(1_000_000_000) / self.rate);
         let begins = {
-            let mut free_at = self.free_at.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut free_at = self.free_at.lock();
             let begins = (*free_at).max(Instant::now());
             *free_at = begins + takes;
             begins

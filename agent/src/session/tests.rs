@@ -88,12 +88,12 @@ impl Dispatch for Controller {
 /// A world whose tasks run at once.
 #[derive(Default)]
 struct Instant {
-    running: std::sync::Mutex<std::collections::BTreeSet<String>>,
+    running: parking_lot::Mutex<std::collections::BTreeSet<String>>,
 }
 
 impl World for Instant {
     fn see(&self, task_id: &str) -> Seen {
-        match self.running.lock().unwrap().contains(task_id) {
+        match self.running.lock().contains(task_id) {
             true => Seen::Running { address: None, pid: 5, health: Health::Good },
             false => Seen::Absent,
         }
@@ -114,7 +114,7 @@ impl World for Instant {
     async fn adopt_volumes(&self, _: &[Arc<TaskAssignment>]) {}
 
     async fn prepare(&self, task: Arc<TaskAssignment>, _: CancellationToken) -> Result<(), String> {
-        self.running.lock().unwrap().insert(task.task_id.clone());
+        self.running.lock().insert(task.task_id.clone());
         Ok(())
     }
 
@@ -123,7 +123,7 @@ impl World for Instant {
     }
 
     async fn stop(&self, task_id: &str) -> Result<(), String> {
-        self.running.lock().unwrap().remove(task_id);
+        self.running.lock().remove(task_id);
         Ok(())
     }
 

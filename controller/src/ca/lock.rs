@@ -4,7 +4,7 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 
 use controller_core::{Cluster, Command, Sealed};
 
@@ -122,11 +122,11 @@ impl Ca {
 
     /// What the keys on this disk are locked with.
     pub(super) fn lock(&self) -> Option<Arc<UnlockKey>> {
-        self.0.lock.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.0.lock.read().clone()
     }
 
     fn lock_with(&self, key: Option<Arc<UnlockKey>>) {
-        *self.0.lock.write().unwrap_or_else(PoisonError::into_inner) = key;
+        *self.0.lock.write() = key;
     }
 }
 

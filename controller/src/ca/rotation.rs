@@ -3,8 +3,8 @@
 //! root signs its key once more, so that whoever knows only the old one follows. The old root goes when all nodes that
 //! can be reached have certificates of the new one.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use controller_core::{Cluster, Command, Sealed, State, Timestamp};
@@ -58,7 +58,7 @@ impl Ca {
     /// # Errors
     /// When the State's root is another one and its key does not open, or cannot be kept.
     pub fn follow(&self, newest: impl FnOnce() -> State) -> Result<bool, CaError> {
-        let _alone = self.0.following.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.0.following.lock();
         let state = newest();
         let Some(cluster) = state.cluster() else { return Ok(false) };
         self.0.absence.store(cluster.absence().as_secs(), Ordering::Relaxed);
@@ -91,7 +91,7 @@ impl Ca {
         if keys != self.export() {
             keys.replace(&self.0.dir, self.lock().as_deref(), None)?;
         }
-        *self.0.root.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(next);
+        *self.0.root.write() = Arc::new(next);
         Ok(true)
     }
 

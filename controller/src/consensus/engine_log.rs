@@ -18,9 +18,10 @@
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use disk::Reserve;
+use parking_lot::{Mutex, MutexGuard};
 use raft::eraftpb::{Entry, HardState};
 use raft_engine::internals::{EventListener, FileBlockHandle, LogQueue};
 use raft_engine::{Command, Engine, LogBatch};
@@ -67,7 +68,7 @@ impl EventListener for Ends {
         if handle.id.queue == LogQueue::Append {
             let length = u64::try_from(handle.len).unwrap_or(0);
             let end = Position { file: handle.id.seq, offset: handle.offset + length };
-            *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(end);
+            *self.0.lock() = Some(end);
         }
     }
 }
@@ -80,7 +81,7 @@ impl fmt::Debug for EngineLog {
 
 impl EngineLog {
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 
     /// Writes one batch and syncs it, once. After an error the engine is gone.
@@ -95,7 +96,7 @@ impl EngineLog {
             std::mem::forget(inner.engine.take());
             return written;
         }
-        let end = *self.ends.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let end = *self.ends.0.lock();
         end.map_or(Ok(()), |end| self.note.write(end))
     }
 

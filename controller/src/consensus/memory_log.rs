@@ -4,8 +4,8 @@
 //! opening another one on the same log is a restart.
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use raft::eraftpb::{ConfState, Entry, HardState};
 
 use super::codec::entry_size;
@@ -42,7 +42,7 @@ impl MemoryLog {
     }
 
     fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.lock()
     }
 }
 

@@ -4,8 +4,9 @@
 //! What does not fit is lost, and so is what is for a peer nobody connects to. Raft expects that of a network.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::mpsc;
 
 /// Messages that may wait for one peer: a few seconds' worth.
@@ -43,6 +44,6 @@ impl Outbox {
     }
 
     fn queues(&self) -> MutexGuard<'_, BTreeMap<u64, mpsc::Sender<Letter>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }

@@ -1,9 +1,10 @@
 //! Which session of a node counts: the one that was opened last.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use controller_core::NodeId;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
 #[derive(Debug)]
@@ -44,7 +45,7 @@ impl Sessions {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 }
 

@@ -2,9 +2,10 @@
 //! never touches a disk, and replaced in place at half life while running.
 
 use std::path::PathBuf;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use parking_lot::RwLock;
 use rustls::SignatureScheme;
 use rustls::client::ResolvesClientCert;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -47,7 +48,7 @@ impl OwnCertificate {
     /// # Errors
     /// When it can't be issued; the old one stays.
     pub fn renew_if_due(&self, ca: &Ca, now: SystemTime) -> Result<bool, TlsError> {
-        let renew_at = self.current.read().unwrap_or_else(PoisonError::into_inner).renew_at;
+        let renew_at = self.current.read().renew_at;
         let early = renew_at.checked_sub(crate::ca::LEAF_LIFE).is_some_and(|earliest| now < earliest);
         if now < renew_at && !early {
             return Ok(false);
@@ -62,14 +63,14 @@ impl OwnCertificate {
     /// When it can't be issued; the old one stays.
     pub fn renew(&self, ca: &Ca, now: SystemTime) -> Result<(), TlsError> {
         let next = issue(ca, &self.name, now)?;
-        *self.current.write().unwrap_or_else(PoisonError::into_inner) = next;
+        *self.current.write() = next;
         Ok(())
     }
 
     /// What is shown to peers now.
     #[must_use]
     pub fn certified(&self) -> Arc<CertifiedKey> {
-        Arc::clone(&self.current.read().unwrap_or_else(PoisonError::into_inner).key)
+        Arc::clone(&self.current.read().key)
     }
 }
 

@@ -45,7 +45,7 @@ async fn a_call_reaches_the_node_it_names_and_no_other() {
     assert_eq!(ask(&rig, &admin, Some("n1")).await.unwrap(), ["n1"]);
     assert_eq!(ask(&rig, &admin, Some("n2")).await.unwrap(), ["n2"]);
     assert_eq!(ask(&rig, &admin, Some(&nodes[1].0[..8])).await.unwrap(), ["n2"]);
-    assert_eq!(nodes[0].1.asked.lock().unwrap().len(), 1);
+    assert_eq!(nodes[0].1.asked.lock().len(), 1);
 
     let nowhere = ask(&rig, &admin, None).await.unwrap_err();
     assert_eq!(nowhere.code(), Code::InvalidArgument);
@@ -53,7 +53,7 @@ async fn a_call_reaches_the_node_it_names_and_no_other() {
     let unknown = ask(&rig, &admin, Some("n3")).await.unwrap_err();
     let words = "there is no node \"n3\": did you mean \"n1\" or \"n2\"?";
     assert_eq!((unknown.code(), unknown.message()), (Code::NotFound, words));
-    let refused = nodes[0].1.asked.lock().unwrap().len() + nodes[1].1.asked.lock().unwrap().len();
+    let refused = nodes[0].1.asked.lock().len() + nodes[1].1.asked.lock().len();
     assert_eq!(refused, 3, "a refused call came to a node");
     rig.stop().await;
 }
@@ -91,6 +91,6 @@ async fn nodes_and_strangers_reach_no_agent_through_the_controller() {
         let refused = ask(&rig, &other, Some("n1")).await.unwrap_err();
         assert_eq!(refused.code(), expected, "{refused}");
     }
-    assert!(api.asked.lock().unwrap().is_empty());
+    assert!(api.asked.lock().is_empty());
     rig.stop().await;
 }

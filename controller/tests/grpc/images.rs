@@ -43,7 +43,7 @@ async fn join(rig: &Rig, name: &str) -> (NodeApi, Agent) {
 fn says(node: &NodeApi, digest: &str, reason: &str) {
     let digest = digest.to_owned();
     let reason = reason.to_owned();
-    *node.image.lock().unwrap() = Some(v1::ResolveImageResponse { digest, reason, here: false });
+    *node.image.lock() = Some(v1::ResolveImageResponse { digest, reason, here: false });
 }
 
 async fn update(
@@ -82,7 +82,7 @@ async fn all_tasks_run_what_the_name_stood_for_and_credentials_go_where_they_are
     let task = agent.assignments().await.update.remove(0);
     assert_eq!(task.container.unwrap().image, format!("{IMAGE}@{}", digest("a")));
     assert_eq!(task.auth, Some(auth("registry.example")));
-    assert_eq!(node.images.lock().unwrap()[0].auth, task.auth);
+    assert_eq!(node.images.lock()[0].auth, task.auth);
 
     // The tag moves; a further task runs the same all the same, and nobody asks the registry.
     says(&node, &digest("b"), "");
@@ -90,19 +90,19 @@ async fn all_tasks_run_what_the_name_stood_for_and_credentials_go_where_they_are
     update(&mut admin, wanted("web", 2, "n1"), |_| {}).await;
     let second = agent.assignments().await.update.remove(0);
     assert_eq!(second.container.unwrap().image, format!("{IMAGE}@{}", digest("a")));
-    assert_eq!(node.images.lock().unwrap().len(), 1);
+    assert_eq!(node.images.lock().len(), 1);
 
     // Another service of the same image has no credentials, and neither has its node.
     says(&other_node, &digest("a"), "");
     let request = v1::CreateServiceRequest { spec: Some(wanted("bare", 1, "n2")), ..Default::default() };
     admin.create_service(request).await.unwrap();
     assert_eq!(other.assignments().await.update.remove(0).auth, None);
-    assert_eq!(other_node.images.lock().unwrap()[0].auth, None);
+    assert_eq!(other_node.images.lock()[0].auth, None);
 
     // Asked for again it is looked up with the credentials that the service carries.
     let updated = update(&mut admin, wanted("web", 2, "n1"), |request| request.resolve_image = true).await;
     assert_eq!(updated.service.unwrap().image_digest, digest("b"));
-    assert_eq!(node.images.lock().unwrap()[1].auth, Some(auth("registry.example")));
+    assert_eq!(node.images.lock()[1].auth, Some(auth("registry.example")));
 
     let state = serde_json::to_string(&rig.store.state()).unwrap();
     assert!(state.contains(IMAGE) && !state.contains(PASSWORD) && !state.contains(&hex::encode(PASSWORD)));

@@ -77,7 +77,7 @@ async fn the_logs_of_all_tasks_are_merged_also_of_those_that_appear_later() {
         node.write(id, MS, &format!("old {index}"));
     }
     assert_eq!(rest(&mut logs(&mut admin, false, Some(7)).await).await.unwrap(), ["old 0", "old 1"]);
-    assert!(node.asked.lock().unwrap().iter().all(|request| request.tail == Some(7) && !request.follow));
+    assert!(node.asked.lock().iter().all(|request| request.tail == Some(7) && !request.follow));
 
     let mut follow = logs(&mut admin, true, None).await;
     for _ in 0..2 {
@@ -89,7 +89,7 @@ async fn the_logs_of_all_tasks_are_merged_also_of_those_that_appear_later() {
     node.write(&ids[0], 2 * MS, std::str::from_utf8(CUT).unwrap());
     node.write(&ids[0], 2 * MS + 1, "after");
     assert_eq!(next(&mut follow).await.unwrap().unwrap().1, "after");
-    assert!(node.asked.lock().unwrap().iter().any(|request| request.follow && request.since_ms == 2));
+    assert!(node.asked.lock().iter().any(|request| request.follow && request.since_ms == 2));
     let read = admin.get_service(v1::GetServiceRequest { service: made.id }).await.unwrap().into_inner();
     let version = read.service.unwrap().version;
     let update = v1::UpdateServiceRequest {
@@ -141,6 +141,6 @@ async fn another_node_at_the_address_is_not_believed() {
     let status = rest(&mut logs(&mut admin, false, None).await).await.unwrap_err();
     assert_eq!(status.code(), Code::Unavailable, "{status}");
     assert!(status.message().contains("answers there"), "{status}");
-    assert!(liar.asked.lock().unwrap().is_empty());
+    assert!(liar.asked.lock().is_empty());
     rig.stop().await;
 }

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::Stream;
+use parking_lot::Mutex;
 use proto::v1;
 use proto::v1::node_control_server::{NodeControl, NodeControlServer};
 use tokio::net::TcpListener;
@@ -50,18 +51,18 @@ impl NodeApi {
 
     pub(crate) fn write(&self, container: &str, time_ns: u64, text: &str) {
         let line = v1::LogLine { time_ns, data: text.as_bytes().to_vec(), ..v1::LogLine::default() };
-        self.lines.lock().unwrap().entry(container.to_owned()).or_default().push(line);
+        self.lines.lock().entry(container.to_owned()).or_default().push(line);
     }
 
     fn remove(&self, container: &str, at: usize) {
-        if let Some(lines) = self.lines.lock().unwrap().get_mut(container) {
+        if let Some(lines) = self.lines.lock().get_mut(container) {
             lines.remove(at);
         }
     }
 
     /// Line number `at` of a container; `None` when there is no such container.
     fn line(&self, container: &str, at: usize) -> Option<Option<v1::LogLine>> {
-        self.lines.lock().unwrap().get(container).map(|lines| lines.get(at).cloned())
+        self.lines.lock().get(container).map(|lines| lines.get(at).cloned())
     }
 }
 
@@ -80,7 +81,7 @@ impl NodeControl for NodeApi {
         request: Request<v1::ContainerLogsRequest>,
     ) -> Unary<Self::ContainerLogsStream> {
         let request = request.into_inner();
-        self.asked.lock().unwrap().push(request.clone());
+        self.asked.lock().push(request.clone());
         if self.line(&request.container, 0).is_none() {
             return Err(Status::not_found(format!("there is no container {:?}", request.container)));
         }
@@ -131,8 +132,8 @@ impl NodeControl for NodeApi {
         &self,
         request: Request<v1::ResolveImageRequest>,
     ) -> Unary<v1::ResolveImageResponse> {
-        let answer = self.image.lock().unwrap().clone();
-        self.images.lock().unwrap().push(request.into_inner());
+        let answer = self.image.lock().clone();
+        self.images.lock().push(request.into_inner());
         answer.map_or_else(no, |answer| Ok(Response::new(answer)))
     }
     async fn create_container(

@@ -5,11 +5,12 @@
 //! only questions are asked again then.
 
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use http_body_util::{BodyExt as _, Full};
+use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use tonic::body::Body;
@@ -46,7 +47,7 @@ impl Patient {
     }
 
     fn channel(&self) -> Channel {
-        self.channel.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.channel.lock().clone()
     }
 
     async fn call(self, request: http::Request<Body>) -> Result<http::Response<Body>, Error> {
@@ -70,7 +71,7 @@ impl Patient {
             sleep(PAUSE).await;
             // Without one that answers the old connection says why.
             if let Ok(channel) = first(&self.targets).await {
-                *self.channel.lock().unwrap_or_else(PoisonError::into_inner) = channel;
+                *self.channel.lock() = channel;
             }
         }
     }

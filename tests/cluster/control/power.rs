@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use itest::controllers::Controllers;
@@ -14,6 +13,7 @@ use itest::dev;
 use itest::disk::Disk;
 use itest::host::Lan;
 use itest::{programs, wait};
+use parking_lot::Mutex;
 
 use super::{Stopping, create, hosts};
 use crate::SOON;
@@ -47,13 +47,13 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
                 }
                 let name = format!("s{number}");
                 if programs::output(&mut dev::ctl(&hosts[0], &one, &create(&name))).status.success() {
-                    acknowledged.lock().expect("nobody panics with it").insert(name);
+                    acknowledged.lock().insert(name);
                 }
             }
         });
         let _stopping = Stopping(&stop);
         for cut in 0..cuts {
-            let have = || acknowledged.lock().expect("nobody panics with it").clone();
+            let have = || acknowledged.lock().clone();
             let before = have().len();
             wait::until("more is written", SOON, || {
                 if have().len() > before + 3 { Ok(()) } else { Err(String::new()) }

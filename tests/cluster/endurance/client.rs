@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use itest::host::Host;
 use itest::wait;
+use parking_lot::Mutex;
 
 use super::TIMEOUT;
 
@@ -44,7 +45,7 @@ impl<'h> Client<'h> {
                 let response = post(*node, &format!("/cgi-bin/upload?{id}"), &content(id));
                 let Some(acknowledged) = acknowledged.upgrade() else { return };
                 if response.is_ok_and(|response| response.ends_with(&format!("stored {id}\n"))) {
-                    acknowledged.lock().expect("nobody panics with it").push(id);
+                    acknowledged.lock().push(id);
                 }
                 std::thread::sleep(Duration::from_millis(100));
             }
@@ -53,7 +54,7 @@ impl<'h> Client<'h> {
     }
 
     pub(super) fn acknowledged(&self) -> Vec<u32> {
-        self.acknowledged.lock().expect("nobody panics with it").clone()
+        self.acknowledged.lock().clone()
     }
 
     /// The lines of the application's list, if it is complete.

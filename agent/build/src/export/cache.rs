@@ -42,7 +42,7 @@ fn entries(build: &Build, of: Option<&[Variant]>) -> Vec<Entry> {
     });
     let is_wanted =
         |entry: &&Entry| layers.as_ref().is_none_or(|layers| layers.contains(&entry.layer.diff_id));
-    crate::lock(&build.cache.used).values().filter(is_wanted).cloned().collect()
+    build.cache.used.lock().values().filter(is_wanted).cloned().collect()
 }
 
 fn records(build: &Build, entries: &[Entry]) -> (String, Value) {

@@ -23,7 +23,7 @@ pub(crate) fn statement(
         let (algorithm, hex) = digest.split_once(':').unwrap_or_default();
         json!({"uri": uri, "digest": {algorithm: hex}})
     };
-    let materials: Value = crate::lock(&build.materials).iter().map(material).collect();
+    let materials: Value = build.materials.lock().iter().map(material).collect();
     let is_shown = |key: &str| match key.split(':').next() {
         Some("build-arg" | "label") => is_max,
         other => matches!(other, Some("target" | "context" | "source" | "no-cache")),

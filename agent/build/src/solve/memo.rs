@@ -2,9 +2,10 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -26,7 +27,7 @@ impl<K: Eq + Hash, V: Clone + Send + Sync + 'static> Memo<K, V> {
         key: K,
         work: impl Future<Output = Result<V>> + Send + 'static,
     ) -> BoxFuture<'static, Result<V>> {
-        let cell = Arc::clone(crate::lock(&self.0).entry(key).or_default());
+        let cell = Arc::clone(self.0.lock().entry(key).or_default());
         let work: BoxFuture<'static, _> = Box::pin(work);
         Box::pin(async move {
             cell.get_or_init(|| async { AbortOnDropHandle::new(tokio::spawn(work)).await? }).await.clone()

@@ -10,7 +10,6 @@ use dockerignore::{Patterns, fits};
 use super::{Build, Snapshot};
 use crate::error::{Error, Result};
 use crate::graph::{Selection, clean, has_wildcards};
-use crate::lock;
 
 /// A file or directory that a selection names.
 #[derive(Debug)]
@@ -137,7 +136,7 @@ pub(super) async fn digest(build: &Build, snapshot: &Snapshot, selection: &Selec
         Snapshot::Layers(_) => None,
         Snapshot::Files(files) => Some(&files.digests),
     };
-    if let Some(digest) = known.and_then(|known| lock(known).get(selection).cloned()) {
+    if let Some(digest) = known.and_then(|known| known.lock().get(selection).cloned()) {
         return Ok(digest);
     }
     let tree = build.tree(snapshot).await?;
@@ -157,7 +156,7 @@ pub(super) async fn digest(build: &Build, snapshot: &Snapshot, selection: &Selec
     });
     let digest = hashing.await??;
     if let Some(known) = known {
-        lock(known).insert(selection.clone(), digest.clone());
+        known.lock().insert(selection.clone(), digest.clone());
     }
     Ok(digest)
 }

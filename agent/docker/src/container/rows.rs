@@ -2,10 +2,11 @@
 //! its container or image has changed.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use agent_engine::image::Image;
 use agent_engine::{Container, Engine};
+use parking_lot::Mutex;
 use serde_json::Value;
 
 use super::summary;
@@ -50,7 +51,7 @@ impl Rows {
     }
 
     fn text(&self, engine: &Engine, container: &Arc<Container>, image: Option<&Arc<Image>>) -> Arc<str> {
-        let rows = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let rows = || self.0.lock();
         if let Some(row) = rows().get(&container.id).filter(|row| row.shows(container, image)) {
             return Arc::clone(&row.text);
         }
@@ -67,7 +68,7 @@ impl Rows {
 
     /// Drops the rows of containers that are gone: nobody else has them any more.
     pub(super) fn tidy(&self) {
-        let mut rows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut rows = self.0.lock();
         rows.retain(|_, row| Arc::strong_count(&row.container) > 1);
     }
 }

@@ -1,11 +1,12 @@
 //! The connection to a controller, and the calls that several resources need.
 
 use std::fmt;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use proto::v1::control_client::ControlClient;
 use proto::v1::secrets_client::SecretsClient;
 use proto::v1::steer_client::SteerClient;
@@ -132,7 +133,7 @@ impl Cluster {
     }
 
     fn channel(&self) -> MutexGuard<'_, Option<Channel>> {
-        self.0.channel.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.channel.lock()
     }
 
     pub(super) async fn nodes(&self) -> Result<Vec<v1::Node>, ApiError> {

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use parking_lot::Mutex;
 use tokio::task::JoinHandle;
 
 use crate::EngineConfig;
@@ -30,13 +31,13 @@ struct Collecting(Mutex<BTreeMap<String, JoinHandle<()>>>);
 
 impl Collecting {
     fn take(&self, id: &str) -> Option<JoinHandle<()>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(id)
+        self.0.lock().remove(id)
     }
 }
 
 impl Drop for Collecting {
     fn drop(&mut self) {
-        let all = self.0.get_mut().unwrap_or_else(PoisonError::into_inner);
+        let all = self.0.get_mut();
         all.values().for_each(JoinHandle::abort);
     }
 }
@@ -76,7 +77,7 @@ impl Collectors {
             }
             sender.follow(dir, entry).await;
         });
-        self.collecting.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id, sending);
+        self.collecting.0.lock().insert(id, sending);
     }
 
     /// Waits a moment for the last lines of a container that has ended and is about to go.

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use agent_runtime::capabilities::CapSet;
 use agent_runtime::container::{ContainerSpec, ExecSpec, SeccompPolicy};
@@ -16,6 +16,7 @@ use agent_runtime::keeper::client::{Client, ClientError};
 use agent_runtime::keeper::protocol::ErrorKind;
 use agent_runtime::keeper::{ExecStatus, Exit};
 use oci_spec::runtime::{LinuxCapabilities, Process, User};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::admit::Further;
@@ -103,7 +104,7 @@ impl Exec {
 impl Known {
     /// Data behind this lock is valid between any two statements.
     fn all(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Exec>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     fn get(&self, id: &str) -> Result<Arc<Exec>, EngineError> {

@@ -2,8 +2,10 @@
 //! and those of plain containers that run. The network always gets the whole set.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::record::Entry;
 use super::registry::Registry;
@@ -58,7 +60,7 @@ impl Ports {
     }
 
     fn services(&self) -> MutexGuard<'_, Vec<PublishedPort>> {
-        self.services.lock().unwrap_or_else(PoisonError::into_inner)
+        self.services.lock()
     }
 
     /// Replaces the ports of services; answers those that cannot be published.

@@ -4,8 +4,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::unix::net::UnixStream;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -238,7 +239,7 @@ impl Entry {
     /// changed since the last time.
     pub(crate) fn shown(&self, networks: u64, make: impl FnOnce() -> Container) -> Arc<Container> {
         let changes = (self.live.changes(), networks);
-        let last = || self.shown.lock().unwrap_or_else(PoisonError::into_inner);
+        let last = || self.shown.lock();
         if let Some(shown) = last().as_ref().filter(|shown| shown.changes == changes) {
             return Arc::clone(&shown.container);
         }

@@ -5,10 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use agent_base::now_ms;
+use parking_lot::{Mutex, MutexGuard};
 
 use super::life::{Action, Event, Facts, Refusal};
 use super::mount::Kind;
@@ -42,7 +43,7 @@ impl Registry {
     }
 
     pub(crate) fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Entry>>> {
-        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+        self.entries.lock()
     }
 
     /// All of them at this moment.

@@ -3,10 +3,10 @@
 
 use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 
 use bytes::Bytes;
 use disk::Room;
+use parking_lot::Mutex;
 use tokio::sync::{OwnedMutexGuard, mpsc};
 
 use super::{Engine, VolumeInUse};
@@ -184,7 +184,7 @@ impl Building {
             Ok(incoming.keep_unsynced(&tree)?)
         })
         .await?;
-        self.own.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
+        self.own.lock().push(name.clone());
         Ok(name)
     }
 
@@ -277,7 +277,7 @@ impl Building {
         let name = agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?;
         let labels = [(STEP.to_owned(), String::new())].into();
         let config = VolumeConfig { name: name.clone(), labels, anonymous: true, ..VolumeConfig::default() };
-        self.volumes.lock().unwrap_or_else(PoisonError::into_inner).push(name.clone());
+        self.volumes.lock().push(name.clone());
         let volume = self.engine.context.volumes.create(config).await?.mountpoint;
         let copy = volume.join(COPY);
         blocking(move || copy_into(&volume, COPY, tree, path)).await?;
@@ -352,10 +352,10 @@ fn copy_into(volume: &Path, name: &str, tree: Tree, source: Vec<u8>) -> Result<(
 
 impl Drop for Building {
     fn drop(&mut self) {
-        let own = std::mem::take(self.own.get_mut().unwrap_or_else(PoisonError::into_inner));
+        let own = std::mem::take(self.own.get_mut());
         let snapshots = self.engine.context.snapshots.clone();
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        for name in self.volumes.get_mut().unwrap_or_else(PoisonError::into_inner).drain(..) {
+        for name in self.volumes.get_mut().drain(..) {
             let engine = self.engine.clone();
             // Only those whose container was never created are still there and unused.
             runtime.spawn(async move { drop(engine.remove_volume(&name).await) });

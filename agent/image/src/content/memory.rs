@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::io::{Cursor, Read};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{Algorithm, ContentError, ContentStore, Digest, Expected, Hasher, Ingest};
 
@@ -38,22 +40,22 @@ impl ContentStore for MemoryContent {
     }
 
     fn size(&self, digest: &Digest) -> Result<Option<u64>, ContentError> {
-        Ok(self.blobs.lock().unwrap().get(digest).map(|bytes| bytes.len() as u64))
+        Ok(self.blobs.lock().get(digest).map(|bytes| bytes.len() as u64))
     }
 
     fn open_blob(&self, digest: &Digest) -> Result<Box<dyn Read + Send>, ContentError> {
-        let blobs = self.blobs.lock().unwrap();
+        let blobs = self.blobs.lock();
         let bytes = blobs.get(digest).ok_or_else(|| ContentError::Missing { digest: digest.clone() })?;
         Ok(Box::new(Cursor::new(bytes.clone())))
     }
 
     fn delete(&self, digest: &Digest) -> Result<(), ContentError> {
-        self.blobs.lock().unwrap().remove(digest);
+        self.blobs.lock().remove(digest);
         Ok(())
     }
 
     fn list(&self) -> Result<Vec<(Digest, u64)>, ContentError> {
-        let blobs = self.blobs.lock().unwrap();
+        let blobs = self.blobs.lock();
         Ok(blobs.iter().map(|(digest, bytes)| (digest.clone(), bytes.len() as u64)).collect())
     }
 }
@@ -87,7 +89,7 @@ impl Ingest for MemoryIngest {
         if let Some(expected) = self.expected.digest.filter(|expected| *expected != actual) {
             return Err(ContentError::Mismatch { expected, actual });
         }
-        self.blobs.lock().unwrap().insert(actual.clone(), self.bytes);
+        self.blobs.lock().insert(actual.clone(), self.bytes);
         Ok(actual)
     }
 }

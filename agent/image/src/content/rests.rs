@@ -7,7 +7,9 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::local::store;
 use super::{ContentError, Digest};
@@ -96,7 +98,7 @@ impl Rests {
 
     /// Data behind this lock is valid between any two statements.
     fn busy(&self) -> MutexGuard<'_, BTreeSet<Digest>> {
-        self.busy.lock().unwrap_or_else(PoisonError::into_inner)
+        self.busy.lock()
     }
 }
 

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use crate::content::Digest;
@@ -89,7 +90,7 @@ impl Arrivals {
 
     /// Data behind this lock is valid between any two statements.
     fn layers(&self) -> MutexGuard<'_, BTreeMap<Digest, Layer>> {
-        self.layers.lock().unwrap_or_else(PoisonError::into_inner)
+        self.layers.lock()
     }
 }
 

@@ -5,9 +5,10 @@
 //! that nobody owns.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Instant;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 /// What was last achieved under a key, and when; and how far the work is that is under way.
@@ -55,7 +56,7 @@ impl<T: Clone, P: Default> Shared<T, P> {
 
     fn slot(&self, key: &str) -> Arc<Slot<T, P>> {
         // Nothing panics while the map is locked, and a map of weak references cannot be half-changed.
-        let mut slots = self.slots.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut slots = self.slots.lock();
         if let Some(slot) = slots.get(key).and_then(Weak::upgrade) {
             return slot;
         }
@@ -139,7 +140,7 @@ mod tests {
         });
         let second = async {
             tokio::time::sleep(Duration::from_millis(30)).await;
-            let hear = |step: &u32| heard.lock().unwrap().push(*step);
+            let hear = |step: &u32| heard.lock().push(*step);
             shared.run("key", hear, |_| async { Err(()) }).await
         };
         assert_eq!(tokio::join!(first, second), (Ok(()), Ok(())));

@@ -7,9 +7,9 @@
 use std::collections::HashMap;
 use std::error::Error as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use reqwest::redirect::Policy;
 use reqwest::{Certificate, Client, Identity, Url};
 use rustls::pki_types::pem::PemObject as _;
@@ -77,7 +77,7 @@ impl Clients {
         options: &RegistryOptions,
     ) -> Result<Client, PullError> {
         let profile = Profile::of(url, &name, sending, options);
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut made = self.made.lock();
         if let Some(client) = made.get(&profile) {
             return Ok(client.clone());
         }

@@ -3,8 +3,9 @@
 //! (<https://docs.docker.com/reference/cli/dockerd/#insecure-registries>).
 
 use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::origin::Origin;
 use super::retry::Failure;
@@ -30,7 +31,7 @@ impl Transport {
             return;
         }
         let known = |schemes: &Schemes| {
-            let found = schemes.0.lock().unwrap_or_else(PoisonError::into_inner);
+            let found = schemes.0.lock();
             found.get(&origin.name).filter(|(_, until)| Instant::now() < *until).map(|(plain, _)| *plain)
         };
         let plain = match known(&self.schemes) {
@@ -50,7 +51,7 @@ impl Transport {
             Err(Failure::Final(PullError::NoTls { .. })) => (true, SURE),
             Err(_) => (true, UNSURE),
         };
-        let mut found = self.schemes.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut found = self.schemes.0.lock();
         found.insert(origin.name.clone(), (plain, Instant::now() + lasts));
         plain
     }

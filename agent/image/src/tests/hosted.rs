@@ -2,11 +2,12 @@
 //! specification as one of them does. Which does what, and who says so, is in `hosted/profiles.rs`; each plays the same
 //! life of an image here.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use parking_lot::Mutex;
 
 use self::profiles::{Count, Login, Profile, Status};
 use super::pushing::push;
@@ -50,7 +51,7 @@ fn refusal(status: u16, code: &str, message: &str) -> Answer {
 }
 
 fn keep_as(profile: &Profile, shelf: &Shelf, request: &Seen) -> Answer {
-    let mut kept = shelf.lock().unwrap();
+    let mut kept = shelf.lock();
     let (path, query) = request.path.split_once('?').unwrap_or((&request.path, ""));
     let (before, last) = path.rsplit_once('/').unwrap_or_default();
     if request.method == "POST" && path.ends_with("/blobs/uploads/") {
@@ -217,7 +218,7 @@ impl Hosted {
         let now = Arc::clone(&age);
         let kept = Arc::clone(&shelf);
         let tokens_at = Server::start_at("127.0.0.2", Some(&login), move |request| match profile.login {
-            Login::Token { answer, .. } => tokens(answer, request, *now.lock().unwrap()),
+            Login::Token { answer, .. } => tokens(answer, request, *now.lock()),
             Login::Basic => Answer::status(404),
         });
         let tokens_at = tokens_at.await;
@@ -230,12 +231,12 @@ impl Hosted {
         let kept = Arc::clone(&shelf);
         let broken = Mutex::new(false);
         let breaks = move |request: &Seen| {
-            let first = request.method == "PATCH" && !std::mem::replace(&mut *broken.lock().unwrap(), true);
+            let first = request.method == "PATCH" && !std::mem::replace(&mut *broken.lock(), true);
             first.then_some(6 << 20)
         };
         let registry = Server::start_breaking("127.0.0.1", Some(&own), breaks, move |request| {
             let host = request.header("host").unwrap().to_owned();
-            let answer = guarded(profile, &kept, request, *now.lock().unwrap(), &realm, &elsewhere);
+            let answer = guarded(profile, &kept, request, *now.lock(), &realm, &elsewhere);
             let place = |text: &str| text.replace("{own}", &host).replace("{storage}", &elsewhere);
             let headers = answer.headers.into_iter().map(|(name, value)| (name, place(&value)));
             Answer { headers: headers.collect(), ..answer }
@@ -260,7 +261,7 @@ impl Hosted {
     fn log_in(&self) {
         let path = self.dir.path().join("config.json");
         let before = fs::metadata(&path).and_then(|metadata| metadata.modified());
-        let word = password(*self.age.lock().unwrap());
+        let word = password(*self.age.lock());
         let auths = json!({"auths": {self.registry.address.clone(): {"username": USER, "password": word}}});
         fs::write(&path, auths.to_string()).unwrap();
         if let Ok(before) = before {
@@ -323,10 +324,10 @@ async fn live(profile: &'static Profile) {
     let other = hosted.host().await;
     assert_eq!(other.pull(&first).await.unwrap().manifest_digest, pushed.digest);
     // A day later: the agent still runs, and its login has run out twice.
-    *hosted.age.lock().unwrap() += 1;
+    *hosted.age.lock() += 1;
     hosted.log_in();
     assert_eq!(other.images.resolve(&name, None).await.unwrap(), pushed.digest);
-    *hosted.age.lock().unwrap() += 1;
+    *hosted.age.lock() += 1;
     hosted.log_in();
     for tag in ["2", "3"] {
         let name = reference(&format!("{}/team/app:{tag}", hosted.registry.address));
@@ -340,7 +341,7 @@ async fn live(profile: &'static Profile) {
     let second = reference(&format!("{}/team/second:1", hosted.registry.address));
     other.images.tag(&first, &second).await.unwrap();
     push(&other, &second).await.unwrap();
-    let kept = hosted.shelf.lock().unwrap();
+    let kept = hosted.shelf.lock();
     let blobs = kept.blobs.keys().filter(|(name, _)| name == "team/second").count();
     assert_eq!(blobs, 3, "{}: two layers and a configuration", profile.name);
 }

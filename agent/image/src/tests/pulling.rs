@@ -1,10 +1,11 @@
 //! Pulls that work, also where the registry or the network is difficult.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 
 use super::server::{Answer, Server, properly};
 use super::*;
@@ -129,7 +130,7 @@ async fn a_large_layer_comes_in_parts_side_by_side_and_in_order() {
             highest.fetch_max(under_way.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
             std::thread::sleep(Duration::from_millis(20));
             under_way.fetch_sub(1, Ordering::SeqCst);
-            let first = broken.lock().unwrap().insert(request.range.clone());
+            let first = broken.lock().insert(request.range.clone());
             let third = request.range.as_deref().is_some_and(|range| range.starts_with("bytes=200000-"));
             match case {
                 "broken" if first => Answer { cut: Some(answer.body.len() / 2), ..answer },
@@ -197,7 +198,7 @@ async fn a_pull_that_is_dropped_leaves_nothing_and_can_be_repeated() {
     let slow = Mutex::new(true);
     let server = Server::start(move |request| {
         let answer = properly(&image, request);
-        let is_slow = request.path.ends_with(&layer) && std::mem::take(&mut *slow.lock().unwrap());
+        let is_slow = request.path.ends_with(&layer) && std::mem::take(&mut *slow.lock());
         Answer { delay: if is_slow { Duration::from_secs(60) } else { Duration::ZERO }, ..answer }
     })
     .await;
@@ -229,7 +230,7 @@ async fn progress_tells_each_layer_from_waiting_to_done() {
     let server = Server::of(Pushed::small()).await;
     let heard = Mutex::new(Vec::new());
     let name = reference(&format!("{}/app", server.address));
-    host.images.pull(&name, &PullOptions::default(), |step| heard.lock().unwrap().push(step)).await.unwrap();
+    host.images.pull(&name, &PullOptions::default(), |step| heard.lock().push(step)).await.unwrap();
     let heard = heard.into_inner().unwrap();
     assert_eq!(heard[0], PullProgress::Resolving);
     for layer in Pushed::small().layers {
@@ -258,7 +259,7 @@ async fn who_joins_a_pull_hears_of_each_layer_until_it_is_done() {
         while server.count(&image.layers[0].to_string()) == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let hear = |step| heard.lock().unwrap().push(step);
+        let hear = |step| heard.lock().push(step);
         host.images.pull(&reference(&name), &PullOptions::default(), hear).await
     };
     let (first, second) = tokio::join!(host.pull(&name), second);
@@ -285,7 +286,7 @@ async fn a_token_is_fetched_as_the_registry_asks_with_the_credentials_of_docker_
     let own = std::sync::Arc::new(Mutex::new(String::new()));
     let address = std::sync::Arc::clone(&own);
     let server = Server::start(move |request| {
-        let realm = format!("http://{}/token", address.lock().unwrap());
+        let realm = format!("http://{}/token", address.lock());
         let challenge =
             format!("Bearer realm=\"{realm}\",service=\"the registry\",scope=\"registry:catalog:*\"");
         if request.path.starts_with("/token?") {
@@ -298,7 +299,7 @@ async fn a_token_is_fetched_as_the_registry_asks_with_the_credentials_of_docker_
         }
     })
     .await;
-    server.address.clone_into(&mut own.lock().unwrap());
+    server.address.clone_into(&mut own.lock());
     let name = format!("{}/app", server.address);
     let fault = host.pull(&name).await.unwrap_err();
     assert!(matches!(fault, PullError::Denied { .. }), "{fault}");

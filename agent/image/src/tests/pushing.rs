@@ -1,8 +1,10 @@
 //! Pushes, to a registry in the test that keeps what it is sent, and that can misbehave while it does.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 use super::hosted::{Shelf, keep};
 use super::server::{Answer, Server};
@@ -21,7 +23,7 @@ pub(super) async fn push(host: &Host, name: &Reference) -> Result<(Sent, Vec<Pus
     let steps = Mutex::new(Vec::new());
     let hear = |progress| {
         if let PushProgress::Blob { step, .. } = progress {
-            steps.lock().unwrap().push(step);
+            steps.lock().push(step);
         }
     };
     let pushed = host.images.push(name, &PushOptions::default(), hear).await?;
@@ -64,12 +66,12 @@ async fn an_upload_goes_on_where_it_broke_or_begins_anew() {
         let server = Server::start(move |request| {
             let answer = keep(&serving, request);
             // After the first piece and at its end the registry breaks, and perhaps forgets.
-            let first = failures.lock().unwrap().insert(request.method.clone());
+            let first = failures.lock().insert(request.method.clone());
             if first
                 && matches!(request.method.as_str(), "PATCH" | "PUT")
                 && !request.path.contains("/manifests/")
             {
-                let mut kept = serving.lock().unwrap();
+                let mut kept = serving.lock();
                 if forgetful {
                     // Not what it said that it has: nobody would look for that again.
                     kept.uploads.clear();
@@ -230,7 +232,7 @@ async fn what_is_about_another_manifest_is_listed_under_its_tag() {
     host.images.tag(&pulled, &name).await.unwrap();
     push(&host, &name).await.unwrap();
     push(&host, &name).await.unwrap();
-    let kept = shelf.lock().unwrap();
+    let kept = shelf.lock();
     let list = &kept.manifests[&format!("app sha256-{}", subject.hex())];
     let list: Value = serde_json::from_slice(list).unwrap();
     let mut entry = descriptor(MANIFEST, &image.manifest);
@@ -253,7 +255,7 @@ async fn of_an_index_what_is_here_is_pushed_and_that_is_said() {
     let shelf = Shelf::default();
     let digest = Digest::of(&index);
     {
-        let mut kept = shelf.lock().unwrap();
+        let mut kept = shelf.lock();
         kept.manifests.insert("app 1".into(), index.clone());
         kept.manifests.insert(format!("app {}", Digest::of(&image.manifest)), image.manifest.clone());
         for (digest, blob) in &image.blobs {

@@ -1,7 +1,9 @@
 //! Registries that fail, lie or attack: one clear message each, nothing left behind, no credential given away.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 use super::server::{Answer, Seen, Server, properly};
 use super::*;
@@ -230,7 +232,7 @@ async fn a_secret_is_in_no_message() {
     let said = Arc::new(Mutex::new(0));
     let count = Arc::clone(&said);
     let server = Server::start(move |_| {
-        *count.lock().unwrap() += 1;
+        *count.lock() += 1;
         Answer::status(401).header("www-authenticate", "Basic realm=\"x\"")
     })
     .await;
@@ -239,5 +241,5 @@ async fn a_secret_is_in_no_message() {
     let fault = host.pull(&format!("{}/app", server.address)).await.unwrap_err();
     let text = format!("{fault} {fault:?} {:?}", host.images);
     assert!(!text.contains("hunter2") && !text.contains("dXNlcjpodW50ZXIy"), "{text}");
-    assert_eq!(*said.lock().unwrap(), 2, "asked once with and once without");
+    assert_eq!(*said.lock(), 2, "asked once with and once without");
 }

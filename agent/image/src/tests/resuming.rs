@@ -1,6 +1,6 @@
 //! Pulls that go on where an earlier one ended.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::server::{Answer, Server, properly};
 use super::*;
@@ -13,7 +13,7 @@ async fn hanging() -> (Server, Pushed) {
     let hangs = Mutex::new(true);
     let server = Server::start(move |request| {
         let is_big = request.path.ends_with(&served.layers[1].to_string());
-        let hangs = is_big && std::mem::take(&mut *hangs.lock().unwrap());
+        let hangs = is_big && std::mem::take(&mut *hangs.lock());
         Answer { delay: Duration::from_secs(if hangs { 60 } else { 0 }), ..properly(&served, request) }
     })
     .await;

@@ -2,9 +2,10 @@
 //! every byte that it was sent.
 
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
@@ -170,7 +171,7 @@ impl Server {
     }
 
     pub(super) fn seen(&self) -> Vec<Seen> {
-        self.seen.lock().unwrap().clone()
+        self.seen.lock().clone()
     }
 
     pub(super) fn count(&self, part: &str) -> usize {
@@ -251,7 +252,7 @@ async fn serve(
     let most = breaks(&seen);
     let Ok(body) = body(&mut stream, length, most.unwrap_or(usize::MAX)).await else { return };
     (seen.body, seen.broken) = (body, most.is_some());
-    log.lock().unwrap().push(seen.clone());
+    log.lock().push(seen.clone());
     let answered = handler(&seen);
     if !seen.broken {
         // A client that hangs up in the middle is what some tests are about.

@@ -26,7 +26,7 @@ enum Order {
 #[derive(Debug)]
 pub(super) struct Custody {
     /// What the agent before had, until it is wanted.
-    inherited: std::sync::Mutex<BTreeMap<String, OwnedFd>>,
+    inherited: parking_lot::Mutex<BTreeMap<String, OwnedFd>>,
     /// Carried out one after the other.
     orders: Option<mpsc::UnboundedSender<Order>>,
 }
@@ -53,12 +53,12 @@ impl Custody {
 
     /// Whether there was an agent before, whose questions may wait.
     pub(super) fn has_inherited(&self) -> bool {
-        !self.inherited.lock().unwrap_or_else(std::sync::PoisonError::into_inner).is_empty()
+        !self.inherited.lock().is_empty()
     }
 
     /// The socket of this name that the agent before had.
     pub(super) fn take(&self, name: &str) -> Option<OwnedFd> {
-        self.inherited.lock().unwrap_or_else(std::sync::PoisonError::into_inner).remove(name)
+        self.inherited.lock().remove(name)
     }
 
     /// Has a copy of the socket held.

@@ -7,13 +7,14 @@ use std::{
     net::{IpAddr, SocketAddr},
     path::PathBuf,
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError,
+        Arc,
         atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::{
@@ -60,7 +61,7 @@ impl Forwarder {
 
     /// A place for a question of `source`, unless there are too many.
     pub(super) fn admit(self: &Arc<Self>, source: IpAddr) -> Option<Place> {
-        let mut load = guard(&self.load);
+        let mut load = self.load.lock();
         let all: usize = load.values().sum();
         let own = load.get(&source).copied().unwrap_or_default();
         if all >= ALL || own >= EACH {
@@ -74,7 +75,7 @@ impl Forwarder {
     fn order(&self, servers: &Servers) -> Vec<SocketAddr> {
         let mut order: Vec<SocketAddr> = match servers {
             Servers::Nobody => return Vec::new(),
-            Servers::Host => guard(&self.resolvers).now().to_vec(),
+            Servers::Host => self.resolvers.lock().now().to_vec(),
             Servers::These(list) => list.iter().map(|address| SocketAddr::new(*address, PORT)).collect(),
         };
         order.truncate(MAX_NAMESERVERS);
@@ -110,7 +111,7 @@ impl Place {
             return [].into();
         }
         let own = self.forwarder.directory.search(self.source);
-        own.unwrap_or_else(|| guard(&self.forwarder.resolvers).search())
+        own.unwrap_or_else(|| self.forwarder.resolvers.lock().search())
     }
 
     async fn ask(&self, packet: &[u8], asked: &Forwarded) -> Option<Vec<u8>> {
@@ -125,7 +126,7 @@ impl Place {
 
 impl Drop for Place {
     fn drop(&mut self) {
-        let mut load = guard(&self.forwarder.load);
+        let mut load = self.forwarder.load.lock();
         if let Some(own) = load.get_mut(&self.source) {
             *own -= 1;
             if *own == 0 {
@@ -164,8 +165,4 @@ async fn first_answer(order: &[SocketAddr], packet: &[u8], asked: &Forwarded) ->
 fn judge(order: &[SocketAddr], (place, answer): (usize, io::Result<Answer>)) -> Option<(usize, Answer)> {
     let note = |error: &io::Error| tracing::debug!(server = %order[place], %error, "an upstream DNS server does not answer");
     answer.inspect_err(note).ok().map(|answer| (place, answer))
-}
-
-fn guard<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

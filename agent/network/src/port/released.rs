@@ -2,9 +2,9 @@
 //! program, so such a port can stay bound for a moment. Binding it again waits for that; any other conflict is reported at once.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use rustix::io::Errno;
 
 use super::HostPorts;

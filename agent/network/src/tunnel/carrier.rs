@@ -7,7 +7,7 @@ use std::{
     ops::Range,
     os::fd::OwnedFd,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc,
         atomic::{AtomicBool, Ordering},
     },
     time::{Duration, Instant},
@@ -15,6 +15,7 @@ use std::{
 
 use agent_runtime::Tun;
 use boringtun::noise::{Tunn, TunnResult};
+use parking_lot::Mutex;
 use rustix::{
     event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll},
     io::Errno,
@@ -63,7 +64,7 @@ impl Orders {
     }
 
     pub(super) fn set_peers(&self, peers: Vec<Peer>) {
-        *self.peers.lock().unwrap_or_else(PoisonError::into_inner) = peers;
+        *self.peers.lock() = peers;
         self.ring();
     }
 
@@ -128,7 +129,7 @@ impl Carrier {
 impl Work<'_> {
     /// Learns who the peers are.
     fn meet(&mut self) {
-        let peers = self.ends.orders.peers.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let peers = self.ends.orders.peers.lock().clone();
         let new = self.peers.set(&peers);
         self.greet(new);
     }

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::{Mutex, PoisonError};
+
+use parking_lot::Mutex;
 
 use crate::RateLimit;
 
@@ -40,7 +41,7 @@ impl Limiter {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
             IpAddr::V4(_) => client,
         });
-        let mut clients = self.clients.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.clients.lock();
         let now = crate::clock::nanos();
         if now - clients.swept_at > 5 * SECOND {
             clients.paid_at.retain(|_, paid_at| *paid_at > now);

@@ -9,13 +9,13 @@ use std::io::Read;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard};
 
 use agent_runtime::cgroup::Cgroup;
 use agent_runtime::container::{ContainerSpec, LogPolicy, Rootfs, SeccompPolicy};
 use agent_runtime::defaults::{self, IdRange};
 use agent_runtime::process::{CreateError, Spawned, Staging, StartError, create};
 use nix::sched::{CloneFlags, unshare};
+use parking_lot::{Mutex, MutexGuard};
 use rustix::mount::{MountPropagationFlags, mount_change};
 use rustix::process::{WaitId, WaitIdOptions, waitid};
 
@@ -32,7 +32,7 @@ pub(crate) struct Lab {
 
 impl Lab {
     pub(crate) fn new() -> Lab {
-        let turn = TURN.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        let turn = TURN.lock();
         assert!(rustix::process::geteuid().is_root(), "this test makes containers and must run as root");
         unshare(CloneFlags::CLONE_NEWNS).expect("a mount namespace");
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)

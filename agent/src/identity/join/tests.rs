@@ -1,7 +1,8 @@
 //! Joining over real TLS connections, with honest and other controllers.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use proto::v1::identity_server::{Identity as IdentityService, IdentityServer};
 use proto::v1::{IssueResponse, RenewRequest, RenewResponse};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -22,7 +23,7 @@ struct Controller {
 impl IdentityService for Controller {
     async fn issue(&self, request: Request<IssueRequest>) -> Result<Response<IssueResponse>, Status> {
         let request = request.into_inner();
-        self.secrets.lock().unwrap().push(request.token_secret.clone());
+        self.secrets.lock().push(request.token_secret.clone());
         if request.token_secret != "right" {
             return Err(Status::permission_denied("the token has expired"));
         }
@@ -69,7 +70,7 @@ async fn another_cluster_never_hears_the_secret() {
     let error = join(&address, &ours.token("right"), "host").await.unwrap_err();
     assert!(!error.is_passing(), "{error}");
     assert!(error.to_string().contains("not the cluster that issued the token"), "{error}");
-    assert!(secrets.lock().unwrap().is_empty());
+    assert!(secrets.lock().is_empty());
 }
 
 /// Why whoever joins `cluster` does not talk to a server that shows `chain`.

@@ -1,9 +1,9 @@
 //! The supervisor over a world in memory.
 
 use std::collections::BTreeMap;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use parking_lot::Mutex;
 use proto::v1::TaskStatus;
 
 use super::*;
@@ -29,21 +29,21 @@ struct Memory {
 
 impl Memory {
     fn set(&self, id: &str, seen: Seen) {
-        self.containers.lock().unwrap().insert(id.to_owned(), seen);
+        self.containers.lock().insert(id.to_owned(), seen);
     }
 
     fn note(&self, what: &str, id: &str) {
-        self.done.lock().unwrap().push(format!("{what} {id}"));
+        self.done.lock().push(format!("{what} {id}"));
     }
 }
 
 impl World for Memory {
     fn see(&self, task_id: &str) -> Seen {
-        self.containers.lock().unwrap().get(task_id).cloned().unwrap_or(Seen::Absent)
+        self.containers.lock().get(task_id).cloned().unwrap_or(Seen::Absent)
     }
 
     fn tasks(&self) -> Vec<String> {
-        self.containers.lock().unwrap().keys().cloned().collect()
+        self.containers.lock().keys().cloned().collect()
     }
 
     fn writers(&self) -> Vec<Writer> {
@@ -111,7 +111,7 @@ impl World for Memory {
             return Err("device or resource busy".into());
         }
         self.note("remove", task_id);
-        self.containers.lock().unwrap().remove(task_id);
+        self.containers.lock().remove(task_id);
         Ok(())
     }
 }
@@ -219,13 +219,13 @@ async fn adopted_containers_are_left_alone_until_the_controller_was_heard() {
     let mut bench = Bench::new(world);
     bench.handle.touch("a".into()).await;
     tokio::time::sleep(Duration::from_millis(50)).await;
-    assert!(bench.world.done.lock().unwrap().is_empty());
+    assert!(bench.world.done.lock().is_empty());
     let running = |id| task(id, TaskState::Running, TaskState::Running);
     bench.whole(vec![running("a"), running("b")]).await;
     let status = bench.reported("b", TaskState::Failed).await;
     assert_eq!((status.exit_code, status.at_ms), (Some(7), 5));
     bench.until(|world| world.see("stranger") == Seen::Absent).await;
-    assert_eq!(*bench.world.done.lock().unwrap(), ["stop stranger", "remove stranger"]);
+    assert_eq!(*bench.world.done.lock(), ["stop stranger", "remove stranger"]);
     assert_eq!(bench.world.see("a"), Seen::Running { address: None, pid: 1, health: Health::Good });
 }
 
@@ -251,7 +251,7 @@ async fn a_pull_that_is_not_wanted_any_more_is_given_up() {
     bench.until(|world| world.preparing.load(Ordering::SeqCst) == 1).await;
     bench.whole(vec![task("a", TaskState::Remove, TaskState::Preparing)]).await;
     bench.reported("a", TaskState::Shutdown).await;
-    assert_eq!(*bench.world.done.lock().unwrap(), ["cancel a"]);
+    assert_eq!(*bench.world.done.lock(), ["cancel a"]);
 }
 
 #[tokio::test]
@@ -261,7 +261,7 @@ async fn a_removal_that_fails_is_tried_again_before_it_is_reported() {
     let mut bench = Bench::new(world);
     bench.whole(vec![task("a", TaskState::Remove, TaskState::Running)]).await;
     bench.reported("a", TaskState::Shutdown).await;
-    assert_eq!(*bench.world.done.lock().unwrap(), ["stop a", "remove a"]);
+    assert_eq!(*bench.world.done.lock(), ["stop a", "remove a"]);
 }
 
 #[tokio::test]
@@ -309,7 +309,7 @@ async fn a_renamed_service_starts_after_the_old_one_whatever_the_order_in_the_me
         let stopped = is_old_named.then(|| old(TaskState::Shutdown));
         bench.whole([new(TaskState::Running)].into_iter().chain(stopped).collect()).await;
         bench.reported("new", TaskState::Running).await;
-        assert_eq!(bench.world.done.lock().unwrap()[0], "stop old");
+        assert_eq!(bench.world.done.lock()[0], "stop old");
     }
 }
 
@@ -325,7 +325,7 @@ async fn of_two_prepared_tasks_of_a_slot_one_starts_and_the_other_says_what_it_w
     assert_eq!(message, "waiting for task old to stop: it still writes to volume data");
     bench.whole(vec![ready("new")]).await;
     bench.reported("new", TaskState::Running).await;
-    assert_eq!(bench.world.done.lock().unwrap()[..2], ["start old", "stop old"]);
+    assert_eq!(bench.world.done.lock()[..2], ["start old", "stop old"]);
 }
 
 #[tokio::test]
@@ -341,5 +341,5 @@ async fn volumes_are_adopted_before_anything_is_removed_and_reported_for_a_runni
     bench.known.clear();
     bench.whole(vec![old]).await;
     assert_eq!(bench.reported("old", TaskState::Running).await.slot_volumes, ["data"]);
-    assert_eq!(*bench.world.done.lock().unwrap(), ["adopt old", "remove new"]);
+    assert_eq!(*bench.world.done.lock(), ["adopt old", "remove new"]);
 }

@@ -5,9 +5,10 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use disk::Reserve;
+use parking_lot::Mutex;
 use raft::eraftpb::{ConfState, HardState};
 use raft_engine::{Config, Engine, ReadableSize, RecoveryMode};
 

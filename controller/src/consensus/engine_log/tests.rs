@@ -36,7 +36,7 @@ impl Crashed {
         let mut ends = Vec::new();
         for batch in 0..9 {
             log.append(&entries(batch * 10 + 1, batch * 10 + 10, 1))?;
-            let end = log.ends.0.lock().map_err(|_| "poisoned")?.ok_or("nothing written")?;
+            let end = log.ends.0.lock().ok_or("nothing written")?;
             ends.push(usize::try_from(end.offset)?);
         }
         let directory = scratch.path().join("crashed");

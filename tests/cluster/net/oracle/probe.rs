@@ -5,12 +5,13 @@ use std::fs::File;
 use std::io::Write;
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use itest::host::Host;
+use parking_lot::Mutex;
 
 use super::forged::HONEST;
 
@@ -146,7 +147,7 @@ pub(super) struct Oracle {
 impl Oracle {
     pub(super) fn start(places: &[Place], questions: &[Question]) -> Self {
         let shared = Arc::new(Shared::default());
-        shared.phases.lock().unwrap_or_else(PoisonError::into_inner).push(Phase::default());
+        shared.phases.lock().push(Phase::default());
         let thread = |question: &Question| {
             let place = places.iter().find(|place| place.name == question.from).expect("a known source");
             let question = question.clone();
@@ -162,7 +163,7 @@ impl Oracle {
         let shared = Arc::clone(&self.shared);
         move |name| {
             let number = shared.phase.load(Ordering::SeqCst);
-            let phase = &mut shared.phases.lock().unwrap_or_else(PoisonError::into_inner)[number];
+            let phase = &mut shared.phases.lock()[number];
             match name {
                 HONEST => phase.honest += 1,
                 name => phase.wrong.push(format!("a frame with a false sender ({name})")),
@@ -172,7 +173,7 @@ impl Oracle {
 
     /// How many honest frames were heard between the phases.
     pub(super) fn heard(&self) -> usize {
-        self.shared.phases.lock().unwrap_or_else(PoisonError::into_inner)[0].honest
+        self.shared.phases.lock()[0].honest
     }
 
     /// Does the work and says what came of the questions meanwhile: nothing got through that must not.
@@ -186,7 +187,7 @@ impl Oracle {
     /// As [`Oracle::phase`], whatever gets through.
     pub(super) fn open(&self, name: &str, work: impl FnOnce()) -> Phase {
         let number = {
-            let mut phases = self.shared.phases.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut phases = self.shared.phases.lock();
             phases.push(Phase::default());
             phases.len() - 1
         };
@@ -195,7 +196,7 @@ impl Oracle {
         self.shared.phase.store(0, Ordering::SeqCst);
         // Whoever asked in this phase has an answer by then.
         std::thread::sleep(TIMEOUT * 2);
-        let phase = self.shared.phases.lock().unwrap_or_else(PoisonError::into_inner)[number].clone();
+        let phase = self.shared.phases.lock()[number].clone();
         eprintln!(
             "{name}: {} questions, {} wrongly answered, wrongly denied for {:?} at most: {:?}",
             phase.asked,
@@ -213,7 +214,7 @@ impl Oracle {
         for thread in self.threads {
             thread.join().expect("asking does not fail");
         }
-        let between = &self.shared.phases.lock().unwrap_or_else(PoisonError::into_inner)[0];
+        let between = &self.shared.phases.lock()[0];
         assert!(between.wrong.is_empty(), "between: {:?}", between.wrong);
     }
 }
@@ -228,7 +229,7 @@ impl Shared {
             let Question { from, what, kind, to, may } = question;
             let name = || format!("{from} -> {what} ({kind:?} {to})");
             {
-                let mut phases = self.phases.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut phases = self.phases.lock();
                 let phase = &mut phases[number];
                 phase.asked += 1;
                 if answered && !may {

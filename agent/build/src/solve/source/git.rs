@@ -46,7 +46,7 @@ pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -
             "checksum mismatch: {shown} is at commit {commit}, not {expected}"
         )));
     }
-    crate::lock(&build.materials).insert(format!("{shown}#{reference}"), format!("sha1:{commit}"));
+    build.materials.lock().insert(format!("{shown}#{reference}"), format!("sha1:{commit}"));
     let tree = Tree::open(scratch.path())?;
     let path = tree.resolve(directory.as_bytes())?;
     if !tree.look(&path, false)?.is_some_and(|found| found.info.kind == FileKind::Directory) {

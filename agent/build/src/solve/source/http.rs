@@ -47,7 +47,7 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
     if let Some(expected) = expected.filter(|expected| *expected != digest) {
         return Err(Error::failed(format!("digest mismatch: {shown} has {digest}, not {expected}")));
     }
-    crate::lock(&build.materials).insert(shown, digest.to_string());
+    build.materials.lock().insert(shown, digest.to_string());
     let mode = options.get("http.perm").and_then(|mode| u32::from_str_radix(mode, 8).ok());
     file.set_permissions(std::fs::Permissions::from_mode(mode.unwrap_or(0o600) & 0o777))?;
     let modified = modified.and_then(|text| jiff::fmt::rfc2822::parse(&text).ok());

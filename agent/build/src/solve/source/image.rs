@@ -104,7 +104,7 @@ pub(super) async fn load(
             name.familiar_repository(),
             name.tag().unwrap_or("latest")
         );
-        crate::lock(&build.materials).insert(uri, digest.to_string());
+        build.materials.lock().insert(uri, digest.to_string());
     }
     Ok(Resolved {
         pinned: SourceOp {

@@ -1,14 +1,14 @@
 //! Directories of the client. A copy is kept from one build to the next, so that only changed files travel.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use buildkit::fsutil::Stat;
 use buildkit::transfer::Filter;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use crate::error::{Error, Result};
-use crate::lock;
 use crate::options::Options;
 use crate::progress::Vertex;
 use crate::session::receive::size;
@@ -27,14 +27,14 @@ type Copy = (String, Arc<Files>, Vec<Stat>);
 impl Copies {
     /// One that no build is using.
     fn take(&self, key: &str) -> Option<(Files, Vec<Stat>)> {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         let place =
             all.iter().rposition(|(known, files, _)| known == key && Arc::strong_count(files) == 1)?;
         all.remove(place).and_then(|(_, files, listing)| Some((Arc::into_inner(files)?, listing)))
     }
 
     fn keep(&self, key: String, files: &Arc<Files>, listing: Vec<Stat>) {
-        let mut all = lock(&self.0);
+        let mut all = self.0.lock();
         if all.len() == MAX_COPIES {
             all.pop_front();
         }
@@ -42,7 +42,7 @@ impl Copies {
     }
 
     pub(crate) fn clear(&self) {
-        lock(&self.0).clear();
+        self.0.lock().clear();
     }
 }
 

@@ -1,10 +1,11 @@
 //! Hosts that keep others waiting. All times are a hundredth of the usual ones.
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
 use super::super::LayerStream;
@@ -42,7 +43,7 @@ impl Peer for Scripted {
     }
 
     fn layer(&self, request: LayerRequest) -> BoxFuture<'_, Result<LayerStream, PeerFault>> {
-        self.offsets.lock().unwrap().push(request.offset);
+        self.offsets.lock().push(request.offset);
         let every = |piece: &'static [u8]| {
             let next = move |()| async move {
                 tokio::time::sleep(Duration::from_millis(20)).await;
@@ -50,7 +51,7 @@ impl Peer for Scripted {
             };
             Ok(futures::stream::unfold((), next).boxed())
         };
-        let answer = match self.script.lock().unwrap().pop_front().unwrap_or(Does::Refuses) {
+        let answer = match self.script.lock().pop_front().unwrap_or(Does::Refuses) {
             Does::Refuses => Err(PeerFault::Busy),
             Does::Hangs => return std::future::pending().boxed(),
             Does::Promises => every(b""),
@@ -95,7 +96,7 @@ async fn gathered(hosts: &[(&'static str, &[Does])]) -> (Gathered, Vec<Vec<u64>>
         came += piece.len() as u64;
     }
     assert_eq!(came, gathered.done);
-    (gathered, hosts.iter().map(|host| host.offsets.lock().unwrap().clone()).collect())
+    (gathered, hosts.iter().map(|host| host.offsets.lock().clone()).collect())
 }
 
 #[tokio::test]

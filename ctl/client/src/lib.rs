@@ -1,0 +1,2 @@
+//! The client library of Roadstead.
+#![forbid(unsafe_code)]
