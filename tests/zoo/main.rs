@@ -93,7 +93,7 @@ fn software_works_as_its_users_use_it() {
             });
         }
     });
-    let mut done = done.into_inner().expect("nobody panicked with it");
+    let mut done = done.into_inner();
     done.sort_by(|one, other| one.title.cmp(&other.title));
     eprintln!("{}", table::of(&done));
     let failures = table::failures(&done);

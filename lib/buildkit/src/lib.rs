@@ -28,7 +28,7 @@ use tonic::service::Routes;
 use tonic::{Status, Streaming};
 
 /// Blobs by digest.
-#[expect(missing_docs, reason = "generated")]
+#[expect(missing_docs, clippy::too_many_lines, reason = "generated")]
 pub mod content {
     tonic::include_proto!("containerd.services.content.v1");
 }

@@ -144,9 +144,7 @@ fn zeros(ingest: &mut dyn Ingest, mut length: u64) -> Result<(), ContentError> {
 
 /// The digest that a name in an image layout is.
 fn named(name: &str) -> Option<Digest> {
-    let mut parts = name.strip_prefix("blobs/")?.splitn(2, '/');
-    let algorithm = parts.next()?;
-    let hex = parts.next()?;
+    let (algorithm, hex) = name.strip_prefix("blobs/")?.split_once('/')?;
     format!("{algorithm}:{hex}").parse().ok()
 }
 

@@ -144,6 +144,6 @@ mod tests {
             shared.run("key", hear, |_| async { Err(()) }).await
         };
         assert_eq!(tokio::join!(first, second), (Ok(()), Ok(())));
-        assert_eq!(heard.into_inner().unwrap(), [2, 3]);
+        assert_eq!(heard.into_inner(), [2, 3]);
     }
 }

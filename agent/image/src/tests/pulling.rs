@@ -231,7 +231,7 @@ async fn progress_tells_each_layer_from_waiting_to_done() {
     let heard = Mutex::new(Vec::new());
     let name = reference(&format!("{}/app", server.address));
     host.images.pull(&name, &PullOptions::default(), |step| heard.lock().push(step)).await.unwrap();
-    let heard = heard.into_inner().unwrap();
+    let heard = heard.into_inner();
     assert_eq!(heard[0], PullProgress::Resolving);
     for layer in Pushed::small().layers {
         let of = |wanted: LayerStep| PullProgress::Layer { digest: layer.clone(), step: wanted };
@@ -265,7 +265,7 @@ async fn who_joins_a_pull_hears_of_each_layer_until_it_is_done() {
     let (first, second) = tokio::join!(host.pull(&name), second);
     assert_eq!(first.unwrap().id, second.unwrap().id);
     assert_eq!(server.count("/manifests/"), 1, "it joined");
-    let heard = heard.into_inner().unwrap();
+    let heard = heard.into_inner();
     for layer in &image.layers {
         let of = |step: &PullProgress| match step {
             PullProgress::Layer { digest, step } if digest == layer => Some(*step),

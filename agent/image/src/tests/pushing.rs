@@ -27,7 +27,7 @@ pub(super) async fn push(host: &Host, name: &Reference) -> Result<(Sent, Vec<Pus
         }
     };
     let pushed = host.images.push(name, &PushOptions::default(), hear).await?;
-    Ok((pushed, steps.into_inner().unwrap()))
+    Ok((pushed, steps.into_inner()))
 }
 
 #[tokio::test(flavor = "multi_thread")]
