@@ -168,10 +168,17 @@ fn is_whole(block: &[u8], signature: u32) -> bool {
 
 /// Whether an intact batch begins anywhere behind `place`, whatever the header says.
 fn readable_after(number: u64, bytes: &[u8], place: usize) -> bool {
-    let places = place + 1..bytes.len().saturating_sub(BATCH_HEADER);
-    places
-        .into_iter()
+    (place + 1..zeros_begin(bytes))
         .any(|place| [0, signature(number)].iter().any(|one| batch(*one, bytes, place).is_some()))
+}
+
+/// Where the trailing zeros begin. They are megabytes that were allocated ahead, and no batch can start in them.
+fn zeros_begin(bytes: &[u8]) -> usize {
+    let mut rest = bytes;
+    while let Some(shorter) = rest.strip_suffix(&[0; 4096]) {
+        rest = shorter;
+    }
+    rest.iter().rposition(|&byte| byte != 0).map_or(0, |last| last + 1)
 }
 
 /// What the number of a file makes of its checksums.
@@ -181,8 +188,8 @@ fn signature(number: u64) -> u32 {
 }
 
 fn report_tail(path: &Path, bytes: &[u8], place: usize) {
-    // Zeros are room that was allocated ahead: every killed process leaves some.
-    if bytes[place..].iter().any(|&byte| byte != 0) {
+    // Every killed process leaves zeros.
+    if place < zeros_begin(bytes) {
         let file = path.display();
         tracing::warn!(%file, at = place, "discarding a torn last write, which was never acknowledged");
     }
