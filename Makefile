@@ -18,6 +18,10 @@ build: ## Build the three programs as they are released, which takes a quarter o
 	@tests/install build
 	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin controller --bin agent --bin ctl
 
+.PHONY: check
+check: ## Run lints and the quick tests, before each commit; needs no root
+	@tests/check
+
 .PHONY: test
 test: ## Run every test that finishes in CI's time; needs root
 	@tests/all
@@ -55,9 +59,8 @@ operations: ## Count failed requests during updates, kills and outages, at 250 a
 		$(CARGO) test --locked --workspace --test operations -- --nocapture --test-threads 1 || exit 1; done
 
 .PHONY: lint
-lint: deps ## Check dependencies, formatting and clippy's lints
-	@$(CARGO) fmt --all --check
-	@$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+lint: deps ## Check dependencies, formatting, shell scripts and clippy's lints
+	@tests/lint
 
 # cargo-machete reads only a crate's own directory, so it cannot judge proto (generated code) or the fuzz target (the engine's sources).
 .PHONY: deps
@@ -128,7 +131,7 @@ bench: build ## Benchmark against Docker and Swarm (PARTS="run memory" selects);
 .PHONY: deb
 deb: build ## Build Debian packages, in target/debian
 	@tests/deploy/install deb
-	@for crate in controller agent ctl; do $(CARGO) deb --no-build --locked --package $$crate || exit 1; done
+	@for crate in controller agent ctl; do $(CARGO) deb --no-build --compress-system --locked --package $$crate || exit 1; done
 
 .PHONY: image
 image: build ## Pack the programs for `ctl image import`, into target/roadstead-image.tar

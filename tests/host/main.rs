@@ -10,7 +10,7 @@ mod remote;
 mod units;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use itest::{packages, programs};
@@ -28,17 +28,30 @@ struct Packages {
 /// there `ROADSTEAD_PACKAGES` names such a folder.
 static PACKAGES: LazyLock<Packages> = LazyLock::new(|| {
     if let Some(folder) = std::env::var_os("ROADSTEAD_PACKAGES").map(PathBuf::from) {
-        let [now, next] = [folder.join("debs"), folder].map(|folder| {
-            let files =
-                fs::read_dir(folder).expect("these tests have run before").flatten().map(|file| file.path());
-            files.filter(|path| path.extension().is_some_and(|kind| kind == "deb")).collect()
-        });
-        return Packages { now, next };
+        return Packages::in_folder(&folder);
     }
     let folder = programs::ours("agent").with_file_name("packages-of-tests");
-    let _ = fs::remove_dir_all(&folder);
-    fs::create_dir_all(&folder).expect("the folder of programs is writable");
-    let now = packages::build(&folder);
-    let next = now.iter().map(|package| packages::as_version(package, NEXT, &folder)).collect();
-    Packages { now, next }
+    // Under nextest each test is a process: the first packs, and the others wait for it.
+    let lock = fs::File::create(folder.with_extension("lock")).expect("the folder of programs is writable");
+    lock.lock().expect("a lock on a local file");
+    let run = std::env::var("NEXTEST_RUN_ID").unwrap_or_else(|_| std::process::id().to_string());
+    if !fs::read_to_string(folder.join("run")).is_ok_and(|packed_in| packed_in == run) {
+        let _ = fs::remove_dir_all(&folder);
+        fs::create_dir_all(&folder).expect("the folder of programs is writable");
+        for package in packages::build(&folder) {
+            packages::as_version(&package, NEXT, &folder);
+        }
+        fs::write(folder.join("run"), run).expect("room for a file");
+    }
+    Packages::in_folder(&folder)
 });
+
+impl Packages {
+    fn in_folder(folder: &Path) -> Self {
+        let list = |folder: &Path| {
+            let files = fs::read_dir(folder).expect("packages were made").flatten().map(|file| file.path());
+            files.filter(|path| path.extension().is_some_and(|kind| kind == "deb")).collect()
+        };
+        Self { now: list(&folder.join("debs")), next: list(folder) }
+    }
+}
