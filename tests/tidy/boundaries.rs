@@ -29,6 +29,7 @@ const OURS: &[&str] = &[
     "dockerignore",
     "hello",
     "proto",
+    "registry-credentials",
     "template",
 ];
 
@@ -81,7 +82,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "agent/image",
-        ours: &["agent-base", "agent-records", "agent-runtime", "container-spec"],
+        ours: &["agent-base", "agent-records", "agent-runtime", "container-spec", "registry-credentials"],
         others: Others::Never(&["tonic", "prost", "raft", "sled", "rtnetlink"]),
     },
     Boundary {
@@ -133,6 +134,11 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary { manifest: "lib/buildkit", ours: &[], others: Others::Never(&["nix", "libc", "rustix"]) },
     Boundary { manifest: "agent/cloudlog", ours: &[], others: Others::Never(&["tonic", "nix", "libc"]) },
+    Boundary {
+        manifest: "lib/credentials",
+        ours: &["container-spec"],
+        others: Others::Never(&["clap", "tonic", "nix", "libc", "rustix"]),
+    },
     Boundary { manifest: "lib/dockerignore", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "lib/disk", ours: &[], others: Others::Only(&["rustix", "tracing"]) },
     Boundary { manifest: "agent/hello", ours: &[], others: Others::Only(&[]) },
@@ -144,13 +150,30 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary { manifest: "lib/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
-        ours: &["buildkit", "compose", "container-spec", "ctl-client", "dockerignore", "proto", "template"],
+        ours: &[
+            "buildkit",
+            "compose",
+            "container-spec",
+            "ctl-client",
+            "dockerignore",
+            "proto",
+            "registry-credentials",
+            "template",
+        ],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
     },
     // For every front end: nothing that parses a command line or draws on a terminal.
     Boundary {
         manifest: "ctl/client",
-        ours: &["buildkit", "compose", "container-spec", "dockerignore", "proto", "template"],
+        ours: &[
+            "buildkit",
+            "compose",
+            "container-spec",
+            "dockerignore",
+            "proto",
+            "registry-credentials",
+            "template",
+        ],
         others: Others::Never(&["clap", "comfy-table", "indicatif", "sled", "raft", "nix", "libc"]),
     },
     Boundary {

@@ -1,6 +1,5 @@
 //! What can go wrong with images, one sentence each for the person who asked for one.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::content::{ContentError, Digest};
@@ -224,12 +223,10 @@ pub enum PullError {
         /// What the TLS library said.
         reason: String,
     },
-    /// The credentials file cannot be read.
-    #[error("cannot read registry credentials in {}: {reason}", path.display())]
+    /// Docker's `config.json` cannot be read, or a credential helper that it names failed.
+    #[error("cannot get this host's registry credentials: {reason}")]
     Credentials {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
+        /// Names the file or the helper.
         reason: String,
     },
     /// No image here has that name or id.

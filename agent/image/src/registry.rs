@@ -42,7 +42,6 @@ mod blob;
 mod challenge;
 mod client;
 mod credentials;
-mod keychain;
 mod manifest;
 mod origin;
 mod outgoing;
@@ -80,7 +79,7 @@ impl Default for RegistryOptions {
     fn default() -> Self {
         Self {
             settings: RegistrySettings::default(),
-            docker_config: credentials::default_path(),
+            docker_config: registry_credentials::default_path(),
             connect_timeout: Duration::from_secs(10),
             stall_timeout: Duration::from_secs(30),
             retry_delay: Duration::from_millis(250),
