@@ -100,11 +100,11 @@ async fn perform(cli: Cli, begun: Instant) -> anyhow::Result<()> {
         Some(Begin::Unlock(place)) => return Ok(unlock::bring(&place.data_dir).await?),
         Some(Begin::Restore(wanted)) => return restore(&wanted),
     };
-    let telemetry = telemetry::init("controller")?;
+    let telemetry = telemetry::start();
     let stop = Box::pin(shutdown::listen(config.exit_with_stdin).context("cannot install signal handlers")?);
     let outcome = Box::pin(control(&config, join, begun, stop)).await;
     // Blocks while it sends the last spans.
-    let _ = tokio::task::spawn_blocking(|| telemetry.shutdown()).await;
+    let _ = tokio::task::spawn_blocking(|| telemetry.finish()).await;
     outcome
 }
 

@@ -12,11 +12,11 @@ const CHILD: &str = "ROADSTEAD_TEST_SPANS";
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn spans_go_to_the_endpoint_in_the_standard_variable() -> Result<(), Box<dyn Error>> {
     if std::env::var_os(CHILD).is_some() {
-        let telemetry = telemetry::init("controller")?;
+        let telemetry = telemetry::start();
         tracing::info_span!("work").in_scope(|| {
             assert!(telemetry::current_traceparent().is_some_and(|parent| parent.starts_with("00-")));
         });
-        tokio::task::spawn_blocking(|| telemetry.shutdown()).await?;
+        tokio::task::spawn_blocking(|| telemetry.finish()).await?;
         return Ok(());
     }
     let collector = TcpListener::bind("127.0.0.1:0")?;

@@ -30,6 +30,7 @@ const OURS: &[&str] = &[
     "hello",
     "proto",
     "registry-credentials",
+    "telemetry",
     "template",
 ];
 
@@ -56,7 +57,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "controller",
-        ours: &["container-spec", "controller-core", "disk", "proto", "template"],
+        ours: &["container-spec", "controller-core", "disk", "proto", "telemetry", "template"],
         others: Others::Never(&["sled", "nix"]),
     },
     Boundary {
@@ -128,6 +129,7 @@ const BOUNDARIES: &[Boundary] = &[
             "container-spec",
             "disk",
             "proto",
+            "telemetry",
             "template",
         ],
         others: Others::Never(&["raft", "sled", "nix", "libc"]),
@@ -147,6 +149,11 @@ const BOUNDARIES: &[Boundary] = &[
         ours: &["container-spec"],
         others: Others::Never(&["tonic", "prost", "sled"]),
     },
+    Boundary {
+        manifest: "lib/telemetry",
+        ours: &[],
+        others: Others::Never(&["clap", "nix", "libc", "rustix"]),
+    },
     Boundary { manifest: "lib/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
@@ -158,6 +165,7 @@ const BOUNDARIES: &[Boundary] = &[
             "dockerignore",
             "proto",
             "registry-credentials",
+            "telemetry",
             "template",
         ],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
@@ -172,6 +180,7 @@ const BOUNDARIES: &[Boundary] = &[
             "dockerignore",
             "proto",
             "registry-credentials",
+            "telemetry",
             "template",
         ],
         others: Others::Never(&["clap", "comfy-table", "indicatif", "sled", "raft", "nix", "libc"]),

@@ -4,13 +4,9 @@
 //! How long each step took is measured; when it began is not, so the steps stand
 //! one after another, and those inside the container end when the keeper stops waiting for it.
 
-use std::time::{Duration, SystemTime};
+use std::time::SystemTime;
 
-use opentelemetry::Context;
-use opentelemetry::global;
-use opentelemetry::trace::{SpanBuilder, TraceContextExt, Tracer};
-use tracing::Span;
-use tracing_opentelemetry::OpenTelemetrySpanExt;
+use telemetry::Step;
 
 /// The engine's last step, in which everything is the keeper's.
 const KEEPER: &str = "keeper";
@@ -22,39 +18,13 @@ const MEANWHILE: &str = "wait-for-child";
 /// A step and its time in microseconds.
 type Timing = (String, u64);
 
-/// A step with its place in time, in microseconds since the start.
-#[derive(Debug, PartialEq, Eq)]
-struct Stretch<'a> {
-    name: &'a str,
-    /// Index of the step that this is a part of.
-    parent: Option<usize>,
-    from: u64,
-    to: u64,
-}
-
 /// Makes spans below the current one, of a start that began at `begun`.
 pub fn start_steps(begun: SystemTime, timings: &[Timing]) {
-    let above = Span::current().context();
-    if !above.span().span_context().is_valid() {
-        return;
-    }
-    let at = |micros: u64| begun + Duration::from_micros(micros);
-    let tracer = global::tracer("agent");
-    let stretches = layout(timings);
-    let mut contexts: Vec<Context> = Vec::with_capacity(stretches.len());
-    for stretch in &stretches {
-        let parent = stretch.parent.and_then(|index| contexts.get(index)).unwrap_or(&above);
-        let builder = SpanBuilder::from_name(stretch.name.to_owned()).with_start_time(at(stretch.from));
-        let span = tracer.build_with_context(builder, parent);
-        contexts.push(parent.with_span(span));
-    }
-    for (stretch, context) in stretches.iter().zip(contexts) {
-        context.span().end_with_timestamp(at(stretch.to));
-    }
+    telemetry::record_steps("agent", begun, &layout(timings));
 }
 
 /// Puts steps in their places. A part never reaches out of its whole.
-fn layout(timings: &[Timing]) -> Vec<Stretch<'_>> {
+fn layout(timings: &[Timing]) -> Vec<Step<'_>> {
     let keeper = timings.iter().position(|(name, _)| name == KEEPER);
     let (ours, theirs) = timings.split_at(keeper.map_or(timings.len(), |index| index + 1));
     let mut laid = Vec::with_capacity(timings.len());
@@ -82,11 +52,11 @@ fn layout(timings: &[Timing]) -> Vec<Stretch<'_>> {
 }
 
 /// One after another, from `from` to `to` at most.
-fn place<'a>(laid: &mut Vec<Stretch<'a>>, parent: Option<usize>, steps: &'a [Timing], from: u64, to: u64) {
+fn place<'a>(laid: &mut Vec<Step<'a>>, parent: Option<usize>, steps: &'a [Timing], from: u64, to: u64) {
     let mut now = from;
     for (name, took) in steps {
         let end = now.saturating_add(*took).min(to);
-        laid.push(Stretch { name, parent, from: now, to: end });
+        laid.push(Step { name, parent, from: now, to: end });
         now = end;
     }
 }

@@ -1,5 +1,4 @@
-//! Spans on their way to the collector. When they do not arrive, that is said
-//! once, however long it lasts: a collector is nothing that others depend on.
+//! A daemon's OTLP exporter. An unreachable collector costs the spans and one line in the log, however long it lasts.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -9,27 +8,27 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::error::OTelSdkResult;
 use opentelemetry_sdk::trace::{SpanData, SpanExporter as Export};
 
-/// An exporter to where the standard variables say.
-pub(super) fn exporter() -> Result<Audible, ExporterBuildError> {
-    // Enough for a connection that broke, too little to hold up the end of this process.
+/// An exporter to the endpoint in the standard `OTEL_` variables.
+pub(crate) fn exporter() -> Result<WarnOnce, ExporterBuildError> {
+    // Enough to survive a broken connection, too few to delay the end of the process.
     let retries =
         RetryPolicy::recommended().with_max_retries(2).with_initial_delay(Duration::from_millis(100));
     let inner = SpanExporter::builder().with_tonic().with_retry_policy(retries).build()?;
-    Ok(Audible { inner, said: AtomicBool::new(false) })
+    Ok(WarnOnce { inner, has_warned: AtomicBool::new(false) })
 }
 
 /// Logs its first failure.
 #[derive(Debug)]
-pub(super) struct Audible {
+pub(crate) struct WarnOnce {
     inner: SpanExporter,
-    said: AtomicBool,
+    has_warned: AtomicBool,
 }
 
-impl Export for Audible {
+impl Export for WarnOnce {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
         let result = self.inner.export(batch).await;
         if let Err(error) = &result
-            && !self.said.swap(true, Ordering::Relaxed)
+            && !self.has_warned.swap(true, Ordering::Relaxed)
         {
             tracing::warn!(%error, "cannot send traces to the collector; further failures are not logged");
         }

@@ -10,7 +10,7 @@ use tracing_subscriber::fmt::format::Writer;
 
 /// Writes fields.
 #[derive(Debug)]
-pub(super) struct Fields;
+pub(crate) struct Fields;
 
 impl<'w> FormatFields<'w> for Fields {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'w>, fields: R) -> fmt::Result {
