@@ -1,206 +1,31 @@
-//! gRPC channels: to a controller over TLS with the context's certificate, to
-//! this host's agent over its unix socket, or to either through ssh. Each request
-//! carries the trace context of the command.
+//! Connects the command line to the client library.
 
-mod patient;
-pub mod tunnel;
+use ctl_client::Target;
+pub use ctl_client::connect::*;
 
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+use crate::global::Global;
 
-use hyper_util::rt::TokioIo;
-use proto::v1::control_client::ControlClient;
-use proto::v1::controllers_client::ControllersClient;
-use proto::v1::node_control_client::NodeControlClient;
-use proto::v1::steer_client::SteerClient;
-use tonic::service::interceptor::InterceptedService;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+/// The host's end of a connection through ssh.
+pub mod tunnel {
+    pub use ctl_client::connect::tunnel::{NO_CLUSTER, READY};
 
-pub use self::patient::Patient;
-use self::tunnel::Peer;
-use crate::context::Context;
-use crate::error::{CommandError, Kind};
-use crate::ssh::Destination;
-use crate::telemetry::Propagate;
-
-/// Talks to the cluster.
-pub type Control = ControlClient<Cluster>;
-/// Talks to the cluster about its controllers.
-pub type Controllers = ControllersClient<Cluster>;
-/// Steers services and nodes.
-pub type Steer = SteerClient<Cluster>;
-/// The way to the cluster, whichever controller leads.
-pub type Cluster = InterceptedService<Patient, Propagate>;
-/// Talks to one host.
-pub type Node = NodeControlClient<Host>;
-/// The connection to the agent of one host, for any of its services: on this host by its socket, on another one
-/// through a controller.
-pub type Host = InterceptedService<Channel, Propagate>;
-
-/// The name in the certificate of every controller, wherever it runs.
-const CONTROLLER_NAME: &str = "controller.roadstead";
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// A snapshot of ten thousand tasks with their history is larger than tonic's 4 MB.
-const MAX_MESSAGE_BYTES: usize = 64 << 20;
-
-/// Connects to the cluster, through the first controller of the context that answers. `stale`: any of them may answer
-/// from what it knows.
-///
-/// # Errors
-/// [`Kind::Unavailable`] with the addresses and the reasons when none does.
-pub async fn control(context: &Context, stale: bool) -> Result<Control, CommandError> {
-    let client = ControlClient::new(cluster(context, stale).await?);
-    Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES))
-}
-
-/// As [`control`], about the controllers.
-///
-/// # Errors
-/// As there.
-pub async fn controllers(context: &Context, stale: bool) -> Result<Controllers, CommandError> {
-    let client = ControllersClient::new(cluster(context, stale).await?);
-    Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES))
-}
-
-/// As [`control`], to steer services and nodes.
-///
-/// # Errors
-/// As there.
-pub async fn steer(context: &Context, stale: bool) -> Result<Steer, CommandError> {
-    let client = SteerClient::new(cluster(context, stale).await?);
-    Ok(client.max_decoding_message_size(MAX_MESSAGE_BYTES))
-}
-
-/// As [`control`], for any service of the cluster.
-///
-/// # Errors
-/// As there.
-pub async fn cluster(context: &Context, stale: bool) -> Result<Cluster, CommandError> {
-    let patient = match context.ssh()? {
-        Some(_) => Patient::over(controller(context).await?),
-        None => Patient::connect(targets(context)?).await.map_err(|why| unreachable(context, &why))?,
-    };
-    Ok(InterceptedService::new(patient, Propagate { stale, ..Propagate::default() }))
-}
-
-/// As [`control`]; none for an ssh context whose host knows no cluster.
-///
-/// # Errors
-/// As there.
-pub async fn control_if_any(context: &Context, stale: bool) -> Result<Option<Control>, CommandError> {
-    let Some(host) = context.ssh()? else { return control(context, stale).await.map(Some) };
-    Ok(tunnel::channel(&host, Peer::Cluster).await?.map(|channel| {
-        let cluster =
-            InterceptedService::new(Patient::over(channel), Propagate { stale, ..Propagate::default() });
-        ControlClient::new(cluster).max_decoding_message_size(MAX_MESSAGE_BYTES)
-    }))
-}
-
-/// One controller, for calls that are for a node and may not be repeated.
-pub(crate) async fn controller(context: &Context) -> Result<Channel, CommandError> {
-    if let Some(host) = context.ssh()? {
-        return tunnel::channel(&host, Peer::Cluster).await?.ok_or_else(|| tunnel::no_cluster(&host));
-    }
-    patient::first(&targets(context)?).await.map_err(|why| unreachable(context, &why))
-}
-
-fn unreachable(context: &Context, why: &str) -> CommandError {
-    let is_here = |address: &String| address.starts_with("127.") || address.starts_with("localhost:");
-    let error = CommandError::new(Kind::Unavailable, format!("cannot reach a controller ({why})"));
-    match context.controllers.iter().all(is_here) {
-        true => error.hint("is it running?  `ctl dev` starts one on this machine"),
-        false => error.hint("is it running?  on its host:  systemctl status roadstead-controller"),
+    /// What `ctl system dial-stdio` connects to.
+    #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+    pub enum Peer {
+        /// The agent of the host
+        Agent,
+        /// The cluster of the current context on the host, with that context's certificate
+        Cluster,
     }
 }
 
-fn targets(context: &Context) -> Result<Vec<patient::Target>, CommandError> {
-    let tls = client_tls(context)?;
-    let target = |address: &String| -> Result<patient::Target, CommandError> {
-        let endpoint = Endpoint::from_shared(format!("https://{address}"))
-            .and_then(|endpoint| endpoint.tls_config(tls.clone()))
-            .map_err(|error| {
-                CommandError::new(Kind::Environment, format!("controller address {address}: {error}"))
-            })?
-            .connect_timeout(CONNECT_TIMEOUT)
-            .http2_keep_alive_interval(Duration::from_secs(10))
-            .tcp_nodelay(true);
-        Ok((address.clone(), endpoint))
-    };
-    context.controllers.iter().map(target).collect()
-}
-
-/// Connects to the agent behind a unix socket of this host.
-///
-/// # Errors
-/// [`Kind::Unavailable`] when nothing answers on the socket.
-pub async fn agent(socket: &Path) -> Result<Host, CommandError> {
-    let channel = unix_channel(socket).await.map_err(|error| {
-        CommandError::new(
-            Kind::Unavailable,
-            format!("cannot reach the agent at {}: {error}", socket.display()),
-        )
-        .hint("is it running?  `agent` starts it, `ctl dev` a whole cluster; the socket is for root only")
-    })?;
-    Ok(InterceptedService::new(channel, Propagate::default()))
-}
-
-/// Connects to the agent of another host through ssh.
-///
-/// # Errors
-/// [`Kind::Unavailable`] with what ssh or the host said.
-pub async fn agent_over_ssh(host: &Destination) -> Result<Host, CommandError> {
-    let channel = tunnel::channel(host, Peer::Agent).await?.ok_or_else(|| tunnel::no_cluster(host))?;
-    Ok(InterceptedService::new(channel, Propagate::default()))
-}
-
-/// Reaches the agent of a node through a controller of the context.
-///
-/// # Errors
-/// [`Kind::Unavailable`] when no controller answers; [`Kind::Usage`] when that can't be a node's name.
-pub async fn node(context: &Context, name: &str) -> Result<Host, CommandError> {
-    let node = name.parse().map_err(|_| {
-        CommandError::new(Kind::Usage, format!("{name:?} is not a valid node name"))
-            .hint("list the nodes:  ctl node ls")
-    })?;
-    Ok(InterceptedService::new(controller(context).await?, Propagate { node: Some(node), stale: false }))
-}
-
-async fn unix_channel(socket: &Path) -> Result<Channel, String> {
-    let socket: PathBuf = socket.to_owned();
-    // The address is never resolved: the connector below ignores it.
-    Endpoint::from_static("http://agent.roadstead")
-        .connect_timeout(CONNECT_TIMEOUT)
-        .connect_with_connector(tower::service_fn(move |_| {
-            let socket = socket.clone();
-            async move { tokio::net::UnixStream::connect(socket).await.map(TokioIo::new) }
-        }))
-        .await
-        .map_err(|error| root_cause(&error))
-}
-
-fn client_tls(context: &Context) -> Result<ClientTlsConfig, CommandError> {
-    let read = |path: &Path| {
-        std::fs::read(path).map_err(|error| {
-            CommandError::new(
-                Kind::Environment,
-                format!("cannot read {} of the context: {error}", path.display()),
-            )
-            .hint("a `ctl dev` cluster belongs to the user who started it; starting it writes a new context")
-            .hint("for other clusters, ask an administrator for credentials:  ctl user create NAME --out DIR")
-        })
-    };
-    Ok(ClientTlsConfig::new()
-        .ca_certificate(Certificate::from_pem(read(&context.root)?))
-        .identity(Identity::from_pem(read(&context.cert)?, read(&context.key)?))
-        .domain_name(CONTROLLER_NAME))
-}
-
-/// The innermost cause says what happened; the outer ones say "transport error".
-pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut cause = error;
-    while let Some(inner) = cause.source() {
-        cause = inner;
+impl From<&Global> for Target {
+    fn from(global: &Global) -> Self {
+        Self {
+            context: global.context.clone(),
+            agent_socket: global.agent_socket.clone(),
+            node: global.node.clone(),
+            stale: global.stale,
+        }
     }
-    let text = cause.to_string();
-    text.split(" (os error").next().unwrap_or(&text).to_lowercase()
 }

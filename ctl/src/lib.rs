@@ -3,7 +3,7 @@
 //! - [`cli`] is the grammar; [`cmd`] has one file per command: its arguments,
 //!   its help text and the function that performs it.
 //! - [`global`] has the options that all commands share; `dispatch` calls the one that was named.
-//! - [`client`] opens gRPC channels; [`context`] knows to whom; [`ssh`] runs commands on other hosts.
+//! - [`ctl_client`] connects, builds, deploys and follows; [`client`] hands it the global options.
 //! - [`output`] owns the terminal: data goes to stdout, all else to stderr.
 //! - `complete` answers shells that complete a line.
 //! - `archive` reads and writes files of this machine for `container cp`.
@@ -18,14 +18,11 @@ pub mod cli;
 pub mod client;
 pub mod cmd;
 mod complete;
-pub mod context;
 pub mod credentials;
 mod dispatch;
-pub mod error;
 pub mod global;
 pub mod moment;
 pub mod output;
-pub mod ssh;
 pub mod telemetry;
 pub mod terminal;
 
@@ -33,6 +30,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
+pub use ctl_client::{context, error, ssh};
 use tracing::Instrument;
 
 /// Runs the command line of this process and returns its exit code.
@@ -77,8 +75,20 @@ pub fn run() -> ExitCode {
         Ok(code) => code,
         Err(error) => {
             output::fail(&error);
-            ExitCode::from(error.kind.exit_code_of(&name))
+            ExitCode::from(exit_code(error.kind, &name))
         }
+    }
+}
+
+/// The exit code after a command such as "ctl container run" has failed. Commands that pass on the exit code of a
+/// container's program use 125 for their own failures, as Docker does, so that scripts can tell the two apart.
+fn exit_code(kind: error::Kind, command: &str) -> u8 {
+    use error::Kind::{NoProgram, NotExecutable, Run};
+    let verb = command.strip_prefix("ctl container ").or(command.strip_prefix("ctl "));
+    match (verb, kind) {
+        (_, NotExecutable | NoProgram) => kind.exit_code(),
+        (Some("run" | "create" | "exec"), _) => Run.exit_code(),
+        _ => kind.exit_code(),
     }
 }
 
@@ -95,7 +105,7 @@ fn misread(line: &[OsString], error: &clap::Error) -> ExitCode {
     }
     let partly = cli::Cli::command().ignore_errors(true).try_get_matches_from(line);
     let name = partly.map(|matches| command_name(&matches)).unwrap_or_default();
-    ExitCode::from(error::Kind::Usage.exit_code_of(&name))
+    ExitCode::from(exit_code(error::Kind::Usage, &name))
 }
 
 /// The words that choose the command, without its arguments: they may be secret.
@@ -118,6 +128,16 @@ mod tests {
         let line = ["ctl", "-o", "json", "container", "run", "-e", "PASSWORD=x", "image", "sh"];
         let matches = cli::parse(&line.map(Into::into));
         assert_eq!(matches.map(|matches| command_name(&matches)).ok().as_deref(), Some("ctl container run"));
+    }
+
+    #[test]
+    fn a_failure_to_run_a_container_differs_from_the_exit_code_of_its_program() {
+        use error::Kind::{NoProgram, NotExecutable, NotFound, Usage};
+        for command in ["ctl run", "ctl exec", "ctl create", "ctl container run", "ctl container create"] {
+            let codes = [Usage, NotFound, NotExecutable, NoProgram].map(|kind| exit_code(kind, command));
+            assert_eq!(codes, [125, 125, 126, 127], "{command}");
+        }
+        assert_eq!(["ctl container rm", "ctl volume create"].map(|name| exit_code(NotFound, name)), [3, 3]);
     }
 
     #[test]

@@ -2,15 +2,14 @@
 //! where a terminal is, and never as the only carrier of a meaning.
 
 pub mod progress;
-pub mod rows;
 pub mod shape;
-pub mod time;
 pub mod transfer;
 
 use std::io::{ErrorKind, IsTerminal, Write};
 use std::sync::OnceLock;
 
 use comfy_table::{Table, presets};
+pub use ctl_client::view::{self as rows, Row, time};
 use serde::Serialize;
 
 use crate::error::{CommandError, Kind};
@@ -25,14 +24,6 @@ pub enum Format {
     Table,
     /// Machine-readable JSON
     Json,
-}
-
-/// Something that can be a line of a table.
-pub trait Row: Serialize {
-    /// The headings of the columns.
-    fn headings() -> Vec<&'static str>;
-    /// The cells, one per heading.
-    fn cells(&self) -> Vec<String>;
 }
 
 /// Prints a list of objects.
@@ -66,8 +57,8 @@ pub fn json<T: Serialize>(value: &T) {
 
 /// Prints a line of data. That nobody reads on is no error of ours; whatever else keeps data back, [`lost`] tells.
 pub fn line(text: &str) {
-    // What it answers has been kept.
-    let _ = kept(writeln!(std::io::stdout(), "{text}"));
+    // A failure is recorded for `lost`.
+    let _ = record_failure(writeln!(std::io::stdout(), "{text}"));
 }
 
 /// The error of a command whose data did not all arrive.
@@ -76,7 +67,7 @@ pub fn lost() -> Option<CommandError> {
     Some(CommandError::new(Kind::Environment, format!("cannot write all of the output: {why}")))
 }
 
-fn kept(outcome: std::io::Result<()>) -> std::io::Result<()> {
+fn record_failure(outcome: std::io::Result<()>) -> std::io::Result<()> {
     outcome.inspect_err(|error| {
         if error.kind() != ErrorKind::BrokenPipe {
             // The first is the cause of the others.
@@ -104,7 +95,7 @@ pub const READER_GONE: u8 = 141;
 /// When nobody reads them any more, so that what makes them need not go on.
 pub fn bytes(data: &[u8], stderr: bool) -> std::io::Result<()> {
     let write = |out: &mut dyn Write| out.write_all(data).and_then(|()| out.flush());
-    kept(if stderr { write(&mut std::io::stderr()) } else { write(&mut std::io::stdout()) })
+    record_failure(if stderr { write(&mut std::io::stderr()) } else { write(&mut std::io::stdout()) })
 }
 
 /// Tells the user something that is not data.

@@ -1,11 +1,12 @@
 //! `--format`: Docker's way to say how data is printed. `--output` says it for every command, with names of fields of
 //! our own; here they are called as in Docker, so that what was written for Docker goes on working.
 
+pub use ctl_client::view::Named;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use template::Template;
 
-use super::{Format, Row};
+use super::Format;
 use crate::error::{CommandError, Kind};
 
 /// What `--format` asks for.
@@ -17,12 +18,6 @@ pub enum Shape {
     Lines(Template),
     /// Columns, with headings.
     Columns(Template),
-}
-
-/// A row whose fields have names in Docker.
-pub trait Named: Row {
-    /// Name, heading and value of each.
-    fn fields(&self) -> Vec<(&'static str, &'static str, Value)>;
 }
 
 /// Reads `table`, `json`, `TEMPLATE` or `table TEMPLATE`.
@@ -131,6 +126,7 @@ fn aligned(lines: &[String]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::output::Row;
 
     #[derive(Serialize)]
     struct Thing(&'static str, u32);

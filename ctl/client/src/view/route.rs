@@ -1,4 +1,4 @@
-//! Routes as `ctl` prints them.
+//! Routes as users see them.
 
 use proto::v1::{self, route_status::Certificate};
 use serde::Serialize;

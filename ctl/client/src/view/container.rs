@@ -7,8 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::named::listed;
-use super::{Row, bytes, ports, short_image};
-use crate::output::time;
+use super::{Row, bytes, ports, short_image, time};
 
 /// Characters of a command that a table shows.
 const COMMAND: usize = 30;

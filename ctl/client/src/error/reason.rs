@@ -15,6 +15,9 @@ pub enum Reason {
     PortOfService(String),
     /// The call needs a higher role than the user has.
     RoleTooLow,
+    /// The host has no agent for this user: there is no socket, nothing listens on it, or access is refused. No server
+    /// sends this; it is set when connecting fails.
+    NoAgent,
 }
 
 impl Reason {

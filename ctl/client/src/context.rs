@@ -7,11 +7,12 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{CommandError, Kind};
+use crate::error::{CommandError, Kind, Reason};
+use crate::platform;
 use crate::ssh::{self, Destination};
 
-/// Where an agent answers that was started without any option.
-pub(crate) const AGENT_SOCKET: &str = "/run/roadstead/agent.sock";
+/// The agent's default socket.
+pub const AGENT_SOCKET: &str = "/run/roadstead/agent.sock";
 
 /// One cluster as this user reaches it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -128,17 +129,11 @@ impl Config {
     /// When the directory can't be made or the file can't be written.
     pub fn save(&self, path: &Path) -> Result<(), CommandError> {
         let write = || -> std::io::Result<()> {
-            use std::os::unix::fs::OpenOptionsExt;
             if let Some(parent) = path.parent() {
                 std::fs::create_dir_all(parent)?;
             }
             let temporary = path.with_extension("tmp");
-            let file = std::fs::OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(&temporary)?;
+            let file = platform::create_private(&temporary)?;
             serde_json::to_writer_pretty(&file, self)?;
             file.sync_all()?;
             std::fs::rename(&temporary, path)
@@ -197,6 +192,7 @@ impl Config {
         self.select(name)?.agent.clone().ok_or_else(|| {
             CommandError::new(Kind::Environment, "the context has no agent socket for this host")
                 .hint("run this on a host with an agent, or name its socket with --agent-socket")
+                .because(Some(Reason::NoAgent))
         })
     }
 }

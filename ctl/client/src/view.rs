@@ -1,11 +1,9 @@
-//! The objects as `ctl` prints them: one struct an object, whose fields are the
-//! JSON for programs and whose cells are the table for people. They are written
-//! by hand, so that the output stays stable when the wire format grows.
+//! Objects as users see them: one struct for each, whose fields are the JSON for programs and whose cells are a row of
+//! a table. They are written by hand, so that the output stays stable when the wire format grows.
 
 use proto::v1;
 use serde::Serialize;
-
-use super::{Row, time};
+use serde_json::Value;
 
 mod cluster;
 mod container;
@@ -18,6 +16,7 @@ mod port;
 mod route;
 mod space;
 mod spec;
+pub mod time;
 mod usage;
 pub mod volume;
 
@@ -34,14 +33,27 @@ pub use spec::specification;
 pub use usage::UsageRow;
 pub use volume::VolumeRow;
 
+/// An object that can be a row of a table.
+pub trait Row: Serialize {
+    /// The headings of the columns.
+    fn headings() -> Vec<&'static str>;
+    /// The cells, one per heading.
+    fn cells(&self) -> Vec<String>;
+}
+
+/// A row whose fields have the names that Docker's `--format` templates use.
+pub trait Named: Row {
+    /// Name, heading and value of each field.
+    fn fields(&self) -> Vec<(&'static str, &'static str, Value)>;
+}
+
 /// The first characters of an id, enough to tell a cluster's objects apart.
 pub fn short(id: &str) -> String {
     id.chars().take(12).collect()
 }
 
-/// `web` of `docker.io/roadstead/web:latest@sha256:...` is of no use; this cuts
-/// only what never tells anything.
-pub(crate) fn short_image(image: &str) -> String {
+/// An image reference in its familiar form: `nginx` for `docker.io/library/nginx`.
+pub fn short_image(image: &str) -> String {
     container_spec::image::familiar(image).to_owned()
 }
 
@@ -348,7 +360,42 @@ impl Row for NodeRow {
     }
 }
 
-/// A size for people: "12.3 MiB".
+/// A size for people: "12.30 MiB".
+#[expect(clippy::cast_precision_loss, reason = "only two decimals are shown")]
 pub fn bytes(count: u64) -> String {
-    indicatif::BinaryBytes(count).to_string()
+    let units = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"].into_iter().zip(1..7);
+    match units.map(|(unit, power)| (unit, 1024_u64.pow(power))).rfind(|(_, size)| count >= *size) {
+        Some((unit, size)) => format!("{:.2} {unit}", count as f64 / size as f64),
+        None => format!("{count} B"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn sizes_have_binary_units_and_two_decimals() {
+        let shown = [0, 1023, 1024, 1536 << 10, u64::MAX].map(bytes);
+        assert_eq!(shown, ["0 B", "1023 B", "1.00 KiB", "1.50 MiB", "16.00 EiB"]);
+    }
+
+    #[test]
+    fn a_job_counts_completed_tasks_and_a_service_running_ones() {
+        let replicas = |mode: v1::service_spec::Mode| {
+            let spec = Some(v1::ServiceSpec { mode: mode.into(), ..v1::ServiceSpec::default() });
+            let service = v1::Service { spec, running: 1, completed: 2, wanted: 3, ..v1::Service::default() };
+            ServiceRow::from(&service).cells().remove(2)
+        };
+        assert_eq!(replicas(v1::service_spec::Mode::Replicated), "1/3");
+        assert_eq!(replicas(v1::service_spec::Mode::GlobalJob), "2/3 done");
+    }
+
+    #[test]
+    fn a_failed_task_shows_its_error_and_its_next_try() {
+        let task = v1::Task { error: "exit code 1".into(), retry_at_ms: 9_000, ..v1::Task::default() };
+        let cells = TaskRow::seen(&task, 4_000).cells();
+        assert_eq!(cells.len(), TaskRow::headings().len());
+        assert_eq!(cells.last().unwrap(), "exit code 1; next try in 5s");
+    }
 }

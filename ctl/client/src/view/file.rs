@@ -1,12 +1,11 @@
-//! Secrets and configs as `ctl` prints them.
+//! Secrets and configs as users see them.
 
 use std::collections::BTreeMap;
 
 use proto::v1;
 use serde::Serialize;
 
-use super::{Row, short};
-use crate::output::time;
+use super::{Row, short, time};
 
 /// A secret or config.
 #[derive(Debug, Serialize)]

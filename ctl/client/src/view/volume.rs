@@ -1,13 +1,11 @@
-//! Volumes as `ctl` prints them.
+//! Volumes as users see them.
 
 use std::collections::BTreeMap;
 
 use proto::v1;
 use serde::Serialize;
 
-use super::Row;
-use crate::output::shape::Named;
-use crate::output::time;
+use super::{Named, Row, time};
 
 /// A volume of this host.
 #[derive(Debug, Serialize)]

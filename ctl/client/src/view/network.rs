@@ -1,4 +1,4 @@
-//! Networks as `ctl` prints them. Their fields are called as in Docker, in lower case, so that its templates fit.
+//! Networks as users see them. Their fields are called as in Docker, in lower case, so that its templates fit.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::named::listed;
-use super::{Row, short};
-use crate::output::shape::Named;
-use crate::output::time;
+use super::{Named, Row, short, time};
 
 /// A network of this host, or of the cluster.
 #[derive(Debug, Serialize)]

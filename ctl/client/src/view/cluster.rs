@@ -2,8 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{FileRow, NodeRow, Row, ServiceRow, TaskRow, named::listed, short};
-use crate::output::shape::Named;
+use super::{FileRow, Named, NodeRow, Row, ServiceRow, TaskRow, named::listed, short};
 
 /// `running` as Docker writes it: `Running`.
 fn capital(word: &str) -> String {

@@ -9,7 +9,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::{Channel, Endpoint};
 
-use crate::error::{CommandError, Kind};
+use crate::error::{CommandError, Kind, Reason};
 use crate::ssh::{self, Destination, Session};
 
 /// The line before the first byte of HTTP/2.
@@ -21,9 +21,9 @@ const MAX_GREETINGS: usize = 1000;
 /// The exit code of a shell that did not find the command.
 const NOT_FOUND: i32 = 127;
 
-/// Who is at the other end.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Peer {
+/// What the tunnel leads to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Peer {
     /// The agent of the host
     Agent,
     /// The cluster of the current context on the host, with that context's certificate
@@ -79,7 +79,9 @@ async fn dial(host: &Destination, peer: Peer) -> Result<Option<Session>, Command
     drop((input, output));
     let ending = process.wait().await;
     let is_missing = ending.code == Some(NOT_FOUND);
-    let error = ending.error(what).of_kind(Kind::Unavailable);
+    // The login worked, so the host has no agent, or sudo refused.
+    let no_agent = (peer == Peer::Agent && !ending.is_connection_failure()).then_some(Reason::NoAgent);
+    let error = ending.error(what).of_kind(Kind::Unavailable).because(no_agent);
     Err(if is_missing { error.hint("the host needs the package roadstead-ctl") } else { error })
 }
 

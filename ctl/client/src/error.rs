@@ -39,18 +39,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The exit code of the process after this command, "ctl container run". With commands that end with the code of
-    /// the program in the container, all that is not about that program is 125, so that the two can be told apart.
-    pub fn exit_code_of(self, command: &str) -> u8 {
-        match (command, self) {
-            (_, Self::NotExecutable | Self::NoProgram) => self.exit_code(),
-            ("ctl run" | "ctl exec", _) => Self::Run.exit_code(),
-            ("ctl container run" | "ctl container create" | "ctl container exec", _) => Self::Run.exit_code(),
-            _ => self.exit_code(),
-        }
-    }
-
-    /// The exit code of the process after any other command.
+    /// The exit code of a command that failed this way.
     pub fn exit_code(self) -> u8 {
         match self {
             Self::Internal => 1,
@@ -69,7 +58,7 @@ impl Kind {
     }
 }
 
-/// A failed command.
+/// A failed operation.
 #[derive(Debug)]
 pub struct CommandError {
     /// Decides the exit code.
@@ -78,7 +67,7 @@ pub struct CommandError {
     pub message: String,
     /// What to do next, a line each.
     pub hints: Vec<String>,
-    /// Why a server refused, if it said so.
+    /// The cause, if it is one that callers act on.
     pub reason: Option<Reason>,
 }
 
@@ -97,6 +86,13 @@ impl CommandError {
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
+        self
+    }
+
+    /// Adds the reason that callers decide by.
+    #[must_use]
+    pub(crate) fn because(mut self, reason: Option<Reason>) -> Self {
+        self.reason = reason;
         self
     }
 
@@ -137,7 +133,7 @@ impl From<Status> for CommandError {
             Code::Aborted => {
                 error.hint("someone else changed it in the meantime: check its current state and retry")
             }
-            // Who is known and may not do it is told why; a fresh certificate would not help.
+            // The user is authenticated, so a new certificate would not help.
             Code::PermissionDenied if error.reason == Some(Reason::RoleTooLow) => {
                 error.hint("an administrator can change that:  ctl user role NAME ROLE")
             }
@@ -192,19 +188,11 @@ mod tests {
     }
 
     #[test]
-    fn what_failed_in_a_run_is_told_from_what_the_program_ended_with() {
-        for command in
-            ["ctl run", "ctl exec", "ctl container run", "ctl container create", "ctl container exec"]
-        {
-            for kind in [Kind::Usage, Kind::NotFound, Kind::Unavailable, Kind::Environment, Kind::Run] {
-                assert_eq!(kind.exit_code_of(command), 125, "{command} {kind:?}");
-            }
-            for (code, expected) in [(127, 127), (126, 126), (125, 125)] {
-                let mut status = Status::failed_precondition("cannot start");
-                status.metadata_mut().insert("exit-code", code.into());
-                assert_eq!(CommandError::from(status).kind.exit_code_of(command), expected);
-            }
+    fn a_container_that_cannot_start_has_dockers_exit_codes() {
+        for code in [125, 126, 127_u16] {
+            let mut status = Status::failed_precondition("cannot start");
+            status.metadata_mut().insert("exit-code", code.into());
+            assert_eq!(u16::from(CommandError::from(status).kind.exit_code()), code);
         }
-        assert_eq!(Kind::NotFound.exit_code_of("ctl container rm"), 3);
     }
 }

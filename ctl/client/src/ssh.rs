@@ -16,7 +16,7 @@ pub const SCHEME: &str = "ssh://";
 /// Longer lines from a host are split.
 const MAX_LINE_BYTES: u64 = 4096;
 /// How much of the end of a command's standard error is kept, in bytes.
-const KEPT_ERRORS: usize = 4096;
+const MAX_STDERR_BYTES: usize = 4096;
 /// The exit code of `ssh` itself.
 const SSH_FAILED: i32 = 255;
 
@@ -155,16 +155,21 @@ impl Process {
 }
 
 impl Ending {
+    /// Whether `ssh` itself failed, and not the command.
+    pub(crate) fn is_connection_failure(&self) -> bool {
+        matches!(self.code, Some(SSH_FAILED) | None)
+    }
+
     /// The error for a command that was to do `what`, followed by what the host said.
     pub fn error(self, what: &str) -> CommandError {
-        let destination = self.destination;
-        match self.code {
-            Some(SSH_FAILED) | None => {
+        let destination = &self.destination;
+        match self.is_connection_failure() {
+            true => {
                 let text = format!("cannot {what}: the connection to {destination} failed");
                 CommandError { hints: self.errors, ..CommandError::new(Kind::Unavailable, text) }
                     .hint(format!("check that you can log in:  ssh {destination}"))
             }
-            Some(_) => {
+            false => {
                 let text = format!("cannot {what} on {}", destination.host);
                 CommandError { hints: self.errors, ..CommandError::new(Kind::Environment, text) }
             }
@@ -186,7 +191,7 @@ fn printable(bytes: &[u8]) -> String {
 async fn last_of(mut errors: ChildStderr) -> Vec<u8> {
     let mut kept = Vec::new();
     while errors.read_buf(&mut kept).await.is_ok_and(|count| count > 0) {
-        kept.drain(..kept.len().saturating_sub(KEPT_ERRORS));
+        kept.drain(..kept.len().saturating_sub(MAX_STDERR_BYTES));
     }
     kept
 }

@@ -1,4 +1,4 @@
-//! Images as `ctl` prints them.
+//! Images as users see them.
 
 use std::collections::BTreeMap;
 
@@ -7,9 +7,7 @@ use proto::v1::image_variant::Kind;
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{Row, bytes, short_image};
-use crate::output::shape::Named;
-use crate::output::time;
+use super::{Named, Row, bytes, short_image, time};
 
 /// What stands for a name that is not there, as in Docker.
 const NONE: &str = "<none>";

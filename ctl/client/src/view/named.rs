@@ -3,8 +3,7 @@
 use proto::v1;
 use serde_json::{Value, json};
 
-use super::{ContainerRow, Row, SizedContainerRow, UsageRow, VolumeRow};
-use crate::output::shape::Named;
+use super::{ContainerRow, Named, Row, SizedContainerRow, UsageRow, VolumeRow};
 
 impl Named for ContainerRow {
     fn fields(&self) -> Vec<(&'static str, &'static str, Value)> {

@@ -1,8 +1,8 @@
-//! A connection to the cluster rather than to one controller: a call that certainly was not carried out is made again,
-//! through another controller if need be, until its time is up. So a change of the leader costs time and no failure.
+//! A channel to the cluster rather than to one controller. A call that certainly was not carried out is retried, through
+//! another controller if need be, until a timeout. So a change of the leader costs time and causes no failure.
 //!
-//! What the cluster answers with `UNAVAILABLE` was not done. When the connection breaks in the middle, nobody knows;
-//! only questions are asked again then.
+//! A call that the cluster answers with `UNAVAILABLE` was not carried out. When the connection breaks during a call, that
+//! is unknown, and only read-only calls are retried.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -20,30 +20,30 @@ use tower::{Service, ServiceExt as _};
 
 /// How long a call is tried again: longer than an election takes.
 const TIMEOUT: Duration = Duration::from_secs(15);
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// The next address is tried after this, while the ones before it still may answer.
 const HEAD_START: Duration = Duration::from_millis(250);
 
 /// A controller to dial, by its address.
-pub(super) type Target = (String, Endpoint);
+pub(super) type Address = (String, Endpoint);
 
-/// See the module.
+/// A channel that retries calls and fails over to other controllers.
 #[derive(Debug, Clone)]
-pub struct Patient {
-    targets: Arc<[Target]>,
+pub struct RetryChannel {
+    addresses: Arc<[Address]>,
     channel: Arc<Mutex<Channel>>,
 }
 
-impl Patient {
+impl RetryChannel {
     /// Connects to the first controller that answers.
-    pub(super) async fn connect(targets: Vec<Target>) -> Result<Self, String> {
-        let channel = first(&targets).await?;
-        Ok(Self { targets: targets.into(), channel: Arc::new(Mutex::new(channel)) })
+    pub(super) async fn connect(addresses: Vec<Address>) -> Result<Self, String> {
+        let channel = first(&addresses).await?;
+        Ok(Self { addresses: addresses.into(), channel: Arc::new(Mutex::new(channel)) })
     }
 
     /// Repeats calls on one channel, which finds a controller by itself.
     pub(super) fn over(channel: Channel) -> Self {
-        Self { targets: Arc::new([]), channel: Arc::new(Mutex::new(channel)) }
+        Self { addresses: Arc::new([]), channel: Arc::new(Mutex::new(channel)) }
     }
 
     fn channel(&self) -> Channel {
@@ -52,39 +52,39 @@ impl Patient {
 
     async fn call(self, request: http::Request<Body>) -> Result<http::Response<Body>, Error> {
         let (parts, body) = request.into_parts();
-        let question = parts.uri.path().rsplit('/').next().is_some_and(is_question);
-        // Of these calls none sends more than one message; one that breaks off has nothing to repeat.
+        let read_only = parts.uri.path().rsplit('/').next().is_some_and(is_read_only);
+        // No call to the cluster streams its request, so the body can be buffered for a retry.
         let bytes = body.collect().await.map(|body| body.to_bytes()).unwrap_or_default();
-        let until = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             let body = Body::new(Full::new(bytes.clone()));
             let answer = self.channel().oneshot(http::Request::from_parts(parts.clone(), body)).await;
-            let again = match &answer {
+            let retry = match &answer {
                 Ok(answer) => {
                     Status::from_header_map(answer.headers()).is_some_and(|s| s.code() == Code::Unavailable)
                 }
-                Err(_) => question,
+                Err(_) => read_only,
             };
-            if !again || Instant::now() > until {
+            if !retry || Instant::now() > deadline {
                 return answer;
             }
-            sleep(PAUSE).await;
-            // Without one that answers the old connection says why.
-            if let Ok(channel) = first(&self.targets).await {
+            sleep(RETRY_DELAY).await;
+            // If no controller answers, the next try on the old channel reports why.
+            if let Ok(channel) = first(&self.addresses).await {
                 *self.channel.lock() = channel;
             }
         }
     }
 }
 
-fn is_question(method: &str) -> bool {
+fn is_read_only(method: &str) -> bool {
     ["Get", "List", "Watch", "Inspect"].iter().any(|verb| method.starts_with(verb))
 }
 
 /// The first controller that answers; the others get a head start each, so that one that is silent costs little.
-pub(super) async fn first(targets: &[Target]) -> Result<Channel, String> {
+pub(super) async fn first(addresses: &[Address]) -> Result<Channel, String> {
     let mut attempts = JoinSet::new();
-    for (place, (address, endpoint)) in targets.iter().cloned().enumerate() {
+    for (place, (address, endpoint)) in addresses.iter().cloned().enumerate() {
         attempts.spawn(async move {
             sleep(HEAD_START * u32::try_from(place).unwrap_or(0)).await;
             endpoint.connect().await.map_err(|error| format!("{address}: {}", super::root_cause(&error)))
@@ -101,7 +101,7 @@ pub(super) async fn first(targets: &[Target]) -> Result<Channel, String> {
     Err(reasons.join("; "))
 }
 
-impl Service<http::Request<Body>> for Patient {
+impl Service<http::Request<Body>> for RetryChannel {
     type Response = http::Response<Body>;
     type Error = Error;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Error>> + Send>>;
@@ -112,5 +112,16 @@ impl Service<http::Request<Body>> for Patient {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         Box::pin(self.clone().call(request))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_calls_that_change_nothing_are_retried_after_a_broken_connection() {
+        assert!(["GetStack", "ListNodes", "WatchService"].into_iter().all(is_read_only));
+        assert!(!["ChangeStack", "CreateService", "ForgetStackVolume"].into_iter().any(is_read_only));
     }
 }

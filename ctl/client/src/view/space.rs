@@ -1,12 +1,10 @@
-//! What takes of the disk, as `ctl` prints it.
+//! What takes of the disk, as users see it.
 
 use proto::v1;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::output::shape::Named;
-
-use super::{Row, bytes, short, short_digest, short_image};
+use super::{Named, Row, bytes, short, short_digest, short_image};
 
 /// One kind of objects.
 #[derive(Debug, Serialize)]

@@ -1,0 +1,93 @@
+//! Which cluster and which host to talk to. Each method reads the context file and opens a new connection.
+
+use std::path::PathBuf;
+
+use proto::v1::images_client::ImagesClient;
+use proto::v1::stacks_client::StacksClient;
+
+use crate::connect::{self, Cluster, Control, Controllers, Host, Node, Steer};
+use crate::context::{Config, Context};
+use crate::error::CommandError;
+
+/// A cluster and a host. The default is the current context, and this machine.
+///
+/// Methods fail when the context does not exist or its server cannot be reached.
+#[derive(Debug, Clone, Default)]
+pub struct Target {
+    /// The name of the context to use instead of the current one.
+    pub context: Option<String>,
+    /// The agent's socket, overriding the context's.
+    pub agent_socket: Option<PathBuf>,
+    /// The name or ID of a node, whose agent is reached through a controller.
+    pub node: Option<String>,
+    /// Allows stale reads from any controller.
+    pub stale: bool,
+}
+
+impl Target {
+    /// The same cluster, with one of its nodes as the host.
+    #[must_use]
+    pub fn on_node(&self, node: &str) -> Self {
+        Self { node: Some(node.to_owned()), ..self.clone() }
+    }
+
+    fn selected(&self) -> Result<Context, CommandError> {
+        Config::known()?.select(self.context.as_deref()).cloned()
+    }
+
+    /// A connection for any gRPC service of the cluster.
+    pub async fn cluster(&self) -> Result<Cluster, CommandError> {
+        connect::cluster(&self.selected()?, self.stale).await
+    }
+
+    /// A client for the cluster's services, tasks and nodes.
+    pub async fn control(&self) -> Result<Control, CommandError> {
+        connect::control(&self.selected()?, self.stale).await
+    }
+
+    /// A client that manages the controllers.
+    pub async fn controllers(&self) -> Result<Controllers, CommandError> {
+        connect::controllers(&self.selected()?, self.stale).await
+    }
+
+    /// A client that steers services and nodes.
+    pub async fn steer(&self) -> Result<Steer, CommandError> {
+        connect::steer(&self.selected()?, self.stale).await
+    }
+
+    /// A client for the cluster's stacks.
+    pub async fn stacks(&self) -> Result<StacksClient<Cluster>, CommandError> {
+        Ok(StacksClient::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
+    }
+
+    /// A connection for any gRPC service of the host's agent.
+    pub async fn host(&self) -> Result<Host, CommandError> {
+        if let Some(node) = &self.node {
+            return connect::node(&self.selected()?, node).await;
+        }
+        if self.agent_socket.is_none()
+            && let Some(host) = Config::known()?.ssh(self.context.as_deref())?
+        {
+            return connect::agent_over_ssh(&host).await;
+        }
+        connect::agent(&self.agent_socket()?).await
+    }
+
+    /// A client for the host's containers.
+    pub async fn agent(&self) -> Result<Node, CommandError> {
+        self.host().await.map(Node::new)
+    }
+
+    /// A client for the host's images.
+    pub async fn images(&self) -> Result<ImagesClient<Host>, CommandError> {
+        self.host().await.map(ImagesClient::new)
+    }
+
+    /// Where the agent of this machine listens.
+    pub fn agent_socket(&self) -> Result<PathBuf, CommandError> {
+        match &self.agent_socket {
+            Some(socket) => Ok(socket.clone()),
+            None => Config::known()?.agent(self.context.as_deref()),
+        }
+    }
+}
