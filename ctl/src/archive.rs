@@ -9,12 +9,10 @@ use tokio::sync::mpsc;
 
 mod holes;
 mod pack;
-mod snapshot;
 mod unpack;
 mod whole;
 
 pub use pack::pack;
-pub use snapshot::Snapshot;
 pub use unpack::{Keep, Unpacker};
 pub use whole::Whole;
 

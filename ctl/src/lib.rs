@@ -87,7 +87,7 @@ fn exit_code(kind: error::Kind, command: &str) -> u8 {
     let verb = command.strip_prefix("ctl container ").or(command.strip_prefix("ctl "));
     match (verb, kind) {
         (_, NotExecutable | NoProgram) => kind.exit_code(),
-        (Some("run" | "create" | "exec"), _) => Run.exit_code(),
+        (Some("run" | "create" | "exec" | "service run"), _) => Run.exit_code(),
         _ => kind.exit_code(),
     }
 }
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn a_failure_to_run_a_container_differs_from_the_exit_code_of_its_program() {
         use error::Kind::{NoProgram, NotExecutable, NotFound, Usage};
-        for command in ["ctl run", "ctl exec", "ctl create", "ctl container run", "ctl container create"] {
+        for command in ["ctl run", "ctl exec", "ctl create", "ctl container create", "ctl service run"] {
             let codes = [Usage, NotFound, NotExecutable, NoProgram].map(|kind| exit_code(kind, command));
             assert_eq!(codes, [125, 125, 126, 127], "{command}");
         }

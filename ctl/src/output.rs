@@ -1,6 +1,8 @@
 //! The terminal. Data goes to stdout, everything else to stderr; colour only
 //! where a terminal is, and never as the only carrier of a meaning.
 
+pub mod build;
+pub mod events;
 pub mod progress;
 pub mod shape;
 pub mod transfer;

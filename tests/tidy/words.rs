@@ -68,6 +68,16 @@ const fn one_thread(word: &'static str) -> Rule {
     Rule { word, within: RUNTIME, except: &[], in_tests: false, why }
 }
 
+const fn portable(word: &'static str) -> Rule {
+    let why = "the client library keeps calls that only Unix has in its platform files";
+    Rule { word, within: &["ctl/client/src/"], except: &["ctl/client/src/platform/"], in_tests: true, why }
+}
+
+const fn silent(word: &'static str) -> Rule {
+    let why = "the client library reports events, and its front end prints them";
+    Rule { word, within: &["ctl/client/src/"], except: &[], in_tests: true, why }
+}
+
 const fn time_is_an_argument(word: &'static str) -> Rule {
     Rule { word, within: PURE, except: &[], in_tests: false, why: "a pure function reads no clock" }
 }
@@ -159,6 +169,14 @@ const RULES: &[Rule] = &[
     one_thread("thread::spawn"),
     one_thread("thread::scope"),
     one_thread("thread::Builder"),
+    portable("os::unix"),
+    portable("rustix"),
+    portable("UnixStream"),
+    portable("UnixListener"),
+    silent("print!"),
+    silent("eprint!"),
+    silent("eprintln!"),
+    silent("stderr()"),
     time_is_an_argument("SystemTime"),
     time_is_an_argument("Instant"),
     Rule {

@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use proto::v1::control_client::ControlClient;
 use proto::v1::controllers_client::ControllersClient;
 use proto::v1::node_control_client::NodeControlClient;
+use proto::v1::stacks_client::StacksClient;
 use proto::v1::steer_client::SteerClient;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
@@ -32,6 +33,8 @@ pub type Control = ControlClient<Cluster>;
 pub type Controllers = ControllersClient<Cluster>;
 /// Steers services and nodes.
 pub type Steer = SteerClient<Cluster>;
+/// Deploys and lists stacks.
+pub type Stacks = StacksClient<Cluster>;
 /// The way to the cluster, whichever controller leads.
 pub type Cluster = InterceptedService<RetryChannel, Propagate>;
 /// Talks to one host.

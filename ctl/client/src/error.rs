@@ -4,6 +4,8 @@
 mod reason;
 
 use std::fmt;
+use std::io;
+use std::path::Path;
 
 use tonic::{Code, Status};
 
@@ -82,6 +84,12 @@ impl CommandError {
         Self::new(Kind::Internal, message)
     }
 
+    /// A file of this machine cannot be read or written.
+    pub fn file(path: &Path, error: &io::Error) -> Self {
+        let kind = if error.kind() == io::ErrorKind::NotFound { Kind::NotFound } else { Kind::Environment };
+        Self::new(kind, format!("{}: {error}", path.display()))
+    }
+
     /// Adds a line that says what to do next.
     #[must_use]
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
@@ -94,6 +102,11 @@ impl CommandError {
     pub(crate) fn because(mut self, reason: Option<Reason>) -> Self {
         self.reason = reason;
         self
+    }
+
+    /// Whether connecting failed because the host has no agent for this user.
+    pub fn is_no_agent(&self) -> bool {
+        self.reason == Some(Reason::NoAgent)
     }
 
     /// The same failure under another exit code.

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use proto::v1::images_client::ImagesClient;
-use proto::v1::stacks_client::StacksClient;
 
-use crate::connect::{self, Cluster, Control, Controllers, Host, Node, Steer};
+use crate::connect::{self, Cluster, Control, Controllers, Host, Node, Stacks, Steer};
 use crate::context::{Config, Context};
 use crate::error::CommandError;
 
@@ -56,8 +55,8 @@ impl Target {
     }
 
     /// A client for the cluster's stacks.
-    pub async fn stacks(&self) -> Result<StacksClient<Cluster>, CommandError> {
-        Ok(StacksClient::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
+    pub async fn stacks(&self) -> Result<Stacks, CommandError> {
+        Ok(Stacks::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
     /// A connection for any gRPC service of the host's agent.

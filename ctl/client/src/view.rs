@@ -16,6 +16,7 @@ mod port;
 mod route;
 mod space;
 mod spec;
+pub mod stack;
 pub mod time;
 mod usage;
 pub mod volume;

@@ -15,7 +15,6 @@ mod remove;
 mod save;
 pub(crate) mod ship;
 mod tag;
-pub(crate) mod watch;
 
 pub use self::pull::{Args as PullArgs, fetch};
 pub use self::push::Args as PushArgs;

@@ -6,7 +6,6 @@ mod create;
 mod explain;
 mod file;
 mod inspect;
-pub(super) mod last_words;
 mod lists;
 pub(super) mod logs;
 mod network;

@@ -2,29 +2,16 @@
 
 mod change;
 pub mod deploy;
-mod follow;
-mod images;
 mod list;
 mod project;
-mod project_files;
 mod remove;
 mod rollback;
-mod routes;
 mod show;
 
 use std::process::ExitCode;
 
-use proto::v1::stacks_client::StacksClient;
-use proto::v1::{GetStackRequest, Stack};
-
-use crate::client::Cluster;
 use crate::error::CommandError;
 use crate::global::Global;
-
-/// A stack with 500 services and ten revisions is larger than tonic's 4 MB.
-const MAX_MESSAGE_BYTES: usize = 64 << 20;
-
-type Stacks = StacksClient<Cluster>;
 
 /// Manage stacks: applications deployed from Compose files
 #[derive(Debug, clap::Subcommand)]
@@ -32,7 +19,7 @@ pub enum Command {
     /// Stop the deploy that is in progress and roll it back
     Cancel(rollback::CancelArgs),
     /// Print the Compose model after merging and interpolation, as JSON
-    Config(project::Files),
+    Config(project::ConfigArgs),
     /// Build and deploy a Compose file, or update the stack to match it
     #[command(visible_alias = "up")]
     Deploy(deploy::Args),
@@ -42,7 +29,7 @@ pub enum Command {
     Logs(list::LogsArgs),
     /// List stacks
     #[command(visible_alias = "list")]
-    Ls,
+    Ls(list::LsArgs),
     /// Show what a deploy would do, without changing the cluster (dry run)
     Plan(deploy::Source),
     /// List the tasks of a stack
@@ -66,11 +53,11 @@ pub enum Command {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Cancel(args) => rollback::cancel(global, args).await,
-        Command::Config(files) => project::print(&files),
+        Command::Config(args) => project::print(&args),
         Command::Deploy(args) => deploy::run(global, args).await,
         Command::Diff(source) => deploy::diff(global, source).await,
         Command::Logs(args) => list::logs(global, args).await,
-        Command::Ls => list::stacks(global).await,
+        Command::Ls(args) => list::stacks(global, args).await,
         Command::Plan(source) => deploy::plan(global, source).await.map(|_| ExitCode::SUCCESS),
         Command::Ps(args) => list::tasks(global, args).await,
         Command::Revisions(args) => list::revisions(global, args).await,
@@ -78,18 +65,4 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Rm(args) => remove::run(global, args).await,
         Command::Services(args) => list::services(global, args).await,
     }
-}
-
-async fn client(global: &Global) -> Result<Stacks, CommandError> {
-    Ok(StacksClient::new(super::controller(global).await?).max_decoding_message_size(MAX_MESSAGE_BYTES))
-}
-
-async fn get(stacks: &mut Stacks, name: &str) -> Result<Stack, CommandError> {
-    let answer = stacks.get_stack(GetStackRequest { stack: name.to_owned() }).await?;
-    Ok(answer.into_inner().stack.unwrap_or_default())
-}
-
-/// The name of an object as the Compose file has it: `web` for `shop_web`.
-fn short<'a>(stack: &str, name: &'a str) -> &'a str {
-    name.strip_prefix(stack).and_then(|rest| rest.strip_prefix('_')).unwrap_or(name)
 }

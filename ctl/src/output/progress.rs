@@ -28,7 +28,7 @@ impl Progress {
         Self { bar, shown, last: String::new() }
     }
 
-    /// Shows nothing, and knows what is waited for.
+    /// Shows nothing, for `--quiet`.
     pub fn silent(what: &str) -> Self {
         let bar = ProgressBar::hidden().with_prefix(what.to_owned());
         Self { bar, shown: true, last: String::new() }
@@ -48,11 +48,6 @@ impl Progress {
             super::note(&text);
             self.last = text;
         }
-    }
-
-    /// What it waited for when it was last shown.
-    pub fn message(&self) -> String {
-        self.bar.message()
     }
 
     /// Ends the display; the last line of it stays where there is a terminal.

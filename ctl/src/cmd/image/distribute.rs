@@ -2,9 +2,12 @@
 
 use std::process::ExitCode;
 
-use super::ship;
+use ctl_client::ship;
+
+use crate::client;
 use crate::error::CommandError;
 use crate::global::Global;
+use crate::output::build::Style;
 use crate::output::{self, Format};
 
 /// Send an image to the cluster, and print the reference that services can use without a registry
@@ -13,7 +16,7 @@ pub struct Args {
     /// Image name or ID
     image: String,
     /// How many nodes keep it; other nodes get it from them when they need it
-    #[arg(long, value_name = "NUMBER", default_value_t = ship::COPIES)]
+    #[arg(long, value_name = "NUMBER", default_value_t = ship::DEFAULT_COPIES)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..))]
     copies: u16,
 }
@@ -23,7 +26,8 @@ pub struct Args {
 /// # Errors
 /// When there is no such image, or no node takes it.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let sent = ship::transfer::distribute(global, &args.image, args.copies.into()).await?;
+    let client = client::with_progress(global, Style::Auto);
+    let sent = ship::distribute(&client, &args.image, args.copies.into()).await?;
     match global.output {
         Format::Table => output::line(&sent.reference),
         Format::Json => output::json(&sent),

@@ -1,231 +1,38 @@
-//! Waiting until a service is what it was asked to be, with progress from the controllers' own pushes. They also decide
-//! whether it has converged or failed.
+//! Waits for a service to converge, with a progress display and Ctrl-C.
 
-use std::time::Instant;
+pub(super) use ctl_client::follow::Change;
+use ctl_client::{Progress, follow};
 
-use super::last_words;
-use super::patience::{self, broken};
 use super::waiting::Waiting;
 use crate::client::Control;
-use crate::error::{CommandError, Kind};
-use crate::output::{self, progress::Progress};
-use proto::v1::{
-    Service, ServiceSpec, UpdateStatus, WatchServiceRequest, WatchServiceResponse, convergence::State,
-    service_spec::Mode, update_status,
-};
+use crate::error::CommandError;
+use crate::output;
 
-/// Whether its tasks are meant to end.
-pub(super) fn is_job(service: &Service) -> bool {
-    let mode = service.spec.as_ref().map(ServiceSpec::mode);
-    matches!(mode, Some(Mode::ReplicatedJob | Mode::GlobalJob))
-}
-
-/// How far a service is, and why.
-fn judged(service: &Service, change: &Change) -> (State, String) {
-    let known = service.convergence.clone().unwrap_or_default();
-    match known.state() {
-        State::Unknown => by_counts(service, change),
-        state => (state, known.message),
-    }
-}
-
-/// The same of a controller that is older than this program: it only counts tasks, and says how an update goes.
-fn by_counts(service: &Service, change: &Change) -> (State, String) {
-    use update_status::State::{Paused, RolledBack, RollingBack, Updating};
-    let update = service.update_status.clone().unwrap_or_default();
-    let is_of_change = update.started_at_ms >= change.since_ms;
-    let done = if is_job(service) { service.completed } else { service.running };
-    match update.state() {
-        Updating | RollingBack => (State::Waiting, update.message),
-        Paused if is_of_change => (State::Failed, format!("the update is paused: {}", update.message)),
-        // A rollback that was asked for ends with the specification that it was answered with.
-        RolledBack if is_of_change && change.spec != service.spec => {
-            (State::Failed, format!("the update was rolled back: {}", update.message))
-        }
-        _ if service.waits || done == service.wanted => (State::Converged, String::new()),
-        _ => (State::Waiting, String::new()),
-    }
-}
-
-/// A change of a service that is waited for.
-#[derive(Debug, Clone, PartialEq)]
-pub(super) struct Change {
-    /// When it was made.
-    pub(super) since_ms: u64,
-    /// What it made of the service; `None` when that does not matter.
-    pub(super) spec: Option<ServiceSpec>,
-}
-
-impl Change {
-    /// The change that the controller answered with this service.
-    pub(super) fn of(service: &Service) -> Self {
-        Self { since_ms: service.updated_at_ms.max(service.created_at_ms), spec: service.spec.clone() }
-    }
-
-    /// Whether somebody has changed the service again since; its own way back after a failure does not count.
-    fn is_overtaken(&self, service: &Service) -> bool {
-        use update_status::State;
-        let update = service.update_status.as_ref().map_or(State::None, UpdateStatus::state);
-        let returns = matches!(update, State::RollingBack | State::RolledBack | State::Paused);
-        self.spec.is_some() && self.spec != service.spec && !returns
-    }
-}
-
-/// Waits until the service converges, showing progress. False when Ctrl-C ended
-/// the waiting, which changes nothing else.
+/// Waits until the service converges. False when Ctrl-C ended the waiting, which changes nothing else.
 ///
 /// # Errors
-/// [`Kind::NotConverged`] when it fails or `timeout` passes; [`Kind::Conflict`] when another change overtook it.
+/// Those of [`follow::convergence`].
 pub(super) async fn wait(
     control: &mut Control,
     name: &str,
     change: &Change,
     waiting: &Waiting,
 ) -> Result<bool, CommandError> {
-    let mut progress = waiting.progress(name);
-    let timeout = waiting.timeout();
+    let mut bar = waiting.progress(name);
+    let show = |progress: Progress<'_>| bar.set(progress.done, progress.wanted, progress.message);
     let outcome = tokio::select! {
-        outcome = tokio::time::timeout(timeout, follow(control, name, change, &mut progress)) => outcome,
-        _ = tokio::signal::ctrl_c() => {
-            progress.clear();
-            output::note(&format!("stopped waiting; the service keeps converging in the background (ctl service ps {name})"));
-            return Ok(false);
-        }
+        outcome = follow::convergence(control, name, change, waiting.timeout(), show) => outcome.map(|()| true),
+        _ = tokio::signal::ctrl_c() => Ok(false),
     };
-    let error = match outcome {
-        Ok(Ok(())) => {
-            progress.finish();
-            return Ok(true);
-        }
-        Ok(Err(error)) => error,
-        Err(_) => {
-            let why = match progress.message() {
-                why if why.is_empty() => why,
-                why => format!(": {why}"),
-            };
-            let text = format!("service {name} did not converge within {}s{why}", timeout.as_secs());
-            CommandError::new(Kind::NotConverged, text)
-        }
-    };
-    progress.clear();
-    Err(explained(error, control, name, change).await)
-}
-
-fn failed(name: &str, service: &Service, reason: &str) -> CommandError {
-    let error = CommandError::new(Kind::NotConverged, format!("service {name}: {reason}"));
-    match service.convergence.as_ref().is_some_and(|known| known.ends) {
-        true => error
-            .hint("for a program that is meant to exit, create a job:  --mode replicated-job")
-            .hint("to keep a shell running, give it a terminal:  --tty"),
-        false => error,
-    }
-}
-
-/// The error with what helps to see why tasks do not run.
-async fn explained(
-    mut error: CommandError,
-    control: &mut Control,
-    name: &str,
-    change: &Change,
-) -> CommandError {
-    if error.kind != Kind::NotConverged {
-        return error;
-    }
-    let advice = std::mem::take(&mut error.hints);
-    let mut error = last_words::told(error, control, name, change.since_ms).await;
-    error.hints.extend(advice);
-    error
-}
-
-/// Watches until a verdict; a controller that restarts meanwhile is found again.
-async fn follow(
-    control: &mut Control,
-    name: &str,
-    change: &Change,
-    progress: &mut Progress,
-) -> Result<(), CommandError> {
-    let outcome = patience::watch_again(async |heard: &mut Instant| {
-        watch(control, name, change, progress, heard).await
-    });
-    outcome.await.map_err(|error| match error.kind {
-        Kind::Unavailable => {
-            error.hint(format!("the change was accepted; check its progress:  ctl service ps {name}"))
-        }
-        _ => error,
-    })
-}
-
-async fn watch(
-    control: &mut Control,
-    name: &str,
-    change: &Change,
-    progress: &mut Progress,
-    heard: &mut Instant,
-) -> Result<(), CommandError> {
-    let request = WatchServiceRequest { service: name.to_owned(), since_ms: change.since_ms };
-    let mut changes = control.watch_service(request).await.map_err(broken)?.into_inner();
-    while let Some(WatchServiceResponse { service, .. }) = changes.message().await.map_err(broken)? {
-        *heard = Instant::now();
-        let Some(service) = service else {
-            return Err(CommandError::new(
-                Kind::NotFound,
-                format!("service {name} was removed by someone else"),
+    match outcome {
+        Ok(true) => bar.finish(),
+        Ok(false) => {
+            bar.clear();
+            output::note(&format!(
+                "stopped waiting; the service keeps converging in the background (ctl service ps {name})"
             ));
-        };
-        if change.is_overtaken(&service) {
-            let text = format!("service {name} was changed again before this update finished");
-            let next = format!("see its current state:  ctl service inspect {name}");
-            return Err(CommandError::new(Kind::Conflict, text).hint(next));
         }
-        let (state, message) = judged(&service, change);
-        let done = if is_job(&service) { service.completed } else { service.running };
-        let message = match state {
-            State::Converged if done < service.wanted && !service.waits => {
-                "exited, and will not be restarted".to_owned()
-            }
-            _ => message,
-        };
-        progress.set(u64::from(done), u64::from(service.wanted), &message);
-        match state {
-            State::Converged => return Ok(()),
-            State::Failed => return Err(failed(name, &service, &message)),
-            State::Waiting | State::Unknown => {}
-        }
+        Err(_) => bar.clear(),
     }
-    Err(patience::ended())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn service(replicas: u32) -> Service {
-        let spec = Some(ServiceSpec { replicas, ..ServiceSpec::default() });
-        Service { spec, wanted: replicas, ..Service::default() }
-    }
-
-    #[test]
-    fn an_older_controller_is_believed_by_its_counts_once_an_update_is_over() {
-        use update_status::State::{None, Paused, RolledBack, Updating};
-        let verdict = |running, state: update_status::State, asked| {
-            let update_status = Some(UpdateStatus { state: state.into(), ..UpdateStatus::default() });
-            judged(&Service { running, update_status, ..service(2) }, &Change::of(&service(asked))).0
-        };
-        assert_eq!([verdict(1, None, 2), verdict(2, Updating, 2)], [State::Waiting; 2]);
-        assert_eq!([verdict(2, None, 2), verdict(2, RolledBack, 2)], [State::Converged; 2]);
-        assert_eq!([verdict(2, Paused, 2), verdict(2, RolledBack, 3)], [State::Failed; 2]);
-    }
-
-    #[test]
-    fn a_change_that_was_overtaken_by_another_is_not_reported_as_done() {
-        let change = Change::of(&service(3));
-        assert!(!change.is_overtaken(&service(3)));
-        assert!(change.is_overtaken(&service(5)));
-        let mut returning = service(2);
-        let state = update_status::State::RollingBack.into();
-        returning.update_status = Some(UpdateStatus { state, ..UpdateStatus::default() });
-        assert!(!change.is_overtaken(&returning), "its own way back is told as such");
-        let any = Change { since_ms: 0, spec: None };
-        assert!(!any.is_overtaken(&service(5)));
-    }
+    outcome
 }

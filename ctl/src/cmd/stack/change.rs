@@ -1,18 +1,18 @@
-//! The steps that a deploy and a rollback have in common: plan, ask, start.
+//! What a person sees of a change to a stack: the plan, the question, and the progress of the rollout.
 
 use std::io::Write as _;
 
-use proto::v1::{ChangeStackRequest, PlanStackRequest, PlanStackResponse, StackChange};
+use ctl_client::deploy::{Plan, Rollout};
+use ctl_client::{Client, Progress};
 
-use super::{Stacks, show};
+use super::show;
 use crate::error::{CommandError, Kind};
-use crate::global::Global;
-use crate::output::{self, Format};
+use crate::output::{self, Format, progress};
 use crate::terminal;
 
 /// Whether to ask first, and to wait afterwards
 #[derive(Debug, Clone, clap::Args)]
-pub(super) struct Manner {
+pub(super) struct RolloutFlags {
     /// Do not ask for confirmation
     #[arg(long, short = 'y')]
     pub(super) yes: bool,
@@ -21,7 +21,7 @@ pub(super) struct Manner {
     pub(super) detach: bool,
 }
 
-impl Manner {
+impl RolloutFlags {
     /// Fails before any work is done if there will be nobody to ask.
     pub(super) fn check(&self) -> Result<(), CommandError> {
         if self.yes || terminal::stdin_is_terminal() {
@@ -32,41 +32,55 @@ impl Manner {
     }
 }
 
-pub(super) async fn plan(
-    stacks: &mut Stacks,
-    change: &StackChange,
-) -> Result<PlanStackResponse, CommandError> {
-    let plan = stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
-    Ok(PlanStackResponse { warnings: grouped(&plan.warnings), ..plan })
+/// Shows the plan, asks, applies it and waits, as the flags say. `quiet` hides the progress of the rollout.
+pub(super) async fn carry_out(
+    client: &Client,
+    plan: Plan,
+    flags: &RolloutFlags,
+    format: Format,
+    quiet: bool,
+) -> Result<(), CommandError> {
+    confirm(format, &plan, flags.yes)?;
+    let rollout = plan.apply(client).await?;
+    let Rollout { stack, revision, .. } = &rollout;
+    if flags.detach && *revision != 0 {
+        output::note(&format!("revision {revision} is being rolled out; follow it:  ctl stack ps {stack}"));
+        return Ok(());
+    }
+    let stack = wait(&stack.clone(), quiet, async |report| rollout.deployed(report).await).await?;
+    show::print_stack(format, &stack);
+    Ok(())
 }
 
-/// Warnings that differ only in their subject, which ends at the first colon, become one line.
-fn grouped(warnings: &[String]) -> Vec<String> {
-    let mut kinds: Vec<(Vec<&str>, &str)> = Vec::new();
-    for warning in warnings {
-        let (subject, rest) = warning.split_at(warning.find(": ").unwrap_or(0));
-        match kinds.iter_mut().find(|(_, known)| *known == rest) {
-            Some((subjects, _)) => subjects.push(subject),
-            None => kinds.push((vec![subject], rest)),
-        }
-    }
-    kinds.into_iter().map(|(subjects, rest)| compose::short_list(subjects) + rest).collect()
+/// Runs `waiting` with a progress bar, until it ends or the user presses Ctrl-C.
+pub(super) async fn wait<T>(
+    stack: &str,
+    quiet: bool,
+    waiting: impl AsyncFnOnce(&mut dyn FnMut(Progress<'_>)) -> Result<T, CommandError>,
+) -> Result<T, CommandError> {
+    let mut bar = if quiet { progress::Progress::silent(stack) } else { progress::Progress::start(stack) };
+    let mut show = |progress: Progress<'_>| bar.set(progress.done, progress.wanted, progress.message);
+    let outcome = tokio::select! {
+        outcome = waiting(&mut show) => outcome,
+        _ = tokio::signal::ctrl_c() => Err(
+            CommandError::new(Kind::NotConverged, format!("stopped waiting; the change of {stack} continues"))
+                .hint(format!("to roll a deploy back:  ctl stack cancel {stack}")),
+        ),
+    };
+    bar.clear();
+    outcome
 }
 
 /// Shows the plan and its warnings, and asks unless there is nothing to do.
-pub(super) fn confirm(
-    global: &Global,
-    stack: &str,
-    plan: &PlanStackResponse,
-    manner: &Manner,
-) -> Result<(), CommandError> {
-    let text = show::plan(stack, plan);
-    match global.output {
+fn confirm(format: Format, plan: &Plan, yes: bool) -> Result<(), CommandError> {
+    let stack = &plan.stack;
+    let text = show::plan(stack, &plan.differences, &plan.volumes);
+    match format {
         Format::Table => output::line(&text),
         Format::Json => output::note(&text),
     }
     output::warnings(&plan.warnings);
-    if manner.yes || plan.differences.is_empty() {
+    if yes || plan.differences.is_empty() {
         return Ok(());
     }
     let mut stderr = std::io::stderr();
@@ -79,26 +93,4 @@ pub(super) fn confirm(
         return Ok(());
     }
     Err(CommandError::internal(format!("cancelled; stack {stack} was not changed")))
-}
-
-/// Starts the change if the stack is still as it was planned for. Answers its revision; 0 if nothing had to change.
-pub(super) async fn start(
-    stacks: &mut Stacks,
-    change: StackChange,
-    version: u64,
-) -> Result<u64, CommandError> {
-    let request = ChangeStackRequest { change: Some(change), version: Some(version) };
-    Ok(stacks.change_stack(request).await?.into_inner().revision)
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn warnings_of_one_kind_are_one_line() {
-        let warnings = ["service a: slow", "plain", "service b: slow", "service a: slow", "plain", "other"];
-        assert_eq!(
-            super::grouped(&warnings.map(str::to_owned)),
-            ["service a, service b: slow", "plain", "other"]
-        );
-    }
 }

@@ -1,19 +1,17 @@
-//! `ctl deploy`, `ctl stack plan` and `ctl stack diff`: read, build, plan, ask, distribute, roll out.
+//! `ctl deploy`, `ctl stack plan` and `ctl stack diff`.
 
 use std::process::ExitCode;
 
-use compose::Project;
-use proto::v1::stack_change::To;
-use proto::v1::{PlanStackResponse, StackChange, StackSpec};
+use ctl_client::deploy::{self, Options, ResolveImage};
+use ctl_client::watch;
 
-use super::change::{self, Manner};
-use super::project::{self, Files};
-use super::{Stacks, follow, images, project_files, routes};
-use crate::cmd::image;
-use crate::credentials;
+use super::change::{self, RolloutFlags};
+use super::project::Files;
+use super::show;
+use crate::client;
 use crate::error::CommandError;
 use crate::global::Global;
-use crate::output;
+use crate::output::build::Style;
 
 /// The exit code of `ctl stack diff` when the cluster differs from the file.
 const DIFFERS: u8 = 10;
@@ -30,9 +28,29 @@ pub struct Source {
     /// Store your local registry credentials with the services, so that nodes can pull their images
     #[arg(long)]
     with_registry_auth: bool,
-    /// Do not query registries to resolve tags to digests
-    #[arg(long)]
+    /// Query registries to resolve tags to digests: for all services, those whose image changed, or none
+    #[arg(long, value_name = "WHEN", default_value = "always", value_parser = ["always", "changed", "never"])]
+    resolve_image: String,
+    /// The same as --resolve-image never
+    #[arg(long, conflicts_with = "resolve_image")]
     no_resolve_image: bool,
+}
+
+impl Source {
+    fn options(&self, dry_run: bool) -> Options {
+        let resolve_image = match self.resolve_image.as_str() {
+            _ if self.no_resolve_image => ResolveImage::Never,
+            "never" => ResolveImage::Never,
+            "changed" => ResolveImage::Changed,
+            _ => ResolveImage::Always,
+        };
+        Options {
+            no_build: self.no_build,
+            with_registry_auth: self.with_registry_auth,
+            resolve_image,
+            dry_run,
+        }
+    }
 }
 
 /// Build and deploy a Compose file, or update the stack to match it
@@ -43,7 +61,10 @@ pub struct Args {
     source: Source,
     /// Whether to ask, and to wait.
     #[command(flatten)]
-    manner: Manner,
+    flags: RolloutFlags,
+    /// Do not show the progress of builds, uploads and the rollout
+    #[arg(long, short = 'q')]
+    quiet: bool,
     /// After deploying, keep running and apply the file's develop.watch rules when sources change
     #[arg(long, short = 'w', conflicts_with_all = ["detach", "no_build"])]
     watch: bool,
@@ -52,58 +73,30 @@ pub struct Args {
     prune: bool,
 }
 
-/// A change that is ready to start.
-struct Prepared {
-    change: StackChange,
-    /// With all warnings: those about the files, and the controller's.
-    plan: PlanStackResponse,
-    /// Images of this machine that the cluster needs first.
-    local_images: Vec<String>,
-}
-
 /// Deploys, and waits for the outcome.
 ///
 /// # Errors
 /// When the file is wrong, a build fails, the cluster refuses, or the deploy is rolled back.
 pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let project = args.source.files.load()?;
-    args.manner.check()?;
-    deploy(global, &args.source, &project, &args.manner).await?;
+    args.flags.check()?;
+    let client = client::with_progress(global, if args.quiet { Style::Quiet } else { Style::Auto });
+    let deploy = async |flags: &RolloutFlags| {
+        let plan = deploy::plan(&client, &project, args.source.options(false)).await?;
+        Box::pin(change::carry_out(&client, plan, flags, global.output, args.quiet)).await
+    };
+    deploy(&args.flags).await?;
     if args.watch {
+        // A rebuild deploys the files as they were read at the start, and fails and rolls back like any other deploy.
+        let redeploy = async || deploy(&RolloutFlags { yes: true, detach: false }).await;
         // Waiting for a deploy has taken over the signal, so it no longer ends the program by itself.
         tokio::select! {
             biased;
             _ = tokio::signal::ctrl_c() => {}
-            watched = Box::pin(watch(global, &args.source, &project)) => watched?,
+            watched = Box::pin(watch::run(&client, &project, redeploy)) => watched?,
         }
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// A rebuild is a deploy of the file as it was read, so it fails and rolls back like any other.
-async fn watch(global: &Global, source: &Source, project: &Project) -> Result<(), CommandError> {
-    let model = project.to_json();
-    let names = compose::translate(project).map(|translated| translated.names).unwrap_or_default();
-    let services: Vec<_> =
-        names.into_iter().map(|(key, name)| (name, model["services"][key].clone())).collect();
-    let manner = Manner { yes: true, detach: false };
-    image::watch::watch(global, &services, async |_: &str| deploy(global, source, project, &manner).await)
-        .await
-}
-
-async fn deploy(
-    global: &Global,
-    source: &Source,
-    project: &Project,
-    manner: &Manner,
-) -> Result<(), CommandError> {
-    let mut stacks = super::client(global).await?;
-    let Prepared { change, plan, local_images } =
-        prepare(global, &mut stacks, source, project, false).await?;
-    change::confirm(global, &change.stack, &plan, manner)?;
-    images::send(global, &local_images).await?;
-    let revision = change::start(&mut stacks, change, plan.version).await?;
-    follow::to_the_end(global, &mut stacks, (project.name(), revision), manner.detach).await
 }
 
 /// Prints the plan, and answers whether anything would change.
@@ -112,54 +105,16 @@ async fn deploy(
 /// What a deploy would fail with before it changes anything.
 pub(super) async fn plan(global: &Global, source: Source) -> Result<bool, CommandError> {
     let project = source.files.load()?;
-    let mut stacks = super::client(global).await?;
-    let Prepared { plan, .. } = prepare(global, &mut stacks, &source, &project, true).await?;
-    super::show::print_plan(global.output, project.name(), &plan);
+    let plan =
+        deploy::plan(&client::with_progress(global, Style::Auto), &project, source.options(true)).await?;
+    show::print_plan(global.output, &plan);
     Ok(!plan.differences.is_empty())
 }
 
-/// As [`plan`], with an exit code for scripts.
+/// Prints the plan, and tells by the exit code whether anything would change.
 ///
 /// # Errors
-/// As there.
+/// What a deploy would fail with before it changes anything.
 pub(super) async fn diff(global: &Global, source: Source) -> Result<ExitCode, CommandError> {
     Ok(if plan(global, source).await? { ExitCode::from(DIFFERS) } else { ExitCode::SUCCESS })
-}
-
-async fn prepare(
-    global: &Global,
-    stacks: &mut Stacks,
-    source: &Source,
-    project: &Project,
-    is_dry_run: bool,
-) -> Result<Prepared, CommandError> {
-    let prepared = Box::pin(build_and_plan(global, stacks, source, project, is_dry_run)).await;
-    // A variable that is not set may be the cause.
-    prepared.inspect_err(|_| output::warnings(project.warnings()))
-}
-
-async fn build_and_plan(
-    global: &Global,
-    stacks: &mut Stacks,
-    source: &Source,
-    project: &Project,
-    is_dry_run: bool,
-) -> Result<Prepared, CommandError> {
-    let mut translated = project::translate(project)?;
-    routes::add(project, &mut translated)?;
-    let of_files = project_files::add(global, stacks, project, &mut translated, is_dry_run).await?;
-    let warnings = [project.warnings(), &translated.warnings(), &of_files].concat();
-    let local_images = images::prepare(global, project, &mut translated, !source.no_build).await?;
-    let mut spec: StackSpec = translated.spec;
-    for service in &mut spec.services {
-        service.no_resolve_image |= source.no_resolve_image;
-        if source.with_registry_auth {
-            let container = service.spec.as_ref().and_then(|spec| spec.container.as_ref());
-            service.auth = credentials::for_image(container.map_or("", |container| &container.image)).await;
-        }
-    }
-    let change = StackChange { stack: project.name().to_owned(), to: Some(To::Deploy(spec)) };
-    let mut plan = change::plan(stacks, &change).await?;
-    plan.warnings.splice(..0, warnings);
-    Ok(Prepared { change, plan, local_images })
 }

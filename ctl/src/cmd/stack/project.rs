@@ -3,14 +3,15 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use compose::{Options, Project, Translated};
+use ctl_client::Project;
 
+use crate::cmd::container::options::refused::{List, Refusal, Refused, switch};
 use crate::error::{CommandError, Kind};
 use crate::output;
 
 /// Which Compose files to read
 #[derive(Debug, Clone, clap::Args)]
-pub struct Files {
+pub(super) struct Files {
     /// Compose file; repeat to merge several (default: compose.yaml in this or a parent directory)
     #[arg(long = "file", short = 'f', short_alias = 'c', alias = "compose-file", value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -39,60 +40,49 @@ impl Files {
         let working_dir = std::env::current_dir().map_err(|error| {
             CommandError::new(Kind::Environment, format!("cannot read the current directory: {error}"))
         })?;
-        let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
-            name.into_string().ok().zip(value.into_string().ok())
-        };
-        let options = Options {
+        let variables = std::env::vars_os();
+        let environment =
+            variables.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        Project::load(&compose::Options {
             working_dir,
             files: self.files.clone(),
             project_name: self.stack.clone().or_else(|| self.project_name.clone()),
             project_dir: self.project_directory.clone(),
             env_files: self.env_file.clone(),
             profiles: self.profile.clone(),
-            environment: std::env::vars_os().filter_map(text).collect(),
-        };
-        compose::load(&options).map_err(|error| invalid(error.to_string()))
+            environment: environment.collect(),
+        })
     }
 }
 
-/// The project as a stack.
-///
-/// # Errors
-/// The keys that a cluster cannot honor and the application needs, with their lines.
-pub(super) fn translate(project: &Project) -> Result<Translated, CommandError> {
-    let translated = compose::translate(project).map_err(|error| invalid(error.to_string()))?;
-    let errors = translated.findings.iter().filter(|finding| finding.is_error);
-    let errors: Vec<String> = errors.map(ToString::to_string).collect();
-    if !errors.is_empty() {
-        let error = invalid(format!("{} cannot run on a cluster as it is written", project.name()));
-        return Err(errors.into_iter().fold(error, CommandError::hint));
-    }
-    // A forgotten --profile would otherwise remove all that runs.
-    if translated.spec.services.is_empty() {
-        return Err(invalid(format!("{} has no service to deploy", project.name()))
-            .hint("services that have profiles need --profile NAME")
-            .hint(format!("to remove the stack:  ctl stack rm {}", project.name())));
-    }
-    Ok(translated)
+/// Print the Compose model after merging and interpolation, as JSON
+#[derive(Debug, clap::Args)]
+pub struct ConfigArgs {
+    /// The Compose files.
+    #[command(flatten)]
+    files: Files,
+    /// Options of Docker's that are refused.
+    #[command(flatten)]
+    refused: Refused<OfConfig>,
 }
 
-/// An error about the value at `path`, with its file and line.
-pub(super) fn located(project: &Project, path: &[&str], mut error: CommandError) -> CommandError {
-    let place = project.position(path).map(|position| format!("{position}: ")).unwrap_or_default();
-    error.message = format!("{place}{}: {}", path.join("."), error.message);
-    error
-}
+#[derive(Debug, Default)]
+struct OfConfig;
 
-fn invalid(message: String) -> CommandError {
-    CommandError::new(Kind::Invalid, message)
+impl List for OfConfig {
+    const ALL: &'static [Refusal] = &[switch(
+        "skip-interpolation",
+        "files are checked and merged only after their variables are replaced",
+    )];
 }
 
 /// `ctl stack config`.
 ///
 /// # Errors
-/// As [`Files::load`].
-pub(super) fn print(files: &Files) -> Result<ExitCode, CommandError> {
-    let project = files.load()?;
+/// What is wrong in the files, with file and line.
+pub(super) fn print(args: &ConfigArgs) -> Result<ExitCode, CommandError> {
+    args.refused.check()?;
+    let project = args.files.load()?;
     output::warnings(project.warnings());
     output::json(&project.to_json());
     Ok(ExitCode::SUCCESS)

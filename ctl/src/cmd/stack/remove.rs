@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use compose::STACK_LABEL;
-use proto::v1::stack_change::To;
+use ctl_client::{deploy, ship};
 use proto::v1::volumes_client::VolumesClient;
-use proto::v1::{ChangeStackRequest, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest, StackChange};
+use proto::v1::{ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
 
-use super::follow;
-use crate::cmd::image::ship;
+use super::change;
 use crate::cmd::volume::records;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::{output, terminal};
+use crate::output::build::Style;
+use crate::{client, output, terminal};
 
 /// Remove stacks with their services, networks, secrets and configs
 #[derive(Debug, clap::Args)]
@@ -41,22 +41,21 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     if args.volumes && !args.force && !terminal::confirm(&question())? {
         return Err(CommandError::internal("cancelled; nothing was removed"));
     }
-    let mut stacks = super::client(global).await?;
+    let client = client::with_progress(global, Style::Auto);
     for name in &args.stacks {
         let images = if args.rmi { images(global).await? } else { BTreeSet::new() };
-        let change = Some(StackChange { stack: name.clone(), to: Some(To::Remove(true)) });
-        match stacks.change_stack(ChangeStackRequest { change, version: None }).await {
+        match deploy::remove(&client, name).await {
             Ok(_) if args.detach => {}
-            Ok(started) => {
-                drop(follow::outcome(global, &mut stacks, name, started.get_ref().revision).await?);
+            Ok(mut rollout) => {
+                drop(change::wait(name, false, async |report| rollout.ended(report).await).await?);
             }
             // Its volumes outlive it.
-            Err(status) if args.volumes && status.code() == tonic::Code::NotFound => {
+            Err(error) if args.volumes && error.kind == Kind::NotFound => {
                 if remove_volumes(global, name).await? == 0 {
-                    return Err(status.into());
+                    return Err(error);
                 }
             }
-            Err(status) => return Err(status.into()),
+            Err(error) => return Err(error),
         }
         if args.volumes {
             remove_volumes(global, name).await?;
@@ -66,7 +65,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             for (_, image) in
                 images.iter().filter(|(repository, _)| !still.iter().any(|(used, _)| used == repository))
             {
-                ship::forget(global, image).await?;
+                ship::forget(&client, image).await?;
             }
         }
         output::line(name);

@@ -2,14 +2,14 @@
 
 use std::process::ExitCode;
 
-use proto::v1::stack_change::To;
-use proto::v1::stack_revision::State;
-use proto::v1::{CancelDeployRequest, StackChange};
+use ctl_client::deploy;
 
-use super::change::{self, Manner};
-use super::{follow, show};
-use crate::error::{CommandError, Kind};
+use super::change::{self, RolloutFlags};
+use super::show;
+use crate::client;
+use crate::error::CommandError;
 use crate::global::Global;
+use crate::output::build::Style;
 
 /// Roll back a stack to an earlier revision, including its secrets and configs
 #[derive(Debug, clap::Args)]
@@ -19,7 +19,7 @@ pub struct Args {
     to: Option<u64>,
     /// Whether to ask, and to wait.
     #[command(flatten)]
-    manner: Manner,
+    flags: RolloutFlags,
     /// Stack name
     stack: String,
 }
@@ -32,29 +32,16 @@ pub struct CancelArgs {
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    args.manner.check()?;
-    let mut stacks = super::client(global).await?;
-    let change = StackChange { stack: args.stack.clone(), to: Some(To::RollBack(args.to.unwrap_or(0))) };
-    let plan = change::plan(&mut stacks, &change).await?;
-    change::confirm(global, &args.stack, &plan, &args.manner)?;
-    let revision = change::start(&mut stacks, change, plan.version).await?;
-    follow::to_the_end(global, &mut stacks, (&args.stack, revision), args.manner.detach).await?;
+    args.flags.check()?;
+    let client = client::with_progress(global, Style::Auto);
+    let plan = deploy::plan_rollback(&client, &args.stack, args.to).await?;
+    change::carry_out(&client, plan, &args.flags, global.output, false).await?;
     Ok(ExitCode::SUCCESS)
 }
 
 pub(super) async fn cancel(global: &Global, args: CancelArgs) -> Result<ExitCode, CommandError> {
-    let mut stacks = super::client(global).await?;
-    let request = CancelDeployRequest { stack: args.stack.clone() };
-    let revision = stacks.cancel_deploy(request).await?.into_inner().revision;
-    let (Some(stack), _) = follow::outcome(global, &mut stacks, &args.stack, revision).await? else {
-        return Err(CommandError::new(Kind::NotFound, format!("stack {} was removed", args.stack)));
-    };
-    if let Some(failed) =
-        stack.revisions.iter().find(|known| known.number == revision && known.state() == State::Failed)
-    {
-        return Err(CommandError::new(Kind::NotConverged, failed.message.clone())
-            .hint(format!("see what runs now:  ctl stack ps {}", args.stack)));
-    }
+    let rollout = deploy::cancel(&client::with_progress(global, Style::Auto), &args.stack).await?;
+    let stack = change::wait(&args.stack, false, async |report| rollout.rolled_back(report).await).await?;
     show::print_stack(global.output, &stack);
     Ok(ExitCode::SUCCESS)
 }

@@ -1,44 +1,18 @@
 //! Plans and stacks as `ctl` prints them.
 
-use std::collections::BTreeSet;
-
-use proto::v1::route::Tls;
+use ctl_client::deploy::Plan;
+use ctl_client::view::stack::{ChangeRow, StackRow, addresses, local_name, summary};
 use proto::v1::service_spec::Mode;
 use proto::v1::stack_difference::Action;
-use proto::v1::{PlanStackResponse, Route, Service, Stack, StackDifference};
-use serde::Serialize;
+use proto::v1::{Service, Stack, StackDifference};
 
-use super::short;
 use crate::output::{self, Format};
 
-/// One line of a plan, as JSON.
-#[derive(Debug, Serialize)]
-pub(super) struct Change {
-    kind: String,
-    name: String,
-    action: &'static str,
-    details: Vec<String>,
-    rollout: String,
-}
-
-impl From<&StackDifference> for Change {
-    fn from(difference: &StackDifference) -> Self {
-        let action = match difference.action() {
-            Action::Create => "create",
-            Action::Update => "update",
-            Action::Remove => "remove",
-            Action::Replace => "replace",
-        };
-        let StackDifference { kind, name, details, rollout, .. } = difference.clone();
-        Self { kind, name, action, details, rollout }
-    }
-}
-
-pub(super) fn print_plan(format: Format, stack: &str, planned: &PlanStackResponse) {
+pub(super) fn print_plan(format: Format, planned: &Plan) {
     match format {
-        Format::Table => output::line(&plan(stack, planned)),
+        Format::Table => output::line(&plan(&planned.stack, &planned.differences, &planned.volumes)),
         Format::Json => {
-            output::json(&planned.differences.iter().map(Change::from).collect::<Vec<_>>());
+            output::json(&planned.differences.iter().map(ChangeRow::from).collect::<Vec<_>>());
             planned.volumes.iter().for_each(|line| output::note(line));
         }
     }
@@ -46,10 +20,9 @@ pub(super) fn print_plan(format: Format, stack: &str, planned: &PlanStackRespons
 }
 
 /// A summary, a line for each object, and where the data is.
-pub(super) fn plan(stack: &str, planned: &PlanStackResponse) -> String {
-    let differences = &planned.differences;
+pub(super) fn plan(stack: &str, differences: &[StackDifference], volumes: &[String]) -> String {
     let cells = |difference: &StackDifference| {
-        let name = short(stack, &difference.name);
+        let name = local_name(stack, &difference.name);
         let name = if difference.kind == "service" {
             name.to_owned()
         } else {
@@ -70,43 +43,19 @@ pub(super) fn plan(stack: &str, planned: &PlanStackResponse) -> String {
     let lines = rows
         .iter()
         .map(|(name, what, how)| format!("  {name:first$}   {what:second$}   {how}").trim_end().to_owned());
-    let volumes = planned.volumes.iter().filter(|_| !differences.is_empty());
+    let volumes = volumes.iter().filter(|_| !differences.is_empty());
     let lines = lines.chain(volumes.map(|line| format!("  {line}")));
     [format!("{stack}: {}", summary(differences))].into_iter().chain(lines).collect::<Vec<_>>().join("\n")
-}
-
-/// `2 services change, 1 is new, 1 secret changes`.
-pub(super) fn summary(differences: &[StackDifference]) -> String {
-    let verbs = [
-        (Action::Update, "changes", "change"),
-        (Action::Replace, "is recreated", "are recreated"),
-        (Action::Create, "is new", "are new"),
-        (Action::Remove, "is removed", "are removed"),
-    ];
-    let mut parts = Vec::new();
-    for kind in ["service", "network", "secret", "config"] {
-        let mut noun = Some(kind);
-        for (action, one, many) in verbs {
-            let count =
-                differences.iter().filter(|known| known.kind == kind && known.action() == action).count();
-            if count > 0 {
-                let (plural, verb) = if count == 1 { ("", one) } else { ("s", many) };
-                let noun = noun.take().map(|noun| format!("{noun}{plural} ")).unwrap_or_default();
-                parts.push(format!("{count} {noun}{verb}"));
-            }
-        }
-    }
-    if parts.is_empty() { "no changes".to_owned() } else { parts.join(", ") }
 }
 
 /// `shop: web 3/3  db 1/1`, and where it is reached.
 pub(super) fn print_stack(format: Format, stack: &Stack) {
     if format == Format::Json {
-        return output::json(&super::list::StackRow::from(stack));
+        return output::json(&StackRow::from(stack));
     }
     let count = |service: &Service| {
         let spec = service.spec.as_ref()?;
-        let name = short(&stack.name, &spec.name);
+        let name = local_name(&stack.name, &spec.name);
         Some(match spec.mode() {
             Mode::ReplicatedJob | Mode::GlobalJob if service.waits => format!("{name} scheduled"),
             Mode::ReplicatedJob | Mode::GlobalJob => {
@@ -118,22 +67,6 @@ pub(super) fn print_stack(format: Format, stack: &Stack) {
     let counts: Vec<_> = stack.services.iter().filter_map(count).collect();
     let line = format!("{}: {}     {}", stack.name, counts.join("  "), addresses(stack).join("  "));
     output::line(line.trim_end());
-}
-
-/// Where the stack is reached from outside.
-pub(super) fn addresses(stack: &Stack) -> Vec<String> {
-    let specs = stack.services.iter().filter_map(|service| service.spec.as_ref());
-    let url = |route: &Route| {
-        let scheme = if route.tls() == Tls::Off { "http" } else { "https" };
-        format!("{scheme}://{}{}", route.host, route.path)
-    };
-    let urls: BTreeSet<String> = specs.clone().flat_map(|spec| &spec.routes).map(url).collect();
-    let ports = specs.flat_map(|spec| &spec.ports).map(|port| match port.address.as_str() {
-        "" => format!("*:{}", port.published),
-        address if address.contains(':') => format!("[{address}]:{}", port.published),
-        address => format!("{address}:{}", port.published),
-    });
-    urls.into_iter().chain(ports).collect()
 }
 
 #[cfg(test)]
@@ -153,7 +86,7 @@ mod tests {
 
     #[test]
     fn a_plan_counts_and_lists_what_changes() {
-        let differences = vec![
+        let differences = [
             difference("service", "shop_web", Action::Update, "image 7c1f -> 9ab2", "3 tasks"),
             difference("service", "shop_db", Action::Update, "labels", ""),
             difference("service", "shop_worker", Action::Create, "", "1 task"),
@@ -167,9 +100,10 @@ mod tests {
             "  secret key   version 1 -> 2",
             "  volume shop_db stays on node n1",
         ];
-        let volumes = vec!["volume shop_db stays on node n1".to_owned()];
-        let planned = PlanStackResponse { differences, volumes, ..PlanStackResponse::default() };
-        assert_eq!(plan("shop", &planned), lines.join("\n"));
-        assert_eq!(plan("shop", &PlanStackResponse::default()), "shop: no changes");
+        assert_eq!(
+            plan("shop", &differences, &["volume shop_db stays on node n1".to_owned()]),
+            lines.join("\n")
+        );
+        assert_eq!(plan("shop", &[], &[]), "shop: no changes");
     }
 }

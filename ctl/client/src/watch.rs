@@ -1,10 +1,11 @@
-//! Compose's `develop.watch` for services of a cluster. Watched paths are polled, and a change counts once it has held
-//! still for one round.
+//! Compose's `develop.watch` for services of a cluster. When the operating system reports a change below a watched
+//! path, the path is scanned, and the change counts once two scans in a row are equal.
 //!
 //! A task runs once, and its replacement starts from the image. So each task is brought from the files that it has to
 //! the current ones, a new task from those at the start of the watch. For the same reason no task can restart with
 //! copied files: `restart` replaces the tasks, and `sync+restart` rebuilds the image.
 
+mod notifier;
 mod rule;
 mod scan;
 mod task;
@@ -14,17 +15,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::v1::{GetServiceRequest, ListTasksRequest, Task, TaskState, UpdateServiceRequest};
-use serde_json::Value;
+use tokio::sync::Notify;
 
+use self::notifier::Notifier;
 use self::rule::{Action, Rule};
 use self::scan::Files;
-use crate::client::Control;
+use crate::client::Client;
+use crate::connect::Control;
 use crate::error::{CommandError, Kind};
-use crate::global::Global;
-use crate::output;
+use crate::event::Event;
+use crate::project::Project;
 
-/// Between two looks at the files.
-const ROUND: Duration = Duration::from_millis(300);
+/// How long files must stay unchanged before a change counts.
+const DEBOUNCE: Duration = Duration::from_millis(300);
 
 struct Service<'a> {
     name: &'a str,
@@ -38,9 +41,12 @@ struct Watch {
     rule: Arc<Rule>,
     /// What a new task is taken to have.
     initial: Arc<Files>,
-    /// The last look.
+    notifier: Notifier,
+    /// The last scan failed, or differed from the one before it.
+    is_changing: bool,
+    /// The last scan.
     seen: Arc<Files>,
-    /// The last look that the next one confirmed.
+    /// The last scan that the next one confirmed.
     settled: Arc<Files>,
     /// By task id.
     tasks: BTreeMap<String, Synced>,
@@ -53,21 +59,24 @@ struct Synced {
     offered: Arc<Files>,
 }
 
-/// Watches until the program is interrupted. `services` are cluster services by name, each with its canonical Compose
-/// service; `rebuild` gets the name of one to build and deploy again. An action that fails is a warning.
+/// Applies the project's watch rules to its deployed stack until the future is dropped. `redeploy` is called to build
+/// and deploy the project again. An action that fails is a warning.
 ///
 /// # Errors
 /// When a rule is invalid, there is none, or a path cannot be watched.
-pub(crate) async fn watch(
-    global: &Global,
-    services: &[(String, Value)],
-    mut rebuild: impl AsyncFnMut(&str) -> Result<(), CommandError>,
+pub async fn run(
+    client: &Client,
+    project: &Project,
+    mut redeploy: impl AsyncFnMut() -> Result<(), CommandError>,
 ) -> Result<(), CommandError> {
+    let wake = Arc::new(Notify::new());
+    let cluster_names = project.translate()?.names;
     let mut all = Vec::new();
-    for (name, service) in services {
+    for (key, name) in &cluster_names {
+        let Some(service) = project.model.services.get(key) else { continue };
         let mut watches = Vec::new();
-        for rule in rule::of(name, service)? {
-            watches.push(Watch::begin(rule).await?);
+        for rule in rule::of(name, service, |warning| client.warn(warning))? {
+            watches.push(Watch::begin(client, rule, &wake).await?);
         }
         all.extend((!watches.is_empty()).then(|| Service { name, watches, warned: String::new() }));
     }
@@ -75,16 +84,21 @@ pub(crate) async fn watch(
         return Err(CommandError::new(Kind::Invalid, "no service has anything to watch")
             .hint("add develop.watch to a service in the Compose file"));
     }
-    let mut control = crate::cmd::control(global).await?;
+    let mut control = client.target.control().await?;
     let names: Vec<_> = all.iter().map(|service| service.name).collect();
-    output::note(&format!("watching {}; press Ctrl-C to stop", names.join(", ")));
+    client.report(Event::Watching(&names));
     loop {
-        tokio::time::sleep(ROUND).await;
+        // Once files have been synced, new tasks need them too, so the cluster is asked in every round.
+        let is_busy = |watch: &Watch| watch.needs_scan() || watch.has_files_to_sync();
+        if !all.iter().flat_map(|service| &service.watches).any(is_busy) {
+            wake.notified().await;
+        }
+        tokio::time::sleep(DEBOUNCE).await;
         for service in &mut all {
-            let outcome = Box::pin(service.round(global, &mut control, &mut rebuild)).await;
+            let outcome = Box::pin(service.round(client, &mut control, &mut redeploy)).await;
             let warning = outcome.err().map(|error| format!("{}: {error}", service.name)).unwrap_or_default();
             if !warning.is_empty() && warning != service.warned {
-                output::warnings(std::slice::from_ref(&warning));
+                client.warn(&warning);
             }
             service.warned = warning;
         }
@@ -94,23 +108,23 @@ pub(crate) async fn watch(
 impl Service<'_> {
     async fn round(
         &mut self,
-        global: &Global,
+        client: &Client,
         control: &mut Control,
-        rebuild: &mut impl AsyncFnMut(&str) -> Result<(), CommandError>,
+        redeploy: &mut impl AsyncFnMut() -> Result<(), CommandError>,
     ) -> Result<(), CommandError> {
         let mut rebuilds = false;
         let mut restarts = false;
         for watch in &mut self.watches {
-            let has_changed = watch.look().await?;
+            let has_changed = watch.settle(client).await?;
             rebuilds |= has_changed && matches!(watch.rule.action, Action::Rebuild);
             restarts |= has_changed && matches!(watch.rule.action, Action::Restart);
         }
         if rebuilds {
-            output::note(&format!("{}: rebuilding", self.name));
-            rebuild(self.name).await?;
+            client.report(Event::Rebuilding(self.name));
+            redeploy().await?;
         }
         if restarts {
-            output::note(&format!("{}: replacing its tasks", self.name));
+            client.report(Event::ReplacingTasks(self.name));
             replace_tasks(control, self.name).await?;
         }
         if !self.watches.iter().any(Watch::has_files_to_sync) {
@@ -124,27 +138,38 @@ impl Service<'_> {
                 && matches!(task.state(), TaskState::Starting | TaskState::Running)
         });
         for watch in &mut self.watches {
-            watch.sync(global, &tasks).await;
+            watch.sync(client, &tasks).await;
         }
         Ok(())
     }
 }
 
 impl Watch {
-    async fn begin(rule: Rule) -> Result<Self, CommandError> {
+    async fn begin(client: &Client, rule: Rule, wake: &Arc<Notify>) -> Result<Self, CommandError> {
         let rule = Arc::new(rule);
-        let seen = Arc::new(scan::files(&rule).await?);
+        let mut notifier = Notifier::new(wake);
+        let seen = Arc::new(notifier.scan(&rule, |warning| client.warn(warning)).await?);
         let initial = if rule.initial_sync { Arc::default() } else { Arc::clone(&seen) };
-        Ok(Self { rule, initial, settled: Arc::clone(&seen), seen, tasks: BTreeMap::new() })
+        let settled = Arc::clone(&seen);
+        Ok(Self { rule, initial, notifier, is_changing: false, seen, settled, tasks: BTreeMap::new() })
     }
 
-    /// Whether a change has just settled.
-    async fn look(&mut self) -> Result<bool, CommandError> {
-        let now = scan::files(&self.rule).await?;
+    fn needs_scan(&self) -> bool {
+        self.is_changing || self.notifier.may_have_changed()
+    }
+
+    /// Scans the files if they may have changed. True if a change has just settled.
+    async fn settle(&mut self, client: &Client) -> Result<bool, CommandError> {
+        if !self.needs_scan() {
+            return Ok(false);
+        }
+        self.is_changing = true;
+        let now = self.notifier.scan(&self.rule, |warning| client.warn(warning)).await?;
         if now != *self.seen {
             self.seen = Arc::new(now);
             return Ok(false);
         }
+        self.is_changing = false;
         let has_changed = self.settled != self.seen;
         if has_changed {
             self.settled = Arc::clone(&self.seen);
@@ -156,7 +181,7 @@ impl Watch {
         matches!(self.rule.action, Action::Sync { .. }) && !Arc::ptr_eq(&self.initial, &self.settled)
     }
 
-    async fn sync(&mut self, global: &Global, tasks: &[Task]) {
+    async fn sync(&mut self, client: &Client, tasks: &[Task]) {
         let Action::Sync { target, exec } = &self.rule.action else { return };
         self.tasks.retain(|id, _| tasks.iter().any(|task| task.id == *id));
         for task in tasks {
@@ -167,26 +192,23 @@ impl Watch {
             }
             let changes = scan::changes(&synced.has, &self.settled);
             let name = format!("{}.{} on {}", task.service_name, task.slot, task.node_name);
-            match task::update(global, task, &self.rule.path, target, &changes, exec.as_ref()).await {
+            match task::update(client, task, &self.rule.path, target, &changes, exec.as_ref()).await {
                 Ok(()) => {
                     let copied = changes.copy.len();
                     let deleted = changes.delete.len();
-                    output::note(&format!(
-                        "{name}: {copied} copied, {deleted} deleted in {}",
-                        target.display()
-                    ));
+                    client.report(Event::Synced { task: &name, target, copied, deleted });
                     synced.has = Arc::clone(&self.settled);
                 }
                 // Its container may not run yet.
                 Err(_) if task.state() == TaskState::Starting => continue,
-                Err(error) => output::warnings(&[format!("{name}: {error}")]),
+                Err(error) => client.warn(&format!("{name}: {error}")),
             }
             synced.offered = Arc::clone(&self.settled);
         }
     }
 }
 
-/// As `ctl service update --force`.
+/// Replaces a service's tasks without changing it, as `ctl service update --force` does.
 async fn replace_tasks(control: &mut Control, name: &str) -> Result<(), CommandError> {
     let found = control.get_service(GetServiceRequest { service: name.to_owned() }).await?;
     let service = found.into_inner().service.unwrap_or_default();

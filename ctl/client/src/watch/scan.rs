@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::Metadata;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use super::rule::Rule;
 use crate::error::{CommandError, Kind};
+use crate::platform::{self, Attributes};
 
 /// Directory entries that are looked at for one rule.
 const MAX_ENTRIES: usize = 100_000;
@@ -19,7 +18,7 @@ pub(super) type Files = BTreeMap<PathBuf, Stamp>;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Stamp {
     Directory,
-    File { inode: u64, size: u64, changed: (i64, i64) },
+    File { inode: u64, size: u64, changed_ns: i64 },
 }
 
 /// What turns one set of files into another. Deletions come first.
@@ -30,8 +29,8 @@ pub(super) struct Changes {
 }
 
 fn stamp(found: &Metadata) -> Option<Stamp> {
-    let file =
-        Stamp::File { inode: found.ino(), size: found.size(), changed: (found.ctime(), found.ctime_nsec()) };
+    let Attributes { inode, changed_ns, .. } = platform::attributes(found);
+    let file = Stamp::File { inode, size: found.len(), changed_ns };
     if found.is_dir() {
         Some(Stamp::Directory)
     } else {
@@ -39,14 +38,9 @@ fn stamp(found: &Metadata) -> Option<Stamp> {
     }
 }
 
-pub(super) async fn files(rule: &Arc<Rule>) -> Result<Files, CommandError> {
-    let rule = Arc::clone(rule);
-    let scanned = tokio::task::spawn_blocking(move || walk(&rule)).await;
-    scanned.map_err(|error| CommandError::internal(error.to_string()))?
-}
-
-/// What is not there, or goes meanwhile, is left out. Links below the path are not followed.
-fn walk(rule: &Rule) -> Result<Files, CommandError> {
+/// Lists the rule's files, and calls `before_reading` with each directory. A file that is removed meanwhile is left out.
+/// Links below the rule's path are not followed.
+pub(super) fn walk(rule: &Rule, mut before_reading: impl FnMut(&Path)) -> Result<Files, CommandError> {
     let mut files = Files::new();
     let mut waiting = vec![PathBuf::new()];
     let mut entries = 0;
@@ -55,6 +49,7 @@ fn walk(rule: &Rule) -> Result<Files, CommandError> {
     }
     while let Some(directory) = waiting.pop() {
         let path = rule.path.join(&directory);
+        before_reading(&path);
         let listed = match std::fs::read_dir(&path) {
             Ok(listed) => listed,
             Err(_) if !path.is_dir() => continue,
@@ -109,16 +104,15 @@ mod tests {
             std::fs::write(path, "**/secret.js").unwrap();
         };
         [".dockerignore", "src/old.js", "src/same.js"].into_iter().for_each(write);
-        let rule = serde_json::json!({
-            "path": dir.path().join("src"), "action": "sync", "target": "/app",
-            "ignore": ["modules/"], "include": ["**/*.js"],
-        });
-        let service = serde_json::json!({"build": {"context": dir.path()}, "develop": {"watch": [rule]}});
-        let rule = super::super::rule::of("web", &service).unwrap().remove(0);
-        let before = walk(&rule).unwrap();
+        let rule = "{path: src, action: sync, target: /app, ignore: [modules/], include: ['**/*.js']}";
+        let rule = crate::watch::rule::tests::rules(dir.path(), rule).unwrap().remove(0);
+        let before = walk(&rule, |_| {}).unwrap();
         ["src/a/new.js", "src/a/secret.js", "src/modules/x.js", "src/notes.txt"].into_iter().for_each(write);
         std::fs::remove_file(dir.path().join("src/old.js")).unwrap();
-        let Changes { delete, copy } = changes(&before, &walk(&rule).unwrap());
+        let mut entered = Vec::new();
+        let after = walk(&rule, |directory| entered.push(directory.to_owned())).unwrap();
+        assert_eq!(entered, ["src", "src/a"].map(|name| dir.path().join(name)));
+        let Changes { delete, copy } = changes(&before, &after);
         assert_eq!((delete, copy), (vec!["old.js".into()], vec!["a/new.js".into()]));
     }
 }

@@ -1,15 +1,17 @@
-//! From flags to a request, and to what the builder may ask this machine for.
+//! Turns a build request into BuildKit's `SolveRequest`, and into what the builder may ask this machine for.
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use buildkit::control::{CacheOptions, CacheOptionsEntry, Exporter, SolveRequest};
 
 use super::layout::Layout;
-use super::session::{Destination, Offers};
-use super::{Args, file_error};
+use super::offers::{Destination, Offers, PendingTag};
+use super::request::{Dockerfile, Query, Request, Secret};
 use crate::error::{CommandError, Kind};
+use crate::platform;
 
 type Fields = HashMap<String, String>;
 type Result<T> = std::result::Result<T, CommandError>;
@@ -38,73 +40,78 @@ pub(super) fn is_url(text: &str) -> bool {
         || ["git@", "github.com/"].iter().any(|start| text.starts_with(start)) && !Path::new(text).exists()
 }
 
-pub(super) fn prepare(args: &Args) -> Result<(SolveRequest, Offers)> {
+pub(super) fn prepare(request: &Request) -> Result<(SolveRequest, Offers)> {
     let mut offers = Offers::default();
-    let mut options = options(args)?;
-    sources(args, &mut offers, &mut options)?;
-    for text in &args.build_context {
-        let (name, source) =
-            text.split_once('=').ok_or_else(|| usage("build-context", text, "write NAME=SOURCE"))?;
+    let mut options = options(request)?;
+    sources(request, &mut offers, &mut options)?;
+    for (name, source) in &request.named_contexts {
         options.insert(format!("context:{name}"), named_context(name, source, &mut offers)?);
     }
-    offers.secrets = args.secret.iter().map(|text| secret(text)).collect::<Result<_>>()?;
-    offers.agents =
-        args.ssh.iter().map(|text| super::ssh::agent(text, &mut offers.own_agents)).collect::<Result<_>>()?;
-    if let Some(unknown) = args
-        .allow
+    offers.secrets = request.secrets.iter().map(|(id, secret)| (id.clone(), secret.0.clone())).collect();
+    offers.agents = request
+        .ssh
+        .iter()
+        .map(|text| super::ssh::agent(text, &mut offers.own_agents))
+        .collect::<Result<_>>()?;
+    if let Some(unknown) = request
+        .entitlements
         .iter()
         .find(|text| !matches!(&*pair(text).0, "security.insecure" | "network.host" | "device"))
     {
         return Err(usage("allow", unknown, "expected security.insecure, network.host or device"));
     }
-    let imports = args.cache_from.iter().map(|text| cache(text, "src", &mut offers)).collect();
-    let exports = args.cache_to.iter().map(|text| cache(text, "dest", &mut offers)).collect();
+    let imports = request.cache_from.iter().map(|text| cache(text, "src", &mut offers)).collect();
+    let exports = request.cache_to.iter().map(|text| cache(text, "dest", &mut offers)).collect();
     let id = [0, 1].map(|half| format!("{:016x}", RandomState::new().hash_one(half))).concat();
-    let request = SolveRequest {
+    let solve = SolveRequest {
         r#ref: id.clone(),
         session: id,
         frontend: "dockerfile.v0".to_owned(),
         frontend_attrs: options,
-        exporters: exporters(args, &mut offers)?,
+        exporters: exporters(request, &mut offers)?,
         cache: Some(CacheOptions { imports, exports, ..CacheOptions::default() }),
-        entitlements: args.allow.clone(),
+        entitlements: request.entitlements.clone(),
         ..SolveRequest::default()
     };
-    Ok((request, offers))
+    Ok((solve, offers))
 }
 
-fn options(args: &Args) -> Result<Fields> {
+fn options(request: &Request) -> Result<Fields> {
     let list = |all: &[String]| (!all.is_empty()).then(|| all.join(","));
-    let call = if args.check { Some("check") } else { args.call.as_deref().filter(|call| *call != "build") };
+    let query = request.query.map(|query| match query {
+        Query::Check => "frontend.lint",
+        Query::Outline => "frontend.outline",
+        Query::Targets => "frontend.targets",
+    });
     let attest = |text: &Option<String>| {
         text.clone()
             .filter(|text| !matches!(text.as_str(), "false" | "0"))
             .map(|text| if text.contains('=') { text } else { String::new() })
     };
     let plain = [
-        ("target", args.target.clone()),
-        ("platform", list(&args.platform)),
-        ("no-cache", args.no_cache.then(String::new).or(list(&args.no_cache_filter))),
-        ("image-resolve-mode", args.pull.then(|| "pull".to_owned())),
-        ("force-network-mode", args.network.clone()),
-        ("add-hosts", list(&args.add_host)),
-        ("ulimit", list(&args.ulimit)),
-        ("cgroup-parent", args.cgroup_parent.clone()),
-        ("memory", args.memory.map(|bytes| bytes.to_string())),
-        ("shm-size", args.shm_size.map(|bytes| bytes.to_string())),
-        ("requestid", call.map(|call| format!("frontend.{}", call.replace("check", "lint")))),
-        ("attest:provenance", attest(&args.provenance)),
-        ("attest:sbom", attest(&args.sbom)),
+        ("target", request.target.clone()),
+        ("platform", list(&request.platforms)),
+        ("no-cache", request.no_cache.then(String::new).or(list(&request.no_cache_filter))),
+        ("image-resolve-mode", request.pull.then(|| "pull".to_owned())),
+        ("force-network-mode", request.network.clone()),
+        ("add-hosts", list(&request.extra_hosts)),
+        ("ulimit", list(&request.ulimits)),
+        ("cgroup-parent", request.cgroup_parent.clone()),
+        ("memory", request.memory_bytes.map(|bytes| bytes.to_string())),
+        ("shm-size", request.shm_size_bytes.map(|bytes| bytes.to_string())),
+        ("nano-cpus", request.nano_cpus.map(|cpus| cpus.to_string())),
+        ("requestid", query.map(str::to_owned)),
+        ("attest:provenance", attest(&request.provenance)),
+        ("attest:sbom", attest(&request.sbom)),
     ];
     let mut options: Fields =
         plain.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect();
-    for text in ["SOURCE_DATE_EPOCH"].into_iter().chain(args.build_arg.iter().map(String::as_str)) {
-        let (name, value) = pair(text);
-        let value = if text.contains('=') { Some(value) } else { std::env::var(text).ok() };
-        options.extend(value.map(|value| (format!("build-arg:{name}"), value)));
-    }
-    options.extend(args.label.iter().map(|text| pair(&format!("label:{text}"))));
-    for text in &args.attest {
+    let epoch = std::env::var("SOURCE_DATE_EPOCH").ok();
+    options.extend(epoch.map(|epoch| ("build-arg:SOURCE_DATE_EPOCH".to_owned(), epoch)));
+    options
+        .extend(request.build_args.iter().map(|(name, value)| (format!("build-arg:{name}"), value.clone())));
+    options.extend(request.labels.iter().map(|(name, value)| (format!("label:{name}"), value.clone())));
+    for text in &request.attestations {
         let kind = fields(text).remove("type").filter(|kind| kind == "provenance" || kind == "sbom");
         options.insert(
             format!(
@@ -121,25 +128,30 @@ fn directory(path: &str) -> Result<PathBuf> {
     // With the dot, a file is refused as no directory.
     let found = Path::new(path).join(".").canonicalize();
     found.map_err(|error| {
-        file_error(Path::new(path), &error)
+        CommandError::file(Path::new(path), &error)
             .hint("name the directory of the build context, for example:  ctl build .")
     })
 }
 
 /// The context and the Dockerfile.
-fn sources(args: &Args, offers: &mut Offers, options: &mut Fields) -> Result<()> {
+fn sources(request: &Request, offers: &mut Offers, options: &mut Fields) -> Result<()> {
     let mut set = |key: &str, value: &str| drop(options.insert(key.to_owned(), value.to_owned()));
-    let is_local = args.path != "-" && !is_url(&args.path);
-    let project = if is_local { directory(&args.path)? } else { PathBuf::from(&args.path) };
-    let identity =
-        (rustix::system::uname().nodename().to_owned(), rustix::process::getuid().as_raw(), &project);
+    let is_local = request.context != "-" && !is_url(&request.context);
+    let project = if is_local { directory(&request.context)? } else { PathBuf::from(&request.context) };
+    let identity = (platform::user_identity(), &project);
     offers.shared_key =
         std::hash::BuildHasherDefault::<std::hash::DefaultHasher>::new().hash_one(identity).to_string();
-    let mut file = args
-        .file
-        .clone()
-        .unwrap_or_else(|| if is_local { project.join("Dockerfile") } else { "Dockerfile".into() });
-    match args.path.as_str() {
+    let mut file = match &request.dockerfile {
+        Some(Dockerfile::Path(path)) => path.clone(),
+        Some(Dockerfile::Inline(text)) => {
+            let written =
+                write_dockerfile(text).map_err(|error| CommandError::file(&std::env::temp_dir(), &error))?;
+            offers.temporary.insert(written).path().join("Dockerfile")
+        }
+        None if is_local => project.join("Dockerfile"),
+        None => "Dockerfile".into(),
+    };
+    match request.context.as_str() {
         "-" if file == Path::new("-") => {
             return Err(usage("file", "-", "standard input is already used for the build context"));
         }
@@ -152,7 +164,7 @@ fn sources(args: &Args, offers: &mut Offers, options: &mut Fields) -> Result<()>
     }
     // Standard input, a pipe, or a link that may leave its directory.
     if file == Path::new("-") || is_local && file.symlink_metadata().is_ok_and(|found| !found.is_file()) {
-        let copy = copy_dockerfile(&file).map_err(|error| file_error(&file, &error))?;
+        let copy = copy_dockerfile(&file).map_err(|error| CommandError::file(&file, &error))?;
         file = offers.temporary.insert(copy).path().join("Dockerfile");
     }
     if is_local || file.is_absolute() {
@@ -164,6 +176,12 @@ fn sources(args: &Args, offers: &mut Offers, options: &mut Fields) -> Result<()>
     }
     set("filename", &file.to_string_lossy());
     Ok(())
+}
+
+fn write_dockerfile(text: &str) -> std::io::Result<tempfile::TempDir> {
+    let directory = tempfile::tempdir()?;
+    platform::create_private(&directory.path().join("Dockerfile"))?.write_all(text.as_bytes())?;
+    Ok(directory)
 }
 
 fn copy_dockerfile(file: &Path) -> std::io::Result<tempfile::TempDir> {
@@ -210,28 +228,34 @@ fn cache(text: &str, key: &str, offers: &mut Offers) -> CacheOptionsEntry {
         let layout = Layout(path.clone().into());
         let tag = attrs.remove("tag").unwrap_or_else(|| "latest".to_owned());
         attrs.entry("digest".to_owned()).or_insert_with(|| layout.resolve(&tag).unwrap_or_default());
-        offers.written.extend((key == "dest").then(|| (layout.clone(), tag, "cache.manifest")));
+        offers.pending_tags.extend((key == "dest").then(|| PendingTag {
+            layout: layout.clone(),
+            tag,
+            descriptor: "cache.manifest",
+        }));
         offers.layouts.insert(format!("local:{path}"), layout);
     }
     CacheOptionsEntry { r#type, attrs }
 }
 
-fn exporters(args: &Args, offers: &mut Offers) -> Result<Vec<Exporter>> {
-    let mut common = Fields::from([("name".to_owned(), args.tag.join(","))]);
-    for (key, value) in args.annotation.iter().map(|text| pair(text)) {
+fn exporters(request: &Request, offers: &mut Offers) -> Result<Vec<Exporter>> {
+    let mut common = Fields::from([("name".to_owned(), request.tags.join(","))]);
+    for (key, value) in request.annotations.iter().map(|text| pair(text)) {
         let (levels, name) = key.split_once(':').unwrap_or(("manifest", &key));
         common.extend(levels.split(',').map(|level| (format!("annotation-{level}.{name}"), value.clone())));
     }
     let mut all = Vec::new();
-    for text in &args.export {
+    for text in &request.outputs {
         let exporter = exporter(text, common.clone(), all.len(), offers)?;
         all.extend(exporter);
     }
-    if args.export.is_empty() || (args.push || args.load) && all.iter().all(|one| one.r#type != "image") {
+    if request.outputs.is_empty()
+        || (request.push || request.load) && all.iter().all(|one| one.r#type != "image")
+    {
         all.push(Exporter { r#type: "image".to_owned(), attrs: common });
     }
     all.iter_mut()
-        .filter(|one| args.push && one.r#type == "image")
+        .filter(|one| request.push && one.r#type == "image")
         .for_each(|one| one.attrs.extend([pair("push=true")]));
     Ok(all)
 }
@@ -253,11 +277,11 @@ fn exporter(text: &str, mut attrs: Fields, number: usize, offers: &mut Offers) -
             let name = attrs
                 .get("name")
                 .and_then(|names| names.split(',').next()?.rsplit('/').next()?.split_once(':'));
-            offers.written.push((
-                Layout(path.into()),
-                name.map_or("latest", |(_, tag)| tag).to_owned(),
-                "containerimage.descriptor",
-            ));
+            offers.pending_tags.push(PendingTag {
+                layout: Layout(path.into()),
+                tag: name.map_or("latest", |(_, tag)| tag).to_owned(),
+                descriptor: "containerimage.descriptor",
+            });
             offers.layouts.insert("export".to_owned(), Layout(path.into()));
             (kind, None)
         }
@@ -273,8 +297,12 @@ fn exporter(text: &str, mut attrs: Fields, number: usize, offers: &mut Offers) -
     Ok(Some(Exporter { r#type: kind.to_owned(), attrs }))
 }
 
-/// Without `src` or `env`, the id names a variable or else a file.
-fn secret(text: &str) -> Result<(String, Vec<u8>)> {
+/// Reads the secret that `id=ID[,src=FILE|,env=NAME]` names, and returns it with its ID. Without `src` or `env`, the ID
+/// names a variable or else a file.
+///
+/// # Errors
+/// When the notation is wrong, or the file or variable cannot be read.
+pub fn read_secret(text: &str) -> Result<(String, Secret)> {
     let mut all = fields(text);
     let [id, src, source, env, kind] = ["id", "src", "source", "env", "type"].map(|key| all.remove(key));
     let id = id
@@ -290,7 +318,7 @@ fn secret(text: &str) -> Result<(String, Vec<u8>)> {
             .into_encoded_bytes(),
         false => std::fs::read(&name).map_err(|error| usage("secret", text, &format!("{name}: {error}")))?,
     };
-    Ok((id, value))
+    Ok((id, Secret(value)))
 }
 
 #[cfg(test)]
@@ -302,14 +330,83 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), "s3").unwrap();
         assert_eq!(
-            secret(&format!("id=key,src={}", file.path().display())).unwrap(),
-            ("key".into(), b"s3".into())
+            read_secret(&format!("id=key,src={}", file.path().display())).unwrap(),
+            ("key".into(), Secret(b"s3".into()))
         );
         for text in ["id=a,env=PATH", "id=PATH", "type=env,id=a,src=PATH"] {
-            assert_eq!(secret(text).unwrap().1, std::env::var("PATH").unwrap().into_bytes());
+            assert_eq!(read_secret(text).unwrap().1.0, std::env::var("PATH").unwrap().into_bytes());
         }
         for bad in ["key", "src=/x", "id=PATH,colour=red", "id=no_such_variable_at_all"] {
-            assert!(secret(bad).is_err(), "{bad}");
+            assert!(read_secret(bad).is_err(), "{bad}");
+        }
+    }
+
+    fn remote() -> Request {
+        Request {
+            context: "https://git.example/app.git".into(),
+            tags: vec!["app:1".into()],
+            ..Request::default()
+        }
+    }
+
+    #[test]
+    fn options_get_buildkits_names() {
+        let request = Request {
+            build_args: [("A".into(), "b=c".into())].into(),
+            no_cache_filter: vec!["x".into(), "y".into()],
+            nano_cpus: Some(500_000_000),
+            provenance: Some("false".into()),
+            sbom: Some("true".into()),
+            query: Some(Query::Check),
+            ..remote()
+        };
+        let options = prepare(&request).unwrap().0.frontend_attrs;
+        for text in [
+            "build-arg:A=b=c",
+            "no-cache=x,y",
+            "nano-cpus=500000000",
+            "attest:sbom=",
+            "requestid=frontend.lint",
+        ] {
+            let (key, value) = pair(text);
+            assert_eq!(options.get(&key), Some(&value), "{text}");
+        }
+        assert!(!options.contains_key("attest:provenance"));
+    }
+
+    #[test]
+    fn an_output_replaces_the_image_unless_it_is_loaded_or_pushed() {
+        let kinds = |output: &str, load: bool| {
+            let request = Request { outputs: vec![output.into()], load, ..remote() };
+            prepare(&request).unwrap().0.exporters.into_iter().map(|one| one.r#type).collect::<Vec<_>>()
+        };
+        assert_eq!(kinds("out", false), ["tar"]);
+        assert_eq!(kinds("type=oci,dest=a.tar", true), ["oci", "image"]);
+        assert_eq!(kinds("type=docker", true), ["image"]);
+        assert!(kinds("type=cacheonly", false).is_empty());
+        let pushed = prepare(&Request { push: true, ..remote() }).unwrap().0.exporters.remove(0);
+        assert_eq!(pushed.attrs, [pair("name=app:1"), pair("push=true")].into());
+    }
+
+    #[test]
+    fn an_inline_dockerfile_is_offered_from_a_directory_of_its_own() {
+        let dockerfile = Some(Dockerfile::Inline("FROM scratch".into()));
+        let (solve, offers) = prepare(&Request { dockerfile, ..remote() }).unwrap();
+        let file = offers.directories["dockerfile"].join(&solve.frontend_attrs["filename"]);
+        assert_eq!(std::fs::read_to_string(&file).unwrap(), "FROM scratch");
+        drop(offers);
+        assert!(!file.exists());
+    }
+
+    #[test]
+    fn contradictory_requests_are_usage_errors() {
+        for request in [
+            Request { entitlements: vec!["root".into()], ..remote() },
+            Request { attestations: vec!["type=other".into()], ..remote() },
+            Request { outputs: vec!["type=local".into()], ..remote() },
+            Request { context: "-".into(), dockerfile: Some(Dockerfile::Path("-".into())), ..remote() },
+        ] {
+            assert_eq!(prepare(&request).err().map(|error| error.kind), Some(Kind::Usage), "{request:?}");
         }
     }
 

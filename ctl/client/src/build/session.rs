@@ -1,9 +1,8 @@
-//! The session of a build: gRPC services that the builder calls back through a tunnel. It gets what the flags offer,
+//! The session of a build: gRPC services that the builder calls back through a tunnel. It gets what the request offers,
 //! and registry logins.
 
 use std::collections::HashMap;
 use std::io::{self, Seek as _, Write};
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use buildkit::content::content_server::ContentServer;
@@ -19,55 +18,36 @@ use buildkit::ssh::ssh_server::{Ssh, SshServer};
 use buildkit::transfer::{self, Filter};
 use buildkit::upload::upload_server::{Upload, UploadServer};
 use buildkit::{Replies, control, header, secrets, ssh, upload};
+use tokio::task::JoinSet;
 use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::service::Routes;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::directory;
-use super::layout::{Layout, temporary};
-use crate::credentials;
+use super::layout::temporary;
+use super::offers::{Destination, Offers};
+use crate::client::Frontend;
+use crate::connect::Host;
+use crate::platform;
 
 type Reply<T> = Result<Response<T>, Status>;
 
-/// Everything by the name that the request gives it.
-#[derive(Default)]
-pub(super) struct Offers {
-    /// Names the project, so that the builder finds its copy of the context again.
-    pub(super) shared_key: String,
-    pub(super) directories: HashMap<String, PathBuf>,
-    pub(super) temporary: Option<tempfile::TempDir>,
-    pub(super) has_stdin: bool,
-    pub(super) secrets: HashMap<String, Vec<u8>>,
-    pub(super) agents: HashMap<String, PathBuf>,
-    pub(super) own_agents: Vec<super::ssh::OwnAgent>,
-    pub(super) destinations: HashMap<String, Destination>,
-    pub(super) layouts: HashMap<String, Layout>,
-    /// Layouts that get a tag at the end, for the descriptor under this key of the build's metadata.
-    pub(super) written: Vec<(Layout, String, &'static str)>,
-}
-
-/// Where an archive goes.
-pub(super) enum Destination {
-    Stdout,
-    File(PathBuf),
-    /// Unpacked.
-    Directory(PathBuf),
-}
-
-/// It is served in the background until the program ends.
+/// Serves the session in the background, until the returned tasks are dropped.
 pub(super) async fn open(
-    client: &mut ControlClient<crate::client::Host>,
+    client: &mut ControlClient<Host>,
     id: &str,
     offers: &Arc<Offers>,
-) -> Result<(), Status> {
+    frontend: Arc<dyn Frontend>,
+) -> Result<JoinSet<()>, Status> {
     let (ours, theirs) = tokio::io::duplex(4 * buildkit::CHUNK);
     let (reader, writer) = tokio::io::split(theirs);
     let mut request = Request::new(buildkit::outgoing(reader).map(|data| control::BytesMessage { data }));
     for (name, value) in [(header::SESSION, id), (header::SHARED_KEY, &offers.shared_key)] {
         request.metadata_mut().insert(name, value.parse().map_err(|_| Status::internal(name))?);
     }
-    tokio::spawn(buildkit::incoming(
+    let mut tasks = JoinSet::new();
+    tasks.spawn(buildkit::incoming(
         client.session(request).await?.into_inner(),
         |message| message.data,
         writer,
@@ -76,11 +56,11 @@ pub(super) async fn open(
         .add_service(FileSendServer::from_arc(Arc::clone(offers)))
         .add_service(UploadServer::from_arc(Arc::clone(offers)))
         .add_service(ContentServer::from_arc(Arc::clone(offers)))
-        .add_service(AuthServer::from_arc(Arc::clone(offers)))
+        .add_service(AuthServer::new(Credentials(frontend)))
         .add_service(SecretsServer::from_arc(Arc::clone(offers)))
         .add_service(SshServer::from_arc(Arc::clone(offers)));
-    tokio::spawn(buildkit::serve(routes, Box::new(ours)));
-    Ok(())
+    tasks.spawn(buildkit::serve(routes, Box::new(ours)));
+    Ok(tasks)
 }
 
 fn offered<'m, T>(all: &'m HashMap<String, T>, name: &str) -> Result<&'m T, Status> {
@@ -89,12 +69,6 @@ fn offered<'m, T>(all: &'m HashMap<String, T>, name: &str) -> Result<&'m T, Stat
 
 fn unused<T>() -> Reply<T> {
     Err(Status::unimplemented("ctl does not support this call"))
-}
-
-impl Offers {
-    pub(super) fn uses_stdout(&self) -> bool {
-        self.destinations.values().any(|destination| matches!(destination, Destination::Stdout))
-    }
 }
 
 #[tonic::async_trait]
@@ -194,15 +168,16 @@ impl Upload for Offers {
     }
 }
 
+struct Credentials(Arc<dyn Frontend>);
+
 #[tonic::async_trait]
-impl Auth for Offers {
+impl Auth for Credentials {
     async fn credentials(
         &self,
         request: Request<files::CredentialsRequest>,
     ) -> Reply<files::CredentialsResponse> {
-        let registry = credentials::registry(&request.into_inner().host)
-            .map_err(|error| Status::invalid_argument(error.to_string()))?;
-        let login = credentials::for_image(&format!("{registry}/any")).await.unwrap_or_default();
+        let login = self.0.registry_credentials(&request.get_ref().host).await;
+        let login = login.map_err(|error| Status::invalid_argument(error.to_string()))?.unwrap_or_default();
         let (username, secret) = if login.identity_token.is_empty() {
             (login.username, login.password)
         } else {
@@ -253,7 +228,7 @@ impl Ssh for Offers {
         request: Request<Streaming<ssh::BytesMessage>>,
     ) -> Reply<Self::ForwardAgentStream> {
         let socket = offered(&self.agents, buildkit::text(request.metadata(), header::SSH))?;
-        let (reader, writer) = tokio::net::UnixStream::connect(socket).await?.into_split();
+        let (reader, writer) = platform::connect(socket).await?.into_split();
         tokio::spawn(buildkit::incoming(request.into_inner(), |message| message.data, writer));
         Ok(Response::new(Box::pin(buildkit::outgoing(reader).map(|data| Ok(ssh::BytesMessage { data })))))
     }

@@ -1,13 +1,13 @@
 //! `--ssh ID[=SOCKET|KEY[,KEY...]]`: the SSH agent that a build may ask. Key files get one of their own.
 
 use std::io::Read as _;
-use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use tempfile::TempDir;
 
 use crate::error::{CommandError, Kind};
+use crate::platform;
 
 /// Says when the keys are loaded, then lives as long as its input. The agent follows it, even if `ctl` is killed.
 const LOAD: &str = r#"ssh-add -q -- "$@" && echo && exec cat"#;
@@ -35,7 +35,7 @@ pub(super) fn agent(text: &str, own: &mut Vec<OwnAgent>) -> Result<(String, Path
     } else {
         paths.into()
     };
-    if path.metadata().is_ok_and(|found| found.file_type().is_socket()) {
+    if platform::is_socket(&path) {
         return Ok((id.to_owned(), path));
     }
     if paths.is_empty() {
@@ -46,7 +46,7 @@ pub(super) fn agent(text: &str, own: &mut Vec<OwnAgent>) -> Result<(String, Path
     if let Some(missing) = paths.split(',').find(|key| !Path::new(key).is_file()) {
         return Err(refused(&format!("{missing} is neither the socket of an SSH agent nor a key file")));
     }
-    let directory = tempfile::tempdir().map_err(|error| super::file_error(&std::env::temp_dir(), &error))?;
+    let directory = tempfile::tempdir().map_err(|error| CommandError::file(&std::env::temp_dir(), &error))?;
     let socket = directory.path().join("agent");
     let mut command = Command::new("ssh-agent");
     command.arg("-a").arg(&socket).args(["sh", "-c", LOAD, "sh"]).args(paths.split(','));

@@ -12,6 +12,7 @@
 mod kept;
 mod layout;
 mod place;
+mod snapshot;
 #[cfg(test)]
 mod tests;
 
@@ -19,15 +20,12 @@ use std::path::{Path, PathBuf};
 
 use compose::{Project, ProjectMount, Translated};
 use proto::v1::volumes_client::VolumesClient;
-use proto::v1::{
-    FindDataRequest, GetInfoRequest, GetStackRequest, ListNodesRequest, ListStackVolumesRequest,
-};
+use proto::v1::{FindDataRequest, GetInfoRequest, ListNodesRequest, ListStackVolumesRequest, ServiceSpec};
 use tonic::Code;
 
-use super::Stacks;
-use crate::client;
+use crate::connect::{self, Stacks};
 use crate::error::{CommandError, Kind};
-use crate::global::Global;
+use crate::target::Target;
 use kept::Deployed;
 
 /// So many entries of the project's directory are looked for on the local agent.
@@ -47,18 +45,19 @@ struct Local {
 /// # Errors
 /// When a path is missing, too large or unreadable, or a change would leave a volume's data behind.
 pub(super) async fn add(
-    global: &Global,
+    target: &Target,
     stacks: &mut Stacks,
     project: &Project,
     stack: &mut Translated,
+    deployed_services: &[ServiceSpec],
     is_dry_run: bool,
 ) -> Result<Vec<String>, CommandError> {
-    let deployed = deployed(stacks, project.name()).await?;
+    let deployed = deployed(stacks, project.name(), deployed_services).await?;
     deployed.keep_shared_volumes(&mut stack.spec)?;
     if stack.project_mounts.is_empty() {
         return Ok(Vec::new());
     }
-    let local = local(global, project.directory(), &stack.project_mounts).await?;
+    let local = local(target, project.directory(), &stack.project_mounts).await?;
     let outcome = layout::apply(project, stack, &deployed, &local)?;
     for folder in &outcome.missing_folders {
         if is_dry_run {
@@ -80,23 +79,25 @@ pub(super) async fn add(
     Ok(outcome.warnings)
 }
 
-async fn deployed(stacks: &mut Stacks, name: &str) -> Result<Deployed, CommandError> {
-    let services = match stacks.get_stack(GetStackRequest { stack: name.to_owned() }).await {
-        Err(status) if status.code() == Code::NotFound => Vec::new(),
-        answer => answer?.into_inner().stack.unwrap_or_default().services,
-    };
+async fn deployed(
+    stacks: &mut Stacks,
+    name: &str,
+    services: &[ServiceSpec],
+) -> Result<Deployed, CommandError> {
     let volumes = match stacks.list_stack_volumes(ListStackVolumesRequest {}).await {
         // An older controller keeps no such records.
         Err(status) if status.code() == Code::Unimplemented => Vec::new(),
         answer => answer?.into_inner().volumes,
     };
     let recorded = volumes.into_iter().filter(|volume| volume.stack == name).map(|volume| volume.name);
-    Ok(Deployed::new(services.into_iter().filter_map(|service| service.spec), recorded.collect()))
+    Ok(Deployed::new(services.iter().cloned(), recorded.collect()))
 }
 
-async fn local(global: &Global, directory: &Path, mounts: &[ProjectMount]) -> Result<Local, CommandError> {
-    let Ok(socket) = crate::cmd::agent_socket(global) else { return Ok(Local::default()) };
-    let Ok(agent) = client::agent(&socket).await else { return Ok(Local::default()) };
+async fn local(target: &Target, directory: &Path, mounts: &[ProjectMount]) -> Result<Local, CommandError> {
+    let agent = match async { connect::agent(&target.agent_socket()?).await }.await {
+        Err(error) if error.is_no_agent() => return Ok(Local::default()),
+        agent => agent?,
+    };
     // The socket may lead to another machine, or out of the container that this program runs in.
     let entries =
         directory.read_dir().into_iter().flatten().flatten().take(MAX_PROBES).map(|entry| entry.path());
@@ -115,8 +116,8 @@ async fn local(global: &Global, directory: &Path, mounts: &[ProjectMount]) -> Re
     {
         return Ok(Local::default());
     }
-    let node_id = client::Node::new(agent).get_info(GetInfoRequest::default()).await?.into_inner().node_id;
-    let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let node_id = connect::Node::new(agent).get_info(GetInfoRequest::default()).await?.into_inner().node_id;
+    let nodes = target.control().await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
     let written = found
         .into_iter()
         .flatten()

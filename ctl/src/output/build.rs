@@ -6,14 +6,27 @@ use std::time::{Duration, Instant};
 use buildkit::control::{StatusResponse, Vertex};
 use indicatif::{DecimalBytes, MultiProgress, ProgressBar, ProgressStyle};
 
-use super::args::{Args, Style};
 use crate::output;
 
 /// Lines of a step that are repeated when it fails.
 const TAIL: usize = 20;
 /// Bytes after which output without a line feed is a line.
 const MAX_LINE: usize = 16 << 10;
+/// The error that BuildKit's protocol gives a step which was cancelled; it has no other field for that.
+const CANCELLED: &str = "context canceled";
 
+/// How the progress of a build is shown.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[expect(missing_docs, reason = "clap would put a list of the values into the help")]
+pub enum Style {
+    Auto,
+    Tty,
+    Plain,
+    #[value(alias = "none")]
+    Quiet,
+}
+
+#[derive(Debug)]
 pub(super) struct Display {
     style: Style,
     bars: MultiProgress,
@@ -22,6 +35,7 @@ pub(super) struct Display {
     warnings: Vec<String>,
 }
 
+#[derive(Debug)]
 struct Step {
     /// Only in the plain style.
     number: Option<usize>,
@@ -68,9 +82,8 @@ impl Step {
 }
 
 impl Display {
-    pub(super) fn new(args: &Args) -> Self {
-        let style = match args.progress {
-            _ if args.quiet => Style::Quiet,
+    pub(super) fn new(style: Style) -> Self {
+        let style = match style {
             Style::Auto | Style::Tty if output::is_drawable(&std::io::stderr()) => Style::Tty,
             Style::Auto | Style::Tty => Style::Plain,
             other => other,
@@ -126,7 +139,7 @@ impl Display {
         let (word, detail) = match vertex.error.as_str() {
             "" if vertex.cached => ("CACHED", String::new()),
             "" => ("DONE", format!(" {:.1}s", step.started.elapsed().as_secs_f64())),
-            "context canceled" => ("CANCELED", String::new()),
+            CANCELLED => ("CANCELED", String::new()),
             error => {
                 self.failed = Some(vertex.digest);
                 ("ERROR", format!(": {}", printable(error)))

@@ -11,7 +11,7 @@ use proto::v1::{FileKind, FileValue, Mount, MountKind, ServiceFile, ServiceSpec,
 use super::Local;
 use super::kept::Deployed;
 use super::place::{self, Data, PATH_LABEL, Place};
-use crate::archive::Snapshot;
+use super::snapshot::Snapshot;
 use crate::error::{CommandError, Kind};
 
 /// What is left for the caller to do.

@@ -5,37 +5,40 @@ use std::path::{Path, PathBuf};
 
 use proto::v1::container_files_client::ContainerFilesClient;
 use proto::v1::exec_client::ExecClient;
-use proto::v1::exec_session_response::Message as Heard;
+use proto::v1::exec_session_response::Message as Answer;
 use proto::v1::write_files_request::Message;
 use proto::v1::{
     ExecSessionRequest, ExecSpec, Task, WriteFilesOpen, WriteFilesRequest, exec_session_request,
 };
+use tokio::io::AsyncReadExt as _;
 use tokio_stream::StreamExt as _;
+use tokio_stream::wrappers::ReceiverStream;
 
 use super::scan::Changes;
-use crate::client::Host;
-use crate::cmd::image::archive;
+use crate::client::Client;
+use crate::connect::Host;
 use crate::error::{CommandError, Kind};
-use crate::global::Global;
-use crate::output;
+use crate::event::Event;
 
 /// Paths for one `rm`.
-const AT_ONCE: usize = 100;
+const MAX_PATHS: usize = 100;
+/// Bytes of an archive in one message.
+const CHUNK_BYTES: usize = 256 << 10;
 
 /// Applies changes of `source` to `target` in the task's container, then runs `exec` there.
 pub(super) async fn update(
-    global: &Global,
+    client: &Client,
     task: &Task,
     source: &Path,
     target: &Path,
     changes: &Changes,
     exec: Option<&ExecSpec>,
 ) -> Result<(), CommandError> {
-    let host = crate::cmd::host(&Global { node: Some(task.node_id.clone()), ..global.clone() }).await?;
-    for paths in changes.delete.chunks(AT_ONCE) {
+    let host = client.target.on_node(&task.node_id).host().await?;
+    for paths in changes.delete.chunks(MAX_PATHS) {
         let paths = paths.iter().map(|path| below(target, path).to_string_lossy().into_owned());
         let command = ["rm", "-rf", "--"].map(str::to_owned).into_iter().chain(paths).collect();
-        run(&host, task, ExecSpec { command, user: "0".to_owned(), ..ExecSpec::default() }).await?;
+        run(client, &host, task, ExecSpec { command, user: "0".to_owned(), ..ExecSpec::default() }).await?;
     }
     if !changes.copy.is_empty() {
         let source = source.to_owned();
@@ -44,26 +47,49 @@ pub(super) async fn update(
         let packed = tokio::task::spawn_blocking(move || pack(&source, &target, &paths)).await;
         let packed = packed.map_err(std::io::Error::other).flatten();
         let file = packed.map_err(|error| CommandError::new(Kind::Environment, error.to_string()))?;
-        let message = |message| WriteFilesRequest { message: Some(message) };
-        let open = Message::Open(WriteFilesOpen {
-            container: task.id.clone(),
-            path: "/".into(),
-            keep_owners: false,
-        });
-        let piece = move |data| message(Message::Archive(data));
-        let (requests, reading) =
-            archive::messages(Box::new(file), message(open), piece, message(Message::Complete(true)));
-        let written = ContainerFilesClient::new(host.clone()).write_files(requests).await;
-        archive::finish(reading).await?;
-        written?;
+        extract(&host, task, file).await?;
     }
     match exec {
-        Some(exec) => run(&host, task, exec.clone()).await,
+        Some(exec) => run(client, &host, task, exec.clone()).await,
         None => Ok(()),
     }
 }
 
-/// Without the slash that joining an empty path adds.
+/// Extracts an archive in the root directory of the task's container.
+async fn extract(host: &Host, task: &Task, archive: std::fs::File) -> Result<(), CommandError> {
+    let (requests, stream) = tokio::sync::mpsc::channel(4);
+    let sending = async move {
+        let mut archive = tokio::fs::File::from_std(archive);
+        let mut message = Message::Open(WriteFilesOpen {
+            container: task.id.clone(),
+            path: "/".into(),
+            keep_owners: false,
+        });
+        loop {
+            let is_last = matches!(message, Message::Complete(_));
+            // An agent that takes no more says why in its answer.
+            if requests.send(WriteFilesRequest { message: Some(message) }).await.is_err() || is_last {
+                return Ok(());
+            }
+            let mut data = Vec::with_capacity(CHUNK_BYTES);
+            message = match archive.read_buf(&mut data).await {
+                Ok(0) => Message::Complete(true),
+                Ok(_) => Message::Archive(data),
+                Err(error) => {
+                    return Err(CommandError::new(
+                        Kind::Environment,
+                        format!("cannot read the archive: {error}"),
+                    ));
+                }
+            };
+        }
+    };
+    let mut files = ContainerFilesClient::new(host.clone());
+    let writing = async { Ok(files.write_files(ReceiverStream::new(stream)).await?) };
+    tokio::try_join!(sending, writing).map(drop)
+}
+
+/// Joins two paths, without the slash that joining an empty path adds.
 fn below(base: &Path, path: &Path) -> PathBuf {
     base.components().chain(path.components()).collect()
 }
@@ -77,7 +103,7 @@ fn pack(source: &Path, target: &Path, paths: &[PathBuf]) -> std::io::Result<std:
         let from = below(source, path);
         let to = below(target.strip_prefix("/").unwrap_or(target), path);
         match builder.append_path_with_name(&from, to) {
-            // The next look finds it deleted.
+            // The next scan finds it deleted.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => {
                 return Err(std::io::Error::other(format!("cannot copy {}: {error}", from.display())));
@@ -90,8 +116,8 @@ fn pack(source: &Path, target: &Path, paths: &[PathBuf]) -> std::io::Result<std:
     Ok(file)
 }
 
-/// Runs a command to its end; its output goes to standard error.
-async fn run(host: &Host, task: &Task, spec: ExecSpec) -> Result<(), CommandError> {
+/// Runs a command to its end; its output is reported as events.
+async fn run(client: &Client, host: &Host, task: &Task, spec: ExecSpec) -> Result<(), CommandError> {
     let program = spec.command.first().cloned().unwrap_or_default();
     let start = exec_session_request::Message::Start(ExecSpec { container: task.id.clone(), ..spec });
     let requests =
@@ -99,9 +125,9 @@ async fn run(host: &Host, task: &Task, spec: ExecSpec) -> Result<(), CommandErro
     let mut answers = ExecClient::new(host.clone()).session(requests).await?.into_inner();
     while let Some(answer) = answers.message().await? {
         match answer.message {
-            Some(Heard::Output(said)) => drop(output::bytes(&said.data, true)),
-            Some(Heard::Exited(end)) if end.exit_code == 0 => return Ok(()),
-            Some(Heard::Exited(end)) => {
+            Some(Answer::Output(said)) => client.report(Event::ExecOutput(&said.data)),
+            Some(Answer::Exited(end)) if end.exit_code == 0 => return Ok(()),
+            Some(Answer::Exited(end)) => {
                 return Err(CommandError::new(
                     Kind::Run,
                     format!("{program} exited with code {}", end.exit_code),

@@ -1,20 +1,13 @@
 //! OCI image layouts on this machine, which the builder reads and writes: local caches, contexts and outputs.
 
 use std::io::{self, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use buildkit::Replies;
-use buildkit::content::content_server::Content;
-use buildkit::content::{
-    Blob, InfoRequest, InfoResponse, ReadRequest, ReadResponse, WriteAction, WriteRequest, WriteResponse,
-};
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
-use tokio_stream::StreamExt as _;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::Status;
 
-use super::session::Offers;
+use crate::platform;
 
 const TAG: &str = "org.opencontainers.image.ref.name";
 
@@ -25,7 +18,7 @@ pub(super) struct Layout(pub(super) PathBuf);
 pub(super) fn temporary(path: &Path) -> io::Result<NamedTempFile> {
     let directory = Path::new(".").join(path.parent().unwrap_or(path));
     std::fs::create_dir_all(&directory)?;
-    tempfile::Builder::new().permissions(std::fs::Permissions::from_mode(0o666)).tempfile_in(directory)
+    platform::shared_temporary(&directory)
 }
 
 impl Layout {
@@ -65,7 +58,7 @@ impl Layout {
         Ok(())
     }
 
-    fn blob(&self, digest: &str) -> Result<PathBuf, Status> {
+    pub(super) fn blob(&self, digest: &str) -> Result<PathBuf, Status> {
         match digest.split_once(':') {
             Some((algorithm @ ("sha256" | "sha512"), hex))
                 if hex.bytes().all(|byte| byte.is_ascii_hexdigit()) =>
@@ -77,45 +70,28 @@ impl Layout {
     }
 }
 
-impl Offers {
-    fn layout<T>(&self, request: &Request<T>) -> Result<&Layout, Status> {
-        let id =
-            request.metadata().get(buildkit::header::STORE).map(|id| String::from_utf8_lossy(id.as_bytes()));
-        id.and_then(|id| self.layouts.get(&*id)).ok_or_else(|| Status::not_found("no such content store"))
-    }
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-#[tonic::async_trait]
-impl Content for Offers {
-    async fn info(&self, request: Request<InfoRequest>) -> Result<Response<InfoResponse>, Status> {
-        let size = self.layout(&request)?.blob(&request.get_ref().digest)?.metadata()?.len();
-        Ok(InfoResponse { info: Some(Blob { digest: request.into_inner().digest, size }) }.into())
-    }
-
-    type ReadStream = Replies<ReadResponse>;
-
-    /// Our builder reads whole blobs.
-    async fn read(&self, request: Request<ReadRequest>) -> Result<Response<Self::ReadStream>, Status> {
-        let file = tokio::fs::File::open(self.layout(&request)?.blob(&request.get_ref().digest)?).await?;
-        Ok(Response::new(Box::pin(buildkit::outgoing(file).map(|data| Ok(ReadResponse { offset: 0, data })))))
+    #[test]
+    fn a_tag_moves_and_an_only_image_is_also_latest() {
+        let directory = tempfile::tempdir().unwrap();
+        let layout = Layout(directory.path().join("new"));
+        layout.tag("v1", &json!({"digest": "sha256:a"})).unwrap();
+        layout.tag("v1", &json!({"digest": "sha256:b"})).unwrap();
+        assert_eq!(layout.resolve("latest").as_deref(), Some("sha256:b"));
+        layout.tag("v2", &json!({"digest": "sha256:c"})).unwrap();
+        assert_eq!(layout.resolve("v1").as_deref(), Some("sha256:b"));
+        assert_eq!(layout.resolve("latest"), None);
     }
 
-    type WriteStream = tokio_stream::Empty<Result<WriteResponse, Status>>;
-
-    async fn write(
-        &self,
-        request: Request<Streaming<WriteRequest>>,
-    ) -> Result<Response<Self::WriteStream>, Status> {
-        let layout = self.layout(&request)?;
-        let mut messages = request.into_inner();
-        let mut file = temporary(&layout.blob("sha256:0")?)?;
-        while let Some(message) = messages.message().await? {
-            file.write_all(&message.data)?;
-            if message.action() == WriteAction::Commit && file.as_file().metadata()?.len() == message.total {
-                file.persist(layout.blob(&message.expected)?).map_err(io::Error::from)?;
-                return Ok(tokio_stream::empty().into());
-            }
+    #[test]
+    fn a_digest_cannot_name_a_file_outside_the_layout() {
+        let layout = Layout("/layout".into());
+        assert_eq!(layout.blob("sha256:0a").unwrap(), Path::new("/layout/blobs/sha256/0a"));
+        for digest in ["sha256:../../x", "..:0a", "sha256:/x", "0a"] {
+            assert!(layout.blob(digest).is_err(), "{digest}");
         }
-        Err(Status::aborted("the blob is incomplete"))
     }
 }

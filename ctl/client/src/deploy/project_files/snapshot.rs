@@ -4,14 +4,13 @@
 use std::collections::BTreeMap;
 use std::fs::{File, Metadata};
 use std::io::{self, Read};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tar::{Builder, EntryType, Header};
 
-use super::pack::named;
+use crate::platform;
 
 const MAX_ENTRIES: usize = 20_000;
 const MAX_UNPACKED_BYTES: u64 = 256 << 20;
@@ -20,7 +19,7 @@ const MAX_ID: u32 = 65_535;
 
 /// What an archive is to hold, by the names in it. The empty name is its root.
 #[derive(Debug, Default)]
-pub struct Snapshot {
+pub(super) struct Snapshot {
     /// `None` is a directory that this machine does not have.
     entries: BTreeMap<PathBuf, Option<(PathBuf, Metadata)>>,
     bytes: u64,
@@ -32,7 +31,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// When something cannot be read, or it is too much.
-    pub fn add(&mut self, name: &Path, path: &Path, skip: &[&Path]) -> io::Result<()> {
+    pub(super) fn add(&mut self, name: &Path, path: &Path, skip: &[&Path]) -> io::Result<()> {
         let metadata = match path.metadata() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             found => found.map_err(|error| named(path, &error))?,
@@ -67,19 +66,19 @@ impl Snapshot {
     }
 
     /// Adds an empty directory, and those above it, unless they are there.
-    pub fn add_directory(&mut self, name: &Path) {
+    pub(super) fn add_directory(&mut self, name: &Path) {
         for name in name.ancestors() {
             self.entries.entry(name.to_owned()).or_default();
         }
     }
 
     /// Whether nothing was added.
-    pub fn is_empty(&self) -> bool {
+    pub(super) fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
     /// Whether it holds a file other than a hidden one such as `.gitkeep`.
-    pub fn has_files(&self) -> bool {
+    pub(super) fn has_files(&self) -> bool {
         let is_hidden =
             |name: &Path| name.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
         self.entries.iter().any(|(name, found)| {
@@ -91,7 +90,7 @@ impl Snapshot {
     ///
     /// # Errors
     /// When a file cannot be read.
-    pub fn pack(&self, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
+    pub(super) fn pack(&self, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
         let mut builder = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
         for (name, found) in &self.entries {
             let name = if name.as_os_str().is_empty() { Path::new("./") } else { name };
@@ -119,15 +118,21 @@ impl Snapshot {
 
 /// The header of a directory with these attributes.
 fn header(metadata: Option<&Metadata>) -> Header {
+    let attributes = metadata.map(platform::attributes);
+    let attributes = attributes.as_ref();
     let id = |id: Option<u32>| id.filter(|id| *id <= MAX_ID).unwrap_or(0).into();
     let mut header = Header::new_gnu();
     header.set_entry_type(EntryType::Directory);
-    header.set_mode(metadata.map_or(0o755, |metadata| metadata.mode() & 0o7777));
-    header.set_uid(id(metadata.map(MetadataExt::uid)));
-    header.set_gid(id(metadata.map(MetadataExt::gid)));
+    header.set_mode(attributes.map_or(0o755, |it| it.mode & 0o7777));
+    header.set_uid(id(attributes.map(|it| it.uid)));
+    header.set_gid(id(attributes.map(|it| it.gid)));
     header.set_mtime(0);
     header.set_size(0);
     header
+}
+
+fn named(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::new(error.kind(), format!("{}: {error}", path.display()))
 }
 
 fn contents(path: &Path, metadata: &Metadata) -> io::Result<Vec<u8>> {
@@ -142,9 +147,9 @@ fn contents(path: &Path, metadata: &Metadata) -> io::Result<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use std::fs;
-    use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+    use crate::platform::fixtures::{Listener, set_mode, symlink};
 
     fn packed(path: &Path, max_bytes: usize) -> io::Result<Option<Vec<u8>>> {
         let mut snapshot = Snapshot::default();
@@ -161,12 +166,12 @@ mod tests {
             for (seconds, name) in (1..).zip(names) {
                 fs::write(top.path().join(name), name).unwrap();
                 let file = File::open(top.path().join(name)).unwrap();
-                file.set_permissions(fs::Permissions::from_mode(0o750)).unwrap();
+                set_mode(&top.path().join(name), 0o750);
                 file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds)).unwrap();
             }
-            fs::set_permissions(top.path(), fs::Permissions::from_mode(0o711)).unwrap();
-            std::os::unix::fs::symlink("/etc", top.path().join("link")).unwrap();
-            std::os::unix::net::UnixListener::bind(top.path().join("socket")).unwrap();
+            set_mode(top.path(), 0o711);
+            symlink("/etc", top.path().join("link")).unwrap();
+            Listener::bind(top.path().join("socket")).unwrap();
             packed(top.path(), 1 << 20).unwrap().unwrap()
         });
         assert_eq!(archives[0], archives[1]);

@@ -1,12 +1,13 @@
 //! The list of a directory's files that the builder asks for.
 
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use buildkit::fsutil::Stat;
 use buildkit::transfer::Filter;
 use dockerignore::{Patterns, fits};
+
+use crate::platform;
 
 /// Links that lead to links.
 const MAX_LINKS: usize = 40;
@@ -70,13 +71,14 @@ impl Walk<'_> {
             }
             let is_wanted = !is_excluded && (self.include.is_empty() || self.include.exclude(&path));
             let found = entry.metadata().map_err(named)?;
+            let attributes = platform::attributes(&found);
             let place = self.files.len();
             let inside = found.is_dir().then(|| format!("{path}/"));
             self.files.push(Stat {
                 path,
-                mode: buildkit::mode::to_wire(found.mode()),
+                mode: buildkit::mode::to_wire(attributes.mode),
                 size: if found.is_file() { found.len().cast_signed() } else { 0 },
-                mod_time: found.mtime().saturating_mul(1_000_000_000).saturating_add(found.mtime_nsec()),
+                mod_time: attributes.modified_ns,
                 linkname: if found.is_symlink() {
                     entry.path().read_link()?.display().to_string()
                 } else {
@@ -104,12 +106,12 @@ impl Walk<'_> {
             } else {
                 format!("{path}/../{linkname}")
             });
-            let rests = self
+            let remainders = self
                 .follow
                 .iter()
                 .filter(|wanted| overlaps(wanted, path))
                 .filter_map(|wanted| wanted.get(path.split('/').count()..));
-            targets.extend(rests.map(|rest| [&target, rest].concat()));
+            targets.extend(remainders.map(|rest| [&target, rest].concat()));
         }
         targets
     }

@@ -1,0 +1,242 @@
+//! Changes stacks in three steps: make a [`Plan`], apply it, and wait for the [`Rollout`]. The caller shows the plan and
+//! asks for confirmation between the first two; nothing in the cluster changes before the second.
+
+mod builder;
+mod images;
+mod project_files;
+mod rollout;
+mod routes;
+
+use container_spec::image::familiar;
+use proto::v1::stack_change::To;
+use proto::v1::{
+    CancelDeployRequest, ChangeStackRequest, GetStackRequest, PlanStackRequest, ServiceSpec, StackChange,
+    StackDifference, StackSpec,
+};
+use tonic::Code;
+
+use self::images::LocalImages;
+pub use self::rollout::Rollout;
+use crate::client::Client;
+use crate::connect::Stacks;
+use crate::error::CommandError;
+use crate::project::Project;
+
+/// How a project is deployed.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Options {
+    /// Uses the images that were built before.
+    pub no_build: bool,
+    /// Stores the user's registry credentials with the services.
+    pub with_registry_auth: bool,
+    /// When registries are asked for the digests of tags.
+    pub resolve_image: ResolveImage,
+    /// The plan will not be applied, so no folder is created for a mount.
+    pub dry_run: bool,
+}
+
+/// For which services a registry is asked for the digest of the image's tag.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum ResolveImage {
+    /// For all.
+    #[default]
+    Always,
+    /// For new services, and those that name another image than before.
+    Changed,
+    /// For none.
+    Never,
+}
+
+/// What a change would do to a stack.
+#[derive(Debug)]
+pub struct Plan {
+    /// The stack's name.
+    pub stack: String,
+    /// The objects that would change; empty if the stack is already as wanted.
+    pub differences: Vec<StackDifference>,
+    /// Where the data of volumes is, a sentence for each.
+    pub volumes: Vec<String>,
+    /// Warnings about the files, then the controller's.
+    pub warnings: Vec<String>,
+    stacks: Stacks,
+    change: StackChange,
+    /// The version of the stack that the plan is for.
+    version: u64,
+    images: Option<LocalImages>,
+}
+
+/// Builds the project's images, and plans its deploy.
+///
+/// # Errors
+/// When the project cannot run on a cluster, a build fails, or the cluster would refuse the change.
+pub async fn plan(client: &Client, project: &Project, options: Options) -> Result<Plan, CommandError> {
+    let stacks = client.target.stacks().await?;
+    let planned = Box::pin(build_and_plan(client, stacks, project, options)).await;
+    // A variable that is not set may be the cause.
+    planned.inspect_err(|_| project.warnings().iter().for_each(|warning| client.warn(warning)))
+}
+
+/// Plans the return to an earlier revision; without a number, to the one that was deployed before the current one.
+///
+/// # Errors
+/// When there is no such stack or revision.
+pub async fn plan_rollback(
+    client: &Client,
+    stack: &str,
+    revision: Option<u64>,
+) -> Result<Plan, CommandError> {
+    Plan::request(client.target.stacks().await?, stack, To::RollBack(revision.unwrap_or(0))).await
+}
+
+/// Stops the deploy that is in progress, and starts to roll it back.
+///
+/// # Errors
+/// When there is no such stack, or no deploy in progress.
+pub async fn cancel(client: &Client, stack: &str) -> Result<Rollout, CommandError> {
+    let mut stacks = client.target.stacks().await?;
+    let cancelled = stacks.cancel_deploy(CancelDeployRequest { stack: stack.to_owned() }).await?;
+    Ok(Rollout::new(client, stacks, stack.to_owned(), cancelled.get_ref().revision))
+}
+
+/// Starts to remove a stack. Its volumes stay.
+///
+/// # Errors
+/// When there is no such stack.
+pub async fn remove(client: &Client, stack: &str) -> Result<Rollout, CommandError> {
+    let mut stacks = client.target.stacks().await?;
+    let change = Some(StackChange { stack: stack.to_owned(), to: Some(To::Remove(true)) });
+    let started = stacks.change_stack(ChangeStackRequest { change, version: None }).await?;
+    Ok(Rollout::new(client, stacks, stack.to_owned(), started.get_ref().revision))
+}
+
+impl Plan {
+    async fn request(mut stacks: Stacks, stack: &str, to: To) -> Result<Self, CommandError> {
+        let change = StackChange { stack: stack.to_owned(), to: Some(to) };
+        let planned =
+            stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
+        Ok(Self {
+            stack: stack.to_owned(),
+            differences: planned.differences,
+            volumes: planned.volumes,
+            warnings: grouped(&planned.warnings),
+            stacks,
+            change,
+            version: planned.version,
+            images: None,
+        })
+    }
+
+    /// Sends the images that the cluster lacks, and starts the change.
+    ///
+    /// # Errors
+    /// When no node takes an image, or somebody has changed the stack since it was planned.
+    pub async fn apply(mut self, client: &Client) -> Result<Rollout, CommandError> {
+        if let Some(images) = &self.images {
+            Box::pin(images.send()).await?;
+        }
+        let request = ChangeStackRequest { change: Some(self.change), version: Some(self.version) };
+        let revision = self.stacks.change_stack(request).await?.into_inner().revision;
+        Ok(Rollout::new(client, self.stacks, self.stack, revision))
+    }
+}
+
+async fn build_and_plan(
+    client: &Client,
+    mut stacks: Stacks,
+    project: &Project,
+    options: Options,
+) -> Result<Plan, CommandError> {
+    let mut translated = project.translate()?;
+    routes::add(project, &mut translated)?;
+    let deployed = deployed_services(&mut stacks, project.name()).await?;
+    let of_files = project_files::add(
+        &client.target,
+        &mut stacks,
+        &project.files,
+        &mut translated,
+        &deployed,
+        options.dry_run,
+    )
+    .await?;
+    let warnings = [project.warnings(), &translated.warnings(), &of_files].concat();
+    let images = images::prepare(client, project, &mut translated, !options.no_build).await?;
+    let mut spec = translated.spec;
+    skip_lookups(&mut spec, &deployed, options.resolve_image);
+    if options.with_registry_auth {
+        for service in &mut spec.services {
+            service.auth =
+                client.frontend.image_credentials(service.spec.as_ref().map_or("", image_of)).await;
+        }
+    }
+    let mut plan = Plan::request(stacks, project.name(), To::Deploy(spec)).await?;
+    plan.warnings.splice(..0, warnings);
+    Ok(Plan { images, ..plan })
+}
+
+/// The services that a stack has now; none before its first deploy.
+async fn deployed_services(stacks: &mut Stacks, name: &str) -> Result<Vec<ServiceSpec>, CommandError> {
+    let services = match stacks.get_stack(GetStackRequest { stack: name.to_owned() }).await {
+        Err(status) if status.code() == Code::NotFound => Vec::new(),
+        answer => answer?.into_inner().stack.unwrap_or_default().services,
+    };
+    Ok(services.into_iter().filter_map(|service| service.spec).collect())
+}
+
+fn image_of(spec: &ServiceSpec) -> &str {
+    spec.container.as_ref().map_or("", |container| &container.image)
+}
+
+/// Marks the services whose tags are not resolved again. They keep the digest that they have.
+fn skip_lookups(stack: &mut StackSpec, deployed: &[ServiceSpec], resolve: ResolveImage) {
+    let has_same_image = |new: &ServiceSpec| {
+        deployed.iter().any(|old| old.name == new.name && familiar(image_of(old)) == familiar(image_of(new)))
+    };
+    for service in &mut stack.services {
+        service.no_resolve_image |= match resolve {
+            ResolveImage::Always => false,
+            ResolveImage::Changed => service.spec.as_ref().is_some_and(has_same_image),
+            ResolveImage::Never => true,
+        };
+    }
+}
+
+/// Warnings that differ only in their subject, which ends at the first colon, become one line.
+fn grouped(warnings: &[String]) -> Vec<String> {
+    let mut kinds: Vec<(Vec<&str>, &str)> = Vec::new();
+    for warning in warnings {
+        let (subject, rest) = warning.split_at(warning.find(": ").unwrap_or(0));
+        match kinds.iter_mut().find(|(_, known)| *known == rest) {
+            Some((subjects, _)) => subjects.push(subject),
+            None => kinds.push((vec![subject], rest)),
+        }
+    }
+    kinds.into_iter().map(|(subjects, rest)| compose::short_list(subjects) + rest).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn warnings_of_one_kind_are_one_line() {
+        let warnings = ["service a: slow", "plain", "service b: slow", "service a: slow", "plain", "other"];
+        assert_eq!(grouped(&warnings.map(str::to_owned)), ["service a, service b: slow", "plain", "other"]);
+    }
+
+    #[test]
+    fn tags_are_resolved_always_never_or_for_changed_images() {
+        let directory = tempfile::tempdir().unwrap();
+        let stack = |yaml| crate::project::tests::load(directory.path(), yaml).translate().unwrap().spec;
+        let old = stack("services: {a: {image: 'docker.io/library/nginx:1'}, b: {image: 'redis:7'}}");
+        let deployed: Vec<_> = old.services.into_iter().filter_map(|service| service.spec).collect();
+        let skipped = |resolve| {
+            let mut new =
+                stack("services: {a: {image: 'nginx:1'}, b: {image: 'redis:8'}, c: {image: 'nginx:1'}}");
+            skip_lookups(&mut new, &deployed, resolve);
+            new.services.iter().map(|service| service.no_resolve_image).collect::<Vec<_>>()
+        };
+        assert_eq!(skipped(ResolveImage::Always), [false; 3]);
+        assert_eq!(skipped(ResolveImage::Changed), [true, false, false]);
+        assert_eq!(skipped(ResolveImage::Never), [true; 3]);
+    }
+}

@@ -1,0 +1,205 @@
+//! Waits for the outcome of a stack's revision. The controllers carry it out, so ending the wait changes nothing.
+
+use std::time::Instant;
+
+use proto::v1::stack_revision::State;
+use proto::v1::{
+    ListTasksRequest, Service, Stack, StackRevision, Task, TaskState, WatchStackRequest, convergence,
+};
+use tonic::{Code, Status};
+
+use crate::client::Client;
+use crate::connect::Stacks;
+use crate::error::{CommandError, Kind};
+use crate::event::Progress;
+use crate::follow::{connection_lost, is_job, last_log_lines, retry_watch, watch_ended};
+use crate::target::Target;
+
+/// A change of a stack that the controllers have started.
+#[derive(Debug)]
+pub struct Rollout {
+    /// The stack's name.
+    pub stack: String,
+    /// The number of the revision; 0 if nothing had to change.
+    pub revision: u64,
+    target: Target,
+    stacks: Stacks,
+    /// Of the service that made the revision fail.
+    last_log_lines: Vec<String>,
+}
+
+impl Rollout {
+    pub(super) fn new(client: &Client, stacks: Stacks, stack: String, revision: u64) -> Self {
+        Self { stack, revision, target: client.target.clone(), stacks, last_log_lines: Vec::new() }
+    }
+
+    /// Waits until the revision is deployed, and returns the stack as it runs then.
+    ///
+    /// # Errors
+    /// [`Kind::NotConverged`], with the last log lines of the failed tasks as hints, when it was rolled back.
+    pub async fn deployed(mut self, report: impl FnMut(Progress<'_>)) -> Result<Stack, CommandError> {
+        let stack = self.ended(report).await?.ok_or_else(|| self.removed())?;
+        let Some(failed) = self.revision_in(&stack).filter(|revision| revision.state() != State::Deployed)
+        else {
+            return Ok(stack);
+        };
+        let next = match failed.state() {
+            State::RolledBack => "all of it was rolled back; the stack is as it was before".to_owned(),
+            _ => self.see_tasks(),
+        };
+        let message = format!("the deploy of {} failed: {}", self.stack, failed.message);
+        Err(CommandError { hints: self.last_log_lines, ..CommandError::new(Kind::NotConverged, message) }
+            .hint(next))
+    }
+
+    /// Waits until a cancelled revision is rolled back, and returns the stack as it runs then.
+    ///
+    /// # Errors
+    /// [`Kind::NotConverged`] when the rollback failed.
+    pub async fn rolled_back(mut self, report: impl FnMut(Progress<'_>)) -> Result<Stack, CommandError> {
+        let stack = self.ended(report).await?.ok_or_else(|| self.removed())?;
+        match self.revision_in(&stack).filter(|revision| revision.state() == State::Failed) {
+            Some(failed) => {
+                Err(CommandError::new(Kind::NotConverged, &failed.message).hint(self.see_tasks()))
+            }
+            None => Ok(stack),
+        }
+    }
+
+    /// Waits until the revision has ended in any way. Returns the stack, or `None` once it is removed.
+    ///
+    /// # Errors
+    /// When the controllers stay unreachable.
+    pub async fn ended(
+        &mut self,
+        mut report: impl FnMut(Progress<'_>),
+    ) -> Result<Option<Stack>, CommandError> {
+        Box::pin(retry_watch(async |last_contact: &mut Instant| self.watch(&mut report, last_contact).await))
+            .await
+    }
+
+    fn revision_in<'s>(&self, stack: &'s Stack) -> Option<&'s StackRevision> {
+        stack.revisions.iter().find(|revision| revision.number == self.revision)
+    }
+
+    fn removed(&self) -> CommandError {
+        CommandError::new(Kind::NotFound, format!("stack {} was removed", self.stack))
+    }
+
+    fn see_tasks(&self) -> String {
+        format!("see what runs now:  ctl stack ps {}", self.stack)
+    }
+
+    async fn watch(
+        &mut self,
+        report: &mut impl FnMut(Progress<'_>),
+        last_contact: &mut Instant,
+    ) -> Result<Option<Stack>, CommandError> {
+        let is_gone = |status: &Status| status.code() == Code::NotFound;
+        let mut answers = match self.stacks.watch_stack(WatchStackRequest { stack: self.stack.clone() }).await
+        {
+            Err(status) if is_gone(&status) => return Ok(None),
+            answers => answers.map_err(connection_lost)?.into_inner(),
+        };
+        loop {
+            let answer = answers.message().await;
+            *last_contact = Instant::now();
+            let stack = match answer {
+                Err(status) if is_gone(&status) => return Ok(None),
+                answer => answer.map_err(connection_lost)?.ok_or_else(watch_ended)?.stack.unwrap_or_default(),
+            };
+            let Some(revision) = self.revision_in(&stack) else { return Ok(Some(stack)) };
+            let has_failed =
+                matches!(revision.state(), State::RollingBack | State::RolledBack | State::Failed);
+            // At once: the rollback removes new services, and their logs with them.
+            if has_failed && self.last_log_lines.is_empty() {
+                self.last_log_lines = read_logs(&self.target, &stack, revision).await.unwrap_or_default();
+            }
+            let message = match revision.state() {
+                State::Deploying | State::Removing => stack.progress.clone(),
+                State::RollingBack if stack.progress.is_empty() => "rolling back".to_owned(),
+                State::RollingBack => format!("rolling back: {}", stack.progress),
+                State::Deployed | State::RolledBack | State::Failed => return Ok(Some(stack)),
+            };
+            if !message.is_empty() {
+                let services = || stack.services.iter();
+                report(Progress {
+                    done: services().map(|service| u64::from(service.running + service.completed)).sum(),
+                    wanted: services().map(|service| u64::from(service.wanted)).sum(),
+                    message: &message,
+                });
+            }
+        }
+    }
+}
+
+/// The last log lines of the service that made a revision fail; `None` if they cannot be read.
+async fn read_logs(target: &Target, stack: &Stack, failed: &StackRevision) -> Option<Vec<String>> {
+    let mut control = target.control().await.ok()?;
+    let tasks = control.list_tasks(ListTasksRequest::default()).await.ok()?.into_inner().tasks;
+    let name = &failed_service(&stack.services, &tasks, failed.started_at_ms)?.spec.as_ref()?.name;
+    Some(last_log_lines(&mut control, name, failed.started_at_ms).await)
+}
+
+/// The service whose tasks since `since_ms` explain a failure best: one with a task that ended although it should run,
+/// else one with a task that never became ready. Among those, one that the controllers regard as failed; then the first.
+fn failed_service<'s>(services: &'s [Service], tasks: &[Task], since_ms: u64) -> Option<&'s Service> {
+    let severity = |service: &Service| {
+        let new = tasks.iter().filter(|task| task.service_id == service.id && task.created_at_ms >= since_ms);
+        let of_task = |task: &Task| match task.state() {
+            TaskState::Complete if is_job(service) => None,
+            TaskState::Running => None,
+            TaskState::Failed | TaskState::Rejected | TaskState::Complete => Some(2),
+            TaskState::Starting | TaskState::Shutdown => Some(1),
+            _ => Some(0),
+        };
+        let has_failed =
+            service.convergence.as_ref().is_some_and(|it| it.state() == convergence::State::Failed);
+        Some((new.filter_map(of_task).max()?, has_failed))
+    };
+    let ranked = services.iter().rev().filter_map(|service| Some((severity(service)?, service)));
+    ranked.max_by_key(|(severity, _)| *severity).map(|(_, service)| service)
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::v1::ServiceSpec;
+    use proto::v1::service_spec::Mode;
+
+    use super::*;
+
+    fn task(service: &str, state: TaskState, created_at_ms: u64) -> Task {
+        Task { service_id: service.into(), state: state.into(), created_at_ms, ..Task::default() }
+    }
+
+    fn blamed(tasks: &[Task]) -> Option<String> {
+        let service = |id: &str, mode: Mode| {
+            let spec = Some(ServiceSpec { mode: mode.into(), ..ServiceSpec::default() });
+            Service { id: id.into(), spec, ..Service::default() }
+        };
+        let services = [
+            service("db", Mode::Replicated),
+            service("migrate", Mode::ReplicatedJob),
+            service("web", Mode::Replicated),
+        ];
+        failed_service(&services, tasks, 100).map(|service| service.id.clone())
+    }
+
+    #[test]
+    fn a_crash_explains_a_failure_better_than_a_slow_start() {
+        let slow = task("db", TaskState::Starting, 100);
+        assert_eq!(blamed(&[slow.clone(), task("web", TaskState::Failed, 101)]).unwrap(), "web");
+        assert_eq!(blamed(&[slow.clone(), task("web", TaskState::Complete, 101)]).unwrap(), "web");
+        assert_eq!(blamed(&[slow, task("web", TaskState::Running, 101)]).unwrap(), "db");
+    }
+
+    #[test]
+    fn earlier_failures_completed_jobs_and_other_stacks_explain_nothing() {
+        let tasks = [
+            task("db", TaskState::Failed, 99),
+            task("migrate", TaskState::Complete, 101),
+            task("other", TaskState::Failed, 101),
+        ];
+        assert_eq!(blamed(&tasks), None);
+    }
+}

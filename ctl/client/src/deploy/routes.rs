@@ -1,0 +1,92 @@
+//! The Compose key `x-route`: one route or a list of them, written as for `ctl service create --route`.
+
+use compose::Translated;
+use container_spec::route::{Route, Tls};
+
+use crate::error::{CommandError, Kind};
+use crate::project::Project;
+use crate::project::model::{Model, Routes, Service};
+
+/// Gives the services their routes.
+///
+/// # Errors
+/// What is wrong with one, with its file and line.
+pub(super) fn add(project: &Project, stack: &mut Translated) -> Result<(), CommandError> {
+    for (key, name) in &stack.names {
+        let Some(service) = project.model.services.get(key) else { continue };
+        let routes = of_service(&project.model, service)
+            .map_err(|why| project.locate(key, "x-route", CommandError::new(Kind::Invalid, why)))?;
+        let mut specs = stack.spec.services.iter_mut().filter_map(|service| service.spec.as_mut());
+        if let Some(spec) = specs.find(|spec| spec.name == *name) {
+            spec.routes = routes.into_iter().map(Into::into).collect();
+        }
+    }
+    Ok(())
+}
+
+fn of_service(model: &Model, service: &Service) -> Result<Vec<Route>, String> {
+    let entries = match &service.routes {
+        None => &[],
+        Some(Routes::Many(entries)) => entries.as_slice(),
+        Some(Routes::One(entry)) => std::slice::from_ref(entry),
+        Some(Routes::Invalid(_)) => {
+            return Err("expected a text such as shop.example.com=8080, or a list of them".to_owned());
+        }
+    };
+    let read = |text: &String| {
+        let mut route = text.parse::<Route>().map_err(|error| error.to_string())?;
+        if route.redirect.is_none() {
+            route.port = route.port.or_else(|| only_port(service));
+        }
+        if let Tls::Secret { certificate, key } = &mut route.tls {
+            for secret in [certificate, key] {
+                if let Some(declared) = model.secrets.get(secret.as_str()) {
+                    secret.clone_from(&declared.name);
+                }
+            }
+        }
+        route.validate().map_err(|error| error.to_string())?;
+        Ok(route)
+    };
+    entries.iter().map(read).collect()
+}
+
+/// The container's TCP port, if `expose` and `ports` name exactly one.
+fn only_port(service: &Service) -> Option<u16> {
+    let exposed = service.expose.iter().filter_map(|port| port.trim_end_matches("/tcp").parse().ok());
+    let published = service.ports.iter().filter(|port| port.protocol == "tcp");
+    let mut ports = exposed.chain(published.filter_map(|port| u16::try_from(port.target).ok()));
+    let first = ports.next()?;
+    ports.all(|port| port == first).then_some(first)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn routes(keys: &str) -> Result<Vec<Route>, String> {
+        let directory = tempfile::tempdir().unwrap();
+        let yaml =
+            format!("services: {{web: {{image: a, {keys}}}}}\nsecrets: {{cert: {{environment: TOKEN}}}}");
+        let model = crate::project::tests::load(directory.path(), &yaml).model;
+        of_service(&model, &model.services["web"])
+    }
+
+    #[test]
+    fn a_route_without_a_port_takes_the_only_one_of_its_service() {
+        let port = |keys| routes(keys).map(|routes| routes[0].port);
+        assert_eq!(port("x-route: a.example, expose: [80]"), Ok(Some(80)));
+        assert_eq!(port("x-route: [a.example], ports: ['8081:81', '53:53/udp']"), Ok(Some(81)));
+        assert_eq!(port("x-route: a.example=82, expose: [80]"), Ok(Some(82)));
+        for keys in ["x-route: a.example", "x-route: a.example, expose: [80, 81]"] {
+            assert!(port(keys).unwrap_err().contains("needs the port"));
+        }
+        assert!(port("x-route: {host: a.example}").unwrap_err().starts_with("expected a text"));
+    }
+
+    #[test]
+    fn a_certificate_is_named_as_the_file_names_its_secret() {
+        let route = routes("x-route: 'a.example=80,tls=secret:cert'").unwrap().remove(0);
+        assert_eq!(route.secrets().collect::<Vec<_>>(), ["shop_cert", "shop_cert"]);
+    }
+}

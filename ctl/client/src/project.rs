@@ -1,0 +1,123 @@
+//! A Compose project, ready to be deployed. `model` types the keys that the client itself acts on.
+
+pub(crate) mod model;
+
+use compose::{Options, Translated};
+
+use self::model::Model;
+use crate::error::{CommandError, Kind};
+
+/// Merged and interpolated Compose files.
+#[derive(Debug)]
+pub struct Project {
+    pub(crate) files: compose::Project,
+    pub(crate) model: Model,
+}
+
+impl Project {
+    /// Reads the files.
+    ///
+    /// # Errors
+    /// [`Kind::Invalid`] with the file and line of the mistake.
+    pub fn load(options: &Options) -> Result<Self, CommandError> {
+        let files = compose::load(options).map_err(|error| invalid(error.to_string()))?;
+        let model = Model::of(&files).map_err(|error| invalid(format!("{}: {error}", files.name())))?;
+        Ok(Self { files, model })
+    }
+
+    /// The name of the project, and of its stack.
+    pub fn name(&self) -> &str {
+        self.files.name()
+    }
+
+    /// What was odd in the files, each with its position.
+    pub fn warnings(&self) -> &[String] {
+        self.files.warnings()
+    }
+
+    /// The project as `docker compose config --format json` prints it.
+    pub fn to_json(&self) -> serde_json::Value {
+        self.files.to_json()
+    }
+
+    /// The project as a stack. Fails with the keys that the application needs and a cluster cannot honor.
+    pub(crate) fn translate(&self) -> Result<Translated, CommandError> {
+        let name = self.name();
+        let translated = compose::translate(&self.files).map_err(|error| invalid(error.to_string()))?;
+        let errors = translated.findings.iter().filter(|finding| finding.is_error);
+        let errors: Vec<String> = errors.map(ToString::to_string).collect();
+        if !errors.is_empty() {
+            let error = invalid(format!("{name} cannot run on a cluster as it is written"));
+            return Err(errors.into_iter().fold(error, CommandError::hint));
+        }
+        // A forgotten --profile would otherwise remove all that runs.
+        if translated.spec.services.is_empty() {
+            return Err(invalid(format!("{name} has no service to deploy"))
+                .hint("services that have profiles need --profile NAME")
+                .hint(format!("to remove the stack:  ctl stack rm {name}")));
+        }
+        Ok(translated)
+    }
+
+    /// Puts the file, line and path of a service's key before an error about its value.
+    pub(crate) fn locate(&self, service: &str, key: &str, mut error: CommandError) -> CommandError {
+        let path = ["services", service, key];
+        let place = self.files.position(&path).map(|position| format!("{position}: ")).unwrap_or_default();
+        error.message = format!("{place}{}: {}", path.join("."), error.message);
+        error
+    }
+}
+
+fn invalid(message: String) -> CommandError {
+    CommandError::new(Kind::Invalid, message)
+}
+
+#[cfg(test)]
+pub(crate) mod tests {
+    use super::*;
+
+    /// The project `shop`, from a `compose.yaml` that is written into `directory`. `$TOKEN` is `s3cret`.
+    pub(crate) fn load(directory: &std::path::Path, yaml: &str) -> Project {
+        std::fs::write(directory.join("compose.yaml"), yaml).unwrap();
+        let options = Options {
+            working_dir: directory.to_owned(),
+            project_name: Some("shop".to_owned()),
+            environment: [("TOKEN".to_owned(), "s3cret".to_owned())].into(),
+            ..Options::default()
+        };
+        Project::load(&options).unwrap()
+    }
+
+    #[test]
+    fn a_project_whose_services_all_have_inactive_profiles_is_not_deployed() {
+        let directory = tempfile::tempdir().unwrap();
+        let project = load(directory.path(), "services: {web: {image: a, profiles: [debug]}}");
+        let error = project.translate().unwrap_err();
+        assert_eq!((error.kind, error.message.as_str()), (Kind::Invalid, "shop has no service to deploy"));
+    }
+
+    #[test]
+    fn an_error_about_a_key_names_its_line() {
+        let directory = tempfile::tempdir().unwrap();
+        let project = load(directory.path(), "services:\n  web:\n    build: .\n");
+        let error = project.locate("web", "build", CommandError::internal("no"));
+        assert!(error.message.contains("compose.yaml:3"), "{error}");
+        assert!(error.message.ends_with("services.web.build: no"), "{error}");
+    }
+
+    #[test]
+    fn keys_without_a_value_count_as_absent() {
+        let directory = tempfile::tempdir().unwrap();
+        let yaml = "services: {web: {image: a, build: null, x-route: null, develop: {watch: [null]}}}";
+        let project = load(directory.path(), yaml);
+        let web = &project.model.services["web"];
+        assert!(web.build.is_none() && web.routes.is_none() && web.develop.watch.is_empty());
+    }
+
+    #[test]
+    fn debug_output_leaves_out_secrets() {
+        let directory = tempfile::tempdir().unwrap();
+        let yaml = "services: {web: {build: {context: ., args: [TOKEN], secrets: [a]}}}\nsecrets: {a: {environment: TOKEN}}";
+        assert!(!format!("{:?}", load(directory.path(), yaml)).contains("s3cret"));
+    }
+}

@@ -1,0 +1,166 @@
+//! The rules in a Compose service's `develop.watch`.
+
+use std::path::{Path, PathBuf};
+
+use dockerignore::Patterns;
+use proto::v1::ExecSpec;
+
+use crate::error::{CommandError, Kind};
+use crate::project::model::{Build, Hook, Service, WatchAction, WatchRule};
+
+/// Git's files, and what editors write beside the file that is edited.
+const NOISE: [&str; 7] = ["**/.git", "**/*~", "**/.*.sw?", "**/4913", "**/.#*", "**/#*#", "**/*___jb_*___"];
+
+#[derive(Debug)]
+pub(super) struct Rule {
+    /// A file or a directory.
+    pub(super) path: PathBuf,
+    pub(super) action: Action,
+    pub(super) initial_sync: bool,
+    /// Relative to `path`.
+    ignore: Patterns,
+    include: Patterns,
+    /// The build context, and its `.dockerignore`.
+    context: Option<(PathBuf, Patterns)>,
+}
+
+#[derive(Debug)]
+pub(super) enum Action {
+    Sync { target: PathBuf, exec: Option<ExecSpec> },
+    Restart,
+    Rebuild,
+}
+
+/// The rules of service `name`.
+pub(super) fn of(name: &str, service: &Service, warn: impl Fn(&str)) -> Result<Vec<Rule>, CommandError> {
+    let mut rules = Vec::new();
+    for (index, written) in service.develop.watch.iter().enumerate() {
+        let rule = Rule::read(written, service.build.as_ref()).map_err(|why| {
+            CommandError::new(Kind::Invalid, format!("{name}: develop.watch[{index}]: {why}"))
+        })?;
+        if matches!(written.action, Some(WatchAction::SyncRestart)) {
+            let path = rule.path.display();
+            warn(&format!(
+                "{name}: a task cannot restart with copied files, so changes in {path} rebuild the image"
+            ));
+        }
+        rules.push(rule);
+    }
+    Ok(rules)
+}
+
+impl Rule {
+    fn read(rule: &WatchRule, build: Option<&Build>) -> Result<Self, String> {
+        let path = rule.path.clone().ok_or("path is missing")?;
+        let sync = |exec| match &rule.target {
+            Some(target) if target.starts_with('/') => Ok(Action::Sync { target: target.into(), exec }),
+            _ => Err("target must be an absolute path in the container".to_owned()),
+        };
+        let action = match rule.action.ok_or("action is missing")? {
+            WatchAction::Sync => sync(None)?,
+            WatchAction::SyncExec => sync(Some(exec(&rule.exec)?))?,
+            WatchAction::Restart => Action::Restart,
+            WatchAction::Rebuild | WatchAction::SyncRestart if build.is_some() => Action::Rebuild,
+            WatchAction::Rebuild => return Err("rebuild needs a service with `build`".to_owned()),
+            WatchAction::SyncRestart => {
+                let why = "a task cannot restart with copied files; use sync+exec to reload, or add `build`";
+                return Err(why.to_owned());
+            }
+        };
+        let ignore = Patterns::new(NOISE.map(str::to_owned).into_iter().chain(rule.ignore.clone()));
+        let context = build.and_then(|build| build.context.as_ref()).map(PathBuf::from).and_then(|context| {
+            let text = std::fs::read_to_string(context.join(".dockerignore")).ok()?;
+            Some((context, Patterns::parse(&text).ok()?))
+        });
+        Ok(Self {
+            path,
+            action,
+            initial_sync: rule.initial_sync,
+            ignore: ignore.map_err(|why| format!("ignore: {why}"))?,
+            include: Patterns::new(&rule.include).map_err(|why| format!("include: {why}"))?,
+            context,
+        })
+    }
+
+    /// Whether something below the rule's path is ignored.
+    pub(super) fn ignores(&self, relative: &Path) -> bool {
+        let of_build = self.context.as_ref().is_some_and(|(context, patterns)| {
+            let whole = self.path.join(relative);
+            whole.strip_prefix(context).is_ok_and(|inside| patterns.exclude(&inside.to_string_lossy()))
+        });
+        of_build || self.ignore.exclude(&relative.to_string_lossy())
+    }
+
+    /// Whether something in an ignored directory may be watched all the same.
+    pub(super) fn has_exceptions(&self) -> bool {
+        self.ignore.have_exceptions()
+            || self.context.as_ref().is_some_and(|(_, patterns)| patterns.have_exceptions())
+    }
+
+    pub(super) fn includes(&self, relative: &Path) -> bool {
+        self.include.is_empty() || self.include.exclude(&relative.to_string_lossy())
+    }
+}
+
+fn exec(hook: &Hook) -> Result<ExecSpec, String> {
+    if hook.command.is_empty() {
+        return Err("sync+exec needs exec.command".to_owned());
+    }
+    Ok(ExecSpec {
+        command: hook.command.clone(),
+        env: hook.environment.iter().map(|(name, value)| format!("{name}={value}")).collect(),
+        user: hook.user.clone(),
+        working_dir: hook.working_dir.clone(),
+        privileged: hook.privileged,
+        ..ExecSpec::default()
+    })
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    fn of_service(directory: &Path, keys: &str, rule: &str) -> Result<Vec<Rule>, CommandError> {
+        let yaml = format!("services: {{web: {{{keys}, develop: {{watch: [{rule}]}}}}}}");
+        of("web", &crate::project::tests::load(directory, &yaml).model.services["web"], |_| {})
+    }
+
+    /// The rules of a service that is built from `directory`.
+    pub(in crate::watch) fn rules(directory: &Path, rule: &str) -> Result<Vec<Rule>, CommandError> {
+        of_service(directory, "build: .", rule)
+    }
+
+    #[test]
+    fn a_hook_becomes_a_command_in_the_container() {
+        let directory = tempfile::tempdir().unwrap();
+        let rule = "{path: a, action: sync+exec, target: /a, exec: {command: kill -HUP 1, environment: [A=1, UNSET]}}";
+        let action = rules(directory.path(), rule).unwrap().remove(0).action;
+        let Action::Sync { exec: Some(exec), .. } = action else { panic!("{action:?}") };
+        assert_eq!([exec.command, exec.env].concat(), ["kill", "-HUP", "1", "A=1"]);
+    }
+
+    #[test]
+    fn a_rule_that_cannot_work_says_why() {
+        let directory = tempfile::tempdir().unwrap();
+        for (rule, why) in [
+            ("{path: a, action: sync, target: a}", "absolute path"),
+            ("{path: a, action: sync+exec, target: /a}", "exec.command"),
+            ("{path: a, action: rebuild}", "with `build`"),
+            ("{path: a, action: sync+restart, target: /a}", "cannot restart"),
+        ] {
+            let error = of_service(directory.path(), "image: a", rule).unwrap_err();
+            assert!(
+                error.message.starts_with("web: develop.watch[0]: ") && error.message.contains(why),
+                "{error}"
+            );
+        }
+    }
+
+    #[test]
+    fn files_of_git_and_editors_are_ignored() {
+        let directory = tempfile::tempdir().unwrap();
+        let rule = rules(directory.path(), "{path: ., action: rebuild}").unwrap().remove(0);
+        let ignored = [".git", "a/.b.swp", "a~", "a.rs"].map(|name| rule.ignores(Path::new(name)));
+        assert_eq!(ignored, [true, true, true, false]);
+    }
+}
