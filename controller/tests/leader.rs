@@ -73,7 +73,7 @@ impl Rig {
             }
             Ok(())
         };
-        timeout(Duration::from_secs(10), wait).await.map_err(|_| format!("never came: {what}"))?
+        timeout(Duration::from_secs(120), wait).await.map_err(|_| format!("never came: {what}"))?
     }
 }
 

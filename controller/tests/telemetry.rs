@@ -32,7 +32,7 @@ async fn spans_go_to_the_endpoint_in_the_standard_variable() -> Result<(), Box<d
         let mut preface = [0_u8; 24];
         connection.read_exact(&mut preface).map(|()| preface)
     });
-    let received = tokio::time::timeout(std::time::Duration::from_secs(20), received).await;
+    let received = tokio::time::timeout(std::time::Duration::from_secs(120), received).await;
     // This collector never answers; how long the child waits for it is not the matter here.
     child.kill()?;
     child.wait()?;

@@ -48,7 +48,7 @@ impl Side<'_> {
 }
 
 /// Measures and prints.
-pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<'_>, podman: &Podman<'_>) {
+pub(crate) fn print(dir: &Path, ours: &Host, theirs: &Host, docker: &Docker<'_>, podman: &Podman<'_>) {
     let solo = Solo::start(ours, &dir.join("builder"));
     solo.ctl(&["image", "pull", "--quiet", &format!("{ADDRESS}/{}", crate::IMAGE)]);
     solo.ctl(&["image", "tag", &format!("{ADDRESS}/{}", crate::IMAGE), crate::IMAGE]);
@@ -74,11 +74,11 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
     let small = context("small", SMALL, 0);
     let copy = context("copy", COPY, MANY);
     let stages = context("stages", STAGES, 0);
-    compare("ten steps, all done before", (&own, &peers), |side| side.build("", &ten));
-    compare("one step that runs `true`", (&own, &peers), |side| side.build("--no-cache", &small));
-    compare("four stages that compute", (&own, &peers), |side| side.build("--no-cache", &stages));
-    compare("COPY of 20,000 files", (&own, &peers), |side| side.build("--no-cache", &copy));
-    compare("the same, one of them changed", (&own, &peers), |side| {
+    compare("ten steps, all done before", &own, &peers, |side| side.build("", &ten));
+    compare("one step that runs `true`", &own, &peers, |side| side.build("--no-cache", &small));
+    compare("four stages that compute", &own, &peers, |side| side.build("--no-cache", &stages));
+    compare("COPY of 20,000 files", &own, &peers, |side| side.build("--no-cache", &copy));
+    compare("the same, one of them changed", &own, &peers, |side| {
         std::fs::write(copy.join("d7/f7"), format!("{:?}", std::time::SystemTime::now()))
             .expect("it is ours");
         side.build("", &copy)
@@ -99,7 +99,7 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
 }
 
 /// Every side once without being counted, then in turns.
-fn compare(what: &str, (own, peers): (&Side<'_>, &[Side<'_>]), job: impl Fn(&Side<'_>) -> Duration) {
+fn compare(what: &str, own: &Side<'_>, peers: &[Side<'_>], job: impl Fn(&Side<'_>) -> Duration) {
     for peer in peers {
         job(own);
         job(peer);

@@ -27,7 +27,7 @@ const MANY: usize = 20;
 const TURNS: usize = 3;
 
 /// Measures and prints.
-pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<'_>, podman: &Podman<'_>) {
+pub(crate) fn print(dir: &Path, ours: &Host, theirs: &Host, docker: &Docker<'_>, podman: &Podman<'_>) {
     let solo = Solo::start(ours, &dir.join("images"));
     fill(dir, &solo);
     // The same files, where the others reach them.
@@ -40,10 +40,10 @@ pub(crate) fn print(dir: &Path, (ours, theirs): (&Host, &Host), docker: &Docker<
     });
     let mut sides = match &earlier {
         Some((ctl, earlier)) => vec![
-            Side::ours("ctl", &crate::ctl(), (ours, &solo), dir),
-            Side::ours("ctl before", ctl, (theirs, earlier), dir),
+            Side::ours("ctl", &crate::ctl(), ours, &solo, dir),
+            Side::ours("ctl before", ctl, theirs, earlier, dir),
         ],
-        None => side::all(dir, (ours, theirs), &solo, docker, podman),
+        None => side::all(dir, ours, theirs, &solo, docker, podman),
     };
     println!("images of {} MiB; ratios to the first row of each job", SIZE >> 20);
     for (what, image) in [("pull 1 layer", "one:1"), ("pull 20 layers", "many:1")] {

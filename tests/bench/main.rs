@@ -87,16 +87,16 @@ fn main() {
             lists::print(&solo);
         }
         if is_wanted("dns") {
-            names::print(dir.path(), (&ours, &solo), &theirs);
+            names::print(dir.path(), &ours, &solo, &theirs);
         }
     }
     if is_wanted("build") {
         let podman = podman::Podman::new(&theirs, &dir.path().join("builds"), &busybox);
-        build::print(dir.path(), (&ours, &theirs), &docker, &podman);
+        build::print(dir.path(), &ours, &theirs, &docker, &podman);
     }
     if is_wanted("images") {
         let podman = podman::Podman::new(&theirs, &dir.path().join("images"), &busybox);
-        images::print(dir.path(), (&ours, &theirs), &docker, &podman);
+        images::print(dir.path(), &ours, &theirs, &docker, &podman);
     }
     if is_wanted("scale") {
         let dev = Dev::start(&ours, &dir.path().join("dev"), &[]);
@@ -104,7 +104,7 @@ fn main() {
     }
     if is_wanted("net") {
         let dev = Dev::start(&ours, &dir.path().join("net"), &[]);
-        net::print_ways(&dev, (&ours, &theirs), &docker);
+        net::print_ways(&dev, &ours, &theirs, &docker);
         net::print_networks(&dev, &docker);
         net::print_services(&dev);
     }

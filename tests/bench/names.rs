@@ -18,7 +18,7 @@ const THEIR_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 89, 7, 1);
 const QUESTIONS: u32 = 50_000;
 
 /// Measures and prints.
-pub(crate) fn print(dir: &Path, (ours, solo): (&Host, &Solo<'_>), theirs: &Host) {
+pub(crate) fn print(dir: &Path, ours: &Host, solo: &Solo<'_>, theirs: &Host) {
     let image = format!("{ADDRESS}/{}", crate::IMAGE);
     solo.ctl(&["container", "run", "--detach", "--name", "web", &image]);
     let resolv_conf = solo.ctl(&["container", "exec", "web", "cat", "/etc/resolv.conf"]);

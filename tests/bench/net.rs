@@ -58,7 +58,7 @@ fn compare(what: &str, mut ours: Side, peer: &'static str, mut theirs: Side) {
 }
 
 /// Prints the ways into a container.
-pub(crate) fn print_ways(dev: &Dev<'_>, hosts: (&Host, &Host), docker: &Docker<'_>) {
+pub(crate) fn print_ways(dev: &Dev<'_>, our_host: &Host, their_host: &Host, docker: &Docker<'_>) {
     println!("\nways through the network");
     let published = format!("{PUBLISHED}:{PORT}");
     let image = format!("{ADDRESS}/{}", crate::IMAGE);
@@ -74,8 +74,8 @@ pub(crate) fn print_ways(dev: &Dev<'_>, hosts: (&Host, &Host), docker: &Docker<'
     answer(&network_of(pid.as_u64().expect("a number")), PORT);
     answer(&network_of(their_pid.parse().expect("a number")), PORT);
 
-    let here = hosts.0.namespace();
-    let there = hosts.1.namespace();
+    let here = our_host.namespace();
+    let there = their_host.namespace();
     let parse = |text: &str| text.parse::<IpAddr>().expect("an address");
     let address = parse(address.as_str().expect("an address"));
     head();

@@ -48,10 +48,10 @@ pub(crate) fn print(dir: &Path) {
         let side =
             runtime.block_on(async { if is_ours { own::start(dir).await } else { etcd::start(dir).await } });
         for clients in [1, 64, 1_000] {
-            row(&runtime, &side, (side.name, &side.write), clients, dir);
+            row(&runtime, &side, side.name, &side.write, clients, dir);
         }
         if let Some(ask) = &side.ask {
-            row(&runtime, &side, ("  (read)", ask), 1_000, dir);
+            row(&runtime, &side, "  (read)", ask, 1_000, dir);
         }
         let written = side.bytes_written();
         std::thread::sleep(IDLE);
@@ -65,13 +65,7 @@ pub(crate) fn print(dir: &Path) {
     }
 }
 
-fn row(
-    runtime: &tokio::runtime::Runtime,
-    side: &Side,
-    (name, call): (&str, &Call),
-    clients: usize,
-    dir: &Path,
-) {
+fn row(runtime: &tokio::runtime::Runtime, side: &Side, name: &str, call: &Call, clients: usize, dir: &Path) {
     runtime.block_on(side.calls(call, clients, Duration::from_secs(1)));
     let before = side.processor_time();
     let begun = Instant::now();

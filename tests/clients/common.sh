@@ -5,7 +5,7 @@ same() { [ "$1" = "$2" ] || fail "$3: \"$1\" instead of \"$2\""; }
 # Shows a command's output only if it fails.
 quietly() { "$@" > "$work/said" 2>&1 || { tail -n 30 "$work/said" >&2; fail "$*"; }; }
 eventually() {
-    for _ in $(seq 200); do
+    for _ in $(seq 400); do
         ! "$@" > /dev/null 2>&1 || return 0
         sleep 0.3
     done

@@ -14,8 +14,8 @@ PAGE = "exec perl -MIO::Socket -e '$s = IO::Socket::INET->new(Listen => 5, Local
 with Network() as network:
     server = DockerContainer(IMAGE).with_command(["sh", "-c", PAGE]).with_exposed_ports(80)
     with server.with_network(network).with_network_aliases("server") as container:
-        wait_for_logs(container, "ready", timeout=20)
+        wait_for_logs(container, "ready", timeout=120)
         address = f"http://{container.get_container_host_ip()}:{container.get_exposed_port(80)}/"
-        assert urllib.request.urlopen(address, timeout=5).read() == b"hello"
+        assert urllib.request.urlopen(address, timeout=120).read() == b"hello"
         assert container.exec("getent hosts server").exit_code == 0
 print("ok containers")

@@ -22,7 +22,7 @@ output.end();
 assert.equal(await text(output), "hello\r\n");
 await once.remove();
 
-const one = await docker.createContainer({ Image, Cmd: ["sleep", "100"], name: "js-one", HostConfig: { AutoRemove: true } });
+const one = await docker.createContainer({ Image, Cmd: ["sleep", "1000"], name: "js-one", HostConfig: { AutoRemove: true } });
 await one.start();
 for (const hijack of [false, true]) {
   const exec = await one.exec({ Cmd: ["echo", "hi"], AttachStdout: true, AttachStderr: true });
@@ -39,7 +39,7 @@ await assert.rejects(docker.createContainer({ Image, Cmd: ["true"], name: "js-on
 await one.stop({ t: 0 });
 
 const started = await new GenericContainer(Image)
-  .withCommand(["sh", "-c", "cat /note; exec sleep 100"])
+  .withCommand(["sh", "-c", "cat /note; exec sleep 1000"])
   .withCopyContentToContainer([{ content: "copied\n", target: "/note" }])
   .withWaitStrategy(Wait.forLogMessage("copied"))
   .start();

@@ -55,7 +55,7 @@ def life():
     one.start()
     one.reload()
     assert one.status == "running" and one.attrs["HostConfig"]["Memory"] == 64 << 20
-    for _ in range(50):
+    for _ in range(1200):
         if one.logs() == b"up\n":
             break
         time.sleep(0.1)
@@ -81,7 +81,7 @@ def life():
     assert client.containers.get("py-uno").id == one.id
     refused(errors.APIError, lambda: client.containers.create(IMAGE, "true", name="py-uno"), "already in use")
     one.restart(timeout=1)
-    one.stop(timeout=5)
+    one.stop(timeout=120)
     assert one.wait()["StatusCode"] == 7
     one.start()
     one.kill()
@@ -153,7 +153,7 @@ def images():
 def networks():
     pool = types.IPAMPool(subnet="10.97.3.0/24", gateway="10.97.3.1")
     net = client.networks.create("py-net", driver="bridge", ipam=types.IPAMConfig(pool_configs=[pool]), labels={"part": "n"})
-    one = client.containers.run(IMAGE, "sleep 100", name="py-peer", detach=True, network="py-net")
+    one = client.containers.run(IMAGE, "sleep 1000", name="py-peer", detach=True, network="py-net")
     net.reload()
     assert one in net.containers and net in client.networks.list(names=["py-net"])
     assert client.containers.run(IMAGE, "getent hosts py-peer", network="py-net", remove=True)
@@ -184,9 +184,11 @@ def happenings():
     stream = client.events(decode=True, filters={"label": "part=e"})
     listening = threading.Thread(target=lambda: heard.extend(event["Action"] for event in stream))
     listening.start()
-    time.sleep(0.3)
     client.containers.run(IMAGE, "true", labels={"part": "e"}, remove=True)
-    time.sleep(0.5)
+    for _ in range(1200):
+        if "destroy" in heard:
+            break
+        time.sleep(0.1)
     stream.close()
     listening.join(5)
     assert [action for action in heard if action in ("create", "start", "die", "destroy")] == ["create", "start", "die", "destroy"], heard
@@ -194,8 +196,8 @@ def happenings():
 
 def health():
     check = types.Healthcheck(test=["CMD", "true"], interval=300_000_000)
-    one = client.containers.run(IMAGE, "sleep 100", detach=True, healthcheck=check)
-    for _ in range(50):
+    one = client.containers.run(IMAGE, "sleep 1000", detach=True, healthcheck=check)
+    for _ in range(1200):
         one.reload()
         if one.health == "healthy":
             break
@@ -206,12 +208,12 @@ def health():
 
 def corners():
     net = client.networks.create("py-links", options={"--icc": ""})
-    one = client.containers.run(IMAGE, "sleep 100", detach=True, environment=["UNSET"])
+    one = client.containers.run(IMAGE, "sleep 1000", detach=True, environment=["UNSET"])
     assert "UNSET" in one.attrs["Config"]["Env"]
     assert one.exec_run("echo on a terminal", tty=True).output == b"on a terminal\r\n"
     assert low.exec_start(low.exec_create(one.id, "echo in frames", tty=True)) == b"in frames\r\n"
     net.connect(one, links={"later": "alias"}, driver_opt={"example.com/note": "1"})
-    later = client.containers.run(IMAGE, "sh -c 'echo up; exec sleep 100'", detach=True, name="later", network=net.name)
+    later = client.containers.run(IMAGE, "sh -c 'echo up; exec sleep 1000'", detach=True, name="later", network=net.name)
     assert one.exec_run("getent hosts alias").exit_code == 0
     assert {later.attach(logs=True) for _ in range(20)} == {b"up\n"}
     refused(errors.APIError, one.remove, "stop the container before")

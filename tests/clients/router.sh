@@ -7,7 +7,7 @@ docker run --detach --name routed --expose 8080 --label 'traefik.http.routers.a.
 traefik --providers.docker.endpoint="unix://$LOOK" --entrypoints.web.address=:18088 --log.level=ERROR > "$(dirname "$LOOK")/traefik.log" 2>&1 &
 router=$!
 trap 'kill $router; docker rm --force routed > /dev/null' EXIT
-for _ in $(seq 50); do
+for _ in $(seq 600); do
     said=$(curl -s --max-time 2 -H 'Host: a.test' http://localhost:18088/ || true)
     [ "$said" != routed ] || break
     sleep 0.2

@@ -6,6 +6,7 @@ use std::time::Duration;
 use itest::dev::{self, Dev, create_web};
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
+use itest::screen::Screen;
 use itest::{image, wait};
 use serde_json::Value;
 
@@ -31,21 +32,24 @@ fn containers_outlive_a_killed_agent_and_are_adopted() {
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut cluster = Cluster::start(&host, dir.path());
     cluster.ctl(&create_web("3"));
-    let counting = "i=0; while [ $i -lt 40 ]; do echo line $i; i=$((i+1)); sleep 0.1; done; exit 7";
+    let counting = "trap 'i=0; while [ $i -lt 40 ]; do echo line $i; i=$((i+1)); sleep 0.05; done; exit 7' USR1; \
+                    echo ready; while :; do sleep 0.1; done";
     let name = format!("{ADDRESS}/busybox:1");
     let id = cluster.ctl(&["container", "run", "-d", "--name", "counter", &name, "sh", "-c", counting]);
+    wait::until("the counter has its trap", SOON, || match cluster.ctl(&["container", "logs", "counter"]) {
+        log if log.is_empty() => Err(log),
+        _ => Ok(()),
+    });
+    let counter = cluster.container("counter")["pid"].to_string().parse().expect("it runs");
     let before = cluster.pids();
 
     let line = command_line(cluster.agent.id());
     cluster.kill_agent();
-    for _ in 0..10 {
-        assert!(
-            cluster.curl("localhost:8080/healthz").is_ok(),
-            "the service does not answer without its agent"
-        );
-        std::thread::sleep(Duration::from_millis(300));
-    }
-    std::thread::sleep(Duration::from_secs(2));
+    dev::kill(counter, "USR1");
+    wait::until("the counter ends while no agent runs", SOON, || {
+        cluster.curl("localhost:8080/healthz").expect("the service answers without its agent");
+        if dev::has_exited(counter) { Ok(()) } else { Err("it runs".to_owned()) }
+    });
     cluster.agent = restart_agent(&host, &line);
     cluster.wait_for_agent();
     wait::until("the node is ready", SOON, || {
@@ -58,8 +62,8 @@ fn containers_outlive_a_killed_agent_and_are_adopted() {
         if found["state"] == "exited" { Ok(found) } else { Err(found.to_string()) }
     });
     assert_eq!(exited["exit_code"], 7, "{exited}");
-    let expected: Vec<String> = (0..40).map(|number| format!("line {number}")).collect();
-    assert_eq!(cluster.ctl(&["container", "logs", id.trim()]).lines().collect::<Vec<_>>(), expected);
+    let lines: String = (0..40).map(|number| format!("line {number}\n")).collect();
+    assert_eq!(cluster.ctl(&["container", "logs", id.trim()]), format!("ready\n{lines}"));
     assert!(cluster.curl("localhost:8080/healthz").is_ok());
     cluster.ctl(&["service", "scale", "web=5"]);
     cluster.ctl(&["service", "rm", "web"]);
@@ -81,18 +85,20 @@ fn a_terminal_goes_on_when_the_agent_is_replaced() {
     command.stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped());
     let mut shell = command.spawn().expect("ctl starts");
     let mut stdin = shell.stdin.take().expect("stdin is piped");
-    let stdout = shell.stdout.take().expect("stdout is piped");
-    let mut lines = std::io::BufRead::lines(std::io::BufReader::new(stdout));
+    let screen = Screen::of(&mut shell);
     let mut say = |text: &str| std::io::Write::write_all(&mut stdin, text.as_bytes()).expect("ctl reads");
     say("echo one\n");
-    assert_eq!(lines.next().and_then(Result::ok).as_deref(), Some("one"));
+    wait::until("the shell answers", SOON, || screen.shows("one\n", 0));
     let line = command_line(cluster.agent.id());
     cluster.kill_agent();
     cluster.agent = restart_agent(&host, &line);
-    std::thread::sleep(Duration::from_secs(2));
+    wait::until("ctl is attached again", SOON, || {
+        say("echo back\n");
+        screen.shows("back\n", 0)
+    });
     say("echo two; exit 3\n");
-    assert_eq!(lines.next().and_then(Result::ok).as_deref(), Some("two"));
     assert_eq!(shell.wait().expect("ctl ends").code(), Some(3));
+    assert_eq!(screen.end().replace("back\n", ""), "one\ntwo\n");
     wait::until("--rm removed it", SOON, || match cluster.container("shell") {
         Value::Null => Ok(()),
         other => Err(other.to_string()),
@@ -148,7 +154,8 @@ impl<'h> Cluster<'h> {
     }
 
     fn curl(&self, url: &str) -> Result<String, String> {
-        let output = itest::programs::output(self.host.command("curl").args(["-sS", "--max-time", "5", url]));
+        let output =
+            itest::programs::output(self.host.command("curl").args(["-sS", "--max-time", "30", url]));
         if output.status.success() { Ok(String::new()) } else { Err(itest::programs::said(&output)) }
     }
 
@@ -190,7 +197,7 @@ fn a_dev_cluster_starts_what_was_killed_again() {
     dev.ctl(&["service", "create", "--name", "web", "--publish", "8080:80", "roadstead/hello"]);
     answers_from(&dev, "localhost:8080", 1);
     let served_by = dev.running("web")[0]["id"].clone();
-    // What ends right after its start is told of, and not started again.
+    // `ctl dev` restarts only a program that has run for five seconds.
     std::thread::sleep(Duration::from_secs(5));
     for (program, argument) in [("agent", "--join"), ("controller", "--listen")] {
         dev::kill(dev.pid_of(program, argument), "KILL");

@@ -42,9 +42,9 @@ fn two_hundred_tasks_start_and_end_with_the_node_alive_and_leave_nothing() {
     let before = inventory::of(&host, dev.root());
     let node = || programs::succeed(&mut dev::ctl(&host, dir.path(), &["node", "ls"]));
     let seen = meanwhile(node, || {
-        dev.ctl(&["service", "scale", "--timeout", "60", "web=200"]);
+        dev.ctl(&["service", "scale", "--timeout", "280", "web=200"]);
         assert_eq!(dev.running("web").len(), 200);
-        dev.ctl(&["service", "scale", "--timeout", "60", "web=0"]);
+        dev.ctl(&["service", "scale", "--timeout", "280", "web=0"]);
     });
     assert!(seen.iter().all(|nodes| nodes.contains(" ready ")), "{seen:?}");
     wait::until("nothing is left of two hundred tasks", SOON, || {

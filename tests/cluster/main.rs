@@ -21,13 +21,9 @@ mod terminal;
 mod transcript;
 mod two_nodes;
 
-use std::time::Duration;
-
 use itest::dev::Dev;
 use itest::wait;
-
-/// What nobody should have to wait for longer than.
-const SOON: Duration = Duration::from_secs(60);
+use itest::wait::SOON;
 
 /// A directory for one test, short enough for unix sockets and gone afterwards.
 fn scratch() -> tempfile::TempDir {

@@ -4,7 +4,6 @@
 use std::io::Read;
 use std::path::Path;
 use std::process::Child;
-use std::time::Duration;
 
 use itest::host::{Host, Lan};
 use itest::image::{self, Tree};
@@ -71,13 +70,13 @@ impl<'h> Rig<'h> {
     fn create(&self, more: &[&str]) {
         let count = self.hosts.len().to_string();
         let image = self.image();
-        let create = ["service", "create", "--name", "big", "--replicas", &count, "--timeout", "90"];
+        let create = ["service", "create", "--name", "big", "--replicas", &count, "--timeout", "280"];
         self.controller.ctl(&[create.as_slice(), more, &[image.as_str()]].concat());
     }
 
     /// Waits until all tasks run; answers on how many hosts.
     fn all_run(&self) -> usize {
-        wait::until("all tasks run", Duration::from_secs(90), || {
+        wait::until("all tasks run", SOON, || {
             let spread = self.controller.spread("big");
             if spread.values().sum::<usize>() == self.hosts.len() {
                 Ok(spread.len())

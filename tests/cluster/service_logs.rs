@@ -80,7 +80,7 @@ fn who_follows_a_service_goes_on_when_its_controller_was_replaced() {
         read
     };
     until("/before");
-    // What ends right after its start is not started again.
+    // `ctl dev` restarts only a program that has run for five seconds.
     std::thread::sleep(Duration::from_secs(5));
     dev::kill(dev.pid_of("controller", "--listen"), "KILL");
     asked("after");

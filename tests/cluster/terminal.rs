@@ -1,6 +1,6 @@
 //! One container on this host, with a terminal: what a person types and sees.
 
-use std::io::{Read, Write};
+use std::io::Write;
 use std::process::Stdio;
 
 use itest::dev::Dev;
@@ -28,30 +28,18 @@ fn bash_runs_in_a_container_with_a_terminal() {
         .args(["-qec", &line, "/dev/null"])
         .env("ROADSTEAD_CONFIG", dir.path().join("config.json"))
         .env("TERM", "dumb");
-    let mut session = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("script starts");
-    let mut stdin = session.stdin.take().expect("stdin is piped");
-    let mut stdout = session.stdout.take().expect("stdout is piped");
-    let reader = std::thread::spawn(move || {
-        let mut text = String::new();
-        let _ = stdout.read_to_string(&mut text);
-        text
-    });
-    let mut say =
-        |text: &str| stdin.write_all(text.as_bytes()).and_then(|()| stdin.flush()).expect("script reads");
-    std::thread::sleep(std::time::Duration::from_secs(3));
-    say("tty; stty size; cat /etc/debian_version; id -u\n");
-    say("echo $((6*7)) && sleep 60\n");
-    std::thread::sleep(std::time::Duration::from_secs(1));
-    // Ctrl-C reaches the program in the container, not ctl.
-    say("\x03");
-    std::thread::sleep(std::time::Duration::from_millis(500));
-    say("echo still $((40+2)) here; exit 5\n");
-    let status = session.wait().expect("script ends");
-    let text = reader.join().expect("the reader ends");
+    let steps: [(&str, &[u8]); 4] = [
+        ("# ", b"tty; stty size; cat /etc/debian_version; id -u\n"),
+        ("# ", b"bash -c 'echo asleep $((6*7)); exec sleep 3600'\n"),
+        // Ctrl-C reaches the program in the container, not ctl.
+        ("asleep 42", b"\x03"),
+        ("# ", b"echo still $((40+2)) here; exit 5\n"),
+    ];
+    let (code, text) = itest::screen::converse(&mut command, &steps);
     for expected in ["/dev/pts/0", "33 101", "still 42 here"] {
         assert!(text.contains(expected), "{expected:?} is missing in: {text}");
     }
-    assert_eq!(status.code(), Some(5), "{text}");
+    assert_eq!(code, 5, "{text}");
     assert_eq!(dev.json(&["container", "ls", "--all"]).as_array().map(Vec::len), Some(0));
 }
 

@@ -1,7 +1,5 @@
 //! The life of a service on one node, command by command as a newcomer types it.
 
-use std::time::Duration;
-
 use itest::dev::{self, Dev, create_web};
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
@@ -95,7 +93,7 @@ fn heal(dev: &Dev<'_>) {
     let victim = dev.running("web").into_iter().find(|task| task["slot"] == 4).expect("slot 4 runs");
     let pid = victim["pid"].as_u64().expect("a running task has a process");
     dev::kill(u32::try_from(pid).expect("a pid"), "KILL");
-    wait::until("a new task takes slot 4", Duration::from_secs(5), || {
+    wait::until("a new task takes slot 4", SOON, || {
         let tasks = dev.running("web");
         let taken = tasks.iter().any(|task| task["slot"] == 4 && task["id"] != victim["id"]);
         if taken && tasks.len() == 10 { Ok(()) } else { Err(format!("{} run", tasks.len())) }

@@ -155,7 +155,7 @@ fn tasks_spread_over_two_nodes_and_leave_a_lost_one() {
     assert_eq!(controller.spread("web").into_values().collect::<Vec<_>>(), [5, 5]);
     for host in [&first, &second] {
         let answer =
-            programs::succeed(host.command("curl").args(["-sS", "--max-time", "5", "localhost:8080"]));
+            programs::succeed(host.command("curl").args(["-sS", "--max-time", "30", "localhost:8080"]));
         assert!(answer.contains("service web"), "{answer}");
     }
     let logs = controller.ctl(&["service", "logs", "web"]);

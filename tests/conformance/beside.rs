@@ -11,7 +11,6 @@ pub(crate) mod shape;
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::Duration;
 
 use itest::host::Host;
 use itest::image;
@@ -76,7 +75,7 @@ impl Dockerd {
         command.args(["--host", &format!("unix://{}", socket.display())]);
         let child = command.stdout(std::process::Stdio::null()).stderr(log).spawn().expect("nsenter starts");
         let docker = Self(child);
-        wait::until("dockerd answers", Duration::from_secs(60), || {
+        wait::until("dockerd answers", wait::SOON, || {
             std::os::unix::net::UnixStream::connect(&socket).map_err(|error| error.to_string()).map(drop)
         });
         (docker, Engine::new(socket))
@@ -111,8 +110,13 @@ fn the_same_requests_have_the_same_answers() {
     let mut allowance = Allowance::read("docker-api.md");
     for step in requests::all() {
         let request = match step {
-            Step::Wait(time) => {
-                std::thread::sleep(time);
+            Step::Until { request, text } => {
+                for engine in [&mut roadstead, &mut dockerd] {
+                    wait::until(&format!("{} has {text}", request.path), wait::SOON, || {
+                        let json = engine.ask(&request).json.to_string();
+                        if json.contains(&text) { Ok(()) } else { Err(json) }
+                    });
+                }
                 continue;
             }
             Step::Ask(request) => request,

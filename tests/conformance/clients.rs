@@ -54,7 +54,8 @@ fn lists_agree(dev: &Dev<'_>, docker: &Docker) {
             match container["exit_code"].as_i64() {
                 Some(code) => assert!(status.starts_with(&format!("Exited ({code}) ")), "{status}"),
                 None => assert!(
-                    status.starts_with("Up ") && status.ends_with('d') || status.contains("second"),
+                    status.starts_with("Up ") && status.ends_with('d')
+                        || ["second", "minute"].iter().any(|unit| status.contains(unit)),
                     "{status}"
                 ),
             }

@@ -55,7 +55,14 @@ fn a_life(dev: &Dev<'_>, docker: &Docker, image: &str) {
     let waiting =
         docker.command(&["wait", "web"]).stdout(Stdio::piped()).spawn().expect("docker can be started");
     assert_eq!(text(&dev.json(&["ps"])[0], "id"), id.trim());
-    let followed = programs::output(&mut docker.command(&["logs", "web"]));
+    let followed = itest::wait::until("both lines are logged", crate::SOON, || {
+        let output = programs::output(&mut docker.command(&["logs", "web"]));
+        if output.stdout.is_empty() || output.stderr.is_empty() {
+            Err(programs::said(&output))
+        } else {
+            Ok(output)
+        }
+    });
     assert_eq!((followed.stdout, followed.stderr), (b"up\n".to_vec(), b"down\n".to_vec()));
     assert_eq!(docker.run(&["exec", "-e", "A=b", "web", "sh", "-c", "echo $A"]), "b\n");
     let failed = docker.attempt(&["exec", "web", "sh", "-c", "exit 3"]);
@@ -63,13 +70,17 @@ fn a_life(dev: &Dev<'_>, docker: &Docker, image: &str) {
     // Its output ends long before it does.
     let silent = docker.attempt(&["exec", "web", "sh", "-c", "exec >&- 2>&-; sleep 1; exit 3"]);
     assert_eq!(silent.status.code(), Some(3), "{}", programs::said(&silent));
-    let status = docker.run(&["ps", "--format", "{{.Status}}"]);
-    assert!(status.starts_with("Up ") && status.ends_with(" (healthy)\n"), "{status}");
+    itest::wait::until("it is healthy", crate::SOON, || {
+        match docker.run(&["ps", "--format", "{{.Status}}"]) {
+            status if status.starts_with("Up ") && status.ends_with(" (healthy)\n") => Ok(()),
+            status => Err(status),
+        }
+    });
     assert!(docker.run(&["top", "web"]).contains("trap"));
     docker.run(&["pause", "web"]);
     assert_eq!(docker.run(&["ps", "-q", "-f", "status=paused"]).lines().count(), 1);
     docker.run(&["unpause", "web"]);
-    docker.run(&["stop", "-t", "20", "web"]);
+    docker.run(&["stop", "-t", "3600", "web"]);
     let waited = waiting.wait_with_output().expect("it ends with the container");
     assert_eq!(String::from_utf8_lossy(&waited.stdout), "5\n");
     docker.run(&["rename", "web", "old"]);

@@ -5,7 +5,6 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
 
 use itest::{dev, image, programs, wait};
 
@@ -126,7 +125,7 @@ impl Containerd {
         command.arg("--config").arg(path("config.toml")).stdout(Stdio::null()).stderr(log);
         let child = command.spawn().expect("containerd starts");
         let containerd = Containerd { dir, runtime, child };
-        wait::until("containerd answers", Duration::from_secs(30), || {
+        wait::until("containerd answers", wait::SOON, || {
             let output = containerd.call(&["version"]);
             if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
         });
@@ -216,7 +215,7 @@ fn containerd_runs_containers_with_agent_oci() {
     containerd.must(&["task", "pause", "one"]);
     containerd.must(&["task", "resume", "one"]);
     containerd.must(&["task", "kill", "--signal", "SIGKILL", "one"]);
-    wait::until("the task has stopped", Duration::from_secs(10), || {
+    wait::until("the task has stopped", wait::SOON, || {
         let list = containerd.must(&["task", "ls"]);
         if list.contains("STOPPED") { Ok(()) } else { Err(list) }
     });

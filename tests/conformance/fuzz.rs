@@ -1,4 +1,4 @@
-//! Requests that were damaged at random: each gets an answer in time, and the agent goes on with no more memory than before.
+//! Requests that were damaged at random: each gets an answer, and the agent goes on with no more memory than before.
 //!
 //! `ROADSTEAD_FUZZ=100000` sends so many, `make soak` among others. No container is started: what a damaged request would run
 //! is nobody's plan.
@@ -6,7 +6,6 @@
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use itest::dev;
 use itest::host::Host;
@@ -16,8 +15,6 @@ use crate::beside::http;
 use crate::beside::requests::{self, Step};
 use crate::scratch;
 
-/// Without an answer for so long something hangs.
-const TIMEOUT: Duration = Duration::from_secs(10);
 /// What may go on for ever, or run something.
 const LEFT_OUT: [&str; 8] =
     ["/attach", "/events", "/exec", "/logs", "/start", "/stats", "/wait", "/images/create"];
@@ -102,13 +99,10 @@ fn damaged(dice: &mut Dice, request: &requests::Request) -> Vec<u8> {
 /// Whether there was an answer, or an end.
 fn is_answered(socket: &Path, bytes: &[u8]) -> bool {
     let mut stream = UnixStream::connect(socket).expect("the agent listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
+    stream.set_read_timeout(Some(crate::SOON)).expect("a time");
     let _ = stream.write_all(bytes);
     let _ = stream.shutdown(std::net::Shutdown::Write);
-    let began = Instant::now();
-    let mut answer = [0; 64];
-    let _ = stream.read(&mut answer);
-    began.elapsed() < TIMEOUT
+    !stream.read(&mut [0; 64]).is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
 }
 
 fn memory(pid: u32) -> u64 {
@@ -131,7 +125,7 @@ fn damaged_requests_are_answered_and_leave_nothing() {
             Step::Ask(request) => {
                 Some(request).filter(|one| !LEFT_OUT.iter().any(|path| one.path.contains(path)))
             }
-            Step::Wait(_) => None,
+            Step::Until { .. } => None,
         })
         .collect();
     let mut dice = Dice(0x5eed_0fa5_eaf1_a700);

@@ -28,14 +28,11 @@ mod wishes;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use itest::dev::Dev;
 use itest::programs;
+use itest::wait::SOON;
 use serde_json::Value;
-
-/// What nobody should have to wait for longer than.
-const SOON: Duration = Duration::from_secs(60);
 
 /// A directory for one test, short enough for unix sockets and gone afterwards.
 fn scratch() -> tempfile::TempDir {

@@ -10,7 +10,7 @@ use itest::{image, programs, wait};
 use crate::{Docker, SOON, scratch, socket};
 
 /// Says its name to whoever connects to port 80.
-const SERVE: &str = "trap exit TERM; while :; do hostname | nc -l -p 80 & wait; done";
+const SERVE: &str = "trap exit TERM; busybox nc -ll -p 80 -e hostname & wait";
 
 #[test]
 fn docker_makes_networks_and_puts_containers_on_them() {
@@ -37,9 +37,10 @@ fn docker_makes_networks_and_puts_containers_on_them() {
         let web = ["run", "-d", "--name", "web", "--hostname", "web", "--network", "front"];
         let options = ["--network-alias", "shop", "--ip", "10.5.0.7", &image, "sh", "-c", SERVE];
         docker.run(&[&web[..], &options].concat());
+        docker.run(&["exec", "web", "sh", "-c", "until nc 127.0.0.1 80 </dev/null; do sleep 0.1; done"]);
         docker.run(&["run", "-d", "--name", "app", "--network", "back", &image, "sleep", "100000"]);
         let ask = |name: &str| {
-            let line = format!("nc -w 2 {name} 80 </dev/null");
+            let line = format!("nc -w 60 {name} 80 </dev/null");
             programs::output(&mut docker.command(&["exec", "app", "sh", "-c", &line])).stdout
         };
         assert_eq!(ask("shop"), b"", "they are on no network together");
@@ -66,7 +67,7 @@ services:
     image: IMAGE
     container_name: web
     hostname: web
-    command: ["sh", "-c", "trap exit TERM; while :; do hostname | nc -l -p 80 & wait; done"]
+    command: ["sh", "-c", "trap exit TERM; busybox nc -ll -p 80 -e hostname & wait"]
     ports: ["8080:80"]
     networks:
       front: { aliases: [shop], ipv4_address: 10.5.0.7 }
@@ -104,7 +105,7 @@ fn compose_brings_a_project_up_and_down() {
     };
     compose(&["up", "-d"]);
     let ask = |from: &str, name: &str| {
-        let line = format!("nc -w 2 {name} 80 </dev/null");
+        let line = format!("nc -w 60 {name} 80 </dev/null");
         dev.try_ctl(&["exec", from, "sh", "-c", &line]).stdout
     };
     for name in ["web", "shop", "10.5.0.7"] {

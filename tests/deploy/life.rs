@@ -2,17 +2,15 @@
 //! from the backup on another Kubernetes, and joined again.
 
 use std::fs;
-use std::time::Duration;
 
 use itest::host::{Host, Lan};
+use itest::wait::SOON;
 use itest::{programs, wait};
 use serde_json::Value;
 
 use crate::chart;
 use crate::pods::{Place, Pod, words};
 
-/// What nobody should have to wait for longer than, on a busy machine.
-const SOON: Duration = Duration::from_secs(60);
 const NAME: &str = "fleet-roadstead";
 const VALUES: &str =
     "agents.enabled=true,backup.enabled=true,backup.passphraseSecret=passphrase,backup.keep=2";

@@ -156,7 +156,7 @@ impl<'h> Pod<'h> {
     pub(crate) fn is_ready(&self) -> Result<(), String> {
         let url = "http://127.0.0.1:7480/readyz";
         let output =
-            programs::output(self.host.command("curl").args(["-sS", "--fail", "--max-time", "5", url]));
+            programs::output(self.host.command("curl").args(["-sS", "--fail", "--max-time", "30", url]));
         let log = || fs::read_to_string(self.log()).unwrap_or_default();
         if output.status.success() { Ok(()) } else { Err(format!("{}{}", programs::said(&output), log())) }
     }

@@ -5,7 +5,6 @@ use std::net::TcpListener;
 use std::os::unix::net::{UnixDatagram, UnixListener};
 use std::path::Path;
 use std::sync::mpsc;
-use std::time::Duration;
 
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
@@ -47,10 +46,12 @@ fn every_line_arrives_once_whoever_was_away() {
     };
 
     // Nobody listens yet.
-    run(&solo, &["--name", "early"], "echo one; sleep 0.1; echo two >&2");
+    run(&solo, &["--name", "early"], "echo one; echo two >&2");
     let daemon = Daemon::listen(&path);
-    let one = daemon.next();
-    let two = daemon.next();
+    // Lines of different streams have no order.
+    let mut lines = [daemon.next(), daemon.next()];
+    lines.sort();
+    let [two, one] = lines;
     assert!(one.starts_with("<30>") && one.contains(" early[") && one.ends_with("]: one"), "{one}");
     assert!(two.starts_with("<27>") && two.ends_with(": two"), "an error: {two}");
     assert_eq!(solo.ctl(&["logs", "early"]), "one\n", "they are kept here as well");
@@ -61,11 +62,24 @@ fn every_line_arrives_once_whoever_was_away() {
     assert!(daemon.next().ends_with(": three"));
 
     // The agent is killed, and the next one goes on.
-    run(&solo, &["-d", "--name", "late"], "echo four; sleep 3; echo five; exec sleep 1000");
+    let script = "trap 'echo five; exec sleep 1000' USR1; echo four; while :; do sleep 0.1; done";
+    run(&solo, &["-d", "--name", "late"], script);
     assert!(daemon.next().ends_with(": four"));
-    std::thread::sleep(Duration::from_millis(300));
+    let late = &solo.json(&["container", "inspect", "late"])[0];
+    let state = solo.root().join("data/agent/containers").join(late["id"].as_str().expect("an id"));
+    wait::until("the agent has saved its position", SOON, || match std::fs::read(state.join("collected")) {
+        Ok(position) if !position.is_empty() => Ok(()),
+        other => Err(format!("{other:?}")),
+    });
     solo.kill_agent();
-    std::thread::sleep(Duration::from_secs(3));
+    let pid = late["state"]["pid"].to_string().parse().expect("it runs");
+    itest::dev::kill(pid, "USR1");
+    wait::until("it has written its last line", SOON, || {
+        match std::fs::read(format!("/proc/{pid}/cmdline")) {
+            Ok(line) if line.starts_with(b"sleep") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    });
     solo.start_again();
     assert!(daemon.next().ends_with(": five"));
     solo.ctl(&["rm", "-f", "late"]);

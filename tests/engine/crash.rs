@@ -1,7 +1,7 @@
 //! Kills the agent, the keeper or both before each system call of each verb, restarts the host in between or
 //! not, and looks at the whole host afterwards: nothing is there that is in no record, nothing is missing that
 //! is, what was answered holds, and what was not answered has happened or has not. `make test` takes a few
-//! calls of each kind, by a seed that it prints (ROADSTEAD_CRASH_SEED repeats it); `make crash` takes all, with
+//! calls of each kind, by the seed of the commit (ROADSTEAD_SEED sets another); `make crash` takes all, with
 //! ROADSTEAD_CRASH=all, and =first does that until something is wrong. =3/10 takes every tenth from the third on: ten such
 //! runs, whenever there is time for one, are all.
 
@@ -37,13 +37,8 @@ fn kill_before(process: u32, at: Option<usize>, victims: Vec<u32>) -> Trace {
 struct Random(u64);
 
 impl Random {
-    /// From the environment, else from the clock. It is printed.
     fn new() -> Random {
-        let given = std::env::var("ROADSTEAD_CRASH_SEED").ok().and_then(|seed| seed.parse().ok());
-        let clock = || std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-        let seed = given.or_else(|| clock().ok().map(|now| u64::from(now.subsec_nanos()))).unwrap_or(1);
-        eprintln!("ROADSTEAD_CRASH_SEED={seed}");
-        Random(seed | 1)
+        Random(itest::seed::get() | 1)
     }
 
     fn below(&mut self, end: usize) -> usize {

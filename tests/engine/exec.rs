@@ -2,10 +2,10 @@
 
 use std::io::Write;
 use std::process::Stdio;
-use std::time::Duration;
 
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
+use itest::screen::{self, Screen};
 use itest::solo::Solo;
 use itest::{image, programs, wait};
 
@@ -87,7 +87,8 @@ fn input_ends_where_it_ends_and_what_is_detached_goes_on_until_the_container_end
 #[test]
 fn an_attached_program_survives_the_agent_and_tells_its_exit_code() {
     with_container("exec-kill", |solo| {
-        let script = "echo begun; read word; echo got $word; exit 9";
+        let script =
+            "echo begun; while read word && [ $word = back ]; do echo back; done; echo got $word; exit 9";
         let mut command = solo.command(&exec(&["-i", "c", "sh", "-c", script]));
         let mut child = command
             .stdin(Stdio::piped())
@@ -95,14 +96,20 @@ fn an_attached_program_survives_the_agent_and_tells_its_exit_code() {
             .stderr(Stdio::piped())
             .spawn()
             .expect("ctl starts");
-        std::thread::sleep(Duration::from_secs(1));
+        let screen = Screen::of(&mut child);
+        wait::until("it has begun", SOON, || screen.shows("begun\n", 0));
         solo.kill_agent();
         solo.start_again();
-        std::thread::sleep(Duration::from_secs(1));
-        child.stdin.take().expect("a pipe").write_all(b"again\n").expect("written");
+        let mut stdin = child.stdin.take().expect("a pipe");
+        wait::until("ctl is attached again", SOON, || {
+            stdin.write_all(b"back\n").expect("written");
+            screen.shows("back\n", 0)
+        });
+        stdin.write_all(b"again\n").expect("written");
+        drop(stdin);
         let output = child.wait_with_output().expect("it ends");
         assert_eq!(output.status.code(), Some(9), "{}", programs::said(&output));
-        assert_eq!(output.stdout, b"begun\ngot again\n");
+        assert_eq!(screen.end().replace("back\n", ""), "begun\ngot again\n");
     });
 }
 
@@ -115,38 +122,7 @@ fn on_terminal(solo: &Solo<'_>, arguments: &[&str], typed: &[(&str, &[u8])]) -> 
     let line = format!("stty rows 33 cols 99; {}", line.join(" "));
     script.args(["-qefc", &line, "/dev/null"]);
     script.env("ROADSTEAD_CONFIG", solo.root().join("config.json"));
-    let mut child = script
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("script is installed (util-linux)");
-    let mut stdin = child.stdin.take().expect("a pipe");
-    let mut stdout = child.stdout.take().expect("a pipe");
-    let (sender, screen) = std::sync::mpsc::channel();
-    let reader = std::thread::spawn(move || {
-        let mut buffer = [0_u8; 4096];
-        while let Ok(count @ 1..) = std::io::Read::read(&mut stdout, &mut buffer) {
-            let _ = sender.send(buffer[..count].to_vec());
-        }
-    });
-    let mut shown = String::new();
-    for (until, keys) in typed {
-        let deadline = std::time::Instant::now() + SOON;
-        let from = shown.len();
-        while !shown[from..].contains(until) {
-            let left = deadline.saturating_duration_since(std::time::Instant::now());
-            match screen.recv_timeout(left) {
-                Ok(bytes) => shown.push_str(&String::from_utf8_lossy(&bytes)),
-                Err(_) => panic!("{until:?} did not come: {shown}"),
-            }
-        }
-        stdin.write_all(keys).expect("typed");
-    }
-    let status = child.wait().expect("it ends");
-    drop(stdin);
-    reader.join().expect("read to the end");
-    shown.extend(screen.try_iter().map(|bytes| String::from_utf8_lossy(&bytes).into_owned()));
-    (status.code().unwrap_or(-1), shown)
+    screen::converse(&mut script, typed)
 }
 
 #[test]

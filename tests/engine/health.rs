@@ -63,7 +63,7 @@ fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
         "--name",
         "h",
         "--health-cmd",
-        "exec sleep 77",
+        "exec sleep 7777",
         "--health-interval",
         "100ms",
     ];
@@ -85,9 +85,15 @@ fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
             "/bin/busybox grep -l '7[7]' /proc/[0-9]*/cmdline | wc -l",
         ])
     };
-    // Many have been given up by now; one may run, and one be about to die.
-    std::thread::sleep(Duration::from_secs(2));
-    assert!(["0", "1", "2"].contains(&count().trim()), "checks that were given up are killed");
+    wait::until("five checks were given up", SOON, || {
+        let shown = solo.json(&["container", "inspect", "h"]);
+        if shown[0]["state"]["health_checks"]["log"][4].is_null() { Err(shown.to_string()) } else { Ok(()) }
+    });
+    // One may run, and one be about to die.
+    wait::until("checks that were given up are killed", SOON, || match count() {
+        left if ["0", "1", "2"].contains(&left.trim()) => Ok(()),
+        left => Err(left),
+    });
     solo.ctl(&["container", "rm", "--force", "h"]);
 }
 
@@ -100,16 +106,16 @@ fn a_check_that_hangs_leaves_neither_what_it_started_nor_zombies() {
     registry.push("busybox", "1", &image::busybox(&["sh"]));
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
-    let check = "(sleep 77; true) & /bin/busybox setsid sleep 77 & sleep 77; true";
+    let check = "(sleep 7777; true) & /bin/busybox setsid sleep 7777 & sleep 7777; true";
     let run = ["container", "run", "-d", "--name", "h", "--health-cmd", check, "--health-interval", "50ms"];
     solo.ctl(&[&run[..], &["--health-timeout", "500ms", &image, "sleep", "1000"]].concat());
     until_status(&solo, "unhealthy");
     // Of the next checks one may run, and one be about to end: what stays is there whenever one looks.
     let is_clean = |solo: &Solo<'_>| {
-        wait::until("checks leave nothing", Duration::from_secs(5), || {
+        wait::until("checks leave nothing", SOON, || {
             let all = solo.ctl(&["container", "exec", "h", "ps", "-o", "stat,args"]);
             let zombies = all.lines().filter(|line| line.starts_with('Z')).count();
-            if all.matches("sleep 77").count() <= 2 * 6 && zombies <= 1 { Ok(()) } else { Err(all) }
+            if all.matches("sleep 7777").count() <= 2 * 6 && zombies <= 1 { Ok(()) } else { Err(all) }
         });
     };
     is_clean(&solo);

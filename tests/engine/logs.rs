@@ -1,9 +1,8 @@
 //! What containers write, as it is kept and read back: by people, by programs and by Docker's own tools.
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
 use itest::dev::kill;
 use itest::host::Host;
@@ -55,8 +54,9 @@ fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
     let lab = Lab::new("logr");
     let dir = scratch();
     let (_registry, mut solo) = lab.start(dir.path());
-    // What is written to both at the same time has no order.
-    let script = "echo one; sleep 0.5; echo two >&2; sleep 1; echo three; sleep 0.5; echo four >&2; sleep 0.5; printf five";
+    // What is written to both streams at the same time has no order, so each line waits until the one before is logged.
+    let script = "say() { echo $1; until [ -e /tmp/$1 ]; do sleep 0.05; done; }; \
+                  say one; say two >&2; say three; say four >&2; printf five";
     for driver in ["local", "json-file"] {
         let options = [
             "--name",
@@ -68,7 +68,16 @@ fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
             "--log-opt",
             "env=MINE,NOT",
         ];
-        lab.run(&solo, &[&options[..], &["--label", "part=a b", "-e", "MINE=1"]].concat(), script);
+        lab.run(&solo, &[&options[..], &["-d", "--label", "part=a b", "-e", "MINE=1"]].concat(), script);
+        for word in ["one", "two", "three", "four"] {
+            wait::until(word, SOON, || match both(&solo, &[driver]) {
+                (out, err) if out.contains(word) || err.contains(word) => Ok(()),
+                (out, err) => Err(out + &err),
+            });
+            // The last one may end with the container.
+            solo.try_ctl(&["exec", driver, "sh", "-c", &format!("> /tmp/{word}")]);
+        }
+        solo.ctl(&["container", "wait", driver]);
     }
     for _ in 0..2 {
         for driver in ["local", "json-file"] {
@@ -189,17 +198,25 @@ fn what_is_not_kept_or_not_taken_is_said() {
 #[test]
 fn whoever_follows_sees_each_line_once_through_every_rotation() {
     const LINES: usize = 20_000;
+    const BURST: usize = 500;
     let lab = Lab::new("logf");
     let dir = scratch();
     let (_registry, solo) = lab.start(dir.path());
     for (driver, size) in [("local", "16k"), ("json-file", "100k")] {
-        // Bursts of a hundred lines, with rests in which a reader on a busy machine can come after.
+        // After each burst it waits for the reader, which would otherwise lose lines on a busy machine.
         let script = format!(
-            "i=0; while [ $i -lt {LINES} ]; do echo line $i; i=$((i+1)); [ $((i%100)) = 0 ] && sleep 0.02; done; :"
+            "i=0; while [ $i -lt {LINES} ]; do echo line $i; i=$((i+1)); [ $((i%{BURST})) = 0 ] && read go; done; :"
         );
-        let options = ["-d", "--name", driver, "--log-driver", driver, "--log-opt"];
+        let options = ["run", "-i", "--name", driver, "--log-driver", driver, "--log-opt"];
         let size = format!("max-size={size}");
-        lab.run(&solo, &[&options[..], &[&size, "--log-opt", "max-file=4"]].concat(), &script);
+        let rest = [&size, "--log-opt", "max-file=4", &lab.image, "sh", "-c", &script];
+        let mut run = solo.command(&[&options[..], &rest].concat());
+        let mut writer = run.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("ctl starts");
+        let mut go = writer.stdin.take().expect("it is piped");
+        wait::until("it writes", SOON, || match solo.try_ctl(&["logs", driver]) {
+            output if output.stdout.is_empty() => Err(format!("{output:?}")),
+            _ => Ok(()),
+        });
         let mut follower =
             solo.command(&["logs", "-f", driver]).stdout(Stdio::piped()).spawn().expect("ctl starts");
         let lines = BufReader::new(follower.stdout.take().expect("it is piped")).lines();
@@ -207,8 +224,13 @@ fn whoever_follows_sees_each_line_once_through_every_rotation() {
         for line in lines.map(|line| line.expect("text")) {
             assert_eq!(line, format!("line {next}"), "{driver}");
             next += 1;
+            if next % BURST == 0 {
+                go.write_all(b"\n").expect("ctl reads");
+            }
         }
         assert_eq!(next, LINES, "{driver}");
+        drop(go);
+        assert!(writer.wait().expect("it ends").success());
         assert!(follower.wait().expect("it ends").success());
         let kept = both(&solo, &[driver]).0;
         assert!(kept.lines().count() < LINES / 2, "{driver}: it was rotated");
@@ -266,8 +288,9 @@ fn a_container_that_never_ends_its_line_takes_no_memory_of_the_keeper() {
     };
     lab.run(&solo, &["-d", "--name", "first"], "sleep 1000");
     let before = resident();
-    lab.run(&solo, &["-d", "--name", "long"], "tr '\\0' x < /dev/zero");
-    std::thread::sleep(Duration::from_secs(3));
+    let script = "dd if=/dev/zero bs=1M count=48 2>/dev/null | tr '\\0' x; > /tmp/done; sleep 1000";
+    lab.run(&solo, &["-d", "--name", "long"], script);
+    solo.ctl(&["exec", "long", "sh", "-c", "until [ -e /tmp/done ]; do sleep 0.1; done"]);
     let after = resident();
     assert!(after < before + 4_096, "{before} kB became {after} kB");
     let size: u64 = std::fs::read_dir(state_dir(&solo, "long").join("log"))

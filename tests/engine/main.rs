@@ -31,10 +31,7 @@ mod update;
 mod verbs;
 mod volumes;
 
-use std::time::Duration;
-
-/// What nobody should have to wait for longer than.
-const SOON: Duration = Duration::from_secs(60);
+use itest::wait::SOON;
 
 /// A directory for one test, short enough for unix sockets and gone afterwards.
 fn scratch() -> tempfile::TempDir {

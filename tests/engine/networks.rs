@@ -11,13 +11,17 @@ use crate::{SOON, scratch};
 /// Runs until it is told to end, and answers with its name on port 80.
 fn server(solo: &Solo<'_>, name: &str, options: &[&str]) {
     let image = format!("{ADDRESS}/busybox:1");
-    let line = format!("trap exit TERM; while :; do echo {name} | nc -l -p 80 & wait; done");
+    let line = format!("trap exit TERM; busybox nc -ll -p 80 -e echo {name} & wait");
     solo.ctl(&[&["run", "-d", "--name", name], options, &[&image, "sh", "-c", &line]].concat());
+    wait::until("it listens", SOON, || match asked(solo, name, "127.0.0.1") {
+        answer if answer == name => Ok(()),
+        answer => Err(answer),
+    });
 }
 
 /// What answers when `from` asks for `name`; nothing when there is none.
 fn asked(solo: &Solo<'_>, from: &str, name: &str) -> String {
-    let output = solo.try_ctl(&["exec", from, "sh", "-c", &format!("nc -w 2 {name} 80 </dev/null")]);
+    let output = solo.try_ctl(&["exec", from, "sh", "-c", &format!("nc -w 60 {name} 80 </dev/null")]);
     String::from_utf8_lossy(&output.stdout).trim().to_owned()
 }
 

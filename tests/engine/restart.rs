@@ -133,8 +133,8 @@ fn after_a_reboot_what_is_to_run_has_everything_made_anew() {
     for name in &more {
         run(&solo, name, "always");
     }
-    // A record that says "running", as every one does that ran for a while.
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    // Creating a container syncs the records, so all of these say "running" on disk.
+    solo.ctl(&["container", "create", "roadstead/hello"]);
     cut_power(&mut solo, scratch.path());
 
     solo.reboot(&after, "22222222-2222-2222-2222-222222222222");

@@ -59,7 +59,7 @@ fn a_host_that_goes_down_stops_all_at_once_and_has_them_again_after_its_boot() {
         let rest = ["--volume", &mount, &image, "sh", "-c", script];
         solo.ctl(&[&fixed[..], options, &rest].concat());
     };
-    let patient = "--stop-timeout=60";
+    let patient = "--stop-timeout=600";
     run("always", &["--restart", "always", patient], MEETS_OTHERS);
     run("signal", &["--restart", "unless-stopped", "--stop-signal", "USR1", patient], MEETS_OTHERS);
     run("failure", &["--restart", "on-failure", patient], MEETS_OTHERS);

@@ -10,10 +10,10 @@ use std::time::{Duration, Instant};
 use client::Client;
 use footprint::Footprint;
 use itest::host::Host;
-use itest::inventory;
 use itest::solo::Solo;
+use itest::{inventory, wait};
 
-use crate::scratch;
+use crate::{SOON, scratch};
 
 /// Cycles in `make test`.
 const FEW: usize = 150;
@@ -29,14 +29,6 @@ const NOISE_KIB: usize = 768;
 /// What it may grow by in 1,000 cycles, in KiB.
 const GROWTH_KIB: usize = 24;
 
-/// So many times in a row something must have grown.
-const ATTEMPTS: usize = 3;
-
-fn look(solo: &Solo<'_>) -> Footprint {
-    std::thread::sleep(SETTLED);
-    Footprint::of(solo)
-}
-
 #[test]
 fn descriptors_threads_memory_and_files_do_not_grow_with_use() {
     let cycles = std::env::var("SOAK_CYCLES").ok().and_then(|text| text.parse().ok()).unwrap_or(FEW);
@@ -47,28 +39,21 @@ fn descriptors_threads_memory_and_files_do_not_grow_with_use() {
     let client = Client::new(&solo);
     client.cycles(BEFORE.0, BEFORE.1);
     client.cycles(cycles / 10, BESIDE);
-    let mut before = look(&solo);
+    std::thread::sleep(SETTLED);
+    let before = Footprint::of(&solo);
     let empty = inventory::of(&host, scratch.path());
     eprintln!("{:>6} cycles: {before}", 0);
-    for attempt in 1.. {
-        let mut wrong = Vec::new();
-        let mut done = 0;
-        let mut now = before.clone();
-        for _ in 0..rounds {
-            let begun = Instant::now();
-            client.cycles(cycles / rounds, BESIDE);
-            done += cycles / rounds;
-            let rate = (cycles / rounds) as f64 / begun.elapsed().as_secs_f64();
-            now = look(&solo);
-            eprintln!("{done:>6} cycles: {now}; {rate:.0}/s");
-            wrong.extend(now.grown_since(&before, NOISE_KIB + GROWTH_KIB * done / 1000));
-        }
-        if wrong.is_empty() {
-            break;
-        }
-        // What leaks does so each time; what a busy machine kept waiting for a moment does not.
-        assert!(attempt < ATTEMPTS, "after {done} cycles, {attempt} times:\n{}", wrong.join("\n"));
-        before = now;
+    for round in 1..=rounds {
+        let begun = Instant::now();
+        client.cycles(cycles / rounds, BESIDE);
+        let done = round * (cycles / rounds);
+        let rate = (cycles / rounds) as f64 / begun.elapsed().as_secs_f64();
+        let now = wait::until(&format!("all is given back after {done} cycles"), SOON, || {
+            let now = Footprint::of(&solo);
+            let grown = now.grown_since(&before, NOISE_KIB + GROWTH_KIB * done / 1000);
+            if grown.is_empty() { Ok(now) } else { Err(grown.join("\n")) }
+        });
+        eprintln!("{done:>6} cycles: {now}; {rate:.0}/s");
     }
     let left = inventory::added(&empty, &inventory::of(&host, scratch.path()));
     assert!(left.is_empty(), "left on the host: {left}");
@@ -87,7 +72,6 @@ fn sleeps(pid: u32) -> u64 {
 
 #[test]
 fn nobody_wakes_up_while_nothing_happens() {
-    const SECONDS: u64 = 5;
     let scratch = scratch();
     let host = Host::new("idle");
     let solo = Solo::start(&host, scratch.path());
@@ -95,11 +79,13 @@ fn nobody_wakes_up_while_nothing_happens() {
     // Records are written half a second later, threads that were needed end after ten.
     std::thread::sleep(SETTLED);
     let both = [solo.agent_pid(), solo.keeper_pid()];
+    let begun = Instant::now();
     let before = both.map(sleeps);
-    std::thread::sleep(Duration::from_secs(SECONDS));
+    std::thread::sleep(Duration::from_secs(5));
     let [agent, keeper] = [0, 1].map(|which| sleeps(both[which]) - before[which]);
-    eprintln!("in {SECONDS} s the agent slept {agent} times, the keeper {keeper}");
+    let seconds = begun.elapsed().as_secs();
+    eprintln!("in {seconds} s the agent slept {agent} times, the keeper {keeper}");
     assert_eq!(keeper, 0, "the keeper has nothing to wake up for");
     // The threads of the database look around once a second, eight at most.
-    assert!(agent <= 10 * SECONDS, "the agent slept {agent} times in {SECONDS} s");
+    assert!(agent <= 10 * seconds, "the agent slept {agent} times in {seconds} s");
 }

@@ -2,7 +2,7 @@
 //! Each ceiling is what holds today with a little room for events that arrive one by one instead of together; a change that
 //! needs more must say so here.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use itest::calls::{Attached, Calls};
 use itest::host::Host;
@@ -43,20 +43,27 @@ fn per_life(calls: &Calls) -> u64 {
     (calls.all() - calls.of(&UNCOUNTED) - calls.of(&OF_THREADS)) / LIVES
 }
 
-/// Calls of programs while `ctl` makes containers live and die, one after the other.
-fn count(solo: &Solo<'_>, programs: &[u32], command: &[&str]) -> Calls {
+/// Calls of programs while `ctl` makes containers live and die, one after the other, and for how long they were counted.
+fn count(host: &Host, solo: &Solo<'_>, programs: &[u32], command: &[&str]) -> (Calls, Duration) {
     // What is done once, and the networks in stock.
     for _ in 0..4 {
         solo.ctl(command);
     }
-    std::thread::sleep(Duration::from_secs(1));
+    let is_stocked = || match networks(host, solo) {
+        // A namespace and an interface for each of four.
+        found if found.len() == 8 => Ok(()),
+        found => Err(format!("{found:?}")),
+    };
+    wait::until("the pool is full", SOON, is_stocked);
+    let begun = Instant::now();
     let attached = Attached::to(solo.root(), programs);
     for _ in 0..LIVES {
         solo.ctl(command);
     }
     // What is removed after the answer belongs to the life.
-    std::thread::sleep(Duration::from_secs(1));
-    attached.end()
+    wait::until("the pool is full again", SOON, is_stocked);
+    std::thread::sleep(Duration::from_millis(300));
+    (attached.end(), begun.elapsed())
 }
 
 #[test]
@@ -69,8 +76,9 @@ fn a_throw_away_container_costs_one_clone_one_exec_and_no_wait_for_the_disk() {
     let image = format!("{ADDRESS}/speed:1");
     let command = ["container", "run", "--rm", &image, "/bin/true"];
 
-    let keeper = count(&solo, &[solo.keeper_pid()], &command);
-    let all = count(&solo, &[solo.agent_pid(), solo.keeper_pid()], &command);
+    let (keeper, _) = count(&host, &solo, &[solo.keeper_pid()], &command);
+    let (all, counted_for) = count(&host, &solo, &[solo.agent_pid(), solo.keeper_pid()], &command);
+    let half_seconds = u64::try_from(counted_for.as_millis() / 500 + 1).expect("a test is short");
     println!("keeper {}: {keeper:?}\nall {}: {all:?}", per_life(&keeper), per_life(&all));
     assert!(per_life(&keeper) > 100, "strace saw too little: {keeper:?}");
     assert!(per_life(&keeper) <= KEEPER, "{} calls of keeper and child: {keeper:?}", per_life(&keeper));
@@ -82,7 +90,7 @@ fn a_throw_away_container_costs_one_clone_one_exec_and_no_wait_for_the_disk() {
     assert_eq!(keeper.of(&["clone3"]), LIVES, "{keeper:?}");
     assert_eq!(keeper.of(&SYNCS), 0, "{keeper:?}");
     // The records' own writer comes round every half second, whoever lives.
-    assert!(all.of(&SYNCS) <= LIVES / 2, "{all:?}");
+    assert!(all.of(&SYNCS) <= half_seconds.max(LIVES / 2), "{all:?}");
 }
 
 fn networks(host: &Host, solo: &Solo<'_>) -> Vec<String> {

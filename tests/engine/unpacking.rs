@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::PathBuf;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use itest::host::Host;
 use itest::image::Tree;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
+use itest::wait;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -116,12 +117,14 @@ fn a_pull_whose_unpacking_is_killed_fails_leaves_nothing_and_can_be_repeated() {
     let failed = pull.expect("ctl starts").wait_with_output().expect("ctl ends");
     let said = String::from_utf8_lossy(&failed.stderr).into_owned();
     assert!(!failed.status.success() && said.contains("the helper process failed"), "{said}");
-    std::thread::sleep(Duration::from_millis(100));
     for folder in ["incoming", "layers"] {
-        let left = fs::read_dir(solo.root().join("data/agent/snapshots").join(folder)).expect("it is there");
-        let names: Vec<_> = left.flatten().map(|entry| entry.file_name()).collect();
-        // The demo's own layer is there from the start.
-        assert!(names.len() <= usize::from(folder == "layers"), "{folder}: {names:?}");
+        wait::until(&format!("nothing is left in {folder}"), SOON, || {
+            let left =
+                fs::read_dir(solo.root().join("data/agent/snapshots").join(folder)).expect("it is there");
+            let names: Vec<_> = left.flatten().map(|entry| entry.file_name()).collect();
+            // The demo's own layer is there from the start.
+            if names.len() <= usize::from(folder == "layers") { Ok(()) } else { Err(format!("{names:?}")) }
+        });
     }
     solo.ctl(&["image", "pull", &image]);
 }

@@ -57,7 +57,7 @@ fn a_container_is_made_started_restarted_and_stopped() {
     let dir = scratch();
     let (_registry, mut solo) = lab.start(dir.path());
     let made = ["container", "create", "--name", "web", &lab.image, "sh", "-c"];
-    let script = "echo up; trap 'echo bye; exit 3' TERM; while :; do sleep 0.1; done";
+    let script = "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.1; done";
     let id = solo.ctl(&[&made[..], &[script]].concat()).trim().to_owned();
     assert_eq!((state(&solo, "web").as_str(), status(&solo, "web").as_str()), ("created", "Created"));
     assert_eq!(solo.ctl(&["container", "stop", "web"]), "web\n", "what never ran is stopped");
@@ -71,7 +71,7 @@ fn a_container_is_made_started_restarted_and_stopped() {
     let second = solo.json(&["container", "inspect", "web"])[0]["state"]["pid"].clone();
     assert!(second.is_number() && first != second, "{first} {second}");
     until_logged(&solo, "web", "up\nbye\nup");
-    assert_eq!(solo.ctl(&["container", "stop", "-t", "20", "web"]), "web\n");
+    assert_eq!(solo.ctl(&["container", "stop", "-t", "3600", "web"]), "web\n");
     assert_eq!(solo.ctl(&["container", "wait", "web"]), "3\n");
     assert!(status(&solo, "web").starts_with("Exited (3) "), "{}", status(&solo, "web"));
     // The last word goes to whom is attached, as with run.

@@ -3,13 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output};
-use std::time::Duration;
 
 use itest::dev::Dev;
 use itest::host::{Host, Lan};
 use itest::{inventory, node, programs, stand_ins, wait};
-
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The directory of all examples.
 pub(crate) fn examples() -> PathBuf {
@@ -38,7 +35,7 @@ pub(crate) fn run(example: &str, images: &[&str], steps: impl FnOnce(&Stack<'_>)
     let stack = Stack { dev, lan: &lan, host: &host, folder: examples().join(example) };
     let before = stack.everything();
     steps(&stack);
-    wait::until("the example leaves nothing behind", TIMEOUT, || {
+    wait::until("the example leaves nothing behind", wait::SOON, || {
         let after = stack.everything();
         let changed: Vec<&String> = after.symmetric_difference(&before).collect();
         if changed.is_empty() { Ok(()) } else { Err(format!("{changed:#?}")) }
@@ -72,7 +69,7 @@ impl Stack<'_> {
     /// The body of the first successful response: a server without a health check may not listen yet.
     #[track_caller]
     pub(crate) fn get(&self, url: &str) -> String {
-        wait::until(url, TIMEOUT, || {
+        wait::until(url, wait::SOON, || {
             let output = self.try_sh(&format!("curl -fsS --max-time 20 {url}"));
             let said = programs::said(&output).trim().to_owned();
             if output.status.success() { Ok(said) } else { Err(said) }
@@ -82,7 +79,7 @@ impl Stack<'_> {
     /// Waits until this is the response.
     #[track_caller]
     pub(crate) fn expect(&self, url: &str, body: &str) {
-        wait::until(url, TIMEOUT, || {
+        wait::until(url, wait::SOON, || {
             let got = self.get(url);
             if got == body { Ok(()) } else { Err(got) }
         });
@@ -95,7 +92,7 @@ impl Stack<'_> {
         let listen = format!("{}:7444", host.address());
         let agent = node::agent(&host, self.dev.root(), name, &controller, &listen);
         let node = Node { dev: &self.dev, name: name.to_owned(), host, agent };
-        wait::until("the node is ready", TIMEOUT, || {
+        wait::until("the node is ready", wait::SOON, || {
             let nodes = self.dev.json(&["node", "ls"]);
             let is_ready = |node: &serde_json::Value| node["name"] == name && node["status"] == "ready";
             if nodes.as_array().is_some_and(|all| all.iter().any(is_ready)) {

@@ -71,7 +71,7 @@ fn a_paused_container_stands_still_until_it_goes_on() {
         std::thread::sleep(std::time::Duration::from_secs(1));
         assert_eq!(solo.ctl(&["logs", "web"]), before);
         solo.ctl(&["container", "unpause", "web"]);
-        itest::wait::until("it goes on", std::time::Duration::from_secs(60), || {
+        itest::wait::until("it goes on", itest::wait::SOON, || {
             if solo.ctl(&["logs", "web"]).len() > before.len() { Ok(()) } else { Err(before.clone()) }
         });
     });
@@ -83,7 +83,7 @@ fn exec_works_after_the_first_process_has_moved_into_a_child_cgroup() {
     crate::on_a_host("nested", |solo, image| {
         let script = "cd /sys/fs/cgroup; mkdir init; echo 1 > init/cgroup.procs; echo +pids > cgroup.subtree_control; echo moved; sleep 1000";
         solo.ctl(&["run", "-d", "--privileged", "--name", "nested", image, "sh", "-ec", script]);
-        itest::wait::until("it has moved", std::time::Duration::from_secs(60), || {
+        itest::wait::until("it has moved", itest::wait::SOON, || {
             let log = solo.ctl(&["logs", "nested"]);
             if log == "moved\n" { Ok(()) } else { Err(log) }
         });

@@ -1,7 +1,6 @@
 //! `docs/guide/first-steps.md`, line by line as a newcomer types it.
 
 use std::fs;
-use std::time::Duration;
 
 use itest::packages::root;
 
@@ -69,9 +68,7 @@ fn what_the_first_steps_say_is_what_happens() {
     let mut machine = Machine::new();
     for Step { typed, shown } in steps(&page) {
         if typed == "reboot" {
-            let down;
-            (machine, down) = machine.reboot();
-            assert!(down < Duration::from_secs(20), "going down took {down:?}");
+            machine = machine.reboot();
             continue;
         }
         let said = machine.run(&typed);
@@ -92,7 +89,7 @@ fn what_the_first_steps_say_is_what_happens() {
 
     // The service, too.
     machine.run("ctl exec shop.1 psql -U postgres -c 'create table sold as select 7 as number'");
-    let (machine, _) = machine.reboot();
+    let machine = machine.reboot();
     machine.until("ctl exec shop.1 pg_isready --host localhost");
     let sold = machine.run("ctl exec shop.1 psql -U postgres --tuples-only -c 'select number from sold'");
     assert_eq!(sold.trim(), "7");

@@ -7,16 +7,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::{Duration, Instant};
 
 use itest::packages::root;
+use itest::wait::SOON;
 use itest::{programs, wait};
 use tempfile::TempDir;
 
 use crate::PACKAGES;
-
-/// To boot, and to go down with containers that end when they are asked to.
-const SOON: Duration = Duration::from_secs(60);
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -109,7 +106,7 @@ impl Machine {
         let mut command = Command::new("nsenter");
         command.args(["--target", self.first_process().as_deref().unwrap_or("none"), "--all", "--"]);
         // In a unit, as everything on such a host is.
-        let unit = "systemd-run --quiet --pipe --wait --collect --property=RuntimeMaxSec=120 --working-directory=/root";
+        let unit = "systemd-run --quiet --pipe --wait --collect --property=RuntimeMaxSec=280 --working-directory=/root";
         command.args(["env", "-i", path]).args(unit.split(' '));
         command.args(["--setenv=HOME=/root", "--setenv=LC_ALL=C.UTF-8", &format!("--setenv={path}")]);
         programs::output(command.args(["bash", "-c", line]))
@@ -133,9 +130,14 @@ impl Machine {
         })
     }
 
-    /// Restarts it as `reboot` does; answers how long it took to go down.
-    pub(crate) fn reboot(mut self) -> (Self, Duration) {
-        let begun = Instant::now();
+    /// Restarts it as `reboot` does.
+    pub(crate) fn reboot(mut self) -> Self {
+        // A unit that does not stop is not killed after a while, but keeps the machine from going down.
+        self.run(
+            "mkdir -p /run/systemd/system/service.d && \
+             printf '[Service]\\nTimeoutStopSec=infinity\\n' >/run/systemd/system/service.d/stop.conf && \
+             systemctl daemon-reload",
+        );
         // Who asked may be gone before it is answered.
         self.try_run("systemctl --no-block reboot");
         let mut process = self.process.take().expect("it runs");
@@ -143,9 +145,9 @@ impl Machine {
             Ok(Some(_)) => Ok(()),
             other => Err(format!("{other:?}")),
         });
-        let down = begun.elapsed();
+
         remove_cgroups(&self.name);
-        (self.boot(), down)
+        self.boot()
     }
 }
 

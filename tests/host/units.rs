@@ -1,7 +1,5 @@
 //! What becomes of containers when somebody is at the units of a host, at its programs, or at its switch.
 
-use std::time::Duration;
-
 use itest::wait;
 
 use crate::NEXT;
@@ -82,15 +80,18 @@ fn a_host_that_goes_down_asks_its_containers_first() {
         ));
         machine.until(&format!("ctl logs {name} | grep ready"));
     };
-    with("patient", "--stop-timeout 30", "sleep 6; echo patient >>/said/so; exit 0");
-    with("quick", "--restart always", "echo quick >>/said/so; exit 0");
+    // Each waits for the other, so they are stopped side by side or never.
+    let after = |file: &str| format!("until [ -e /said/{file} ]; do sleep 0.1; done");
+    let patient = format!(": >/said/asked; {}; sleep 6; echo patient >>/said/so; exit 0", after("so"));
+    with("patient", "--stop-timeout 3600", &patient);
+    let quick = format!("{}; echo quick >>/said/so; exit 0", after("asked"));
+    with("quick", "--stop-timeout 3600 --restart always", &quick);
     with("deaf", "--stop-timeout 1", ":");
     // Nobody may be there to ask them.
     machine.run("systemctl stop roadstead-agent");
-    let (machine, down) = machine.reboot();
-    assert!((6..20).contains(&down.as_secs()), "side by side, it takes as long as the slowest: {down:?}");
+    let machine = machine.reboot();
     assert_eq!(machine.run("ctl run --rm --volume said:/said postgres:15 cat /said/so"), "quick\npatient");
-    wait::until("the one with a policy is back, the others are not", Duration::from_secs(10), || {
+    wait::until("the one with a policy is back, the others are not", wait::SOON, || {
         let running = machine.run("ctl ps --format '{{.Names}}'");
         if running == "quick" { Ok(()) } else { Err(running) }
     });

@@ -76,7 +76,8 @@ impl Judge {
         member: usize,
         index: u64,
         term: u64,
-        (bytes, command): (&[u8], Option<&Command>),
+        bytes: &[u8],
+        command: Option<&Command>,
         state: &State,
     ) -> Result<(), Broken> {
         let place = usize::try_from(index).unwrap_or(usize::MAX);

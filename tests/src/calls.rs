@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use crate::{dev, programs, wait};
 
@@ -67,7 +66,7 @@ impl Attached {
         }
         let child = command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().expect("strace starts");
         for pid in pids {
-            wait::until("strace is attached", Duration::from_secs(10), || traced(*pid));
+            wait::until("strace is attached", wait::SOON, || traced(*pid));
         }
         Self { child, table }
     }

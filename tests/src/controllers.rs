@@ -13,15 +13,12 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Output, Stdio};
-use std::time::Duration;
 
 use serde_json::{Value, json};
 
 use crate::host::Host;
+use crate::wait::SOON;
 use crate::{dev, node, programs, wait};
-
-/// What nobody should have to wait for longer than, on a busy machine.
-const SOON: Duration = Duration::from_secs(30);
 
 /// The running controllers; they end with it.
 #[derive(Debug)]

@@ -4,7 +4,6 @@ use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::mpsc;
-use std::time::Duration;
 
 use crate::host::Host;
 use crate::{inventory, programs, wait};
@@ -39,7 +38,7 @@ impl<'h> Dev<'h> {
     /// Starts it with its data below `root` and waits until it says that it is ready.
     ///
     /// # Panics
-    /// When it is not ready within 10 seconds, which is what it promises.
+    /// When it does not become ready.
     pub fn start(host: &'h Host, root: &Path, arguments: &[&str]) -> Self {
         Self::start_with(host, root, arguments, &[])
     }
@@ -47,7 +46,7 @@ impl<'h> Dev<'h> {
     /// As [`Dev::start`], with variables in the environment of all its programs.
     ///
     /// # Panics
-    /// When it is not ready within 10 seconds, which is what it promises.
+    /// When it does not become ready.
     pub fn start_with(host: &'h Host, root: &Path, arguments: &[&str], variables: &[(&str, String)]) -> Self {
         let mut dev = Self::spawn_with(host, root, arguments, variables);
         let said = dev.wait_for_note("ready");
@@ -59,7 +58,7 @@ impl<'h> Dev<'h> {
     /// The cluster's own network comes a moment after the node: whoever compares the host before and after needs it there.
     fn wait_for_network(&self) {
         let log = self.root.join("data/logs/agent.log");
-        wait::until("the cluster's network is on the host", Duration::from_secs(10), || {
+        wait::until("the cluster's network is on the host", wait::SOON, || {
             let text = std::fs::read_to_string(&log).map_err(|error| error.to_string())?;
             if text.contains("routes of the cluster's networks") { Ok(()) } else { Err(text) }
         });
@@ -95,10 +94,10 @@ impl<'h> Dev<'h> {
     /// Waits for a line on stderr that contains `text`.
     ///
     /// # Errors
-    /// With all lines so far, when the program ends or 12 seconds pass.
+    /// With all lines so far, when the program ends or stays silent.
     pub fn wait_for_note(&mut self, text: &str) -> Result<String, String> {
         let mut seen = Vec::new();
-        while let Ok(line) = self.notes.recv_timeout(Duration::from_secs(12)) {
+        while let Ok(line) = self.notes.recv_timeout(wait::SOON) {
             if line.contains(text) {
                 return Ok(line);
             }
@@ -152,7 +151,7 @@ impl<'h> Dev<'h> {
     /// # Errors
     /// With curl's words.
     pub fn curl(&self, url: &str) -> Result<String, String> {
-        let output = programs::output(self.host.command("curl").args(["-sS", "--max-time", "5", url]));
+        let output = programs::output(self.host.command("curl").args(["-sS", "--max-time", "30", url]));
         if output.status.success() { Ok(programs::said(&output)) } else { Err(programs::said(&output)) }
     }
 
@@ -177,7 +176,7 @@ impl<'h> Dev<'h> {
     /// Ends it as Ctrl-C does and waits for its end.
     ///
     /// # Panics
-    /// When it does not end within 40 seconds, or leaves a process.
+    /// When it does not end, or leaves a process.
     pub fn stop(&mut self) {
         self.end(|| {});
     }
@@ -185,7 +184,7 @@ impl<'h> Dev<'h> {
     /// Calls `meanwhile` again and again until it has ended.
     fn end(&mut self, meanwhile: impl Fn()) {
         kill(self.child.id(), "INT");
-        wait::until("ctl dev ends after Ctrl-C", Duration::from_secs(40), || match self.child.try_wait() {
+        wait::until("ctl dev ends after Ctrl-C", wait::SOON, || match self.child.try_wait() {
             Ok(Some(_)) => Ok(()),
             other => {
                 meanwhile();

@@ -19,6 +19,8 @@ pub mod packages;
 pub mod programs;
 pub mod registry;
 pub mod relay;
+pub mod screen;
+pub mod seed;
 pub mod solo;
 pub mod stand_ins;
 pub mod trace;

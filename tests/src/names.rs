@@ -4,10 +4,6 @@ use std::fs::File;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::path::Path;
-use std::time::Duration;
-
-/// How long an answer may take, in all.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A conversation between a container and the name server of its network.
 #[derive(Debug)]
@@ -29,7 +25,7 @@ impl Asking {
             nix::sched::setns(network, nix::sched::CloneFlags::CLONE_NEWNET).expect("we are root");
             let socket = UdpSocket::bind("0.0.0.0:0")?;
             socket.connect((server, 53))?;
-            socket.set_read_timeout(Some(TIMEOUT)).map(|()| socket)
+            socket.set_read_timeout(Some(crate::wait::SOON)).map(|()| socket)
         });
         Self(socket.join().expect("a thread").expect("the server is on its network"))
     }

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
-use std::time::Duration;
 
 use crate::host::Host;
 use crate::image::{self, Image};
@@ -75,9 +74,7 @@ impl<'h> Registry<'h> {
         command.arg("serve").arg(&config).stdout(requests).stderr(Stdio::null());
         let child = command.spawn().expect("nsenter starts");
         let registry = Self { host, child, address: address.to_owned(), guarded: !auth.is_empty(), log };
-        wait::until("the registry answers", Duration::from_secs(10), || {
-            registry.request(&[&registry.url("")])
-        });
+        wait::until("the registry answers", wait::SOON, || registry.request(&[&registry.url("")]));
         registry
     }
 

@@ -3,14 +3,10 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
 
 use crate::dev::{kill, processes_of};
 use crate::host::Host;
 use crate::{inventory, programs, wait};
-
-/// What an agent may take to start or to end, the grace period of its containers included.
-const LIMIT: Duration = Duration::from_secs(40);
 
 /// A running agent; its data lies in `data` below its root.
 #[derive(Debug)]
@@ -82,7 +78,7 @@ impl<'h> Solo<'h> {
     }
 
     fn wait_until_it_answers(&self) {
-        wait::until("the agent answers", LIMIT, || {
+        wait::until("the agent answers", wait::SOON, || {
             let output = self.try_ctl(&["container", "ls"]);
             if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
         });
@@ -244,7 +240,7 @@ impl<'h> Solo<'h> {
     fn end(&mut self, meanwhile: impl Fn()) {
         // The pipe on its standard input ends, and it stops its containers.
         drop(self.agent.stdin.take());
-        wait::until("the agent ends", LIMIT, || match self.agent.try_wait() {
+        wait::until("the agent ends", wait::SOON, || match self.agent.try_wait() {
             Ok(Some(_)) => Ok(()),
             other => {
                 meanwhile();

@@ -2,7 +2,6 @@
 
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::Duration;
 
 use crate::{calls, dev, programs, wait};
 
@@ -21,7 +20,7 @@ impl Trap {
         command.args(["-f", "-o", "/dev/null", "-p", &pid.to_string(), "-P"]).arg(file);
         command.args(["-e", "trace=/^rename", "-e", "inject=/^rename:signal=KILL"]);
         let child = command.stdin(Stdio::null()).stderr(Stdio::null()).spawn().expect("strace starts");
-        wait::until("strace is attached", Duration::from_secs(10), || calls::traced(pid));
+        wait::until("strace is attached", wait::SOON, || calls::traced(pid));
         Self(child)
     }
 }

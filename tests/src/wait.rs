@@ -2,6 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+/// The deadline for what must happen. It only bounds a hang: no test asserts how fast the machine is.
+pub const SOON: Duration = Duration::from_secs(120);
+
 /// The most that counts between two looks: while the whole machine was held up, nothing could become true.
 const MAX_STEP: Duration = Duration::from_secs(5);
 

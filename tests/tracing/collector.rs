@@ -2,7 +2,6 @@
 //! loopback.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use itest::host::Host;
 use itest::wait;
@@ -85,7 +84,7 @@ impl Collector {
     #[track_caller]
     pub(crate) fn find(&self, service: &str, name: &str, parent: Option<&Span>) -> Span {
         let what = format!("{service}'s span {name:?} below {:?}", parent.map(|parent| &parent.name));
-        wait::until(&what, Duration::from_secs(20), || {
+        wait::until(&what, wait::SOON, || {
             let spans = self.spans();
             let fits = |span: &&Span| {
                 let placed = parent.is_none_or(|parent| span.parent == parent.id);

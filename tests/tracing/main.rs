@@ -5,15 +5,13 @@ mod collector;
 mod without;
 
 use std::path::Path;
-use std::time::Duration;
 
 use collector::{Collector, Span};
 use itest::dev::{self, Dev};
 use itest::host::Host;
+use itest::wait::SOON;
 use itest::{programs, wait};
 
-/// What nobody should have to wait for longer than.
-const SOON: Duration = Duration::from_secs(60);
 /// Spans are exported at once, nearly.
 const PROMPT: u32 = 100;
 /// Spans are exported when there is no more time.

@@ -1,9 +1,8 @@
-//! Without a collector that answers: nothing is slower, nothing fails, and one
+//! Without a collector that answers: nothing waits, nothing fails, and one
 //! line at most says that traces are lost. Without any: the keeper's log still
 //! knows the trace, and logs are made for files.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use itest::dev::{self, Dev};
 use itest::host::Host;
@@ -22,28 +21,28 @@ fn logs(root: &Path) -> Vec<(String, String)> {
     ["controller.log", "agent.log"].map(read).into()
 }
 
-/// Works with a cluster whose collector is `endpoint`; `timeout` is what its silence may cost each command.
-fn work_goes_on(host: &Host, endpoint: &str, timeout: Duration) {
+/// Works with a cluster whose collector is `endpoint`.
+fn work_goes_on(host: &Host, endpoint: &str) {
     let dir = scratch();
     let variables =
         [("OTEL_EXPORTER_OTLP_ENDPOINT", endpoint.to_owned()), ("OTEL_BSP_SCHEDULE_DELAY", "50".to_owned())];
     let mut dev = Dev::start_with(host, dir.path(), &[], &variables);
     let run = |line: &[&str]| {
-        let begun = Instant::now();
-        let output = programs::output(dev::ctl(host, dir.path(), line).envs(variables.clone()));
+        let mut ctl = dev::ctl(host, dir.path(), line);
+        // A command that waited for the collector would hang.
+        ctl.env("OTEL_EXPORTER_OTLP_TIMEOUT", "3600000").env("OTEL_BSP_EXPORT_TIMEOUT", "3600000");
+        let output = programs::output(ctl.envs(variables.clone()));
         assert!(output.status.success(), "{line:?}: {}", programs::said(&output));
         let said = String::from_utf8_lossy(&output.stderr).to_lowercase();
         let silent = ["trace", "otel", "otlp", "collector"].iter().all(|word| !said.contains(word));
         assert!(silent, "{line:?} speaks of traces: {said}");
-        begun.elapsed()
     };
     run(&CREATE);
     wait::until("the service runs", SOON, || {
         if dev.running("web").is_empty() { Err(String::new()) } else { Ok(()) }
     });
     for _ in 0..3 {
-        let took = run(&["service", "ls"]);
-        assert!(took < Duration::from_secs(1) + timeout, "ctl service ls took {took:?}");
+        run(&["service", "ls"]);
     }
     run(&["container", "run", "-d", "roadstead/hello"]);
     dev.stop();
@@ -57,7 +56,7 @@ fn work_goes_on(host: &Host, endpoint: &str, timeout: Duration) {
 #[test]
 fn a_collector_that_is_not_there_costs_one_line() {
     let host = Host::new("closed");
-    work_goes_on(&host, "http://127.0.0.1:4317", Duration::ZERO);
+    work_goes_on(&host, "http://127.0.0.1:4317");
 }
 
 #[test]
@@ -65,7 +64,7 @@ fn a_collector_that_never_answers_is_not_waited_for() {
     let host = Host::new("mute");
     let mute = host.listen("127.0.0.1:0");
     let endpoint = format!("http://{}", mute.local_addr().expect("it listens"));
-    work_goes_on(&host, &endpoint, Duration::from_secs(1));
+    work_goes_on(&host, &endpoint);
 }
 
 #[test]

@@ -6,13 +6,11 @@ mod stacks;
 
 use std::path::PathBuf;
 use std::process::Child;
-use std::time::Duration;
 
 use itest::controllers::Controllers;
 use itest::host::Lan;
+use itest::wait::SOON;
 use itest::{dev, programs, wait};
-
-const SOON: Duration = Duration::from_secs(60);
 
 fn before() -> PathBuf {
     let folder = std::env::var_os("ROADSTEAD_BEFORE");

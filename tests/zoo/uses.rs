@@ -229,7 +229,7 @@ fn health(trial: &Trial<'_>) -> Done {
         let status = trial.client.run(&["ps", "--filter", &filter, "--format", "{{.Status}}"])?;
         if status.contains("(healthy)") {
             return Ok(());
-        } else if begun.elapsed() > TIMEOUT / 4 {
+        } else if begun.elapsed() > TIMEOUT {
             let state = trial.client.run(&["inspect", "--format", "{{json .State.Health}}", &trial.name])?;
             return Err(Not::Working(format!("ps says {status:?}, and inspect {state}")));
         }

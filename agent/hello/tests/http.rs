@@ -31,7 +31,7 @@ impl Server {
 
     fn connect(&self) -> TcpStream {
         let stream = TcpStream::connect(self.address).unwrap();
-        stream.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+        stream.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
         stream
     }
 
@@ -114,7 +114,7 @@ fn more_connections_than_places_are_turned_away_and_places_come_free() {
     server.connect().read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 503"), "{answer}");
     drop(held);
-    let deadline = Instant::now() + Duration::from_secs(10);
+    let deadline = Instant::now() + Duration::from_secs(120);
     while !server.ask(&get("/healthz")).starts_with("HTTP/1.1 200") {
         assert!(Instant::now() < deadline, "no place came free");
         std::thread::sleep(Duration::from_millis(20));

@@ -55,7 +55,7 @@ impl Host {
         let records = Records::open(dir.path().join("records")).await.unwrap();
         let options = RegistryOptions {
             retry_delay: Duration::from_millis(5),
-            stall_timeout: options.stall_timeout.min(Duration::from_secs(5)),
+
             docker_config: options.docker_config.filter(|path| path.starts_with("/tmp")),
             ..options
         };

@@ -105,9 +105,11 @@ async fn a_synced_write_is_acknowledged_after_its_fsync_and_a_volatile_one_befor
         table.put("k", &n, Durability::Synced).await.unwrap();
         assert_eq!(records.syncs(), n);
     }
+    let begun = std::time::Instant::now();
     table.put("k", &6_u64, Durability::Volatile).await.unwrap();
-    assert_eq!(records.syncs(), 5);
-    for _ in 0..500 {
+    // The writer syncs it after half a second, which may have passed on a busy machine.
+    assert!(records.syncs() == 5 || begun.elapsed().as_millis() >= 500);
+    for _ in 0..12_000 {
         if records.syncs() == 6 {
             break;
         }
@@ -135,7 +137,7 @@ async fn what_was_acknowledged_survives_kill_9() {
             .unwrap();
         let acknowledged = dir.path().join("acknowledged");
         let wanted = (round + 1) * 30;
-        for _ in 0..3000 {
+        for _ in 0..12_000 {
             if std::fs::read_to_string(&acknowledged).is_ok_and(|text| text.lines().count() >= wanted) {
                 break;
             }

@@ -25,7 +25,7 @@ struct Peer {
 
 impl Peer {
     async fn next(&mut self) -> Up {
-        let message = tokio::time::timeout(Duration::from_secs(10), self.up.message()).await;
+        let message = tokio::time::timeout(Duration::from_secs(120), self.up.message()).await;
         message.expect("a message in time").unwrap().unwrap().message.unwrap()
     }
 
@@ -180,13 +180,13 @@ impl Bench {
     }
 
     async fn peer(&mut self) -> Peer {
-        let peer = tokio::time::timeout(Duration::from_secs(10), self.sessions.recv()).await;
+        let peer = tokio::time::timeout(Duration::from_secs(120), self.sessions.recv()).await;
         peer.expect("a session in time").unwrap()
     }
 
     async fn linked(&mut self, connected: bool) {
         let wait = self.link.wait_for(|link| link.connected == connected);
-        tokio::time::timeout(Duration::from_secs(10), wait).await.expect("linked in time").unwrap();
+        tokio::time::timeout(Duration::from_secs(120), wait).await.expect("linked in time").unwrap();
     }
 }
 

@@ -85,7 +85,7 @@ async fn a_restart_rebuilds_the_state_from_snapshot_and_log() -> Outcome {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), snapshot_due).await?;
+        tokio::time::timeout(Duration::from_secs(120), snapshot_due).await?;
         thread.stop(&store).await?;
         drop(store);
     }
@@ -136,7 +136,7 @@ async fn readers_see_a_change_before_its_proposer_is_answered() -> Outcome {
         store.propose_checked(token(number)).await?;
         assert!(has_token(&store.state(), number));
     }
-    tokio::time::timeout(Duration::from_secs(5), changes.changed()).await??;
+    tokio::time::timeout(Duration::from_secs(120), changes.changed()).await??;
     thread.stop(&store).await?;
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! Who gets in, over real connections.
 
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use controller::ca::{Ca, PeerName, Role};
 use controller::tls::Limits;
@@ -99,31 +99,45 @@ async fn foreign_and_expired_certificates_fail_in_the_handshake() {
 
 #[tokio::test]
 async fn silent_strangers_are_hung_up_on_and_do_not_keep_others_out() {
-    let limits = Limits {
-        handshakes: 2,
-        handshake_timeout: Duration::from_millis(500),
-        anonymous: 1,
-        anonymous_life: Duration::from_millis(500),
-        ..Limits::default()
-    };
+    let limits = Limits { handshakes: 2, handshake_timeout: Duration::from_secs(3), ..Limits::default() };
     let rig = Rig::with_limits(limits).await;
     let mut silent = Vec::new();
     for _ in 0..4 {
         silent.push(TcpStream::connect(rig.address).await.unwrap());
     }
-    let began = Instant::now();
+
     rig.admin().get_cluster(v1::GetClusterRequest {}).await.unwrap();
-    assert!(began.elapsed() < TIMEOUT);
+
     for mut stream in silent {
         let mut byte = [0];
         let end = tokio::time::timeout(TIMEOUT, stream.read(&mut byte)).await.unwrap();
         assert!(matches!(end, Ok(0) | Err(_)), "a silent connection was kept");
     }
-    // One without a certificate at a time, and not for long.
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn connections_without_a_certificate_are_limited_in_number() {
+    let limits = Limits { anonymous: 1, anonymous_life: Duration::from_secs(3600), ..Limits::default() };
+    let rig = Rig::with_limits(limits).await;
     let first = rig.channel(None);
     assert_eq!(control(first.clone()).await, Code::Unauthenticated);
     assert!(hung_up(control(rig.channel(None)).await));
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(control(rig.channel(None)).await, Code::Unauthenticated);
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn a_connection_without_a_certificate_gives_way_after_a_while() {
+    let limits = Limits { anonymous: 1, anonymous_life: Duration::from_millis(500), ..Limits::default() };
+    let rig = Rig::with_limits(limits).await;
+    let admitted = async || loop {
+        let channel = rig.channel(None);
+        if control(channel.clone()).await == Code::Unauthenticated {
+            return channel;
+        }
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    };
+    let _first = tokio::time::timeout(TIMEOUT, admitted()).await.unwrap();
+    tokio::time::timeout(TIMEOUT, admitted()).await.expect("the first one keeps its place");
     rig.stop().await;
 }

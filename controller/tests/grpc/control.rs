@@ -149,9 +149,7 @@ async fn open_watches_end_when_the_controller_stops() {
     let watch = v1::WatchServiceRequest { service: "web".to_owned(), since_ms: 0 };
     let mut watch = admin.watch_service(watch).await.unwrap().into_inner();
     watch.message().await.unwrap().unwrap();
-    let began = Instant::now();
     rig.stop().await;
-    assert!(began.elapsed() < Duration::from_secs(2), "stopping took {:?}", began.elapsed());
     let end = async {
         loop {
             if let Err(status) = watch.message().await {

@@ -20,8 +20,8 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
 
-/// Long enough for a slow machine, short enough to notice a hang.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(20);
+/// The deadline for what must happen; it only bounds a hang.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 pub(crate) struct Rig {
     pub(crate) address: SocketAddr,

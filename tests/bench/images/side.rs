@@ -75,7 +75,7 @@ impl Side {
     }
 
     /// This `ctl` with that agent.
-    pub(super) fn ours(name: &'static str, ctl: &Path, (host, solo): (&Host, &Solo<'_>), dir: &Path) -> Self {
+    pub(super) fn ours(name: &'static str, ctl: &Path, host: &Host, solo: &Solo<'_>, dir: &Path) -> Self {
         let ctl = format!("{} --agent-socket {}", ctl.display(), crate::socket(solo).display());
         let side = Self::new(name, ctl, OURS, host, dir);
         side.group.add(solo.agent_pid());
@@ -108,13 +108,14 @@ impl Side {
 /// All sides, ours first.
 pub(super) fn all(
     dir: &Path,
-    (ours, theirs): (&Host, &Host),
+    ours: &Host,
+    theirs: &Host,
     solo: &Solo<'_>,
     docker: &Docker<'_>,
     podman: &Podman<'_>,
 ) -> Vec<Side> {
     let mut sides = vec![
-        Side::ours("ctl", &crate::ctl(), (ours, solo), dir),
+        Side::ours("ctl", &crate::ctl(), ours, solo, dir),
         Side::new("docker", docker.line(""), DOCKER, theirs, dir),
         Side::new("containerd", docker.containerd_line(), CONTAINERD, theirs, dir),
         Side::new("podman", podman.program(), PODMAN, theirs, dir),

@@ -30,7 +30,7 @@ impl Load {
         let request = move || -> std::io::Result<String> {
             let mut connection = TcpStream::connect(&address)?;
             let mut answer = String::new();
-            connection.set_read_timeout(Some(Duration::from_secs(10)))?;
+            connection.set_read_timeout(Some(crate::SOON))?;
             connection.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
             connection.read_to_string(&mut answer).map(|_| answer)
         };

@@ -72,7 +72,7 @@ fn a_slot_keeps_its_anonymous_volumes_until_the_stack_is_removed_with_them() {
 #[test]
 fn a_task_does_not_start_on_a_volume_before_its_predecessor_has_stopped() {
     with_project(|app| {
-        let script = "echo start >> /data/log; trap \"sleep 1; echo end >> /data/log; exit\" TERM; while :; do sleep 0.2; done";
+        let script = "trap \"sleep 1; echo end >> /data/log; exit\" TERM; echo start >> /data/log; while :; do sleep 0.2; done";
         for (name, round) in [("db", 1), ("db", 2), ("postgres", 2)] {
             app.deploy_text(&format!(
                 "services:\n  {name}:\n    image: busybox\n    command: [sh, -c, '{script}']\n    \
@@ -157,7 +157,7 @@ fn a_secret_variable_reaches_the_program_its_check_and_exec_and_no_file() {
         nodes if nodes.matches("ready").count() == 2 => Ok(()),
         nodes => Err(nodes),
     });
-    app.ctl("cluster update --lost-after 60s");
+    app.ctl("cluster update --lost-after 120s");
     stand_ins::provide(&dev, &["--node", "n1"], "busybox");
     app.write("key", "open-sesame");
     app.deploy_text(

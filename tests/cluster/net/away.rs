@@ -34,7 +34,7 @@ fn names_and_ports_are_right_after_a_restart_without_a_controller() {
     }
     let url = format!("http://{}:8080", hosts[1].address());
     let seen =
-        (0..8).map(|_| programs::succeed(outside.command("curl").args(["-sS", "--max-time", "5", &url])));
+        (0..8).map(|_| programs::succeed(outside.command("curl").args(["-sS", "--max-time", "30", &url])));
     let seen: std::collections::BTreeSet<String> = seen
         .filter_map(|said| said.lines().find(|line| line.starts_with("task ")).map(str::to_owned))
         .collect();

@@ -4,7 +4,6 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
 
 use itest::dev::create_web;
 use itest::host::{Host, Lan};
@@ -27,7 +26,7 @@ fn every_node_serves_every_task_and_tasks_see_their_clients() {
         let url = format!("http://{}:8080", host.address());
         let mut seen = BTreeSet::new();
         wait::until(&format!("all tasks answer on {url}"), SOON, || {
-            let said = programs::succeed(outside.command("curl").args(["-sS", "--max-time", "5", &url]));
+            let said = programs::succeed(outside.command("curl").args(["-sS", "--max-time", "30", &url]));
             seen.extend(said.lines().filter_map(|line| line.strip_prefix("task ")).map(str::to_owned));
             if seen == tasks { Ok(()) } else { Err(format!("{seen:?} of {tasks:?}")) }
         });
@@ -48,10 +47,10 @@ fn connection(from: u16, to: SocketAddr) -> std::io::Result<TcpStream> {
     let socket = socket(AddressFamily::INET, SocketType::STREAM, None)?;
     sockopt::set_socket_reuseaddr(&socket, true)?;
     bind(&socket, &SocketAddr::from(([0, 0, 0, 0], from)))?;
-    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(Duration::from_secs(5)))?;
+    sockopt::set_socket_timeout(&socket, sockopt::Timeout::Send, Some(itest::wait::SOON))?;
     connect(&socket, &to)?;
     let stream = TcpStream::from(socket);
-    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+    stream.set_read_timeout(Some(itest::wait::SOON))?;
     Ok(stream)
 }
 

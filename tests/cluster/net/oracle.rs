@@ -5,6 +5,7 @@
 mod forged;
 mod probe;
 
+use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -35,6 +36,7 @@ const PUBLISHED: u16 = 8080;
 const LOCAL: u16 = 8081;
 
 #[test]
+#[expect(clippy::too_many_lines, reason = "one story, told in order")]
 fn what_must_not_get_through_never_does() {
     let lan = Lan::new();
     let dir = crate::scratch();
@@ -67,7 +69,7 @@ fn what_must_not_get_through_never_does() {
     wait::until("the forger sends", SOON, || {
         if oracle.heard() > 0 { Ok(()) } else { Err("silence".to_owned()) }
     });
-    let settled = oracle.phase("steady", || std::thread::sleep(Duration::from_secs(3)));
+    let settled = oracle.steady(|| std::thread::sleep(Duration::from_secs(2)));
     assert_eq!(settled.denied_for, Duration::ZERO, "all that should get through does");
     assert!(settled.honest > 0, "frames with their true sender are heard");
     let answers = || {
@@ -85,10 +87,18 @@ fn what_must_not_get_through_never_does() {
         answers();
         std::thread::sleep(Duration::from_secs(1));
     });
-    // Nothing of ours can hold while our rules are gone: that is to be over within a second, and is counted apart.
+    // Nothing of ours can hold while our rules are gone: that time is counted apart.
     oracle.open("flush", || {
+        let tables = || -> BTreeSet<String> {
+            let listed = programs::succeed(hosts[0].command("nft").args(["list", "tables"]));
+            listed.lines().map(str::to_owned).collect()
+        };
+        let before = tables();
         programs::succeed(hosts[0].command("nft").args(["flush", "ruleset"]));
-        std::thread::sleep(Duration::from_secs(1));
+        wait::until("the tables are back", SOON, || match tables() {
+            now if now == before => Ok(()),
+            now => Err(format!("{now:?}")),
+        });
     });
     oracle.phase("after the flush", || std::thread::sleep(Duration::from_secs(2)));
     oracle.phase("other networks", || {

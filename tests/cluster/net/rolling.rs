@@ -68,7 +68,7 @@ fn request(
         Some(connection) => connection,
         None => BufReader::new(TcpStream::connect(address)?),
     };
-    connection.get_ref().set_read_timeout(Some(Duration::from_secs(10)))?;
+    connection.get_ref().set_read_timeout(Some(crate::SOON))?;
     connection.get_mut().write_all(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n")?;
     let mut line = String::new();
     let mut closes = false;

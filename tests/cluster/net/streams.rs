@@ -19,8 +19,6 @@ use crate::{SOON, scratch};
 
 /// Each kind has so many streams.
 const STREAMS: usize = 50;
-/// Longer than any pause that is no fault.
-const STILL: Duration = Duration::from_secs(10);
 
 /// What goes on until it is told to end.
 #[derive(Default)]
@@ -34,7 +32,7 @@ impl Course {
     fn run(&self, to: &str) -> Result<(), String> {
         let failed = |error: std::io::Error| format!("{to}: {error}");
         let stream = TcpStream::connect(to).map_err(failed)?;
-        stream.set_read_timeout(Some(STILL)).map_err(failed)?;
+        stream.set_read_timeout(Some(SOON)).map_err(failed)?;
         let mut writer = stream.try_clone().map_err(failed)?;
         let mut reader = BufReader::new(stream);
         while !self.is_over.load(Ordering::Relaxed) {

@@ -3,12 +3,9 @@
 use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
-use std::time::Duration;
 
 use serde_json::Value;
 
-/// What goes on for ever is cut off then.
-const TIMEOUT: Duration = Duration::from_secs(20);
 /// The version that both engines speak.
 const VERSION: &str = "/v1.41";
 
@@ -24,7 +21,7 @@ pub(crate) struct Answer {
 
 pub(crate) fn ask(socket: &Path, method: &str, path: &str, body: &str) -> Answer {
     let mut stream = UnixStream::connect(socket).expect("the engine listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a time");
+    stream.set_read_timeout(Some(crate::SOON)).expect("a time");
     let kind = if body.is_empty() { "" } else { "Content-Type: application/json\r\n" };
     let head = format!(
         "{method} {VERSION}{} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{kind}Content-Length: {}\r\n\r\n{body}",

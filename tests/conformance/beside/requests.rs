@@ -1,8 +1,6 @@
 //! Reads `requests.txt`. A line is `METHOD PATH [BODY] [=> NAME=FIELD]`: what FIELD of the answer holds goes by `$NAME` from then
-//! on. `<a|b|c>` stands for three requests, and two of those in one line for all combinations. `wait 500` lets milliseconds pass;
-//! `#` begins a remark.
-
-use std::time::Duration;
+//! on. `<a|b|c>` stands for three requests, and two of those in one line for all combinations. `until PATH TEXT` waits until
+//! the JSON at PATH contains TEXT; `#` begins a remark.
 
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
@@ -13,7 +11,7 @@ pub(crate) struct Request {
 }
 
 pub(crate) enum Step {
-    Wait(Duration),
+    Until { request: Request, text: String },
     Ask(Request),
 }
 
@@ -37,8 +35,10 @@ fn expanded(line: &str) -> Vec<String> {
 }
 
 fn step(line: &str) -> Step {
-    if let Some(time) = line.strip_prefix("wait ") {
-        return Step::Wait(Duration::from_millis(time.parse().expect("milliseconds")));
+    if let Some((path, text)) = line.strip_prefix("until ").and_then(|rest| rest.split_once(' ')) {
+        let request =
+            Request { method: "GET".to_owned(), path: path.to_owned(), body: String::new(), keep: None };
+        return Step::Until { request, text: text.to_owned() };
     }
     let (line, keep) = match line.rsplit_once(" => ") {
         Some((line, keep)) => (line, keep.split_once('=')),

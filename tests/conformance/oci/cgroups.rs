@@ -7,7 +7,7 @@ use super::{Case, case};
 
 /// The container created with `resources` beside its device rules.
 fn with(lab: &Lab, resources: &Value) {
-    let config = lab.changed("sleep 100", |c| {
+    let config = lab.changed("sleep 1000", |c| {
         for (key, value) in resources.as_object().expect("an object") {
             c["linux"]["resources"][key] = value.clone();
         }
@@ -15,11 +15,8 @@ fn with(lab: &Lab, resources: &Value) {
     lab.create(&config);
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 pub(super) fn cases() -> Vec<Case> {
-    [first(), second()].into_iter().flatten().collect()
-}
-
-fn first() -> Vec<Case> {
     vec![
         case("the process is in the cgroup of an absolute path, in every hierarchy", |lab| {
             with(lab, &json!({}));
@@ -31,7 +28,7 @@ fn first() -> Vec<Case> {
             }
         }),
         case("without a path the container has a cgroup of its own all the same", |lab| {
-            let config = lab.changed("sleep 100", |c| {
+            let config = lab.changed("sleep 1000", |c| {
                 c["linux"].as_object_mut().expect("an object").remove("cgroupsPath");
             });
             lab.create(&config);
@@ -66,11 +63,6 @@ fn first() -> Vec<Case> {
             with(lab, &json!({"pids": {"limit": 77}}));
             assert_eq!(lab.cgroup_file(&["pids.max"]), "77");
         }),
-    ]
-}
-
-fn second() -> Vec<Case> {
-    vec![
         case("a limit for a device of blockIO is set", |lab| {
             let disk = std::fs::read_to_string("/proc/partitions").expect("partitions");
             let fields: Vec<&str> = disk.lines().nth(2).expect("a disk").split_whitespace().collect();

@@ -5,10 +5,6 @@ use serde_json::json;
 use super::{Case, case};
 
 pub(super) fn cases() -> Vec<Case> {
-    [first(), second()].into_iter().flatten().collect()
-}
-
-fn first() -> Vec<Case> {
     vec![
         case("the default devices are there and work", |lab| {
             let script = "for d in null zero full random urandom tty; do stat -c '%n %F %t:%T %a' /dev/$d; done; \
@@ -62,11 +58,6 @@ fn first() -> Vec<Case> {
             }));
         })
         .but(&[("runc", "it leaves the file")]),
-    ]
-}
-
-fn second() -> Vec<Case> {
-    vec![
         case("a device of no known type is an error", |lab| {
             lab.create_refused(&lab.changed("true", |c| {
                 c["linux"]["devices"] = json!([{"path": "/dev/x", "type": "x", "major": 1, "minor": 5}]);

@@ -6,15 +6,12 @@ use super::lab::Lab;
 use super::{Case, case};
 
 fn running(lab: &Lab) {
-    lab.create(&lab.config("sleep 100"));
+    lab.create(&lab.config("sleep 1000"));
     lab.must("start");
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 pub(super) fn cases() -> Vec<Case> {
-    [first(), second()].into_iter().flatten().collect()
-}
-
-fn first() -> Vec<Case> {
     vec![
         case("exec runs a program among the container's processes", |lab| {
             running(lab);
@@ -70,20 +67,15 @@ fn first() -> Vec<Case> {
             let said = lab.call(&["exec", &lab.id, "no-such-program"]).refused();
             assert!(said.contains("no-such-program"), "{said}");
         }),
-    ]
-}
-
-fn second() -> Vec<Case> {
-    vec![
         case("exec detached leaves its process behind and its id in a file", |lab| {
             running(lab);
             let file = lab.path("exec.pid").display().to_string();
-            lab.call(&["exec", "--detach", "--pid-file", &file, &lab.id, "sleep", "50"]).good();
+            lab.call(&["exec", "--detach", "--pid-file", &file, &lab.id, "sleep", "1000"]).good();
             let pid: i64 = lab.read("exec.pid").parse().expect("a number");
             assert_eq!(Lab::namespace(pid, "pid"), Lab::namespace(lab.pid(), "pid"));
         }),
         case("exec enters a user namespace too", |lab| {
-            let config = lab.changed("sleep 100", |c| super::namespaces::map_users(lab, c));
+            let config = lab.changed("sleep 1000", |c| super::namespaces::map_users(lab, c));
             lab.create(&config);
             lab.must("start");
             assert_eq!(

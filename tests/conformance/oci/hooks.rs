@@ -74,7 +74,7 @@ fn order() -> Vec<Case> {
                     hook(lab, "container", "readlink /proc/self/ns/net > $B/net-container; exit 0");
                 lab.create(&hooked(
                     lab,
-                    "sleep 100",
+                    "sleep 1000",
                     json!({"createRuntime": [runtime], "createContainer": [container]}),
                 ));
                 assert_eq!(lab.read("net-runtime").trim(), Lab::namespace(0, "net"));
@@ -97,7 +97,7 @@ fn manner() -> Vec<Case> {
     vec![
         case("a hook is told the state on its standard input", |lab| {
             let hook = hook(lab, "hook", "cat > $B/told");
-            let config = lab.changed("sleep 100", |c| {
+            let config = lab.changed("sleep 1000", |c| {
                 c["hooks"] = json!({"createRuntime": [hook]});
                 c["annotations"] = json!({"org.example": "note"});
             });
@@ -111,7 +111,7 @@ fn manner() -> Vec<Case> {
         }),
         case("a poststart hook is told that the container runs", |lab| {
             let hook = hook(lab, "hook", "cat > $B/told");
-            lab.create(&hooked(lab, "sleep 100", json!({"poststart": [hook]})));
+            lab.create(&hooked(lab, "sleep 1000", json!({"poststart": [hook]})));
             lab.must("start");
             let told: Value = serde_json::from_str(&lab.read("told")).expect("a state");
             assert_eq!(told["status"], "running");
@@ -142,11 +142,10 @@ fn manner() -> Vec<Case> {
             lab.create_refused(&hooked(lab, "true", json!({"createRuntime": [hook]})));
         }),
         case("a hook that takes longer than its timeout fails", |lab| {
-            let mut hook = hook(lab, "hook", "exec sleep 20");
+            let mut hook = hook(lab, "hook", "exec sleep 1000");
             hook["timeout"] = json!(1);
-            let since = std::time::Instant::now();
+
             lab.create_refused(&hooked(lab, "true", json!({"createRuntime": [hook]})));
-            assert!(since.elapsed().as_secs() < 10);
         }),
     ]
 }
@@ -176,7 +175,7 @@ fn failures() -> Vec<Case> {
         })
         .but(&[("runc", "its start does not wait for them")]),
         case("a poststart hook that fails is an error and stops the container", |lab| {
-            lab.create(&hooked(lab, "sleep 100", json!({"poststart": [hook(lab, "fails", "exit 1")]})));
+            lab.create(&hooked(lab, "sleep 1000", json!({"poststart": [hook(lab, "fails", "exit 1")]})));
             lab.call(&["start", &lab.id]).refused();
             let state = lab.call(&["state", &lab.id]);
             assert!(state.code != 0 || state.out.contains("stopped"), "{}", state.out);

@@ -5,7 +5,6 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 
 use itest::{programs, wait};
 use serde_json::{Value, json};
@@ -232,7 +231,7 @@ impl Lab {
     }
 
     pub(crate) fn wait_for(&self, status: &str) {
-        wait::until(&format!("the container is {status}"), Duration::from_secs(10), || {
+        wait::until(&format!("the container is {status}"), wait::SOON, || {
             let now = self.status();
             if now == status { Ok(()) } else { Err(format!("it is {now}")) }
         });
@@ -241,7 +240,7 @@ impl Lab {
     /// The text of a file of the bundle, once there is one.
     pub(crate) fn appears(&self, name: &str) -> String {
         let path = self.path(name);
-        wait::until(&format!("{name} appears"), Duration::from_secs(10), || {
+        wait::until(&format!("{name} appears"), wait::SOON, || {
             if path.exists() { Ok(()) } else { Err("it does not".to_owned()) }
         });
         fs::read_to_string(path).expect("it is text")

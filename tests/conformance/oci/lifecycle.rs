@@ -6,11 +6,8 @@ use serde_json::json;
 
 use super::{Case, case};
 
+#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 pub(super) fn cases() -> Vec<Case> {
-    [first(), second(), third(), fourth()].into_iter().flatten().collect()
-}
-
-fn first() -> Vec<Case> {
     vec![
         case("create makes the container and does not run the program", |lab| {
             lab.create(&lab.config("echo ran > /ran"));
@@ -29,7 +26,7 @@ fn first() -> Vec<Case> {
             lab.call(&["state", &lab.id]).refused();
         }),
         case("create with an id that is taken is an error and leaves its owner alone", |lab| {
-            lab.create(&lab.config("sleep 100"));
+            lab.create(&lab.config("sleep 1000"));
             let before = lab.state();
             lab.call(&["create", &lab.id]).refused();
             assert_eq!(lab.state()["pid"], before["pid"]);
@@ -59,13 +56,10 @@ fn first() -> Vec<Case> {
             assert_eq!(lab.cgroups(&lab.cgroups_path()), Vec::<std::path::PathBuf>::new());
             lab.create(&lab.config("true"));
         }),
-    ]
-}
-
-fn second() -> Vec<Case> {
-    vec![
         case("the state has the version, id, status, process, bundle and annotations", |lab| {
-            lab.create(&lab.changed("sleep 100", |c| c["annotations"] = json!({"org.example.key": "value"})));
+            lab.create(
+                &lab.changed("sleep 1000", |c| c["annotations"] = json!({"org.example.key": "value"})),
+            );
             let state = lab.state();
             assert!(state["ociVersion"].is_string(), "{state}");
             assert_eq!(state["id"], json!(lab.id));
@@ -79,7 +73,7 @@ fn second() -> Vec<Case> {
             lab.call(&["state", "no-such-container"]).refused();
         }),
         case("start runs the program and the status is running", |lab| {
-            lab.create(&lab.config("sleep 100"));
+            lab.create(&lab.config("sleep 1000"));
             lab.must("start");
             assert_eq!(lab.status(), "running");
         }),
@@ -88,7 +82,7 @@ fn second() -> Vec<Case> {
             lab.call(&["start", "no-such-container"]).refused();
         }),
         case("start of a running container is an error without effect", |lab| {
-            lab.create(&lab.config("echo x >> /ran; sleep 100"));
+            lab.create(&lab.config("echo x >> /ran; sleep 1000"));
             lab.must("start");
             let pid = lab.pid();
             lab.call(&["start", &lab.id]).refused();
@@ -117,11 +111,6 @@ fn second() -> Vec<Case> {
             lab.call(&["kill", &lab.id, "KILL"]).good();
             lab.wait_for("stopped");
         }),
-    ]
-}
-
-fn third() -> Vec<Case> {
-    vec![
         case("kill of a container that neither is created nor runs is an error", |lab| {
             lab.create(&lab.config("true"));
             lab.must("start");
@@ -147,13 +136,13 @@ fn third() -> Vec<Case> {
             lab.create(&lab.config("true"));
         }),
         case("delete of a running container is an error without effect", |lab| {
-            lab.create(&lab.config("sleep 100"));
+            lab.create(&lab.config("sleep 1000"));
             lab.must("start");
             lab.call(&["delete", &lab.id]).refused();
             assert_eq!(lab.status(), "running");
         }),
         case("delete of a container that has not stopped is an error: a created one has not", |lab| {
-            lab.create(&lab.config("sleep 100"));
+            lab.create(&lab.config("sleep 1000"));
             lab.call(&["delete", &lab.id]).refused();
             assert_eq!(lab.status(), "created");
         })
@@ -168,21 +157,18 @@ fn third() -> Vec<Case> {
             assert!(created.code != 0 || lab.call(&["start", &lab.id]).code != 0);
         }),
         case("a paused container is paused until it is resumed", |lab| {
-            lab.create(&lab.config("sleep 100"));
+            lab.create(&lab.config("sleep 1000"));
             lab.must("start");
             lab.must("pause");
             assert_eq!(lab.status(), "paused");
             lab.must("resume");
             assert_eq!(lab.status(), "running");
         }),
+        case("the list has every container with its status", |lab| {
+            lab.create(&lab.config("sleep 1000"));
+            let list: serde_json::Value =
+                serde_json::from_str(&lab.call(&["list", "--format", "json"]).good()).expect("a list");
+            assert_eq!((&list[0]["id"], &list[0]["status"]), (&json!(lab.id), &json!("created")));
+        }),
     ]
-}
-
-fn fourth() -> Vec<Case> {
-    vec![case("the list has every container with its status", |lab| {
-        lab.create(&lab.config("sleep 100"));
-        let list: serde_json::Value =
-            serde_json::from_str(&lab.call(&["list", "--format", "json"]).good()).expect("a list");
-        assert_eq!((&list[0]["id"], &list[0]["status"]), (&json!(lab.id), &json!("created")));
-    })]
 }

@@ -57,11 +57,8 @@ pub(super) fn cases() -> Vec<Case> {
     cases
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 fn binds() -> Vec<Case> {
-    [binds_first(), binds_second()].into_iter().flatten().collect()
-}
-
-fn binds_first() -> Vec<Case> {
     vec![
         case("a directory of the host is bound and may be written to", |lab| {
             let source = source(lab, "source");
@@ -109,11 +106,6 @@ fn binds_first() -> Vec<Case> {
                 assert_eq!(lab.run(&mounted(lab, script, mount)).good(), seen, "{option}");
             }
         }),
-    ]
-}
-
-fn binds_second() -> Vec<Case> {
-    vec![
         case("ro is for the mount itself, rro for those below it too", |lab| {
             let nested = Nested::new(lab);
             for (option, written) in [("ro", "yes\n"), ("rro", "no\n")] {
@@ -153,11 +145,8 @@ fn binds_second() -> Vec<Case> {
     ]
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 fn filesystems() -> Vec<Case> {
-    [filesystems_first(), filesystems_second()].into_iter().flatten().collect()
-}
-
-fn filesystems_first() -> Vec<Case> {
     vec![
         case("mounts are made in the order they are listed", |lab| {
             let source = source(lab, "source");
@@ -210,11 +199,6 @@ fn filesystems_first() -> Vec<Case> {
             let out = lab.run(&mounted(lab, "grep -c ' /relative ' /proc/self/mountinfo", mount)).good();
             assert_eq!(out, "1\n");
         }),
-    ]
-}
-
-fn filesystems_second() -> Vec<Case> {
-    vec![
         case("nothing may be mounted over the insides of proc through a link of the image", |lab| {
             symlink("/proc/self", lab.rootfs().join("link")).expect("a link");
             let mount = json!({"destination": "/link/attr", "type": "tmpfs", "source": "tmpfs"});
@@ -232,7 +216,7 @@ fn filesystems_second() -> Vec<Case> {
         })
         .but(&[("runc", "it sets that of what the root filesystem is bound from")]),
         case("the host sees nothing of a container's mounts", |lab| {
-            lab.create(&lab.config("sleep 100"));
+            lab.create(&lab.config("sleep 1000"));
             lab.must("start");
             let mounts = fs::read_to_string("/proc/self/mountinfo").expect("mounts");
             assert!(!mounts.contains(&lab.rootfs().display().to_string()), "{mounts}");

@@ -35,9 +35,9 @@ impl Holder {
     fn new(flags: &[&str]) -> Holder {
         let mut command = Command::new("unshare");
         let child =
-            command.args(flags).args(["sleep", "100"]).stdin(Stdio::null()).spawn().expect("unshare starts");
+            command.args(flags).args(["sleep", "1000"]).stdin(Stdio::null()).spawn().expect("unshare starts");
         let path = format!("/proc/{}/comm", child.id());
-        itest::wait::until("the holder has its namespaces", std::time::Duration::from_secs(5), || {
+        itest::wait::until("the holder has its namespaces", itest::wait::SOON, || {
             match std::fs::read_to_string(&path) {
                 Ok(name) if name == "sleep\n" => Ok(()),
                 other => Err(format!("{other:?}")),
@@ -65,20 +65,17 @@ pub(super) fn cases() -> Vec<Case> {
     cases
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 fn kinds() -> Vec<Case> {
-    [kinds_first(), kinds_second(), kinds_third()].into_iter().flatten().collect()
-}
-
-fn kinds_first() -> Vec<Case> {
     vec![
         case("a namespace without a path is new", |lab| {
-            lab.create(&lab.config("sleep 100"));
+            lab.create(&lab.config("sleep 1000"));
             for (kind, name) in KINDS {
                 assert_ne!(Lab::namespace(lab.pid(), name), Lab::namespace(0, name), "{kind}");
             }
         }),
         case("a namespace that is not listed is the runtime's", |lab| {
-            let config = lab.changed("sleep 100", |c| {
+            let config = lab.changed("sleep 1000", |c| {
                 c["linux"]["namespaces"] = json!([{"type": "mount"}]);
                 c["hostname"] = Value::Null;
             });
@@ -89,7 +86,7 @@ fn kinds_first() -> Vec<Case> {
         }),
         case("a namespace with a path is joined", |lab| {
             let holder = Holder::new(&["--net", "--ipc", "--uts"]);
-            let config = lab.changed("sleep 100", |c| {
+            let config = lab.changed("sleep 1000", |c| {
                 c["linux"]["namespaces"] = json!([
                     {"type": "mount"}, {"type": "pid"},
                     {"type": "network", "path": holder.path("net")},
@@ -106,9 +103,9 @@ fn kinds_first() -> Vec<Case> {
         }),
         case("a namespace of process ids with a path is joined", |lab| {
             let other = Lab::new(&lab.program);
-            other.create(&other.config("sleep 100"));
+            other.create(&other.config("sleep 1000"));
             other.must("start");
-            let config = lab.changed("ps; sleep 100", |c| {
+            let config = lab.changed("ps; sleep 1000", |c| {
                 c["linux"]["namespaces"] = json!([
                     {"type": "mount"}, {"type": "uts"}, {"type": "network"}, {"type": "ipc"},
                     {"type": "pid", "path": format!("/proc/{}/ns/pid", other.pid())},
@@ -117,17 +114,12 @@ fn kinds_first() -> Vec<Case> {
             lab.create(&config);
             assert_eq!(Lab::namespace(lab.pid(), "pid"), Lab::namespace(other.pid(), "pid"));
         }),
-    ]
-}
-
-fn kinds_second() -> Vec<Case> {
-    vec![
         case("a user namespace with a path is joined", |lab| {
             let other = Lab::new(&lab.program);
-            other.create(&other.changed("sleep 100", |c| map_users(&other, c)));
+            other.create(&other.changed("sleep 1000", |c| map_users(&other, c)));
             other.must("start");
             let path = format!("/proc/{}/ns/user", other.pid());
-            let config = lab.changed("sleep 100", |c| {
+            let config = lab.changed("sleep 1000", |c| {
                 map_users(lab, c);
                 let namespaces = c["linux"]["namespaces"].as_array_mut().expect("namespaces");
                 namespaces.pop();
@@ -170,11 +162,6 @@ fn kinds_second() -> Vec<Case> {
             let out = lab.run(&config).good();
             assert!(out.lines().all(|line| line.ends_with(":/")), "{out}");
         }),
-    ]
-}
-
-fn kinds_third() -> Vec<Case> {
-    vec![
         case("a new time namespace has its clocks shifted", |lab| {
             let config = lab.changed("cat /proc/self/timens_offsets", |c| {
                 c["linux"]["namespaces"].as_array_mut().expect("namespaces").push(json!({"type": "time"}));

@@ -27,11 +27,8 @@ pub(super) fn cases() -> Vec<Case> {
     cases
 }
 
+#[expect(clippy::too_many_lines, reason = "a list of independent cases")]
 fn identity() -> Vec<Case> {
-    [identity_first(), identity_second()].into_iter().flatten().collect()
-}
-
-fn identity_first() -> Vec<Case> {
     vec![
         case("the program has the user and group asked for", |lab| {
             let user = json!({"uid": 1234, "gid": 5678, "additionalGids": [10, 11]});
@@ -83,11 +80,6 @@ fn identity_first() -> Vec<Case> {
                 assert_eq!(status_line(&status, set), "0000000000000000", "{set}");
             }
         }),
-    ]
-}
-
-fn identity_second() -> Vec<Case> {
-    vec![
         case("ambient capabilities survive for a user other than root", |lab| {
             let one = json!(["CAP_KILL"]);
             let config = lab.changed("", |c| {
@@ -120,10 +112,6 @@ fn identity_second() -> Vec<Case> {
 }
 
 fn limits() -> Vec<Case> {
-    [limits_first(), limits_second()].into_iter().flatten().collect()
-}
-
-fn limits_first() -> Vec<Case> {
     vec![
         case("resource limits are those asked for", |lab| {
             let config = lab.changed("cat /proc/self/limits", |c| {
@@ -167,7 +155,7 @@ fn limits_first() -> Vec<Case> {
             assert_eq!(lab.sh("cat /proc/self/oom_score_adj"), own);
         }),
         case("ioPriority is the program's", |lab| {
-            let config = lab.changed("sleep 100", |c| {
+            let config = lab.changed("sleep 1000", |c| {
                 c["process"]["ioPriority"] = json!({"class": "IOPRIO_CLASS_BE", "priority": 6});
             });
             lab.create(&config);
@@ -177,13 +165,8 @@ fn limits_first() -> Vec<Case> {
             assert_eq!(said.trim(), "best-effort: prio 6");
         })
         .but(&[("runc", "newer than 1.1")]),
-    ]
-}
-
-fn limits_second() -> Vec<Case> {
-    vec![
         case("the scheduler is the program's", |lab| {
-            let config = lab.changed("sleep 100", |c| {
+            let config = lab.changed("sleep 1000", |c| {
                 c["process"]["scheduler"] = json!({"policy": "SCHED_BATCH", "nice": 5});
             });
             lab.create(&config);
@@ -211,7 +194,7 @@ fn rest() -> Vec<Case> {
         case(
             "with a terminal the standard streams are it, and its master goes to the console socket",
             |lab| {
-                let config = lab.changed("tty; stty size; echo end; sleep 100", |c| {
+                let config = lab.changed("tty; stty size; echo end; sleep 1000", |c| {
                     c["process"]["terminal"] = json!(true);
                     c["process"]["consoleSize"] = json!({"height": 33, "width": 44});
                 });
@@ -228,7 +211,7 @@ fn rest() -> Vec<Case> {
             },
         ),
         case("the pid file has the process id as the host sees it", |lab| {
-            lab.write(&lab.config("sleep 100"));
+            lab.write(&lab.config("sleep 1000"));
             let file = lab.path("pid").display().to_string();
             lab.call(&["create", "--pid-file", &file, &lab.id]).good();
             assert_eq!(lab.read("pid"), lab.pid().to_string());

@@ -84,10 +84,6 @@ fn but(rule: &Value) -> Value {
 }
 
 pub(super) fn cases() -> Vec<Case> {
-    [first(), second(), third()].into_iter().flatten().collect()
-}
-
-fn first() -> Vec<Case> {
     vec![
         case("a call with the action errno fails with the number asked for", |lab| {
             let rule = json!({"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28});
@@ -116,25 +112,17 @@ fn first() -> Vec<Case> {
             let script = "kill -0 $$ && echo allowed";
             assert_eq!(lab.run(&filtered(lab, script, but(&rule))).out, "allowed\n");
         }),
-    ]
-}
-
-fn second() -> Vec<Case> {
-    vec![case("the default action is for everything without a rule", |lab| {
-        let config = lab.changed("", |c| {
-            c["process"]["args"] = json!(["mkdir", "/new"]);
-            c["linux"]["seccomp"] = json!({"defaultAction": "SCMP_ACT_ERRNO",
-                    "architectures": ["SCMP_ARCH_X86_64"],
-                    "syscalls": [{"names": NEEDED.to_vec(), "action": "SCMP_ACT_ALLOW"}]});
-        });
-        let ran = lab.run(&config);
-        assert!(ran.err.contains("Operation not permitted"), "{}{}", ran.out, ran.err);
-        assert!(!lab.rootfs().join("new").exists());
-    })]
-}
-
-fn third() -> Vec<Case> {
-    vec![
+        case("the default action is for everything without a rule", |lab| {
+            let config = lab.changed("", |c| {
+                c["process"]["args"] = json!(["mkdir", "/new"]);
+                c["linux"]["seccomp"] = json!({"defaultAction": "SCMP_ACT_ERRNO",
+                        "architectures": ["SCMP_ARCH_X86_64"],
+                        "syscalls": [{"names": NEEDED.to_vec(), "action": "SCMP_ACT_ALLOW"}]});
+            });
+            let ran = lab.run(&config);
+            assert!(ran.err.contains("Operation not permitted"), "{}{}", ran.out, ran.err);
+            assert!(!lab.rootfs().join("new").exists());
+        }),
         case("names of calls nobody knows are passed over", |lab| {
             let rule = json!({"names": ["no_such_call", "mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO"});
             let ran = lab.run(&filtered(lab, "mkdir /new || echo refused", but(&rule)));

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
-use std::time::Duration;
 
 use itest::host::Host;
 use itest::image::Image;
@@ -69,7 +68,7 @@ impl<'h> Guarded<'h> {
         let log = std::fs::File::create(self.root.join("registry.log")).expect("a scratch directory");
         command.arg("serve").arg(self.root.join("registry.yml")).stdout(Stdio::null()).stderr(log);
         self.child = Some(command.spawn().expect("nsenter starts"));
-        wait::until("the registry answers", Duration::from_secs(20), || {
+        wait::until("the registry answers", wait::SOON, || {
             let output = self.curl(&[&url("")]);
             if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
         });

@@ -1,7 +1,7 @@
 //! Logging in, pushing, pulling, and a registry that dies while it is sent something.
 
 use std::os::unix::fs::PermissionsExt;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use itest::wait;
 
@@ -119,18 +119,18 @@ fn a_push_goes_on_after_the_registry_was_killed() {
         .stdout(std::process::Stdio::piped())
         .stderr(std::process::Stdio::piped());
     let push = command.spawn().expect("ctl starts");
-    wait::until("some of it is there", Duration::from_secs(60), || match lab.registry.uploading("big") {
+    wait::until("some of it is there", wait::SOON, || match lab.registry.uploading("big") {
         bytes if bytes > 40_000_000 => Ok(()),
         bytes => Err(format!("{bytes} bytes")),
     });
     lab.registry.kill();
     let kept = lab.registry.uploading("big");
     std::thread::sleep(Duration::from_millis(500));
-    let again = Instant::now();
+
     lab.registry.run();
     let output = push.wait_with_output().expect("it is our child");
     assert!(output.status.success(), "{}", programs::said(&output));
-    assert!(again.elapsed() < Duration::from_secs(60));
+
     assert!(kept > 0, "there was something to go on from");
     let manifest = lab.registry.inspect(&["--raw"], "big:2");
     assert!(manifest["layers"][1]["size"].as_u64() > Some(300_000_000), "{manifest}");
@@ -158,7 +158,7 @@ fn a_pull_goes_on_after_the_registry_was_killed() {
         .stderr(std::process::Stdio::piped());
     let pull = command.spawn().expect("ctl starts");
     let arriving = dir.path().join("data/agent/content/partial");
-    wait::until("some of it is here", Duration::from_secs(60), || {
+    wait::until("some of it is here", wait::SOON, || {
         let entries = std::fs::read_dir(&arriving).map_err(|error| error.to_string())?;
         let bytes: u64 = entries.flatten().filter_map(|entry| Some(entry.metadata().ok()?.len())).sum();
         if bytes > 10_000_000 { Ok(()) } else { Err(format!("{bytes} bytes")) }

@@ -31,7 +31,7 @@ fn a_stack_is_deployed_changed_and_removed() {
         let deploy =
             format!("stack deploy --detach=false -c {} shop", write("s.yml", &STACK.replace("IMAGE", image)));
         let ask = format!("run --rm --network shop_default {image} sh -c");
-        let page = || docker.run(&[&words(&ask)[..], &["sleep 1 | nc -w 2 web 80"]].concat());
+        let page = || docker.run(&[&words(&ask)[..], &["sleep 1 | nc -w 60 web 80"]].concat());
 
         docker.until("converged", &words(&deploy));
         assert_eq!(docker.line("stack ls --format {{.Name}},{{.Services}}"), "shop,1");

@@ -236,7 +236,7 @@ fn a_further_process_that_was_tampered_with_does_not_run() {
 
 /// The cgroup above those of the agent's containers, where the limit of processes is.
 fn group_of(field: &Field<'_>, image: &str) -> std::path::PathBuf {
-    field.solo.ctl(&["container", "run", "-d", "--name", "first", image, "sleep", "100"]);
+    field.solo.ctl(&["container", "run", "-d", "--name", "first", image, "sleep", "1000"]);
     let pid = field.solo.json(&["container", "ls"])[0]["pid"].to_string();
     let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).expect("it runs");
     let (mount, line) = groups

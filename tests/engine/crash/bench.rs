@@ -14,9 +14,6 @@ use super::kill_before;
 use super::verb::{Fate, NAME, Outcome, RUN, Side, Verb, containers, upper};
 use super::whole;
 
-/// After a crash everything is in order within this time.
-const IN_ORDER: Duration = Duration::from_secs(15);
-
 /// Descriptors of a keeper without containers, with ten connections of an agent. Many agents die before one keeper.
 const DESCRIPTORS: usize = 48;
 
@@ -87,7 +84,7 @@ impl<'h> Bench<'h> {
     /// Ends everything that a restart of a host ends, and starts the agent in another boot.
     fn restart_host(&mut self) {
         let root = self.solo.root().to_owned();
-        wait::until("nothing runs", IN_ORDER, || {
+        wait::until("nothing runs", crate::SOON, || {
             let left = [processes_of(&root), inventory::processes_in_cgroups(&root)].concat();
             for (pid, _) in &left {
                 kill(*pid, "KILL");
@@ -136,7 +133,7 @@ impl<'h> Bench<'h> {
         loop {
             match look() {
                 Ok(()) => break,
-                Err(wrong) if begun.elapsed() > IN_ORDER => return Err(wrong),
+                Err(wrong) if begun.elapsed() > crate::SOON => return Err(wrong),
                 Err(_) => std::thread::sleep(Duration::from_millis(50)),
             }
         }
@@ -173,7 +170,7 @@ impl<'h> Bench<'h> {
         if self.boots.is_some() {
             use_once(&self.solo);
         }
-        wait::until(what, IN_ORDER, || {
+        wait::until(what, crate::SOON, || {
             let now = inventory::of(self.host, self.solo.root());
             let left = inventory::added(&self.empty, &now);
             let gone = inventory::added(&now, &self.empty);

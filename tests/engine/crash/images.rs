@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use itest::host::Host;
 use itest::image::{Tree, digest};
@@ -15,8 +14,6 @@ use serde_json::json;
 use super::Random;
 use crate::scratch;
 
-/// The next start has removed what is nobody's within this time.
-const IN_ORDER: Duration = Duration::from_secs(15);
 /// Calls of each verb that `make test` takes.
 const SAMPLES: usize = 4;
 const NAME: &str = "victim:1";
@@ -166,7 +163,7 @@ impl<'h> Bench<'h> {
         let is_there = self.is_there();
         assert!(if is_there { may_be } else { may_be_gone }, "it is there: {is_there}; {what}");
         let expected = if is_there { &self.with } else { &self.without };
-        wait::until(&what, IN_ORDER, || {
+        wait::until(&what, crate::SOON, || {
             let now = contents(self.solo.root());
             if now == *expected { Ok(()) } else { Err(format!("{:?}", now.symmetric_difference(expected))) }
         });

@@ -3,7 +3,6 @@
 use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use itest::{programs, wait};
 
@@ -93,14 +92,18 @@ fn what_nobody_waits_for_ends_and_leaves_nothing() {
             });
             ctl.kill().unwrap();
             ctl.wait().unwrap();
-            wait::until("nothing arrives any more", Duration::from_secs(5), || match arriving() {
+            wait::until("nothing arrives any more", wait::SOON, || match arriving() {
                 0 => Ok(()),
                 count => Err(format!("{work:?}: {count} arriving")),
             });
         }
         assert!(!solo.ctl(&["image", "ls"]).contains("left/"));
         let mut ctl = solo.command(&["container", "cp", text(&large), "c:/in/half"]).spawn().unwrap();
-        std::thread::sleep(Duration::from_millis(200));
+        wait::until("ctl has read a part of the file", crate::SOON, || {
+            let counts = std::fs::read_to_string(format!("/proc/{}/io", ctl.id())).unwrap();
+            let read = counts.split_whitespace().nth(1).and_then(|bytes| bytes.parse::<u64>().ok());
+            if read > Some(8 << 20) { Ok(()) } else { Err(counts) }
+        });
         ctl.kill().unwrap();
         ctl.wait().unwrap();
         assert_eq!(solo.ctl(&["container", "exec", "c", "ls", "/in"]), "large\n", "half a file");

@@ -151,7 +151,7 @@ fn refusals(bench: &Bench<'_>) {
 fn networks(bench: &Bench<'_>) {
     let out = bench.sh(
         &["--network", "none"],
-        "ls /sys/class/net; busybox ping -c 1 -w 2 127.0.0.1 | grep -c ' 0% packet' ; cat /etc/hosts",
+        "ls /sys/class/net; busybox ping -c 1 -w 60 127.0.0.1 | grep -c ' 0% packet' ; cat /etc/hosts",
     );
     assert!(out.starts_with("lo\n") && out.contains("127.0.1.1"), "{out}");
     let out = bench.sh(&["--network", "none"], "busybox ip addr show lo");

@@ -5,7 +5,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
 use itest::host::Host;
 use itest::image;
@@ -164,7 +163,7 @@ fn an_image_cannot_lead_them_out(bench: &Bench<'_>, vendor: &Path) {
 fn start_waiting(bench: &Bench<'_>, vendor: &Path) -> std::process::Child {
     let line = ["run", "--rm", "--device", "vendor.com/gpu=wait", &bench.image, "echo", "after"];
     let waiting = bench.solo.command(&line).stdout(std::process::Stdio::piped()).spawn().expect("ctl starts");
-    wait::until("the hook runs", Duration::from_secs(20), || {
+    wait::until("the hook runs", wait::SOON, || {
         is_running(vendor).then_some(()).ok_or_else(|| "it does not".to_owned())
     });
     waiting
@@ -188,7 +187,7 @@ fn one_is_given_up_with_the_agent(mut bench: Bench<'_>, vendor: &Path) {
     let mut waiting = start_waiting(&bench, vendor);
     bench.solo.kill_agent();
     assert!(!waiting.wait().expect("it ends").success());
-    wait::until("the hook is ended", Duration::from_secs(20), || {
+    wait::until("the hook is ended", wait::SOON, || {
         if is_running(vendor) { Err("it runs".to_owned()) } else { Ok(()) }
     });
     bench.solo.start_again();

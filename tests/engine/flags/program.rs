@@ -70,7 +70,7 @@ fn signals(bench: &Bench<'_>) {
     assert!(bench.refused(&["--stop-signal", "SIGNOPE"]).contains("SIGNOPE"));
     let script = "trap 'exit 42' USR1; echo up; while :; do sleep 0.05; done";
     let line =
-        ["container", "run", "-d", "--stop-signal", "SIGUSR1", "--stop-timeout", "9", "--name", "asked"];
+        ["container", "run", "-d", "--stop-signal", "SIGUSR1", "--stop-timeout", "3600", "--name", "asked"];
     bench.solo.ctl(&[&line[..], &[&bench.image, "sh", "-c", script]].concat());
     itest::wait::until("it has its trap", crate::SOON, || {
         let logs = bench.solo.ctl(&["container", "logs", "asked"]);
@@ -113,7 +113,9 @@ fn ports(bench: &Bench<'_>) {
 
 fn an_init_process(bench: &Bench<'_>) {
     // Children that lose their parent become process 1's, which without --init is the program.
-    let script = "(sleep 0.1 & ) ; (sleep 0.1 &) ; sleep 1; busybox ps -o stat,comm; exit 7";
+    let script = "orphan() { sleep 0.1 >/dev/null & echo $!; }; \
+                  for pid in $(orphan) $(orphan); do while [ -e /proc/$pid ]; do sleep 0.05; done; done; \
+                  busybox ps -o stat,comm; exit 7";
     let line = ["container", "run", "--init", "--rm", &bench.image, "sh", "-c", script];
     let output = bench.solo.try_ctl(&line);
     let said = String::from_utf8_lossy(&output.stdout);
@@ -136,10 +138,10 @@ fn an_init_process(bench: &Bench<'_>) {
     );
     assert_eq!(bench.status(&id, "NoNewPrivs"), "1");
     assert_eq!(bench.status(&id, "Seccomp"), "2");
-    let before = std::time::Instant::now();
-    bench.solo.ctl(&["container", "stop", "reaped"]);
-    assert!(
-        before.elapsed() < std::time::Duration::from_secs(5),
+    bench.solo.ctl(&["container", "stop", "--time", "3600", "reaped"]);
+    assert_eq!(
+        bench.solo.ctl(&["container", "wait", "reaped"]),
+        "143\n",
         "TERM ends a program that is not process 1"
     );
     let out = bench.sh(

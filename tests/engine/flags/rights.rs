@@ -13,9 +13,9 @@ use crate::scratch;
 fn a_network_serves_those_who_ask_for_rights_over_it() {
     on_a_host("flags-w", |bench| {
         let gateway = "$(busybox ip route | grep default | cut -d' ' -f3)";
-        let ping = format!("busybox ping -c 1 -w 3 {gateway} | grep -c ' 0% packet'");
+        let ping = format!("busybox ping -c 1 -w 60 {gateway} | grep -c ' 0% packet'");
         assert_eq!(bench.sh(&["--cap-add", "NET_RAW"], &ping), "1\n", "this one makes its packets itself");
-        let raw = format!("busybox arping -c 1 -w 3 -I eth0 {gateway} 2>&1 | grep -c -i reply");
+        let raw = format!("busybox arping -c 1 -w 60 -I eth0 {gateway} 2>&1 | grep -c -i reply");
         assert_eq!(bench.sh(&[], &format!("{raw} || true")), "0\n", "its network is the host's");
         assert_eq!(bench.sh(&["--cap-add", "NET_RAW"], &raw), "1\n");
 

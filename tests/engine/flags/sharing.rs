@@ -1,7 +1,5 @@
 //! Containers among the processes of another one, or with its System V objects and `/dev/shm`.
 
-use std::time::Duration;
-
 use super::{Bench, on_a_host};
 
 #[test]
@@ -130,7 +128,7 @@ fn a_start_shows_nothing_to_the_others(bench: &Bench<'_>) {
 fn the_end_of_one_is_the_end_of_both(bench: &Bench<'_>) {
     bench.start(&["--pid", "container:web", "--name", "second"]);
     bench.solo.ctl(&["container", "kill", "web"]);
-    itest::wait::until("the kernel has ended both", Duration::from_secs(10), || {
+    itest::wait::until("the kernel has ended both", itest::wait::SOON, || {
         let all = bench.solo.json(&["ps", "-a", "--filter", "name=second"]);
         if all[0]["exit_code"] == 137 { Ok(()) } else { Err(all.to_string()) }
     });

@@ -49,17 +49,20 @@ fn for_want_of_room_only_what_can_be_pulled_again_goes() {
         dir.path(),
         &["--image-gc-high", "1", "--image-gc-low", "0", "--image-gc-interval", "1", "--image-gc-spare", "3"],
     );
+    let begun = std::time::Instant::now();
     for name in ["used", "unused"] {
         solo.ctl(&["image", "pull", &format!("{ADDRESS}/{name}:1")]);
     }
     load(&solo, "loaded:1", &["true"]);
     solo.ctl(&["run", "-d", "--name", "web", &format!("{ADDRESS}/used:1"), "sleep", "1000"]);
-    assert!(names(&solo).contains(&format!("{ADDRESS}/unused:1")), "it was pulled a moment ago");
+
     let unused = format!("{ADDRESS}/unused:1");
     wait::until("the unused image goes", SOON, || {
         let now = names(&solo);
         if now.contains(&unused) { Err(format!("{now:?}")) } else { Ok(()) }
     });
+    assert!(begun.elapsed().as_secs() >= 3, "an image that was just pulled is spared");
+    // Time to remove too much.
     std::thread::sleep(std::time::Duration::from_secs(3));
     let stay = ["loaded:1".to_owned(), format!("{ADDRESS}/used:1"), "roadstead/hello:latest".to_owned()];
     assert_eq!(names(&solo), stay);

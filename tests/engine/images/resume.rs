@@ -43,8 +43,8 @@ fn after_kill_9_in_the_middle_of_a_layer_the_registry_sends_the_rest_of_it() {
         let here = std::fs::metadata(&rest).map_or(0, |rest| rest.len());
         if here >= half { Ok(here) } else { Err(format!("{here} of {SIZE} bytes")) }
     });
-    // That there was a pull is written down within half a second; before, its beginning is worth no more than that.
-    std::thread::sleep(std::time::Duration::from_secs(1));
+    // The record of the pull is synced half a second later, or with the record of a new container.
+    solo.ctl(&["container", "create", "roadstead/hello"]);
     solo.kill_agent();
     assert!(!pulling.wait().expect("it is our child").success());
     relay.hold_after(u64::MAX);

@@ -68,7 +68,8 @@ impl World {
     pub(crate) fn change_stack(
         &mut self,
         member: usize,
-        (person, ask): (usize, u64),
+        person: usize,
+        ask: u64,
         name: &str,
         change: StackChange,
     ) -> Result<(), Broken> {

@@ -175,7 +175,7 @@ impl World {
         let events = command.as_ref().map(|command| apply(&mut process.state, command)).unwrap_or_default();
         process.applied = index;
         process.since_snapshot += 1;
-        self.judge.applied(member, index, term, (bytes, command.as_ref()), &process.state)?;
+        self.judge.applied(member, index, term, bytes, command.as_ref(), &process.state)?;
         let purpose = id.and_then(|id| process.proposals.remove(&id)).map(|(purpose, _)| purpose);
         if let Some(purpose) = purpose {
             let refused = matches!(events.first(), Some(Change::Refused(_)));

@@ -1,10 +1,10 @@
 //! Steering a container that is there: pausing, renaming, and what is told of it.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use agent_engine::{ContainerState, Engine, EngineError};
 
-use crate::host::{log, on_a_host, run, script, until};
+use crate::host::{NEVER, log, on_a_host, run, script, until, until_async, until_logged};
 use crate::recovery::{crash, reopen};
 
 const COUNTS: &str = "i=0; while :; do echo $i; i=$((i+1)); sleep 0.01; done";
@@ -35,11 +35,11 @@ fn a_paused_container_stands_still_also_after_a_crash_of_the_engine_and_goes_on(
     on_a_host(async |host| {
         let engine = host.open().await;
         let id = running(&engine, COUNTS).await;
-        until("it counts", || engine.inspect(&id).unwrap().pid.is_some()).await;
+        until_logged(&engine, &id, 0).await;
         engine.pause(&id).await.unwrap();
         assert_eq!(state(&engine, &id), ContainerState::Paused);
-        tokio::time::sleep(Duration::from_millis(100)).await;
-        assert_eq!(progress(&engine, &id).await, 0);
+        // What it wrote before the pause may still be on its way into the log.
+        until_async("it stands still", async || progress(&engine, &id).await == 0).await;
         assert!(matches!(engine.pause(&id).await, Err(EngineError::State { .. })));
         assert!(matches!(engine.start(&id).await, Err(EngineError::State { .. })));
         let before = engine.inspect(&id).unwrap();
@@ -54,7 +54,7 @@ fn a_paused_container_stands_still_also_after_a_crash_of_the_engine_and_goes_on(
         assert_eq!(progress(&engine, &id).await, 0);
         engine.unpause(&id).await.unwrap();
         assert_eq!(state(&engine, &id), ContainerState::Running);
-        assert!(progress(&engine, &id).await > 0);
+        until_async("it counts again", async || progress(&engine, &id).await > 0).await;
         assert!(matches!(engine.unpause(&id).await, Err(EngineError::State { .. })));
         engine.shutdown(true).await.unwrap();
     });
@@ -65,12 +65,9 @@ fn a_paused_container_is_stopped_by_its_signal_and_removed_by_force() {
     on_a_host(async |host| {
         let engine = host.open().await;
         let polite = running(&engine, "trap 'exit 3' TERM; echo up; while :; do sleep 0.05; done").await;
-        until("it is up", || engine.config().container_dir(&polite).join("log").exists()).await;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        until_logged(&engine, &polite, 0).await;
         engine.pause(&polite).await.unwrap();
-        let begun = Instant::now();
-        assert_eq!(engine.stop(&polite, None).await.unwrap().code, 3);
-        assert!(begun.elapsed() < Duration::from_millis(1900), "it was killed after its grace");
+        assert_eq!(engine.stop(&polite, Some(NEVER)).await.unwrap().code, 3);
         assert!(matches!(engine.pause(&polite).await, Err(EngineError::State { .. })));
         let other = running(&engine, "sleep 1000").await;
         engine.pause(&other).await.unwrap();
@@ -160,12 +157,7 @@ fn a_container_that_takes_too_much_memory_is_told_of_before_its_end() {
         let (_, exit) = run(&engine, config).await;
         assert!(exit.oom_killed, "{exit:?}");
         // Whoever waits may hear of the end before those who listen to events do.
-        let told = async {
-            while !actions(&engine).iter().any(|action| action == "disconnect") {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(std::time::Duration::from_secs(10), told).await.expect("the end is told");
+        until("the end is told", || actions(&engine).iter().any(|action| action == "disconnect")).await;
         let expected = ["import", "create", "connect", "start", "oom", "die", "disconnect"];
         assert_eq!(actions(&engine), expected);
         engine.shutdown(true).await.unwrap();

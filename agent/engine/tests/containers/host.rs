@@ -10,6 +10,9 @@ use nix::sched::{CloneFlags, unshare};
 
 pub(crate) const IMAGE: &str = "test/busybox:1";
 
+/// A stop timeout that no test outlasts.
+pub(crate) const NEVER: Duration = Duration::from_secs(3600);
+
 pub(crate) struct Host {
     dir: tempfile::TempDir,
 }
@@ -28,9 +31,9 @@ pub(crate) fn on_a_host<F: Future<Output = ()>>(test: impl FnOnce(Host) -> F + S
             tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let keep = path.clone();
         runtime.block_on(async {
-            tokio::time::timeout(Duration::from_secs(120), test(host)).await.expect("the test ends in time");
+            tokio::time::timeout(Duration::from_secs(600), test(host)).await.expect("the test ends in time");
         });
-        runtime.shutdown_timeout(Duration::from_secs(5));
+        runtime.shutdown_timeout(Duration::from_secs(60));
         assert_eq!(left(&config, &keep), Vec::<String>::new(), "left on the host");
     };
     if let Err(panic) = std::thread::spawn(body).join() {
@@ -122,9 +125,19 @@ pub(crate) async fn log(engine: &Engine, id: &str, follow: bool) -> String {
     entries.into_iter().map(|entry| String::from_utf8(entry.data).unwrap()).collect()
 }
 
+/// Waits until the container's log has more than `lines` lines.
+pub(crate) async fn until_logged(engine: &Engine, id: &str, lines: usize) {
+    until_async("it writes", async || log(engine, id, false).await.lines().count() > lines).await;
+}
+
 pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    for _ in 0..500 {
-        if is_so() {
+    until_async(what, async || is_so()).await;
+}
+
+/// Polls a condition, for two minutes or more.
+pub(crate) async fn until_async(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
+    for _ in 0..6000 {
+        if is_so().await {
             return;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -84,11 +84,11 @@ fn a_container_is_on_its_networks_as_it_asked() {
         assert!(inside(&engine, &id, &["ip", "route"]).contains("default via 10.6.0.1"), "by priority");
         assert!(inside(&engine, &id, &["ip", "-6", "route"]).contains("default via fd00:5::1"));
         for gateway in ["10.5.0.1", "10.6.0.1", "fd00:5::1"] {
-            inside(&engine, &id, &["busybox", "ping", "-c1", "-W2", gateway]);
+            inside(&engine, &id, &["busybox", "ping", "-c1", "-W60", gateway]);
         }
         let other = started(&engine, sleeper(vec![on("front")])).await;
         for address in ["10.5.0.77", "fd00:5::77"] {
-            inside(&engine, &other, &["busybox", "ping", "-c1", "-W2", address]);
+            inside(&engine, &other, &["busybox", "ping", "-c1", "-W60", address]);
         }
         assert_eq!(engine.network("front").unwrap().endpoints.len(), 2);
         let taken = engine.create(sleeper(vec![fixed])).await.unwrap();
@@ -163,7 +163,7 @@ fn a_new_engine_finds_all_addresses_again() {
         command("kill", &["-9", &pid.to_string()]);
         let engine = reopen(&host).await;
         assert_eq!(endpoints(&engine, &stays), before);
-        inside(&engine, &stays, &["busybox", "ping", "-c1", "-W2", "10.5.0.1"]);
+        inside(&engine, &stays, &["busybox", "ping", "-c1", "-W60", "10.5.0.1"]);
         let more: Vec<_> = (0..4).map(|_| sleeper(vec![on("one")])).collect();
         let mut ids = vec![stays];
         for config in more {
@@ -196,7 +196,7 @@ fn containers_are_on_a_network_of_the_host_itself_by_macvlan() {
         let one = started(&engine, sleeper(vec![on("lan")])).await;
         let two = started(&engine, sleeper(vec![on("lan"), on("bridge")])).await;
         let address = endpoints(&engine, &two)[0].ipv4.unwrap().addr().to_string();
-        inside(&engine, &one, &["busybox", "ping", "-c1", "-W2", &address]);
+        inside(&engine, &one, &["busybox", "ping", "-c1", "-W60", &address]);
         engine.disconnect_network("lan", &two, false).await.unwrap();
         assert!(!inside(&engine, &two, &["ip", "-o", "link"]).contains("macvlan"));
         assert_eq!(endpoints(&engine, &two).len(), 1);
@@ -257,7 +257,7 @@ fn the_default_network_has_ipv6_where_it_is_asked_for() {
         let other = started(&engine, sleeper(Vec::new())).await;
         let address = endpoints(&engine, &other)[0].ipv6.unwrap().addr().to_string();
         for address in ["fd00:77::1", &address] {
-            inside(&engine, &id, &["busybox", "ping", "-c1", "-W2", address]);
+            inside(&engine, &id, &["busybox", "ping", "-c1", "-W60", address]);
         }
         engine.connect_network(&id, on("one")).await.unwrap();
         assert_eq!(endpoints(&engine, &id)[0], found);

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use agent_engine::{ContainerEventKind, ContainerState, EngineError, LogOptions, PortMapping, Protocol};
 use futures::StreamExt;
 
-use crate::host::{cgroup_dir, command, log, on_a_host, run, script, until};
+use crate::host::{NEVER, cgroup_dir, command, log, on_a_host, run, script, until};
 
 #[test]
 fn a_container_runs_as_asked_and_leaves_nothing() {
@@ -61,7 +61,7 @@ fn stopping_asks_first_and_kills_after_the_grace() {
                 Box::pin(engine.logs(id, LogOptions { follow: true, ..LogOptions::default() }).unwrap());
             lines.next().await.unwrap();
         }
-        assert_eq!(engine.stop(&polite, None).await.unwrap().code, 3);
+        assert_eq!(engine.stop(&polite, Some(NEVER)).await.unwrap().code, 3);
         let begun = Instant::now();
         let exit = engine.stop(&stubborn, Some(Duration::from_millis(300))).await.unwrap();
         assert_eq!((exit.code, exit.signal), (137, Some(9)));
@@ -131,7 +131,7 @@ fn any_user_of_a_container_reads_its_limits() {
 fn removing_by_force_is_complete_when_it_answers() {
     on_a_host(async |host| {
         let engine = host.open().await;
-        let id = engine.create(script("sleep 100")).await.unwrap();
+        let id = engine.create(script("sleep 1000")).await.unwrap();
         engine.start(&id).await.unwrap();
         assert!(matches!(engine.remove(&id, false).await, Err(EngineError::State { .. })));
         let address = engine.inspect(&id).unwrap().address.unwrap();
@@ -151,7 +151,8 @@ fn logs_are_followed_through_rotation_to_the_end() {
         let mut config = script(
             "i=0; while [ $i -lt 3000 ]; do echo line $i; i=$((i+1)); [ $((i%100)) = 0 ] && sleep 0.02; done",
         );
-        let options = [("max-size", "20000"), ("max-file", "6")];
+        // The files have room for all lines, so a slow reader loses none.
+        let options = [("max-size", "20000"), ("max-file", "20")];
         let options = options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         config.log = Some(agent_engine::Logging { options, ..Default::default() });
         let id = engine.create(config).await.unwrap();
@@ -201,7 +202,7 @@ fn a_published_port_reaches_the_container_and_belongs_to_it_alone() {
         let id = engine.create(config.clone()).await.unwrap();
         engine.start(&id).await.unwrap();
         let mut answer = String::new();
-        for _ in 0..100 {
+        for _ in 0..6000 {
             if let Ok(mut stream) = tokio::net::TcpStream::connect("127.0.0.1:8080").await
                 && tokio::io::AsyncReadExt::read_to_string(&mut stream, &mut answer).await.is_ok()
                 && !answer.is_empty()

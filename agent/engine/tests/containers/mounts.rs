@@ -324,7 +324,7 @@ fn memory_has_its_size_and_a_volume_in_memory_lives_as_long_as_it_is_used() {
             std::fs::read_to_string("/proc/self/mountinfo").unwrap().contains(&path)
         };
         let fast = [mount(Kind::Volume, "fast", "/fast")];
-        let id = engine.create(with(&fast, "echo here > /fast/x; sleep 100")).await.unwrap();
+        let id = engine.create(with(&fast, "echo here > /fast/x; sleep 1000")).await.unwrap();
         engine.start(&id).await.unwrap();
         crate::host::until("the file is there", || data.join("x").exists()).await;
         assert_eq!(said(&engine, with(&fast, "cat /fast/x")).await, "here\n");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_engine::{ContainerState, Engine};
 
-use crate::host::{Host, cgroup_dir, log, on_a_host, script, until};
+use crate::host::{Host, cgroup_dir, log, on_a_host, script, until, until_logged};
 
 /// The engine goes without a word, as in a crash.
 pub(crate) async fn crash(engine: Engine) {
@@ -15,7 +15,7 @@ pub(crate) async fn crash(engine: Engine) {
 }
 
 pub(crate) async fn reopen(host: &Host) -> Engine {
-    for _ in 0..50 {
+    for _ in 0..1200 {
         if let Ok(engine) = Engine::open(host.config()).await {
             return engine;
         }
@@ -30,16 +30,20 @@ fn a_new_engine_adopts_containers_and_learns_what_ended_meanwhile() {
         let engine = host.open().await;
         let running =
             engine.create(script("i=0; while :; do echo $i; i=$((i+1)); sleep 0.01; done")).await.unwrap();
-        let ending = engine.create(script("sleep 1; echo bye; exit 9")).await.unwrap();
+        let ends_on_signal = "trap 'echo bye; exit 9' USR1; echo up; while :; do sleep 0.05; done";
+        let ending = engine.create(script(ends_on_signal)).await.unwrap();
         let created = engine.create(script("true")).await.unwrap();
         for id in [&running, &ending] {
             engine.start(id).await.unwrap();
         }
+        until_logged(&engine, &ending, 0).await;
+        let pid = engine.inspect(&ending).unwrap().pid.unwrap().to_string();
         let before = engine.inspect(&running).unwrap();
         let keeper = engine.keeper_pid();
         // What is not synced yet may be lost with a killed process; here it is dropped.
         crash(engine).await;
-        tokio::time::sleep(Duration::from_millis(1500)).await;
+        assert!(Command::new("kill").args(["-USR1", &pid]).status().unwrap().success());
+        until("it has ended", || !std::path::Path::new("/proc").join(&pid).exists()).await;
         let engine = reopen(&host).await;
         assert_eq!(engine.keeper_pid(), keeper);
         assert_eq!(engine.swept().removed, Vec::<String>::new());
@@ -49,12 +53,13 @@ fn a_new_engine_adopts_containers_and_learns_what_ended_meanwhile() {
             (ContainerState::Running, before.pid, before.address)
         );
         assert_eq!(engine.wait(&ending).await.unwrap().code, 9);
-        assert_eq!(log(&engine, &ending, false).await, "bye\n");
+        assert_eq!(log(&engine, &ending, false).await, "up\nbye\n");
         assert_eq!(engine.inspect(&created).unwrap().state, ContainerState::Created);
+        until_logged(&engine, &running, 20).await;
         engine.kill(&running, 9).await.unwrap();
         assert_eq!(engine.wait(&running).await.unwrap().signal, Some(9));
         let text = log(&engine, &running, false).await;
-        assert!(text.lines().count() > 20, "{}", text.lines().count());
+
         for (line, number) in text.lines().zip(0..) {
             assert_eq!(line, format!("{number}"));
         }
@@ -68,7 +73,7 @@ fn a_new_engine_adopts_containers_and_learns_what_ended_meanwhile() {
 fn leaving_keeps_containers_running_and_shutting_down_ends_them() {
     on_a_host(async |host| {
         let engine = host.open().await;
-        let id = engine.create(script("sleep 100")).await.unwrap();
+        let id = engine.create(script("sleep 1000")).await.unwrap();
         engine.start(&id).await.unwrap();
         let pid = engine.inspect(&id).unwrap().pid.unwrap();
         engine.shutdown(false).await.unwrap();
@@ -85,7 +90,7 @@ fn leaving_keeps_containers_running_and_shutting_down_ends_them() {
 fn a_lost_keeper_is_replaced_and_its_containers_end() {
     on_a_host(async |host| {
         let engine = host.open().await;
-        let id = engine.create(script("sleep 100")).await.unwrap();
+        let id = engine.create(script("sleep 1000")).await.unwrap();
         engine.start(&id).await.unwrap();
         let keeper = engine.keeper_pid();
         let pid = engine.inspect(&id).unwrap().pid.unwrap();

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use agent_engine::{ContainerConfig, ContainerEventKind, ContainerState, Engine, Exit};
 
-use crate::host::{Host, cgroup_dir, on_a_host, script, until};
+use crate::host::{Host, cgroup_dir, on_a_host, script, until, until_logged};
 
 fn with(policy: &str, text: &str) -> ContainerConfig {
     ContainerConfig { restart: policy.parse().unwrap(), ..script(text) }
@@ -60,7 +60,7 @@ fn a_stop_by_hand_holds_until_a_start_by_hand() {
         assert!(engine.inspect(&id).unwrap().restart_at_ms.is_some());
         engine.stop(&id, None).await.unwrap();
         assert_eq!(state(&engine, &id), ContainerState::Exited);
-        let running = started(&engine, with("unless-stopped", "sleep 100")).await;
+        let running = started(&engine, with("unless-stopped", "sleep 1000")).await;
         engine.kill(&running, 9).await.unwrap();
         engine.wait(&running).await.unwrap();
         tokio::time::sleep(Duration::from_millis(600)).await;
@@ -68,7 +68,7 @@ fn a_stop_by_hand_holds_until_a_start_by_hand() {
             assert_eq!(state(&engine, stopped), ContainerState::Exited);
         }
         engine.start(&id).await.unwrap();
-        until("its policy holds again", || engine.inspect(&id).unwrap().restart_count == 2).await;
+        until("its policy holds again", || engine.inspect(&id).unwrap().restart_count >= 2).await;
         // In the middle of it.
         engine.remove(&id, true).await.unwrap();
         engine.remove(&running, false).await.unwrap();
@@ -82,7 +82,7 @@ fn a_stop_by_hand_holds_until_a_start_by_hand() {
 fn policies_and_pending_restarts_outlive_the_engine() {
     on_a_host(async |host| {
         let engine = host.open().await;
-        let config = |policy| with(policy, "sleep 100");
+        let config = |policy| with(policy, "sleep 1000");
         let mut ids = Vec::new();
         for policy in ["always", "unless-stopped", "on-failure", "no"] {
             ids.push(started(&engine, config(policy)).await);
@@ -119,8 +119,8 @@ fn a_keeper_that_is_killed_takes_its_containers_along_and_policy_brings_them_bac
     on_a_host(async |host| {
         let engine = host.open().await;
         let mut events = engine.events();
-        let plain = started(&engine, script("sleep 100 & sleep 100")).await;
-        let kept = started(&engine, with("always", "sleep 100")).await;
+        let plain = started(&engine, script("sleep 1000 & sleep 1000")).await;
+        let kept = started(&engine, with("always", "sleep 1000")).await;
         let keeper = engine.keeper_pid();
         let pid = engine.inspect(&kept).unwrap().pid.unwrap();
         let cgroup = cgroup_dir(&engine.config().cgroup(&plain));
@@ -151,8 +151,9 @@ fn an_unhealthy_container_counts_as_failed_and_comes_back() {
     on_a_host(async |host| {
         let engine = host.open().await;
         let id =
-            started(&engine, with("on-failure", "trap 'exit 0' TERM; while :; do sleep 0.05; done")).await;
-        tokio::time::sleep(Duration::from_millis(200)).await;
+            started(&engine, with("on-failure", "trap 'exit 0' TERM; echo up; while :; do sleep 0.05; done"))
+                .await;
+        until_logged(&engine, &id, 0).await;
         engine.end_unhealthy(&id).await.unwrap();
         until("it is back", || {
             engine.inspect(&id).unwrap().restart_count == 1 && state(&engine, &id) == ContainerState::Running

@@ -1,12 +1,12 @@
 //! Programs whose log cannot be written for a while: the filesystem of their state has no room left.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use agent_runtime::container::LogPolicy;
 use rustix::mount::{MountFlags, UnmountFlags};
 
-use super::{Scratch, wait_for};
+use super::{Scratch, until, wait_for};
 
 const LINES: usize = 20_000;
 
@@ -36,14 +36,6 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         let _ = rustix::mount::unmount(&self.at, UnmountFlags::DETACH);
-    }
-}
-
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < Duration::from_secs(60), "waited in vain until {what}");
-        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

@@ -17,6 +17,16 @@ use agent_runtime::keeper::{ContainerState, Exit};
 
 mod full_disk;
 
+/// Polls a condition; the deadline only bounds a hang.
+#[track_caller]
+fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let since = Instant::now();
+    while !is_so() {
+        assert!(since.elapsed() < Duration::from_secs(120), "waited in vain until {what}");
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
 /// One keeper in a directory of its own. Dropping it ends it and its containers.
 struct Scratch {
     dir: tempfile::TempDir,
@@ -174,7 +184,7 @@ fn exit_codes_and_signals_are_recorded_before_they_are_told() {
     assert_eq!((exit.code, exit.signal), (0, None));
     let mut client = scratch.client();
     let mut events = scratch.client().events().unwrap();
-    client.create(&scratch.spec("killed", "sleep 100"), None).unwrap();
+    client.create(&scratch.spec("killed", "sleep 1000"), None).unwrap();
     client.start("killed").unwrap();
     client.kill("killed", 9).unwrap();
     let exit = wait_for(&mut events, "killed");
@@ -333,11 +343,7 @@ fn garbage_and_vanishing_clients_leave_no_trace() {
         nonsense.write_all(b"\0\0\0\x02{}").unwrap();
     }
     assert!(client.list().unwrap().is_empty());
-    let deadline = Instant::now() + Duration::from_secs(5);
-    while scratch.open_descriptors() > before && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    assert_eq!(scratch.open_descriptors(), before);
+    until("the keeper has closed their connections", || scratch.open_descriptors() <= before);
     // Requests that do not fit are refused one by one.
     let refused = |error: ClientError| match error {
         ClientError::Refused { kind, .. } => kind,
@@ -345,7 +351,7 @@ fn garbage_and_vanishing_clients_leave_no_trace() {
     };
     assert_eq!(refused(client.start("none").unwrap_err()), ErrorKind::NotFound);
     assert_eq!(refused(client.kill("none", 9).unwrap_err()), ErrorKind::NotFound);
-    client.create(&scratch.spec("one", "sleep 100"), None).unwrap();
+    client.create(&scratch.spec("one", "sleep 1000"), None).unwrap();
     assert_eq!(refused(client.create(&scratch.spec("one", ""), None).unwrap_err()), ErrorKind::Exists);
     client.start("one").unwrap();
     assert_eq!(refused(client.start("one").unwrap_err()), ErrorKind::State);
@@ -360,13 +366,13 @@ fn a_held_process_waits_for_its_client_and_ends_with_it() {
     let scratch = Scratch::new();
     let mut client = scratch.client();
     let mut other = scratch.client();
-    let container = scratch.spec("c", "sleep 100");
+    let container = scratch.spec("c", "sleep 1000");
     client.create(&container, None).unwrap();
     client.start("c").unwrap();
     let further = |id: &str| {
         let mut process = container.oci.process().clone().unwrap();
         process.set_args(Some(
-            ["/bin/busybox", "sh", "-c", "echo > /tmp/ran; sleep 100"].map(str::to_owned).to_vec(),
+            ["/bin/busybox", "sh", "-c", "echo > /tmp/ran; sleep 1000"].map(str::to_owned).to_vec(),
         ));
         ExecSpec {
             id: id.to_owned(),
@@ -391,13 +397,10 @@ fn a_held_process_waits_for_its_client_and_ends_with_it() {
     assert!(matches!(client.let_in("e1"), Err(ClientError::Refused { kind: ErrorKind::State, .. })));
     let (lost, _) = client.exec_held("c", &further("e2"), None).unwrap();
     drop(client);
-    let deadline = Instant::now() + Duration::from_secs(5);
     // Dead is not enough: the keeper knows of it once it has taken its exit status.
     let is_there = |pid: i32| Path::new(&format!("/proc/{pid}")).exists();
-    while is_there(lost) && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    assert!(!is_there(lost) && runs(pid), "{} {}", program(lost), program(pid));
+    until("the held process is gone", || !is_there(lost));
+    assert!(runs(pid), "{}", program(pid));
     assert!(matches!(other.let_in("e2"), Err(ClientError::Refused { kind: ErrorKind::NotFound, .. })));
     assert!(matches!(
         other.exec_held("c", &ExecSpec { terminal: None, ..further("e1") }, None),
@@ -419,12 +422,7 @@ fn nothing_of_a_container_stays_in_the_keeper() {
         client.delete(&unstarted).unwrap();
     }
     assert!(scratch.client().list().unwrap().is_empty());
-    let deadline = Instant::now() + Duration::from_secs(5);
-    while scratch.open_descriptors() > before && Instant::now() < deadline {
-        std::thread::sleep(Duration::from_millis(20));
-    }
-    // The connections of this test close a moment after we let go of them.
-    assert!(scratch.open_descriptors() <= before, "{} > {before}", scratch.open_descriptors());
+    until("the keeper has closed our connections", || scratch.open_descriptors() <= before);
     let children = Command::new("ps")
         .args(["--no-headers", "--ppid"])
         .arg(scratch.keeper.id().to_string())

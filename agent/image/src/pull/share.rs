@@ -120,7 +120,15 @@ mod tests {
         let count = AtomicUsize::new(0);
         let count = &count;
         let run = |outcome| shared.run("key", |()| {}, move |_| slow(count, outcome));
-        let dropped = tokio::time::timeout(Duration::from_millis(5), run(Ok(1)));
+        let endless = shared.run(
+            "key",
+            |()| {},
+            |_| async {
+                count.fetch_add(1, Ordering::SeqCst);
+                std::future::pending().await
+            },
+        );
+        let dropped = tokio::time::timeout(Duration::from_millis(5), endless);
         let (dropped, failed, worked) = tokio::join!(dropped, run(Err(())), run(Ok(3)));
         assert!(dropped.is_err());
         assert_eq!((failed, worked, count.load(Ordering::SeqCst)), (Err(()), Ok(3), 3));
@@ -129,21 +137,19 @@ mod tests {
     #[tokio::test]
     async fn who_joins_hears_how_far_it_is_from_where_it_is() {
         let shared = Shared::<(), u32>::default();
-        let heard = Mutex::new(Vec::new());
+        let heard = &tokio::sync::watch::Sender::new(Vec::new());
         let nobody = |_: &u32| panic!("the first one works");
         let first = shared.run("key", nobody, |standing| async move {
-            for step in 1..=3 {
+            standing.send_replace(1);
+            for step in 2..=3 {
                 standing.send_replace(step);
-                tokio::time::sleep(Duration::from_millis(20)).await;
+                heard.subscribe().wait_for(|steps| steps.contains(&step)).await.unwrap();
             }
             Ok::<(), ()>(())
         });
-        let second = async {
-            tokio::time::sleep(Duration::from_millis(30)).await;
-            let hear = |step: &u32| heard.lock().push(*step);
-            shared.run("key", hear, |_| async { Err(()) }).await
-        };
+        let hear = |step: &u32| heard.send_modify(|steps| steps.push(*step));
+        let second = shared.run("key", hear, |_| async { Err(()) });
         assert_eq!(tokio::join!(first, second), (Ok(()), Ok(())));
-        assert_eq!(heard.into_inner(), [2, 3]);
+        assert_eq!(*heard.borrow(), [2, 3]);
     }
 }

@@ -350,7 +350,7 @@ macro_rules! lives {
     ($($name:ident: $profile:ident,)*) => {
         $(#[tokio::test(flavor = "multi_thread")]
         async fn $name() {
-            tokio::time::timeout(Duration::from_secs(60), live(&profiles::$profile)).await.unwrap();
+            tokio::time::timeout(Duration::from_secs(300), live(&profiles::$profile)).await.unwrap();
         })*
     };
 }

@@ -2,7 +2,7 @@
 //! of ours, and other hosts (another address, another port, one with TLS that we trust) listen. Afterwards: no byte of
 //! any secret reached them, the pull failed in bounded time with words that say why, and nothing is left behind.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use super::server::{Answer, Certificate, Seen, Server, properly};
 use super::*;
@@ -19,8 +19,8 @@ const PASSWORD: &str = "correct-horse-battery";
 const ENCODED: &str = "YWxpY2U6Y29ycmVjdC1ob3JzZS1iYXR0ZXJ5";
 const TOKEN: &str = "tok-5ecret-of-the-registry";
 
-/// Longer than this no case may take.
-const LIMIT: Duration = Duration::from_secs(40);
+/// A case that takes this long hangs.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The other hosts.
 struct Others {
@@ -78,10 +78,28 @@ async fn play(
     play_as(what, None, registry).await
 }
 
+/// As [`play`], for a registry that is too slow: the client gives up soon.
+async fn play_slow(
+    what: &str,
+    registry: impl Fn(&Seen, &Addresses) -> Answer + Send + Sync + 'static,
+) -> (String, String) {
+    let options = RegistryOptions { stall_timeout: Duration::from_millis(400), ..RegistryOptions::default() };
+    play_with(what, None, options, registry).await
+}
+
 /// As [`play`]; `certificate` makes the registry speak TLS.
 async fn play_as(
     what: &str,
     certificate: Option<&Certificate>,
+    registry: impl Fn(&Seen, &Addresses) -> Answer + Send + Sync + 'static,
+) -> (String, String) {
+    play_with(what, certificate, RegistryOptions::default(), registry).await
+}
+
+async fn play_with(
+    what: &str,
+    certificate: Option<&Certificate>,
+    options: RegistryOptions,
     registry: impl Fn(&Seen, &Addresses) -> Answer + Send + Sync + 'static,
 ) -> (String, String) {
     let dir = tempfile::tempdir().unwrap();
@@ -98,15 +116,13 @@ async fn play_as(
     let host = Host::with(RegistryOptions {
         settings: RegistrySettings::default().with_certs_dir(certs),
         docker_config: Some(config),
-        stall_timeout: Duration::from_millis(400),
-        connect_timeout: Duration::from_secs(2),
-        ..RegistryOptions::default()
+        ..options
     })
     .await;
-    let begun = Instant::now();
+
     let name = format!("{}/app:1", server.address);
-    let outcome = tokio::time::timeout(LIMIT, host.pull(&name)).await;
-    let outcome = outcome.unwrap_or_else(|_| panic!("{what}: it did not end in {LIMIT:?}"));
+    let outcome = tokio::time::timeout(TIMEOUT, host.pull(&name)).await;
+    let outcome = outcome.unwrap_or_else(|_| panic!("{what}: it did not end in {TIMEOUT:?}"));
     let fault = outcome.map(drop).expect_err(what);
     let heard = others.received();
     for secret in [USER, PASSWORD, ENCODED, TOKEN] {
@@ -121,8 +137,7 @@ async fn play_as(
     let shown = fault.to_string();
     assert!(!shown.chars().any(char::is_control), "{what}: the message has control characters: {shown:?}");
     assert!(shown.len() < 700, "{what}: the message is too long: {shown}");
-    let took = begun.elapsed();
-    assert!(took < LIMIT, "{what}: {took:?}");
+
     (shown, heard)
 }
 

@@ -140,13 +140,11 @@ async fn nothing_of_a_running_pull_is_collected() {
     let host = Host::new().await;
     let image = Pushed::small();
     let served = image.clone();
-    let gate = std::sync::Arc::new(std::sync::atomic::AtomicBool::new(false));
-    let open = std::sync::Arc::clone(&gate);
+    let (open, gate) = tokio::sync::watch::channel(false);
     let last = image.layers[1].to_string();
-    let server = Server::start(move |request| {
-        let held = request.path.contains(&last) && !gate.load(std::sync::atomic::Ordering::SeqCst);
-        let delay = if held { Duration::from_millis(1500) } else { Duration::ZERO };
-        Answer { delay, ..properly(&served, request) }
+    let server = Server::start(move |request| Answer {
+        gate: request.path.contains(&last).then(|| gate.clone()),
+        ..properly(&served, request)
     })
     .await;
     let images = host.images.clone();
@@ -157,7 +155,7 @@ async fn nothing_of_a_running_pull_is_collected() {
     }
     let reclaimed = host.images.collect(nobody).await.unwrap();
     assert_eq!(reclaimed, Reclaimed::default());
-    open.store(true, std::sync::atomic::Ordering::SeqCst);
+    open.send_replace(true);
     let pulled = pull.await.unwrap().unwrap();
     assert_eq!((contents(&host), pulled.layers.len()), ((4, 2), 2));
     assert_eq!(host.images.collect(nobody).await.unwrap(), Reclaimed::default());

@@ -199,7 +199,7 @@ async fn a_pull_that_is_dropped_leaves_nothing_and_can_be_repeated() {
     let server = Server::start(move |request| {
         let answer = properly(&image, request);
         let is_slow = request.path.ends_with(&layer) && std::mem::take(&mut *slow.lock());
-        Answer { delay: if is_slow { Duration::from_secs(60) } else { Duration::ZERO }, ..answer }
+        Answer { delay: if is_slow { Duration::from_secs(3600) } else { Duration::ZERO }, ..answer }
     })
     .await;
     let name = format!("{}/app", server.address);
@@ -214,7 +214,7 @@ async fn a_pull_that_is_dropped_leaves_nothing_and_can_be_repeated() {
     }
     // A half-made layer goes through the trash, so that is looked at last.
     let temporary = ["content/ingest", "snapshots/incoming", "snapshots/trash"];
-    for _ in 0..3000 {
+    for _ in 0..12_000 {
         if temporary.iter().all(|path| host.names(path).is_empty()) {
             break;
         }
@@ -248,9 +248,13 @@ async fn who_joins_a_pull_hears_of_each_layer_until_it_is_done() {
     let host = Host::new().await;
     let image = Pushed::small();
     let served = image.clone();
+    // No layer is complete before the second pull has heard of it.
+    let gates: Vec<_> =
+        image.layers.iter().map(|layer| (layer.clone(), tokio::sync::watch::Sender::new(false))).collect();
+    let held = gates.clone();
     let server = Server::start(move |request| {
-        let delay = Duration::from_millis(if request.path.contains("/blobs/") { 200 } else { 0 });
-        Answer { delay, ..properly(&served, request) }
+        let gate = held.iter().find(|(layer, _)| request.path.ends_with(&layer.to_string()));
+        Answer { gate: gate.map(|(_, gate)| gate.subscribe()), ..properly(&served, request) }
     })
     .await;
     let name = format!("{}/app", server.address);
@@ -259,7 +263,14 @@ async fn who_joins_a_pull_hears_of_each_layer_until_it_is_done() {
         while server.count(&image.layers[0].to_string()) == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
-        let hear = |step| heard.lock().push(step);
+        let hear = |step| {
+            for (layer, gate) in &gates {
+                if matches!(&step, PullProgress::Layer { digest, .. } if digest == layer) {
+                    gate.send_replace(true);
+                }
+            }
+            heard.lock().push(step);
+        };
         host.images.pull(&reference(&name), &PullOptions::default(), hear).await
     };
     let (first, second) = tokio::join!(host.pull(&name), second);

@@ -115,16 +115,12 @@ async fn misused(method: &'static str, misuse: Answer) -> Result<(), String> {
     let config = dir.path().join("config.json");
     let auths = json!({"auths": {server.address.clone(): {"auth": SECRET}}});
     fs::write(&config, auths.to_string()).unwrap();
-    let options = RegistryOptions {
-        docker_config: Some(config),
-        stall_timeout: Duration::from_millis(500),
-        ..RegistryOptions::default()
-    };
+    let options = RegistryOptions { docker_config: Some(config), ..RegistryOptions::default() };
     let host = Host::with(options).await;
     let name = reference(&format!("{}/app:1", server.address));
     let layers = vec![tar_of(&[("b", &noise(2 << 20))])];
     host.images.import(&name, layers, json!({"config": {}})).await.unwrap();
-    let outcome = tokio::time::timeout(Duration::from_secs(30), push(&host, &name)).await;
+    let outcome = tokio::time::timeout(Duration::from_secs(300), push(&host, &name)).await;
     let outcome = outcome.expect("it ends").map(drop).map_err(|fault| fault.to_string());
     let said = outcome.clone().err().unwrap_or_default();
     assert!(!said.contains("hunter2") && !said.contains(SECRET), "{said}");

@@ -43,7 +43,7 @@ impl Registry {
             .spawn()
             .unwrap();
         let registry = Self { process, address, _dir: dir };
-        for _ in 0..500 {
+        for _ in 0..6000 {
             if tokio::net::TcpStream::connect(&registry.address).await.is_ok() {
                 return registry;
             }

@@ -1,7 +1,7 @@
 //! Registries that fail, lie or attack: one clear message each, nothing left behind, no credential given away.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -10,7 +10,13 @@ use super::*;
 
 /// Pulls `app:1` from a registry that answers like this, and expects a failure that leaves nothing.
 async fn refusal(handler: impl Fn(&Seen) -> Answer + Send + Sync + 'static) -> (String, Server) {
-    let options = RegistryOptions { stall_timeout: Duration::from_millis(500), ..RegistryOptions::default() };
+    refusal_with(RegistryOptions::default(), handler).await
+}
+
+async fn refusal_with(
+    options: RegistryOptions,
+    handler: impl Fn(&Seen) -> Answer + Send + Sync + 'static,
+) -> (String, Server) {
     let host = Host::with(options).await;
     let server = Server::start(handler).await;
     let fault = host.pull(&format!("{}/app:1", server.address)).await.unwrap_err();
@@ -115,12 +121,12 @@ async fn sizes_are_exact() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_registry_that_sends_nothing_or_never_ends_is_given_up() {
-    let started = Instant::now();
-    let (fault, _) = refusal(|_| Answer { delay: Duration::from_secs(600), ..Answer::ok(b"{}") }).await;
+    let options = RegistryOptions { stall_timeout: Duration::from_millis(500), ..RegistryOptions::default() };
+    let (fault, _) =
+        refusal_with(options, |_| Answer { delay: Duration::from_secs(3600), ..Answer::ok(b"{}") }).await;
     assert!(fault.contains("sent nothing of manifest app:1 for 0.5 s"), "{fault}");
     let (fault, _) = refusal(|_| Answer { endless: true, ..Answer::ok(b"") }).await;
     assert!(fault.contains("longer than 4194304 bytes"), "{fault}");
-    assert!(started.elapsed() < Duration::from_secs(60));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -14,7 +14,7 @@ async fn hanging() -> (Server, Pushed) {
     let server = Server::start(move |request| {
         let is_big = request.path.ends_with(&served.layers[1].to_string());
         let hangs = is_big && std::mem::take(&mut *hangs.lock());
-        Answer { delay: Duration::from_secs(if hangs { 60 } else { 0 }), ..properly(&served, request) }
+        Answer { delay: Duration::from_secs(if hangs { 3600 } else { 0 }), ..properly(&served, request) }
     })
     .await;
     (server, image)

@@ -51,6 +51,8 @@ pub(super) struct Answer {
     pub(super) unmeasured: bool,
     /// Before the last byte.
     pub(super) delay: Duration,
+    /// The last byte is held back until this is true.
+    pub(super) gate: Option<tokio::sync::watch::Receiver<bool>>,
     /// Before each byte.
     pub(super) trickle: Duration,
     /// Instead of all that: these bytes, so many times.
@@ -332,6 +334,9 @@ async fn answer(
     let (most, last) = sent.split_at(sent.len().saturating_sub(1));
     stream.write_all(most).await?;
     tokio::time::sleep(answer.delay).await;
+    if let Some(mut gate) = answer.gate.clone() {
+        gate.wait_for(|is_open| *is_open).await.map_err(std::io::Error::other)?;
+    }
     stream.write_all(last).await?;
     stream.shutdown().await
 }

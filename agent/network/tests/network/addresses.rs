@@ -6,7 +6,7 @@ use agent_network::{NetworkError, PublishedPort};
 
 use crate::{
     lab::{HOST_ON_LAN, id, inside, on_fresh_host, tcp},
-    wire::{Server, ask},
+    wire::{Server, ask, ask_briefly},
 };
 
 #[test]
@@ -39,7 +39,8 @@ fn a_port_moves_to_the_loopback_in_one_step() {
             assert!(network.set_published(ports).await.unwrap().is_empty());
             network.check_port(new.host_ports()).unwrap();
             ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).unwrap();
-            assert_eq!(ask(&peer, (HOST_ON_LAN, 8080)).is_ok(), is_open);
+            let from_outside = if is_open { ask } else { ask_briefly };
+            assert_eq!(from_outside(&peer, (HOST_ON_LAN, 8080)).is_ok(), is_open);
             assert!(TcpListener::bind("127.0.0.1:8080").is_err(), "it is held throughout");
         }
     });

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, TcpListener};
 
 use crate::{
     lab::{id, inside, on_fresh_host, tcp},
-    wire::{Server, ask, talk},
+    wire::{Server, ask, ask_briefly, talk},
 };
 
 #[test]
@@ -68,7 +68,7 @@ fn a_bridge_that_somebody_deleted_is_made_again_with_all_that_was_on_it() {
         let one = network.attach(&id(1)).await.unwrap();
         let _server = Server::start(&inside(&one), "one", (Ipv4Addr::UNSPECIFIED, 80));
         delete_bridge();
-        assert!(ask(&lab.host, (one.address, 80)).is_err(), "nothing leads to it");
+        assert!(ask_briefly(&lab.host, (one.address, 80)).is_err(), "nothing leads to it");
         let two = network.attach(&id(2)).await.unwrap();
         ask(&inside(&two), (one.address, 80)).expect("they are on one bridge");
         ask(&lab.host, (one.address, 80)).expect("the host reaches it again");

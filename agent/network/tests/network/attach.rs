@@ -1,16 +1,12 @@
 //! Attaching and detaching containers: what they get, and that nothing stays behind.
 
-use std::{
-    collections::BTreeSet,
-    net::Ipv4Addr,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, net::Ipv4Addr, time::Instant};
 
 use agent_network::{Network, NetworkConfig, NetworkError};
 
 use crate::{
-    lab::{BRIDGE, id, inside, on_fresh_host, within},
-    wire::{Server, ask, ping},
+    lab::{BRIDGE, id, inside, on_fresh_host, until, within},
+    wire::{Server, ask, ask_briefly, ping},
 };
 
 #[test]
@@ -55,11 +51,8 @@ fn what_is_retired_goes_soon_or_when_its_address_is_wanted() {
         assert_eq!(left, BTreeSet::from([id(1), id(6)]));
         network.retire(&id(1)).await.unwrap();
         network.retire(&id(6)).await.unwrap();
-        let asked = Instant::now();
-        while lab.links() != before || !lab.namespaces().is_empty() {
-            assert!(asked.elapsed().as_secs() < 10, "{:?}, {:?}", lab.links(), lab.namespaces());
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        until("their links and namespaces are gone", || lab.links() == before && lab.namespaces().is_empty())
+            .await;
         network.attach(&id(7)).await.unwrap();
         network.retire(&id(7)).await.unwrap();
         network.settle().await.unwrap();
@@ -139,7 +132,7 @@ fn what_listens_on_the_hosts_loopback_is_out_of_a_containers_reach() {
         let loopback = Ipv4Addr::new(127, 1, 1, 1);
         let _private = Server::start(&lab.host, "private", (loopback, 7000));
         ask(&lab.host, (loopback, 7000)).expect("the host reaches it");
-        assert!(ask(&inside(&one), (one.gateway, 7000)).is_err());
+        assert!(ask_briefly(&inside(&one), (one.gateway, 7000)).is_err());
         // The container sends 127.1.1.1 out to the host, as one with NET_ADMIN could.
         within(&inside(&one), || {
             for interface in ["eth0", "all"] {
@@ -148,7 +141,7 @@ fn what_listens_on_the_hosts_loopback_is_out_of_a_containers_reach() {
             }
         });
         crate::lab::route_loopback_through(&inside(&one), loopback, one.gateway).await;
-        assert!(ask(&inside(&one), (loopback, 7000)).is_err());
+        assert!(ask_briefly(&inside(&one), (loopback, 7000)).is_err());
         let _open = Server::start(&lab.host, "open", (Ipv4Addr::UNSPECIFIED, 7001));
         ask(&inside(&one), (one.gateway, 7001)).expect("the host's other addresses stay reachable");
         network.remove_all().await.unwrap();

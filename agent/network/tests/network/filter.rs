@@ -127,11 +127,12 @@ fn a_container_with_rights_over_its_network_sends_as_nobody_else() {
         };
         run("ip addr add 10.213.0.77/16 dev eth0");
         run("ip route replace 10.213.0.0/16 dev eth0 src 10.213.0.77");
-        ping(&inside(&one), two.address).expect_err("it has another address");
+        crate::wire::ping_briefly(&inside(&one), two.address).expect_err("it has another address");
         run("ip route replace 10.213.0.0/16 dev eth0 src 10.213.0.2");
         ping(&inside(&one), two.address).expect("it is itself again");
         run("ip link set eth0 address 02:72:0a:d5:00:03");
-        ping(&inside(&one), two.address).expect_err("it has its neighbour's hardware address");
+        crate::wire::ping_briefly(&inside(&one), two.address)
+            .expect_err("it has its neighbour's hardware address");
         network.filter(|filter| filter.set_senders(&Default::default())).await.unwrap();
         network.remove_all().await.unwrap();
         assert_eq!(lab.rules(), "");
@@ -164,7 +165,7 @@ fn containers_reach_the_world_beside_docker() {
         let one = network.attach(&id(1)).await.unwrap();
         crate::wire::ask(&inside(&one), (crate::lab::LAN_PEER, 80)).expect("Docker was there first");
         iptables();
-        tokio::time::sleep(std::time::Duration::from_secs(1)).await;
+        crate::lab::until("our rules are back", || listed() != theirs).await;
         crate::wire::ask(&inside(&one), (crate::lab::LAN_PEER, 80)).expect("Docker has started again");
         network.remove_all().await.unwrap();
         assert_eq!(listed(), theirs, "only their own rules stay");

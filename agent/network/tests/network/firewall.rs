@@ -5,12 +5,11 @@ use std::{
     io::Write,
     net::Ipv4Addr,
     process::{Command, Stdio},
-    time::{Duration, Instant},
 };
 
 use crate::{
-    lab::{HOST_ON_LAN, LAN_PEER, Lab, id, inside, on_fresh_host, tcp},
-    wire::{Server, answer_one_datagram, ask, ask_by_datagram},
+    lab::{HOST_ON_LAN, LAN_PEER, Lab, id, inside, on_fresh_host, tcp, until},
+    wire::{Server, answer_one_datagram, ask, ask_briefly, ask_by_datagram},
 };
 
 const UFW: &str = include_str!("firewalls/ufw.rules");
@@ -42,15 +41,6 @@ fn listed(lab: &Lab) -> String {
     lines.filter(|line| !line.is_empty()).collect::<Vec<_>>().join("\n")
 }
 
-/// Waits until it is so; the network's own tasks go on meanwhile.
-async fn until(is_so: impl Fn() -> bool) {
-    let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < Duration::from_secs(20), "it is not so after 20 seconds");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-}
-
 fn beside(firewall: fn()) {
     on_fresh_host(move |lab| async move {
         let peer = lab.lan_peer().await;
@@ -71,11 +61,13 @@ fn beside(firewall: fn()) {
         };
         all_is_well().unwrap();
         let _closed = Server::start(&lab.host, "host", (Ipv4Addr::UNSPECIFIED, 90));
-        ask(&inside(&one), (one.gateway, 90)).expect_err("what the host has for itself");
-        ask(&peer, (one.address, 80)).expect_err("a container's own address");
+        ask_briefly(&inside(&one), (one.gateway, 90)).expect_err("what the host has for itself");
+        ask_briefly(&peer, (one.address, 80)).expect_err("a container's own address");
         firewall();
-        until(|| ["-in", "-fwd"].iter().all(|end| lab.rules().contains(&format!("jump roadstead{end}"))))
-            .await;
+        until("our jumps are back", || {
+            ["-in", "-fwd"].iter().all(|end| lab.rules().contains(&format!("jump roadstead{end}")))
+        })
+        .await;
         all_is_well().expect("the firewall was loaded again");
         network.remove_all().await.unwrap();
         assert_eq!(listed(&lab), theirs, "only their own rules stay");
@@ -106,10 +98,10 @@ fn what_a_firewall_says_in_particular_stands() {
         let network = lab.open().await;
         let one = network.attach(&id(1)).await.unwrap();
         ask(&inside(&one), (LAN_PEER, 80)).expect("nothing is said of it");
-        ask(&inside(&one), (LAN_PEER, 81)).expect_err("it is closed to all");
+        ask_briefly(&inside(&one), (LAN_PEER, 81)).expect_err("it is closed to all");
         // A rule that comes later is at the end, behind ours.
         load("nft -f -", "add rule inet filter forward tcp dport 80 reject\n");
-        until(|| ask(&inside(&one), (LAN_PEER, 80)).is_err()).await;
+        until("the new rule holds", || ask_briefly(&inside(&one), (LAN_PEER, 80)).is_err()).await;
         drop(servers);
         network.remove_all().await.unwrap();
     });

@@ -8,6 +8,7 @@ use std::{
     path::Path,
     process::Command,
     sync::atomic::{AtomicU32, Ordering},
+    time::{Duration, Instant},
 };
 
 use agent_network::{Endpoint, Network, NetworkConfig, PoolConfig, Protocol, PublishedPort};
@@ -25,6 +26,9 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 pub(crate) const BRIDGE: &str = "roadstead0";
 pub(crate) const HOST_ON_LAN: Ipv4Addr = Ipv4Addr::new(192, 168, 77, 1);
 pub(crate) const LAN_PEER: Ipv4Addr = Ipv4Addr::new(192, 168, 77, 2);
+
+/// The deadline for what must happen; it only bounds a hang.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The host of one test.
 pub(crate) struct Lab {
@@ -50,6 +54,15 @@ pub(crate) fn on_fresh_host<F: Future<Output = ()>>(test: impl FnOnce(Lab) -> F 
     };
     if let Err(panic) = std::thread::spawn(run).join() {
         std::panic::resume_unwind(panic);
+    }
+}
+
+/// Polls a condition; the network's own tasks go on meanwhile.
+pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+    let since = Instant::now();
+    while !is_so() {
+        assert!(since.elapsed() < TIMEOUT, "waited in vain until {what}");
+        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

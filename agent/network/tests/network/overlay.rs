@@ -16,7 +16,7 @@ use rtnetlink::{
     packet_route::link::{InfoData, InfoKind, InfoVeth},
 };
 
-use super::lab::{Lab, on_fresh_host, own_namespace, within};
+use super::lab::{Lab, TIMEOUT, on_fresh_host, own_namespace, within};
 use super::tunnel::Wire;
 
 const PORT: u16 = 80;
@@ -168,8 +168,8 @@ fn echo(container: &OwnedFd, address: IpAddr) {
 /// What the server at this address says to a megabyte.
 fn ask(from: &OwnedFd, server: IpAddr) -> std::io::Result<String> {
     within(from, move || {
-        let mut stream = TcpStream::connect_timeout(&SocketAddr::new(server, PORT), Duration::from_secs(5))?;
-        stream.set_read_timeout(Some(Duration::from_secs(10)))?;
+        let mut stream = TcpStream::connect_timeout(&SocketAddr::new(server, PORT), TIMEOUT)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
         stream.write_all(&vec![b'x'; 1 << 20])?;
         stream.shutdown(std::net::Shutdown::Write)?;
         let mut answer = String::new();
@@ -220,7 +220,7 @@ fn the_hosts_idle_connections_end_with_their_task_unless_it_has_closed_them() {
 
             let gone = OverlayChange { tasks: [(address, None)].into(), ..OverlayChange::default() };
             hosts[0].run(async |overlay| overlay.change(gone).await.unwrap());
-            idle.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+            idle.set_read_timeout(Some(TIMEOUT)).unwrap();
             assert_eq!(idle.read(&mut [0]).unwrap_err().kind(), std::io::ErrorKind::ConnectionAborted);
             assert_eq!(std::io::read_to_string(&mut answered).unwrap(), "not read yet");
         }
@@ -260,7 +260,7 @@ fn what_somebody_else_removes_is_back_at_once() {
         {
             hosts[0].ip(removal);
             let is_back = hosts[0].run(async |overlay| {
-                for _ in 0..100 {
+                for _ in 0..2400 {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     let route = ip("route get 10.9.1.2");
                     if route.contains("rsvx0") && ip("-6 rule").contains("2074:") {

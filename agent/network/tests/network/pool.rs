@@ -19,7 +19,7 @@ fn config(lab: &Lab) -> NetworkConfig {
 async fn stocked(lab: &Lab) -> Network {
     let network = Network::open(config(lab)).await.unwrap();
     assert_eq!(network.lend(), None, "nothing is made before somebody asks");
-    for _ in 0..500 {
+    for _ in 0..12_000 {
         if lab.namespaces().len() == SIZE && lab.links().len() == 2 + SIZE {
             return network;
         }

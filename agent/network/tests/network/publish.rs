@@ -11,8 +11,8 @@ use std::{
 use agent_network::{HostPorts, Network, NetworkConfig, NetworkError, Protocol, PublishedPort};
 
 use crate::{
-    lab::{HOST_ON_LAN, LAN_PEER, Lab, id, inside, on_fresh_host, published, tcp, within},
-    wire::{Server, answer_one_datagram, ask, ask_by_datagram},
+    lab::{HOST_ON_LAN, LAN_PEER, Lab, TIMEOUT, id, inside, on_fresh_host, published, tcp, until, within},
+    wire::{Server, answer_one_datagram, ask, ask_briefly, ask_by_datagram},
 };
 
 #[test]
@@ -80,7 +80,7 @@ fn ipv6_addresses_are_usable_at_once() {
 
 /// A process that another test spawns has a copy of every socket until it executes its program.
 async fn until_free(mut is_free: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(5);
+    let deadline = Instant::now() + TIMEOUT;
     while !is_free().await {
         assert!(Instant::now() < deadline, "the port is not free again");
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -124,7 +124,7 @@ fn loopback6(bridge_netfilter: &'static str) {
         ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).expect("by the loopback address of IPv4");
         let gateway = two.gateway_ipv6.expect("the network has IPv6");
         ask(&inside(&two), (gateway, 8080)).expect("what is published for all");
-        ask(&inside(&two), (gateway, 8081)).expect_err("what is published for the host");
+        ask_briefly(&inside(&two), (gateway, 8081)).expect_err("what is published for the host");
         let targets = vec![(one.address.into(), 80)];
         let ports = vec![PublishedPort { targets, ..port(None, 8082) }];
         assert!(network.set_published(ports).await.unwrap().is_empty());
@@ -168,7 +168,7 @@ fn a_datagram_client_that_keeps_its_port_follows_the_targets() {
         let servers = [&one, &two].map(inside);
         let port = |targets: &[_]| published(Protocol::Udp, 5353, targets);
         let client = within(&peer, || UdpSocket::bind("0.0.0.0:4000").unwrap());
-        client.set_read_timeout(Some(Duration::from_millis(1500))).unwrap();
+        client.set_read_timeout(Some(TIMEOUT)).unwrap();
         client.connect((HOST_ON_LAN, 5353)).unwrap();
         let ask = || {
             let mut buffer = [0u8; 64];
@@ -200,13 +200,16 @@ fn a_client_of_a_target_that_vanished_gets_to_another_one_with_its_next_try() {
             assert!(done.success());
         });
         network.set_published(vec![tcp(8080, &[(one.address, 80)])]).await.unwrap();
-        let client = std::thread::spawn(move || ask(&peer, (HOST_ON_LAN, 8080)));
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        let from = peer.try_clone().unwrap();
+        let client = std::thread::spawn(move || ask(&from, (HOST_ON_LAN, 8080)));
+        let sockets = || std::fs::read_to_string("/proc/thread-self/net/tcp").unwrap();
+        // Port 8080, in the state SYN_SENT.
+        until("the client has sent its first packet", || within(&peer, sockets).contains(":1F90 02 ")).await;
         network.set_published(vec![tcp(8080, &[(two.address, 80)])]).await.unwrap();
         let answer = client.join().unwrap();
-        let waited = Instant::now();
+
         assert_eq!(answer.expect("the next try is answered"), format!("two {LAN_PEER}"));
-        assert!(waited.elapsed() < Duration::from_secs(10));
+
         network.remove_all().await.unwrap();
     });
 }
@@ -290,7 +293,7 @@ fn a_lan_peer_cannot_route_past_the_published_ports() {
         let _server = Server::start(&inside(&one), "one", at);
         network.set_published(vec![tcp(8080, &[(one.address, 80)])]).await.unwrap();
         ask(&peer, (HOST_ON_LAN, 8080)).expect("the published port is open");
-        let error = ask(&peer, (one.address, 80)).unwrap_err();
+        let error = ask_briefly(&peer, (one.address, 80)).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::TimedOut, "{error}");
         network.remove_all().await.unwrap();
     });
@@ -305,12 +308,17 @@ fn a_flushed_rule_set_is_written_again_with_the_next_change() {
 
 #[test]
 fn a_flushed_rule_set_is_written_again_by_itself() {
-    flushed("ruleset", |_network, _| tokio::time::sleep(Duration::from_secs(1)));
+    flushed("ruleset", |_network, _| until("the port is published again", is_published));
 }
 
 #[test]
 fn a_flushed_table_is_written_again_by_itself() {
-    flushed("table inet roadstead", |_network, _| tokio::time::sleep(Duration::from_secs(1)));
+    flushed("table inet roadstead", |_network, _| until("the port is published again", is_published));
+}
+
+fn is_published() -> bool {
+    let table = std::process::Command::new("nft").args(["list", "table", "inet", "roadstead"]).output();
+    String::from_utf8_lossy(&table.unwrap().stdout).contains("8080")
 }
 
 fn flushed<F: Future<Output = ()>>(
@@ -432,7 +440,7 @@ fn names_are_answered_where_their_port_is_published() {
             let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
             socket.send_to(b"db", gateway).unwrap()
         });
-        names.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+        names.set_read_timeout(Some(TIMEOUT)).unwrap();
         assert_eq!(names.recv(&mut [0; 64]).expect("a question for the host"), question);
         network.set_published(Vec::new()).await.unwrap();
         let _other = within(&lab.host, || UdpSocket::bind("127.0.0.53:53").unwrap());

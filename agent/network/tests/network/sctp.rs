@@ -39,7 +39,7 @@ fn an_association_is_led_to_the_container() {
         };
         let sender = within(&peer, raw);
         let receiver = within(&inside(&one), raw);
-        sockopt::set_socket_timeout(&receiver, sockopt::Timeout::Recv, Some(Duration::from_secs(5))).unwrap();
+        sockopt::set_socket_timeout(&receiver, sockopt::Timeout::Recv, Some(crate::lab::TIMEOUT)).unwrap();
         sendto(&sender, &hello(4000, 8080), SendFlags::empty(), &SocketAddrV4::new(HOST_ON_LAN, 0)).unwrap();
         let mut packet = [0; 256];
         let (length, _) = recv(&receiver, &mut packet, RecvFlags::empty()).expect("it arrives");

@@ -62,7 +62,7 @@ fn peer(key: &PrivateKey, endpoint: Ipv4Addr, behind: Ipv4Addr) -> Vec<Peer> {
 
 fn listen(namespace: &impl AsFd, at: Ipv4Addr) -> UdpSocket {
     let socket = within(namespace, move || UdpSocket::bind((at, 7000)).unwrap());
-    socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
+    socket.set_read_timeout(Some(crate::lab::TIMEOUT)).unwrap();
     socket
 }
 
@@ -82,11 +82,11 @@ async fn give_address(namespace: &impl AsFd, address: Ipv4Addr) {
 fn tell(from: &UdpSocket, to: &UdpSocket) {
     to.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
     let address = to.local_addr().unwrap();
-    let heard = (0..50).any(|_| {
+    let heard = (0..1200).any(|_| {
         from.send_to(CANARY, address).unwrap();
         to.recv(&mut [0; 64]).is_ok()
     });
-    assert!(heard, "no packet from {from:?} to {to:?} within 5 s");
+    assert!(heard, "no packet from {from:?} to {to:?}");
 }
 
 /// Both ends open, with an address each.

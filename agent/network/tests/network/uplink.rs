@@ -31,9 +31,9 @@ fn packets_are_no_larger_than_the_way_out_takes() {
             ip(&format!("link set lan0 mtu {size}"));
             // In stock are some of the size before, for a moment.
             let mut last = 0;
-            for number in 0..200 {
+            for _ in 0..2400 {
                 let lent = network.lend();
-                let container = lent.clone().unwrap_or_else(|| id(number + 10));
+                let container = lent.clone().unwrap_or_else(|| id(10));
                 last = mtu(&network.attach(&container).await.unwrap());
                 network.detach(&container).await.unwrap();
                 if last == size && lent.is_some() {
@@ -44,8 +44,16 @@ fn packets_are_no_larger_than_the_way_out_takes() {
             assert_eq!(last, size);
         }
         ip(&format!("route replace default via {LAN_PEER} mtu 1280"));
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        assert_eq!(mtu(&network.attach(&id(2)).await.unwrap()), 1280, "what a route says");
+        let mut last = 0;
+        for _ in 0..2400 {
+            last = mtu(&network.attach(&id(2)).await.unwrap());
+            network.detach(&id(2)).await.unwrap();
+            if last == 1280 {
+                break;
+            }
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        assert_eq!(last, 1280, "what a route says");
         network.remove_all().await.unwrap();
     });
 }

@@ -15,9 +15,10 @@ use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, ipproto, recv, sendto, socket_with, sockopt,
 };
 
-use crate::lab::within;
+use crate::lab::{TIMEOUT, within};
 
-const TIMEOUT: Duration = Duration::from_millis(1500);
+/// How long an answer that must not come is waited for.
+const BRIEFLY: Duration = Duration::from_millis(1500);
 
 /// A TCP server that greets with `<name> <address of the client>` and then repeats each line.
 pub(crate) struct Server {
@@ -83,9 +84,12 @@ impl Talk {
 
 /// Connects from the namespace and reads the greeting.
 pub(crate) fn talk(namespace: &impl AsFd, to: impl Into<SocketAddr>) -> io::Result<Talk> {
-    let to = to.into();
+    connect(namespace, to.into(), TIMEOUT)
+}
+
+fn connect(namespace: &impl AsFd, to: SocketAddr, timeout: Duration) -> io::Result<Talk> {
     within(namespace, move || {
-        let stream = TcpStream::connect_timeout(&to, TIMEOUT)?;
+        let stream = TcpStream::connect_timeout(&to, timeout)?;
         stream.set_read_timeout(Some(TIMEOUT))?;
         let mut talk = Talk { stream: BufReader::new(stream), greeting: String::new() };
         talk.stream.read_line(&mut talk.greeting)?;
@@ -99,12 +103,26 @@ pub(crate) fn ask(namespace: &impl AsFd, to: impl Into<SocketAddr>) -> io::Resul
     talk(namespace, to).map(|talk| talk.greeting)
 }
 
+/// As [`ask`], where packets are expected to be dropped.
+pub(crate) fn ask_briefly(namespace: &impl AsFd, to: impl Into<SocketAddr>) -> io::Result<String> {
+    connect(namespace, to.into(), BRIEFLY).map(|talk| talk.greeting)
+}
+
 /// Sends one ICMP echo request from the namespace over an unprivileged socket and waits for the answer.
 pub(crate) fn ping(namespace: &impl AsFd, to: Ipv4Addr) -> io::Result<()> {
+    echo(namespace, to, TIMEOUT)
+}
+
+/// As [`ping`], where packets are expected to be dropped.
+pub(crate) fn ping_briefly(namespace: &impl AsFd, to: Ipv4Addr) -> io::Result<()> {
+    echo(namespace, to, BRIEFLY)
+}
+
+fn echo(namespace: &impl AsFd, to: Ipv4Addr, timeout: Duration) -> io::Result<()> {
     within(namespace, move || {
         let kind = SocketType::DGRAM;
         let socket = socket_with(AddressFamily::INET, kind, SocketFlags::CLOEXEC, Some(ipproto::ICMP))?;
-        sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(TIMEOUT))?;
+        sockopt::set_socket_timeout(&socket, sockopt::Timeout::Recv, Some(timeout))?;
         let request = [8, 0, 0, 0, 0, 0, 0, 1, b'p'];
         sendto(&socket, &request, SendFlags::empty(), &SocketAddrV4::new(to, 0))?;
         let mut answer = [0u8; 64];
@@ -114,7 +132,8 @@ pub(crate) fn ping(namespace: &impl AsFd, to: Ipv4Addr) -> io::Result<()> {
 }
 
 /// Answers one datagram with the address it came from.
-pub(crate) fn answer_one_datagram(namespace: &impl AsFd, at: (Ipv4Addr, u16)) {
+pub(crate) fn answer_one_datagram(namespace: &impl AsFd, at: impl Into<SocketAddr>) {
+    let at = at.into();
     let socket = within(namespace, move || UdpSocket::bind(at).unwrap());
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     std::thread::spawn(move || {
@@ -127,11 +146,12 @@ pub(crate) fn answer_one_datagram(namespace: &impl AsFd, at: (Ipv4Addr, u16)) {
 }
 
 /// Sends one datagram from the namespace and returns the answer.
-pub(crate) fn ask_by_datagram(namespace: &impl AsFd, to: (Ipv4Addr, u16)) -> io::Result<String> {
+pub(crate) fn ask_by_datagram(namespace: &impl AsFd, to: impl Into<SocketAddr>) -> io::Result<String> {
+    let to = to.into();
     within(namespace, move || {
         let socket = UdpSocket::bind("0.0.0.0:0")?;
         socket.set_read_timeout(Some(TIMEOUT))?;
-        socket.connect(SocketAddr::from(to))?;
+        socket.connect(to)?;
         socket.send(b"who am I")?;
         let mut buffer = [0u8; 64];
         let count = socket.recv(&mut buffer)?;

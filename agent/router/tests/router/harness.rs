@@ -37,7 +37,7 @@ pub(crate) fn certificate(name: &str) -> Certificate {
 }
 
 pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    for _ in 0..1500 {
+    for _ in 0..6000 {
         if holds().await {
             return;
         }
@@ -80,7 +80,8 @@ impl Router {
         let chains: String = self.config.certificates.iter().map(|own| own.chain.as_str()).collect();
         std::fs::write(&roots, chains).unwrap();
         let mut curl = Command::new("curl");
-        curl.args(["-q", "-sS", "--noproxy", "*", "--path-as-is", "--max-time", "60", "--cacert"]).arg(roots);
+        curl.args(["-q", "-sS", "--noproxy", "*", "--path-as-is", "--max-time", "120", "--cacert"])
+            .arg(roots);
         curl.args(["--connect-to", &format!(":80:{}", self.http)]);
         curl.args(["--connect-to", &format!(":443:{}", self.https)]);
         curl.current_dir(self.dir.path()).kill_on_drop(true);
@@ -114,7 +115,7 @@ impl Router {
 
 pub(crate) async fn rest(stream: &mut TcpStream) -> String {
     let mut response = Vec::new();
-    let reading = tokio::time::timeout(Duration::from_secs(30), stream.read_to_end(&mut response));
+    let reading = tokio::time::timeout(Duration::from_secs(120), stream.read_to_end(&mut response));
     let _ = reading.await.expect("the router closes the connection");
     String::from_utf8_lossy(&response).into_owned()
 }

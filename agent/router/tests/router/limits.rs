@@ -57,7 +57,7 @@ async fn each_client_has_its_own_rate_which_a_new_configuration_does_not_reset()
 #[tokio::test]
 async fn slow_clients_and_silent_backends_are_given_up_on() {
     let mut router = Router::start(vec![route(&[echo("a").await])]).await;
-    let short = Timeouts { handshake_ms: 1500, idle_ms: 500, stall_ms: 1000, ..Timeouts::default() };
+    let short = Timeouts { handshake_ms: 3000, idle_ms: 2000, stall_ms: 3000, ..Timeouts::default() };
     router.change(|config| config.timeouts = short).await;
     let router = &router;
     let answers = async |request: &str, start: &str| {
@@ -76,12 +76,12 @@ async fn slow_clients_and_silent_backends_are_given_up_on() {
     };
     let steady_upload = async {
         let mut stream = TcpStream::connect(router.http).await.unwrap();
-        stream.write_all(b"POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 30\r\n\r\n").await.unwrap();
-        for _ in 0..30 {
+        stream.write_all(b"POST / HTTP/1.1\r\nHost: shop.test\r\nContent-Length: 50\r\n\r\n").await.unwrap();
+        for _ in 0..50 {
             tokio::time::sleep(Duration::from_millis(100)).await;
             stream.write_all(b"x").await.unwrap();
         }
-        assert!(rest(&mut stream).await.contains("\"bytes\":30"));
+        assert!(rest(&mut stream).await.contains("\"bytes\":50"));
     };
     let mut never_reads = TcpStream::connect(router.http).await.unwrap();
     never_reads.write_all(b"GET /endless HTTP/1.1\r\nHost: shop.test\r\n\r\n").await.unwrap();

@@ -67,7 +67,7 @@ fn without(spec: &mut ContainerSpec, kind: LinuxNamespaceType) {
 
 /// A container with as many limits as there are.
 fn limited(lab: &Lab) -> ContainerSpec {
-    let mut spec = lab.spec(&["sleep", "60"]);
+    let mut spec = lab.spec(&["sleep", "1000"]);
     if let Some(resources) = linux(&mut spec).resources_mut() {
         resources.set_memory(Some(LinuxMemoryBuilder::default().limit(64 << 20).build().expect("memory")));
         resources.set_cpu(Some(LinuxCpuBuilder::default().quota(50_000).build().expect("cpu")));
@@ -85,11 +85,11 @@ fn limited(lab: &Lab) -> ContainerSpec {
 fn a_container_that_is_as_asked_passes() {
     let lab = Lab::new();
     // One after the other: making a specification gives the upper layer to its user.
-    let spec = lab.spec_for(None, &["sleep", "60"]);
+    let spec = lab.spec_for(None, &["sleep", "1000"]);
     assert_eq!(Gated::new(&lab, &spec).differs(&spec), [""; 0]);
     let spec = limited(&lab);
     assert_eq!(Gated::new(&lab, &spec).differs(&spec), [""; 0]);
-    let mut spec = lab.spec(&["sleep", "60"]);
+    let mut spec = lab.spec(&["sleep", "1000"]);
     let mut root = Root::default();
     root.set_readonly(Some(true));
     spec.oci.set_root(Some(root));
@@ -102,7 +102,7 @@ fn a_mount_that_a_link_led_elsewhere_is_found_there() {
     let lab = Lab::new();
     std::fs::create_dir(lab.lower().join("run")).expect("a directory");
     std::os::unix::fs::symlink("../run", lab.lower().join("etc/linked")).expect("a link");
-    let mut spec = lab.spec(&["sleep", "60"]);
+    let mut spec = lab.spec(&["sleep", "1000"]);
     spec.oci.mounts_mut().as_mut().expect("mounts").push(tmpfs("/etc/linked/here"));
     assert_eq!(Gated::new(&lab, &spec).differs(&spec), [""; 0]);
 }
@@ -272,7 +272,7 @@ const WEAKER: &[Change] = &[
 fn everything_weaker_than_asked_is_named() {
     let lab = Lab::new();
     for (name, weaken, properties) in WEAKER {
-        let asked = lab.spec(&["sleep", "60"]);
+        let asked = lab.spec(&["sleep", "1000"]);
         let mut made = asked.clone();
         weaken(&mut made);
         let differs = Gated::new(&lab, &made).differs(&asked);
@@ -307,7 +307,7 @@ fn limits_that_are_too_wide_are_named() {
 #[test]
 fn a_root_that_is_the_hosts_or_of_another_kind_is_named() {
     let lab = Lab::new();
-    let asked = lab.spec_for(None, &["sleep", "60"]);
+    let asked = lab.spec_for(None, &["sleep", "1000"]);
     let mut made = asked.clone();
     made.rootfs = agent_runtime::container::Rootfs::Directory { path: lab.lower(), read_only: false };
     assert_eq!(Gated::new(&lab, &made).differs(&asked), ["mount /"]);
@@ -322,7 +322,7 @@ fn a_root_that_is_the_hosts_or_of_another_kind_is_named() {
 #[test]
 fn what_is_changed_behind_the_runtimes_back_is_seen() {
     let lab = Lab::new();
-    let spec = lab.spec(&["sleep", "60"]);
+    let spec = lab.spec(&["sleep", "1000"]);
     let gated = Gated::new(&lab, &spec);
     assert_eq!(gated.differs(&spec), [""; 0]);
     let below = |hierarchy: &str| format!("/sys/fs/cgroup/{hierarchy}{}", lab.cgroup_path());
@@ -336,7 +336,7 @@ fn what_is_changed_behind_the_runtimes_back_is_seen() {
 #[test]
 fn another_process_is_not_taken_for_the_container() {
     let lab = Lab::new();
-    let spec = lab.spec(&["sleep", "60"]);
+    let spec = lab.spec(&["sleep", "1000"]);
     let mut gated = Gated::new(&lab, &spec);
     gated.pid = i32::try_from(std::process::id()).expect("a process id");
     let differs = gated.differs(&spec);
@@ -352,7 +352,7 @@ fn another_process_is_not_taken_for_the_container() {
 #[test]
 fn a_given_network_is_that_one() {
     let lab = Lab::new();
-    let spec = lab.spec(&["sleep", "60"]);
+    let spec = lab.spec(&["sleep", "1000"]);
     let gated = Gated::new(&lab, &spec);
     let own = std::fs::File::open("/proc/self/ns/net").expect("a namespace");
     let Err(AttestError::Differs(found)) = attest(&spec, gated.pid, Some(own.as_fd()), &gated.host) else {
@@ -369,10 +369,12 @@ fn it_costs_little() {
     let spec = limited(&lab);
     let gated = Gated::new(&lab, &spec);
     let fastest = |work: &dyn Fn()| {
+        // Processor time, which does not count what other programs do meanwhile.
+        let used = || rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
         let time = |_| {
-            let since = std::time::Instant::now();
+            let before = used();
             work();
-            since.elapsed()
+            std::time::Duration::try_from(used() - before).unwrap()
         };
         (0..200).map(time).min().unwrap()
     };

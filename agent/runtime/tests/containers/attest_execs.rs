@@ -42,8 +42,8 @@ impl Gated {
     }
 
     /// The properties that differ.
-    fn differs(&self, asked: &(ContainerSpec, ExecSpec), first: i32) -> Vec<String> {
-        match attest_exec(&asked.0, &asked.1, self.pid, first, &self.host) {
+    fn differs(&self, asked: &Asked, first: i32) -> Vec<String> {
+        match attest_exec(&asked.container, &asked.exec, self.pid, first, &self.host) {
             Ok(()) => Vec::new(),
             Err(AttestError::Differs(found)) => found.into_iter().map(|found| found.property).collect(),
             Err(error) => panic!("{error}"),
@@ -58,8 +58,14 @@ impl Drop for Gated {
     }
 }
 
-fn sleeper(lab: &Lab) -> (ContainerSpec, ExecSpec) {
-    let container = lab.spec(&["sleep", "60"]);
+/// What the attestation is told was asked for.
+struct Asked {
+    container: ContainerSpec,
+    exec: ExecSpec,
+}
+
+fn sleeper(lab: &Lab) -> Asked {
+    let container = lab.spec(&["sleep", "1000"]);
     let mut process = container.oci.process().clone().expect("a process");
     let files = PosixRlimitBuilder::default().typ(PosixRlimitType::RlimitNofile);
     process.set_rlimits(Some(vec![files.soft(1_000_u64).hard(1_000_u64).build().expect("a limit")]));
@@ -72,7 +78,7 @@ fn sleeper(lab: &Lab) -> (ContainerSpec, ExecSpec) {
         profile: None,
         supervised: false,
     };
-    (container, exec)
+    Asked { container, exec }
 }
 
 fn capable(process: &mut Process, more: Capability) {
@@ -91,14 +97,14 @@ fn a_further_process_that_is_as_asked_passes() {
     let root = fs::File::open("/").expect("the root");
     let leaked: Vec<_> = (0..20).map(|_| rustix::io::dup(&root).expect("a descriptor")).collect();
     let mut asked = sleeper(&lab);
-    let container = lab.start(&asked.0);
-    assert_eq!(Gated::new(&lab, &container, &asked.1).differs(&asked, container.pid), [""; 0]);
-    let user = asked.1.process.user_mut();
+    let container = lab.start(&asked.container);
+    assert_eq!(Gated::new(&lab, &container, &asked.exec).differs(&asked, container.pid), [""; 0]);
+    let user = asked.exec.process.user_mut();
     user.set_uid(33).set_gid(34).set_additional_gids(Some(vec![35]));
     let limit = PosixRlimitBuilder::default().typ(PosixRlimitType::RlimitNofile).soft(99_u64).hard(100_u64);
-    asked.1.process.set_rlimits(Some(vec![limit.build().expect("a limit")])).set_oom_score_adj(Some(300));
-    asked.1.terminal = Some(agent_runtime::container::WindowSize { rows: 24, columns: 80 });
-    assert_eq!(Gated::new(&lab, &container, &asked.1).differs(&asked, container.pid), [""; 0]);
+    asked.exec.process.set_rlimits(Some(vec![limit.build().expect("a limit")])).set_oom_score_adj(Some(300));
+    asked.exec.terminal = Some(agent_runtime::container::WindowSize { rows: 24, columns: 80 });
+    assert_eq!(Gated::new(&lab, &container, &asked.exec).differs(&asked, container.pid), [""; 0]);
     drop(leaked);
 }
 
@@ -106,9 +112,9 @@ fn a_further_process_that_is_as_asked_passes() {
 fn one_without_a_user_namespace_passes_as_well() {
     let lab = Lab::new();
     let mut asked = sleeper(&lab);
-    asked.0 = lab.spec_for(None, &["sleep", "60"]);
-    let container = lab.start(&asked.0);
-    assert_eq!(Gated::new(&lab, &container, &asked.1).differs(&asked, container.pid), [""; 0]);
+    asked.container = lab.spec_for(None, &["sleep", "1000"]);
+    let container = lab.start(&asked.container);
+    assert_eq!(Gated::new(&lab, &container, &asked.exec).differs(&asked, container.pid), [""; 0]);
 }
 
 /// What is made, and by which properties that shows.
@@ -164,9 +170,9 @@ const WEAKER: &[Change] = &[
 fn everything_weaker_than_asked_is_named() {
     let lab = Lab::new();
     let asked = sleeper(&lab);
-    let container = lab.start(&asked.0);
+    let container = lab.start(&asked.container);
     for (name, weaken, properties) in WEAKER {
-        let mut made = asked.1.clone();
+        let mut made = asked.exec.clone();
         weaken(&mut made);
         let differs = Gated::new(&lab, &container, &made).differs(&asked, container.pid);
         assert_eq!(differs, *properties, "{name}");
@@ -178,8 +184,8 @@ fn everything_weaker_than_asked_is_named() {
 fn one_that_somebody_moved_is_seen() {
     let lab = Lab::new();
     let asked = sleeper(&lab);
-    let container = lab.start(&asked.0);
-    let gated = Gated::new(&lab, &container, &asked.1);
+    let container = lab.start(&asked.container);
+    let gated = Gated::new(&lab, &container, &asked.exec);
     assert_eq!(gated.differs(&asked, container.pid), [""; 0]);
     fs::write(lab.cgroup_elsewhere(), gated.pid.to_string()).expect("moved");
     let differs = gated.differs(&asked, container.pid);
@@ -190,14 +196,15 @@ fn one_that_somebody_moved_is_seen() {
 fn one_in_another_container_is_seen() {
     let lab = Lab::new();
     let asked = sleeper(&lab);
-    let container = lab.start(&asked.0);
-    let gated = Gated::new(&lab, &container, &asked.1);
+    let container = lab.start(&asked.container);
+    let gated = Gated::new(&lab, &container, &asked.exec);
     // This process stands for the first one of a container that it is not in.
     let own = i32::try_from(std::process::id()).expect("a process id");
     let differs = gated.differs(&asked, own);
     for kind in ["user", "mnt", "pid", "ipc", "uts", "net", "cgroup"] {
         assert!(differs.contains(&format!("ns/{kind}")), "{kind}: {differs:?}");
     }
-    let error = attest_exec(&asked.0, &asked.1, gated.pid, 4_000_000, &gated.host).expect_err("nobody");
+    let error =
+        attest_exec(&asked.container, &asked.exec, gated.pid, 4_000_000, &gated.host).expect_err("nobody");
     assert!(error.has_ended(), "{error}");
 }

@@ -18,7 +18,7 @@ const CAP_SYS_RESOURCE: u32 = 24;
 #[test]
 fn the_kernel_shows_the_confinement_that_was_asked_for() {
     let lab = Lab::new();
-    let running = lab.start(&lab.spec(&["sleep", "60"]));
+    let running = lab.start(&lab.spec(&["sleep", "1000"]));
     let status = status(&running.proc("status"));
     // The fourteen of Docker, by their bits.
     let fourteen = "00000000a80425fb";
@@ -59,7 +59,7 @@ fn the_kernel_shows_the_confinement_that_was_asked_for() {
 #[test]
 fn every_namespace_is_its_own() {
     let lab = Lab::new();
-    let running = lab.start(&lab.spec(&["sleep", "60"]));
+    let running = lab.start(&lab.spec(&["sleep", "1000"]));
     for kind in ["user", "mnt", "pid", "ipc", "uts", "net", "cgroup"] {
         let own = fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace").display().to_string();
         assert_ne!(running.link(&format!("ns/{kind}")), own, "{kind}");
@@ -69,7 +69,7 @@ fn every_namespace_is_its_own() {
 #[test]
 fn every_hierarchy_holds_the_process_in_its_cgroup() {
     let lab = Lab::new();
-    let running = lab.start(&lab.spec(&["sleep", "60"]));
+    let running = lab.start(&lab.spec(&["sleep", "1000"]));
     for line in running.proc("cgroup").lines() {
         assert!(line.ends_with(&format!(":{}", lab.cgroup_path())), "{line}");
     }
@@ -79,7 +79,7 @@ fn every_hierarchy_holds_the_process_in_its_cgroup() {
 #[test]
 fn no_mount_of_the_host_is_left() {
     let lab = Lab::new();
-    let running = lab.start(&lab.spec(&["sleep", "60"]));
+    let running = lab.start(&lab.spec(&["sleep", "1000"]));
     let mounts = running.proc("mountinfo");
     let points: Vec<&str> = mounts.lines().filter_map(|line| line.split(' ').nth(4)).collect();
     let allowed = ["/", "/proc", "/dev", "/sys"];
@@ -99,7 +99,7 @@ fn only_three_descriptors_are_open() {
     // What a careless keeper would leave open: not even close-on-exec.
     let directory = fs::File::open("/").expect("the root");
     let leaked: Vec<_> = (0..50).map(|_| rustix::io::dup(&directory).expect("a descriptor")).collect();
-    let running = lab.start(&lab.spec(&["sleep", "60"]));
+    let running = lab.start(&lab.spec(&["sleep", "1000"]));
     assert_eq!(crate::lab::names(format!("/proc/{}/fd", running.pid).as_ref()), ["0", "1", "2"]);
     drop(leaked);
 }
@@ -185,7 +185,7 @@ fn the_filter_denies_what_docker_denies() {
 #[test]
 fn a_container_without_user_namespace_is_confined_as_well() {
     let lab = Lab::new();
-    let running = lab.start(&lab.spec_for(None, &["sleep", "60"]));
+    let running = lab.start(&lab.spec_for(None, &["sleep", "1000"]));
     let status = status(&running.proc("status"));
     assert_eq!((status["CapBnd"].as_str(), status["NoNewPrivs"].as_str()), ("00000000a80425fb", "1"));
     assert_eq!(status["Seccomp"], "2");

@@ -87,11 +87,11 @@ fn sh(lab: &Lab, container: &Running, script: &str) -> (i32, String) {
 #[test]
 fn a_further_process_is_confined_as_the_first() {
     let lab = Lab::new();
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
     // What a careless keeper would leave open: not even close-on-exec.
     let directory = fs::File::open("/").expect("the root");
     let leaked: Vec<_> = (0..50).map(|_| rustix::io::dup(&directory).expect("a descriptor")).collect();
-    let sent = send(&lab, &container, &spec(&lab, &["sleep", "60"])).expect("it runs");
+    let sent = send(&lab, &container, &spec(&lab, &["sleep", "1000"])).expect("it runs");
     let ours = sent.status();
     let theirs = container.proc("status");
     for key in [
@@ -143,7 +143,7 @@ fn this_process_stays_where_it_was() {
     let lab = Lab::new();
     let here = |kind: &str| fs::read_link(format!("/proc/self/ns/{kind}")).expect("a namespace");
     let before: Vec<_> = ["pid", "pid_for_children", "net", "mnt", "user"].map(here).into();
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
     assert_eq!(sh(&lab, &container, "echo $$").0, 0);
     let missing = send(&lab, &container, &spec(&lab, &["no-such-program"])).map(drop);
     assert!(matches!(missing, Err(ProcessError::Start(StartError::NotFound { .. }))), "{missing:?}");
@@ -153,7 +153,7 @@ fn this_process_stays_where_it_was() {
 #[test]
 fn it_sees_the_containers_processes_and_root() {
     let lab = Lab::new();
-    let container = lab.start(&lab.spec(&["sh", "-c", "echo mine > /tmp/mark; exec sleep 60"]));
+    let container = lab.start(&lab.spec(&["sh", "-c", "echo mine > /tmp/mark; exec sleep 1000"]));
     let (code, out) = sh(
         &lab,
         &container,
@@ -166,7 +166,7 @@ fn it_sees_the_containers_processes_and_root() {
 fn codes_and_reasons_are_those_of_a_shell() {
     let lab = Lab::new();
     fs::write(lab.lower().join("bin/plain"), "text").expect("a file");
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
     assert_eq!(sh(&lab, &container, "exit 7").0, 7);
     for (program, code) in [("nothing-here", 127), ("/bin/plain", 126)] {
         match send(&lab, &container, &spec(&lab, &[program])).map(drop) {
@@ -183,8 +183,8 @@ fn codes_and_reasons_are_those_of_a_shell() {
 #[test]
 fn another_user_has_no_capabilities_and_its_own_environment() {
     let lab = Lab::new();
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
-    let mut spec = spec(&lab, &["sleep", "60"]);
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
+    let mut spec = spec(&lab, &["sleep", "1000"]);
     let mut user = oci_spec::runtime::User::default();
     user.set_uid(1234);
     user.set_gid(99);
@@ -206,7 +206,7 @@ fn a_planted_link_as_working_directory_leads_nowhere_else() {
     let lab = Lab::new();
     let canary = lab.dir.path().join("canary");
     fs::create_dir(&canary).expect("a directory");
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
     let directory = fs::File::open("/").expect("the root");
     let leaked: Vec<_> = (0..200).map(|_| rustix::io::dup(&directory).expect("a descriptor")).collect();
     let upper = lab.dir.path().join("upper");
@@ -234,7 +234,7 @@ fn a_planted_link_as_working_directory_leads_nowhere_else() {
 fn a_link_inside_stays_inside() {
     let lab = Lab::new();
     symlink("/tmp", lab.lower().join("work")).expect("a link");
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
     let mut spec = spec(&lab, &["sh", "-c", "pwd -P"]);
     spec.process.set_cwd("/work".into());
     let mut sent = send(&lab, &container, &spec).expect("it runs");
@@ -245,7 +245,7 @@ fn a_link_inside_stays_inside() {
 #[test]
 fn a_terminal_is_of_the_containers_devpts_and_leaves_the_console_alone() {
     let lab = Lab::new();
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
     let script = "busybox tty; busybox stty size; id -u > /dev/tty; [ -e /dev/console ] || echo none";
     let mut spec = spec(&lab, &["sh", "-c", script]);
     spec.terminal = Some(WindowSize { rows: 20, columns: 70 });
@@ -263,7 +263,7 @@ fn a_terminal_is_of_the_containers_devpts_and_leaves_the_console_alone() {
 #[test]
 fn an_input_is_read_to_its_end() {
     let lab = Lab::new();
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
     let mut spec = spec(&lab, &["cat"]);
     spec.open_stdin = true;
     let mut sent = send(&lab, &container, &spec).expect("it runs");
@@ -275,8 +275,8 @@ fn an_input_is_read_to_its_end() {
 #[test]
 fn it_dies_with_the_container() {
     let lab = Lab::new();
-    let container = lab.start(&lab.spec(&["sleep", "60"]));
-    let sent = send(&lab, &container, &spec(&lab, &["sleep", "60"])).expect("it runs");
+    let container = lab.start(&lab.spec(&["sleep", "1000"]));
+    let sent = send(&lab, &container, &spec(&lab, &["sleep", "1000"])).expect("it runs");
     let rest = container.spawned.as_ref().expect("it runs");
     rustix::process::pidfd_send_signal(&rest.pidfd, rustix::process::Signal::KILL).expect("killed");
     assert_eq!(reap(&sent.pidfd), 137);
@@ -288,15 +288,20 @@ fn it_dies_with_the_container() {
 fn nobody_inside_can_look_into_it_before_it_runs() {
     let lab = Lab::new();
     // Without a user namespace the container's root is the host's, which the kernel would let look.
-    let mut first = lab.spec_for(None, &["sleep", "60"]);
+    let mut first = lab.spec_for(None, &["sleep", "1000"]);
     if let Some(linux) = first.oci.linux_mut() {
         linux.set_uid_mappings(None);
     }
     let container = lab.start(&first);
     let rest = container.spawned.as_ref().expect("it runs");
-    let (joining, pidfd) =
-        join(&spec(&lab, &["sleep", "60"]), rest.pidfd.as_fd(), &rest.namespaces, &rest.cgroup, &lab.staging)
-            .expect("it is on its way");
+    let (joining, pidfd) = join(
+        &spec(&lab, &["sleep", "1000"]),
+        rest.pidfd.as_fd(),
+        &rest.namespaces,
+        &rest.cgroup,
+        &lab.staging,
+    )
+    .expect("it is on its way");
     // It stands at its gate, for nobody has answered it.
     let watcher = "for n in 1 2 3 4 5 6 7 8 9; do for p in /proc/[0-9]*; do \
                    [ \"$(busybox readlink $p/exe)\" ] || echo hidden $p; done; sleep 0.05; done";

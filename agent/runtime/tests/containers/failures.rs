@@ -46,7 +46,7 @@ fn a_file_that_is_no_program_is_named() {
 #[test]
 fn a_gate_that_is_never_opened_ends_the_process() {
     let lab = Lab::new();
-    let spawned = lab.create(&lab.spec(&["sleep", "60"])).unwrap_or_else(|error| panic!("create: {error}"));
+    let spawned = lab.create(&lab.spec(&["sleep", "1000"])).unwrap_or_else(|error| panic!("create: {error}"));
     drop(spawned.gate);
     assert_eq!(reap(&spawned.pidfd), 125);
     spawned.cgroup.remove().expect("removed");
@@ -101,7 +101,7 @@ fn an_impossible_limit_is_named_and_undone() {
 fn the_network_namespace_of_the_keeper_is_its_own_again() {
     let lab = Lab::new();
     let own = fs::read_link("/proc/thread-self/ns/net").expect("a namespace");
-    let holder = lab.start(&lab.spec(&["sleep", "60"]));
+    let holder = lab.start(&lab.spec(&["sleep", "1000"]));
     let netns = fs::File::open(format!("/proc/{}/ns/net", holder.pid)).expect("a namespace");
     let mut spec =
         lab.spec(&["sh", "-c", "cat /proc/sys/net/ipv4/ip_unprivileged_port_start; ls /sys/class/net; cat"]);

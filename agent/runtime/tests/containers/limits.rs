@@ -18,7 +18,7 @@ fn limited(lab: &Lab, script: &str, limit: impl FnOnce(&mut LinuxResources)) -> 
 #[test]
 fn a_fork_bomb_meets_its_limit() {
     let lab = Lab::new();
-    let script = "i=0; while [ $i -lt 40 ]; do sleep 5 & i=$((i+1)); done; echo all";
+    let script = "i=0; while [ $i -lt 40 ]; do sleep 600 & i=$((i+1)); done; echo all";
     let ran = limited(&lab, script, |resources| {
         resources.set_pids(Some(LinuxPidsBuilder::default().limit(10).build().expect("pids")));
     });
@@ -48,13 +48,13 @@ fn an_ordinary_end_is_not_called_out_of_memory() {
 #[test]
 fn what_a_container_uses_is_counted() {
     let lab = Lab::new();
-    let mut spec = lab.spec(&["sh", "-c", "sleep 60 & sleep 60 & wait"]);
+    let mut spec = lab.spec(&["sh", "-c", "sleep 1000 & sleep 1000 & wait"]);
     if let Some(resources) = spec.oci.linux_mut().as_mut().and_then(|linux| linux.resources_mut().as_mut()) {
         resources.set_memory(Some(LinuxMemoryBuilder::default().limit(64 << 20).build().expect("memory")));
         resources.set_pids(Some(LinuxPidsBuilder::default().limit(10).build().expect("pids")));
     }
     let running = lab.start(&spec);
-    let until = std::time::Instant::now() + std::time::Duration::from_secs(5);
+    let until = std::time::Instant::now() + std::time::Duration::from_secs(120);
     let usage = loop {
         let usage = lab.cgroup().usage().expect("its usage");
         if usage.pids == 3 || std::time::Instant::now() > until {
@@ -84,18 +84,20 @@ fn half_a_processor_is_half_a_processor() {
         let fields: Vec<&str> = stat.rsplit(')').next().expect("fields").split_whitespace().collect();
         fields[11].parse::<u64>().expect("user") + fields[12].parse::<u64>().expect("system")
     };
+    let begun = std::time::Instant::now();
     let before = ticks();
-    std::thread::sleep(std::time::Duration::from_secs(2));
-    // A fifth of two seconds is 40 ticks of 10 ms; a whole processor would be 200.
-    let used = ticks() - before;
-    assert!((1..=70).contains(&used), "{used} ticks");
+    while ticks() < before + 40 {
+        std::thread::sleep(std::time::Duration::from_millis(20));
+    }
+    // 40 ticks of 10 ms take two seconds with a fifth of a processor, and 0.4 s with a whole one.
+    assert!(begun.elapsed().as_millis() > 1150, "40 ticks in {:?}", begun.elapsed());
 }
 
 #[test]
 fn killing_the_cgroup_ends_every_process() {
     let lab = Lab::new();
-    let running = lab.start(&lab.spec(&["sh", "-c", "sleep 100 & sleep 100 & wait"]));
-    for _ in 0..200 {
+    let running = lab.start(&lab.spec(&["sh", "-c", "sleep 1000 & sleep 1000 & wait"]));
+    for _ in 0..12_000 {
         if lab.cgroup().processes().len() == 3 {
             break;
         }

@@ -149,7 +149,7 @@ impl Bench {
                 }
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), wait).await.expect("reported in time")
+        tokio::time::timeout(Duration::from_secs(120), wait).await.expect("reported in time")
     }
 
     async fn until(&self, what: impl Fn(&Memory) -> bool) {
@@ -158,7 +158,7 @@ impl Bench {
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
         };
-        tokio::time::timeout(Duration::from_secs(10), wait).await.expect("happens in time");
+        tokio::time::timeout(Duration::from_secs(120), wait).await.expect("happens in time");
     }
 }
 

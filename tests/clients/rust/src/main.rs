@@ -17,7 +17,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         .with_wait_for(WaitFor::message_on_stdout("copied"))
         .with_copy_to("/note", b"copied\n".to_vec())
         .with_network("rust")
-        .with_cmd(["sh", "-c", "cat /note; exec sleep 100"])
+        .with_cmd(["sh", "-c", "cat /note; exec sleep 1000"])
         .start()
         .await?;
     assert!(container.get_host_port_ipv4(80).await? > 1024);

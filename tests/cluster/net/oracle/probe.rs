@@ -11,11 +11,12 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use itest::host::Host;
+use itest::wait::{self, SOON};
 use parking_lot::Mutex;
 
 use super::forged::HONEST;
 
-/// How long an answer may take.
+/// How long an answer is waited for where its absence fails no test.
 const TIMEOUT: Duration = Duration::from_millis(250);
 /// Between two questions of one kind.
 const PAUSE: Duration = Duration::from_millis(60);
@@ -65,14 +66,14 @@ pub(super) struct Question {
 }
 
 /// Whether somebody answers.
-fn ask(kind: Kind, to: SocketAddr) -> bool {
+fn ask(kind: Kind, to: SocketAddr, timeout: Duration) -> bool {
     let mut byte = [0];
     match kind {
-        Kind::Tcp => TcpStream::connect_timeout(&to, TIMEOUT).is_ok(),
+        Kind::Tcp => TcpStream::connect_timeout(&to, timeout).is_ok(),
         Kind::Udp => {
             let own = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
             let Ok(socket) = UdpSocket::bind(own) else { return false };
-            let asked = socket.set_read_timeout(Some(TIMEOUT)).and_then(|()| socket.connect(to));
+            let asked = socket.set_read_timeout(Some(timeout)).and_then(|()| socket.connect(to));
             asked.and_then(|()| socket.send(b"?")).and_then(|_| socket.recv(&mut byte)).is_ok()
         }
     }
@@ -135,6 +136,10 @@ pub(super) struct Phase {
 struct Shared {
     stop: AtomicBool,
     phase: AtomicUsize,
+    /// Whether an answer that is due is waited for, however slow the machine is.
+    is_steady: AtomicBool,
+    /// How often each question was asked.
+    rounds: Vec<AtomicUsize>,
     phases: Mutex<Vec<Phase>>,
 }
 
@@ -146,15 +151,16 @@ pub(super) struct Oracle {
 
 impl Oracle {
     pub(super) fn start(places: &[Place], questions: &[Question]) -> Self {
-        let shared = Arc::new(Shared::default());
+        let rounds = questions.iter().map(|_| AtomicUsize::new(0)).collect();
+        let shared = Arc::new(Shared { rounds, ..Shared::default() });
         shared.phases.lock().push(Phase::default());
-        let thread = |question: &Question| {
+        let thread = |(index, question): (usize, &Question)| {
             let place = places.iter().find(|place| place.name == question.from).expect("a known source");
             let question = question.clone();
             let shared = Arc::clone(&shared);
-            place.spawn(move || shared.ask(&question))
+            place.spawn(move || shared.ask(&question, &shared.rounds[index]))
         };
-        let threads = questions.iter().map(thread).collect();
+        let threads = questions.iter().enumerate().map(thread).collect();
         Self { shared, threads }
     }
 
@@ -184,6 +190,30 @@ impl Oracle {
         phase
     }
 
+    /// As [`Oracle::phase`], while nothing changes: a question counts as denied only if its answer never comes.
+    #[track_caller]
+    pub(super) fn steady(&self, work: impl FnOnce()) -> Phase {
+        // The first packets to a new neighbour may be lost.
+        self.finish_round();
+        self.shared.is_steady.store(true, Ordering::SeqCst);
+        self.finish_round();
+        let phase = self.phase("steady", work);
+        self.shared.is_steady.store(false, Ordering::SeqCst);
+        phase
+    }
+
+    /// Waits until every question that is under way has its result.
+    fn finish_round(&self) {
+        let rounds = || self.shared.rounds.iter().map(|count| count.load(Ordering::SeqCst));
+        let before: Vec<usize> = rounds().collect();
+        wait::until("all questions are asked", SOON * 2, || {
+            match rounds().zip(&before).filter(|(now, before)| now == *before).count() {
+                0 => Ok(()),
+                open => Err(format!("{open} are open")),
+            }
+        });
+    }
+
     /// As [`Oracle::phase`], whatever gets through.
     pub(super) fn open(&self, name: &str, work: impl FnOnce()) -> Phase {
         let number = {
@@ -192,10 +222,11 @@ impl Oracle {
             phases.len() - 1
         };
         self.shared.phase.store(number, Ordering::SeqCst);
+        self.finish_round();
         work();
+        self.finish_round();
         self.shared.phase.store(0, Ordering::SeqCst);
-        // Whoever asked in this phase has an answer by then.
-        std::thread::sleep(TIMEOUT * 2);
+        self.finish_round();
         let phase = self.shared.phases.lock()[number].clone();
         eprintln!(
             "{name}: {} questions, {} wrongly answered, wrongly denied for {:?} at most: {:?}",
@@ -220,12 +251,13 @@ impl Oracle {
 }
 
 impl Shared {
-    fn ask(&self, question: &Question) {
+    fn ask(&self, question: &Question, rounds: &AtomicUsize) {
         let mut denied_since = None;
         while !self.stop.load(Ordering::SeqCst) {
             let number = self.phase.load(Ordering::SeqCst);
             let start = Instant::now();
-            let answered = ask(question.kind, question.to);
+            let is_due = question.may && self.is_steady.load(Ordering::SeqCst);
+            let answered = ask(question.kind, question.to, if is_due { SOON } else { TIMEOUT });
             let Question { from, what, kind, to, may } = question;
             let name = || format!("{from} -> {what} ({kind:?} {to})");
             {
@@ -244,6 +276,7 @@ impl Shared {
                 denied_since = None;
             }
             std::thread::sleep(PAUSE);
+            rounds.fetch_add(1, Ordering::SeqCst);
         }
     }
 }

@@ -144,7 +144,8 @@ mod tests {
         let (peer, _) = listener.accept().await.unwrap();
         line.send(b"a").await.unwrap();
         drop(peer);
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        let Line::Tcp(stream) = &line else { panic!("{line:?}") };
+        stream.readable().await.unwrap();
         assert!(line.send(b"b").await.is_err());
     }
 }

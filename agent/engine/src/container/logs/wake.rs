@@ -72,9 +72,10 @@ mod tests {
         assert!(since.elapsed() >= Duration::from_millis(100), "nothing was written");
         // Told also when it happens between a look and the wait for it.
         std::fs::write(&file, "x").unwrap();
-        let since = Instant::now();
+        wake.watch.as_ref().unwrap().readable().await.unwrap();
         wake.wait(Duration::from_secs(10)).await;
-        assert!(since.elapsed() < Duration::from_millis(500), "{:?}", since.elapsed());
+        let unread = wake.watch.as_ref().unwrap().try_read(&mut [0; 4096]);
+        assert!(unread.is_err(), "the wait ended by its timeout, not by the kernel's event");
         let since = Instant::now();
         wake.wait(Duration::from_millis(100)).await;
         assert!(since.elapsed() >= Duration::from_millis(100), "it was told once");

@@ -2,15 +2,14 @@
 
 use super::*;
 
-/// Spoils the answers to requests for `part` of an image that is otherwise served well.
-async fn spoiled(
-    what: &str,
+/// A registry that spoils its answers to requests for `part` of an image, and otherwise serves it well.
+fn spoiling(
     part: &'static str,
     spoil: impl Fn(Answer) -> Answer + Send + Sync + 'static,
-) -> String {
+) -> impl Fn(&Seen, &Addresses) -> Answer + Send + Sync + 'static {
     let image = Pushed::new(&[tar_of(&[("a", &noise(300_000))])]);
     let layer = image.layers[0].to_string();
-    let (said, heard) = play(what, move |request, _| {
+    move |request, _| {
         behind_login(&image, request, |request, answer| {
             let meant = match part {
                 "layer" => request.path.ends_with(&layer),
@@ -18,8 +17,16 @@ async fn spoiled(
             };
             if meant { spoil(answer) } else { answer }
         })
-    })
-    .await;
+    }
+}
+
+/// The error of a pull from a [`spoiling`] registry.
+async fn spoiled(
+    what: &str,
+    part: &'static str,
+    spoil: impl Fn(Answer) -> Answer + Send + Sync + 'static,
+) -> String {
+    let (said, heard) = play(what, spoiling(part, spoil)).await;
     assert_eq!(heard, "");
     said
 }
@@ -37,12 +44,16 @@ async fn bodies_without_end_are_cut() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_bodies_are_given_up() {
-    let trickling = |answer| Answer { trickle: Duration::from_millis(50), ..answer };
-    assert!(spoiled("a trickling manifest", "/manifests/", trickling).await.contains("sent nothing of"));
-    let stalled = |answer| Answer { delay: Duration::from_secs(600), ..answer };
-    assert!(spoiled("a layer that stops", "layer", stalled).await.contains("sent nothing of layer"));
-    let said = spoiled("a trickling layer", "layer", trickling).await;
-    assert!(said.contains("too slowly"), "{said}");
+    let trickling: fn(Answer) -> Answer = |answer| Answer { trickle: Duration::from_millis(50), ..answer };
+    let stalled: fn(Answer) -> Answer = |answer| Answer { delay: Duration::from_secs(3600), ..answer };
+    for (what, part, spoil, expected) in [
+        ("a trickling manifest", "/manifests/", trickling, "sent nothing of"),
+        ("a layer that stops", "layer", stalled, "sent nothing of layer"),
+        ("a trickling layer", "layer", trickling, "too slowly"),
+    ] {
+        let (said, heard) = play_slow(what, spoiling(part, spoil)).await;
+        assert!(said.contains(expected) && heard.is_empty(), "{what}: {said}\n{heard}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,7 +174,7 @@ async fn answers_that_are_no_http_or_too_much_of_it_end() {
             flood(&[b"HTTP/1.1 200 x\r\n".to_vec(), headers].concat(), 1)
         }),
     ] {
-        let (said, _) = play(what, move |_, _| answer.clone()).await;
+        let (said, _) = play_slow(what, move |_, _| answer.clone()).await;
         assert!(said.contains("cannot reach") || said.contains("sent nothing"), "{what}: {said}");
     }
 }

@@ -96,8 +96,11 @@ async fn what_a_token_service_says_is_bounded_and_checked() {
     };
     let said = say("an endless token", Answer { endless: true, ..Answer::ok(b"") }).await;
     assert!(said.contains("longer than 65536 bytes"), "{said}");
-    let said =
-        say("a slow token", Answer { trickle: Duration::from_millis(100), ..Answer::ok(&[b' '; 500]) }).await;
+    let slow = Answer { trickle: Duration::from_millis(100), ..Answer::ok(&[b' '; 500]) };
+    let (said, _) = play_slow("a slow token", move |request, _| {
+        if request.path.starts_with("/token") { slow.clone() } else { bearer(&own(request)) }
+    })
+    .await;
     assert!(said.contains("sent nothing of"), "{said}");
     let smuggled = Answer::ok(br#"{"token":"a\r\nHost: evil"}"#);
     assert!(say("a token with a header in it", smuggled).await.contains("sent no token"));

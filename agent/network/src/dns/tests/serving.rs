@@ -79,23 +79,21 @@ fn send(stream: &mut TcpStream, message: &[u8]) {
     stream.write_all(&[&length, message].concat()).unwrap();
 }
 
-/// Asks from an address as the C library does: again when nothing comes. `None` after ten times.
+/// Asks from an address once the server has its socket. `None` if it does not answer.
 fn dig(from: &str, server: &str, question: &Message) -> Option<Message> {
     let socket = UdpSocket::bind((ip(from), 0)).unwrap();
     socket.connect((ip(server), 53)).unwrap();
-    socket.set_read_timeout(Some(Duration::from_millis(500))).unwrap();
+    socket.set_read_timeout(Some(Duration::from_secs(120))).unwrap();
     let mut buffer = [0; 4096];
-    (0..10).find_map(|_| {
-        // Refused until the server has its socket.
-        let length = socket.send(&question.to_vec().unwrap()).and_then(|_| socket.recv(&mut buffer));
-        match length {
-            Ok(length) => Some(read(question, &buffer[..length])),
-            Err(_) => {
-                std::thread::sleep(Duration::from_millis(20));
-                None
+    for _ in 0..6000 {
+        match socket.send(&question.to_vec().unwrap()).and_then(|_| socket.recv(&mut buffer)) {
+            Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
+                std::thread::sleep(Duration::from_millis(20))
             }
+            length => return Some(read(question, &buffer[..length.ok()?])),
         }
-    })
+    }
+    None
 }
 
 /// A server for one network `127.78.<range>.0/24` with the container `.2`, whose host asks the given server.

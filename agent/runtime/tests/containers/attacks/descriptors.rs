@@ -99,7 +99,7 @@ fn the_runtimes_own_program_is_not_the_containers() {
 fn the_host_process_behind_the_gate_cannot_be_read_or_stopped_from_another_container() {
     let lab = Lab::new();
     // Between clone and exec the process is a copy of the keeper: its memory must be nobody's.
-    let spawned = lab.create(&lab.spec(&["sleep", "5"])).unwrap_or_else(|error| panic!("create: {error}"));
+    let spawned = lab.create(&lab.spec(&["sleep", "600"])).unwrap_or_else(|error| panic!("create: {error}"));
     let owner = fs::metadata(format!("/proc/{}/mem", spawned.pid)).expect("a process");
     assert_eq!(std::os::unix::fs::MetadataExt::uid(&owner), 0, "it can be traced by the container's user");
     let running = Running::start(spawned).unwrap_or_else(|error| panic!("start: {error}"));

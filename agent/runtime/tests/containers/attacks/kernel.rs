@@ -112,7 +112,7 @@ const ATTACKS: &[Attack] = &[
     ),
     attack(
         "start processes without end",
-        "i=0; while [ $i -lt 1100 ]; do sleep 20 & i=$((i+1)); done 2>/dev/null; [ $i = 1100 ] && echo won; busybox killall sleep",
+        "i=0; while [ $i -lt 1100 ]; do sleep 600 & i=$((i+1)); done 2>/dev/null; [ $i = 1100 ] && echo won; busybox killall sleep",
         no_pids_limit,
     ),
 ];

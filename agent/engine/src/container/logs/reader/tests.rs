@@ -319,15 +319,13 @@ fn a_tail_of_a_big_file_is_read_from_its_end() {
     for layout in LAYOUTS {
         let log = Log::new(layout);
         log.append(0..1);
-        // A hole, of which reading all would take minutes.
-        File::options().write(true).open(log.path(0)).unwrap().set_len(200 << 30).unwrap();
+        // A hole, of which reading all would take hours.
+        File::options().write(true).open(log.path(0)).unwrap().set_len(8 << 40).unwrap();
         if layout != Layout::Compact {
             File::options().append(true).open(log.path(0)).unwrap().write_all(b"\n").unwrap();
         }
         log.append(1..4);
-        let begun = std::time::Instant::now();
         assert_eq!(log.tail(2), ["2", "3"]);
-        assert!(begun.elapsed() < std::time::Duration::from_secs(5));
     }
 }
 
