@@ -90,7 +90,7 @@ fn probes(host: &Host, groups: &[Group]) -> image::Image {
                 script += &format!("echo line {}: $({{ {command}; }} 2>&1)\n", row.line);
             }
         }
-        script += "echo probed\ntrap exit TERM USR1\nsleep 600 & wait\n";
+        script += "trap exit TERM USR1\necho probed\nsleep 600 & wait\n";
         tree.file(&format!("probe-{}", group.name), 0o755, script.as_bytes());
     }
     tree.image(&["sh"])

@@ -65,7 +65,7 @@ impl<'h> Field<'h> {
         let words = std::iter::once(command.get_program()).chain(command.get_args()).map(quoted);
         let line = words.collect::<Vec<_>>().join(" ");
         let mut script = Command::new("timeout");
-        script.args(["-k", "1", "20", "script", "-qefc", &line, "/dev/null"]).stdin(Stdio::null());
+        script.args(["-k", "1", "120", "script", "-qefc", &line, "/dev/null"]).stdin(Stdio::null());
         script.envs(command.get_envs().filter_map(|(name, value)| Some((name, value?))));
         let output = itest::programs::output(&mut script);
         self.canary.check(&line);

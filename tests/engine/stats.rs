@@ -52,10 +52,14 @@ fn processor_memory_network_and_block_devices_are_those_of_the_container() {
         let is_so = number(&row, "memory_bytes") > 8 << 20 && number(&row, "network_sent_bytes") > 2_000;
         if is_so { Ok(()) } else { Err(row.to_string()) }
     });
-    let busy = row("busy");
+    // On a busy machine it may get no processor for a whole sample.
+    let busy = wait::until("it computes", SOON, || match row("busy") {
+        busy if busy["cpu_percent"].as_f64() >= Some(5.0) => Ok(busy),
+        busy => Err(busy.to_string()),
+    });
     let writer = row("writer");
     let onhost = row("onhost");
-    assert!(busy["cpu_percent"].as_f64().is_some_and(|percent| (5.0..115.0).contains(&percent)), "{busy}");
+    assert!(busy["cpu_percent"].as_f64().is_some_and(|percent| percent < 115.0), "{busy}");
     assert_eq!(number(&busy, "memory_limit_bytes"), 64 << 20);
     assert!(busy["memory_percent"].as_f64().is_some_and(|percent| percent > 0.0 && percent < 50.0), "{busy}");
     assert!(writer["cpu_percent"].as_f64().is_some_and(|percent| percent < 60.0), "{writer}");

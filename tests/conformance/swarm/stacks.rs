@@ -6,7 +6,7 @@ const STACK: &str = r#"
 services:
   web:
     image: IMAGE
-    command: [sh, -c, "trap exit TERM; while :; do cat /run/secrets/key /page | nc -l -p 80 & wait; done"]
+    command: [sh, -c, "trap exit TERM; busybox nc -ll -p 80 -e cat /run/secrets/key /page & wait"]
     secrets: [key]
     configs: [page]
     deploy: { replicas: 2, update_config: { monitor: 1s, parallelism: 2 } }
@@ -31,7 +31,10 @@ fn a_stack_is_deployed_changed_and_removed() {
         let deploy =
             format!("stack deploy --detach=false -c {} shop", write("s.yml", &STACK.replace("IMAGE", image)));
         let ask = format!("run --rm --network shop_default {image} sh -c");
-        let page = || docker.run(&[&words(&ask)[..], &["sleep 1 | nc -w 60 web 80"]].concat());
+        let page = || {
+            docker
+                .run(&[&words(&ask)[..], &["until nc -w 60 web 80 </dev/null; do sleep 0.1; done"]].concat())
+        };
 
         docker.until("converged", &words(&deploy));
         assert_eq!(docker.line("stack ls --format {{.Name}},{{.Services}}"), "shop,1");

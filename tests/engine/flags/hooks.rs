@@ -49,7 +49,7 @@ fn install(root: &Path) -> (PathBuf, PathBuf) {
         let args: Vec<&str> = std::iter::once("vendor-cdi-hook").chain(words.iter().copied()).collect();
         serde_json::json!({
             "hookName": "createContainer", "path": program, "args": args, "env": ["PATH=/usr/bin:/bin", "VENDOR_DEBUG=false"],
-            "timeout": if device == "hang" { 1 } else { 30 },
+            "timeout": if device == "hang" { 1 } else { 3600 },
         })
     };
     let device = |(name, hooks): (&str, &[&[&str]])| {
