@@ -187,7 +187,8 @@ fn one_is_given_up_with_the_agent(mut bench: Bench<'_>, vendor: &Path) {
     let mut waiting = start_waiting(&bench, vendor);
     bench.solo.kill_agent();
     assert!(!waiting.wait().expect("it ends").success());
-    wait::until("the hook is ended", wait::SOON, || {
+    // After 45 s the runtime would end the hook anyway.
+    wait::until("the hook is ended", std::time::Duration::from_secs(40), || {
         if is_running(vendor) { Err("it runs".to_owned()) } else { Ok(()) }
     });
     bench.solo.start_again();

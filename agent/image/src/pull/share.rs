@@ -125,7 +125,7 @@ mod tests {
             |()| {},
             |_| async {
                 count.fetch_add(1, Ordering::SeqCst);
-                std::future::pending().await
+                std::future::pending::<Result<usize, ()>>().await
             },
         );
         let dropped = tokio::time::timeout(Duration::from_millis(5), endless);

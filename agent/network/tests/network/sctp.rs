@@ -1,6 +1,6 @@
 //! Published ports of SCTP. Few kernels have sockets for it; packets that one side makes by hand are translated all the same.
 
-use std::{net::SocketAddrV4, time::Duration};
+use std::net::SocketAddrV4;
 
 use agent_network::Protocol;
 use rustix::net::{

@@ -88,7 +88,7 @@ fn dig(from: &str, server: &str, question: &Message) -> Option<Message> {
     for _ in 0..6000 {
         match socket.send(&question.to_vec().unwrap()).and_then(|_| socket.recv(&mut buffer)) {
             Err(error) if error.kind() == std::io::ErrorKind::ConnectionRefused => {
-                std::thread::sleep(Duration::from_millis(20))
+                std::thread::sleep(Duration::from_millis(20));
             }
             length => return Some(read(question, &buffer[..length.ok()?])),
         }
