@@ -4,13 +4,13 @@ use std::process::ExitCode;
 
 use proto::v1::FileKind;
 
-use crate::cli::{Cli, Command};
+use crate::cli::shortcuts::Shortcut;
+use crate::cli::{Cli, Command, Deferred};
 use crate::cmd::{
     audit, builder, cluster, completion, container, context, controller, dev, image, import, info, inspect,
     login, network, node, secret, service, stack, system, user, version, volume,
 };
 use crate::error::CommandError;
-use crate::global::Short;
 
 /// Performs the command.
 ///
@@ -22,7 +22,7 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Dev(args) => dev::run(args).await,
         Command::Deploy(args) => Box::pin(stack::deploy::run(&global, args)).await,
         Command::Stack(command) => Box::pin(stack::run(&global, command)).await,
-        Command::Service(command) => service::run(&global, command).await,
+        Command::Service(Deferred(command)) => service::run(&global, command).await,
         Command::Node(command) => node::run(&global, command).await,
         Command::Secret(command) => secret::run(&global, FileKind::Secret, command).await,
         Command::Config(command) => secret::run(&global, FileKind::Config, command).await,
@@ -31,37 +31,28 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Cluster(command) => cluster::run(&global, command).await,
         Command::Context(command) => context::run(&global, command),
         Command::Controller(command) => controller::run(&global, command).await,
-        Command::Container(group) => container::run(group.scope(&mut global), group.command).await,
-        Command::Image(group) => image::run(group.scope(&mut global), group.command).await,
+        Command::Container(Deferred(group)) | Command::Shortcut(Shortcut::Container(group)) => {
+            container::run(group.scope(&mut global), group.command).await
+        }
+        Command::Image(Deferred(group)) | Command::Shortcut(Shortcut::Image(group)) => {
+            image::run(group.scope(&mut global), group.command).await
+        }
         Command::Volume(group) => volume::run(group.scope(&mut global), group.command).await,
         Command::Network(group) => network::run(group.scope(&mut global), group.command).await,
-        Command::Builder(group) => builder::run(group.scope(&mut global), group.command).await,
+        Command::Builder(Deferred(group)) => builder::run(group.scope(&mut global), group.command).await,
         Command::System(group) => system::run(group.scope(&mut global), group.command).await,
         Command::Images(short) => image::run(short.scope(&mut global), image::Command::Ls(short.args)).await,
-        Command::Pull(short) => image::run(short.scope(&mut global), image::Command::Pull(short.args)).await,
         Command::Rmi(short) => image::run(short.scope(&mut global), image::Command::Rm(short.args)).await,
-        Command::Run(short) => {
-            let short: Short<_> = *short;
-            container::run(short.scope(&mut global), container::Command::Run(Box::new(short.args))).await
-        }
-        Command::Exec(short) => {
-            let short: Short<_> = *short;
-            container::run(short.scope(&mut global), container::Command::Exec(Box::new(short.args))).await
-        }
         Command::Ps(short) => {
             container::run(short.scope(&mut global), container::Command::Ls(short.args)).await
-        }
-        Command::Logs(short) => {
-            container::run(short.scope(&mut global), container::Command::Logs(short.args)).await
         }
         Command::Events(short) => container::all_events(short.scope(&mut global), short.args).await,
         Command::Inspect(short) => inspect::run(short.scope(&mut global), short.args).await,
         Command::Version(short) => version::run(short.scope(&mut global), short.args).await,
         Command::Info(short) => info::run(short.scope(&mut global), short.args).await,
-        Command::Push(short) => image::run(short.scope(&mut global), image::Command::Push(short.args)).await,
         Command::Login(short) => login::login(short.scope(&mut global), short.args).await,
         Command::Logout(args) => login::logout(args).await,
-        Command::Import(command) => import::run(command).await,
+        Command::Import(short) => import::run(short.scope(&mut global), short.args).await,
         Command::Completion(args) => completion::run(&args),
     }
 }

@@ -1,24 +1,27 @@
 //! The options that every command has, and `--node` for the commands that act on one host.
 
-use clap::Subcommand;
+use clap::{Arg, Subcommand};
 
 use crate::output::Format;
+
+/// The heading of these options in help.
+const HEADING: &str = "Global options";
 
 /// Options of every command.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Global {
     /// Use this context instead of the current one (or set ROADSTEAD_CONTEXT)
-    #[arg(long, global = true, env = "ROADSTEAD_CONTEXT", hide_env = true, value_name = "NAME")]
+    #[arg(long, global = true, help_heading = HEADING, env = "ROADSTEAD_CONTEXT", hide_env = true, value_name = "NAME")]
     pub context: Option<String>,
     /// Connect to the agent at this socket, overriding the context (or set ROADSTEAD_AGENT)
-    #[arg(long, global = true, env = "ROADSTEAD_AGENT", hide_env = true, value_name = "SOCKET")]
+    #[arg(long, global = true, help_heading = HEADING, env = "ROADSTEAD_AGENT", hide_env = true, value_name = "SOCKET")]
     pub agent_socket: Option<std::path::PathBuf>,
     /// Output format: table or json
     #[arg(long, short = 'o', global = true, value_enum, value_name = "FORMAT", default_value_t = Format::Table)]
-    #[arg(hide_possible_values = true)]
+    #[arg(hide_possible_values = true, help_heading = HEADING)]
     pub output: Format,
     /// Allow stale reads from any controller; works even without a leader
-    #[arg(long, global = true)]
+    #[arg(long, global = true, help_heading = HEADING)]
     pub stale: bool,
     /// Set by [`OnHost`]: the node whose agent is meant.
     #[arg(skip)]
@@ -33,12 +36,23 @@ impl Global {
     }
 }
 
+/// The option `--node`.
+pub(crate) fn node_option() -> Arg {
+    Arg::new("node")
+        .long("node")
+        .value_name("NODE")
+        .conflicts_with("agent_socket")
+        .help("Run the command on this cluster node instead of the local host")
+        .help_heading(HEADING)
+        .display_order(100)
+}
+
 /// A group of commands for one host: this one, or a node of the cluster.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("node", |_| node_option().global(true)))]
 pub struct OnHost<C: Subcommand> {
-    /// Run the command on this cluster node instead of the local host
-    #[arg(long, global = true, value_name = "NODE", conflicts_with = "agent_socket")]
-    node: Option<String>,
+    #[arg(long)]
+    pub(crate) node: Option<String>,
     /// What to do there.
     #[command(subcommand)]
     pub command: C,
@@ -52,11 +66,11 @@ impl<C: Subcommand> OnHost<C> {
     }
 }
 
-/// One command for one host, in short.
+/// A top-level command for one host: this one, or a node of the cluster.
 #[derive(Debug, clap::Args)]
+#[command(mut_arg("node", |_| node_option()))]
 pub struct Short<A: clap::Args> {
-    /// Run the command on this cluster node instead of the local host
-    #[arg(long, value_name = "NODE", conflicts_with = "agent_socket")]
+    #[arg(long)]
     node: Option<String>,
     /// Its own arguments.
     #[command(flatten)]

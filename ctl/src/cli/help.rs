@@ -2,8 +2,8 @@
 
 use std::fmt::Write as _;
 
+use clap::Command;
 use clap::builder::StyledStr;
-use clap::{Arg, Command};
 
 /// The headings of `ctl --help` with their commands. Verbs of `container` and `image` may stand here without their group.
 const GROUPS: [(&str, &[&str]); 7] = [
@@ -19,26 +19,10 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Set up ctl", &["context", "completion"]),
 ];
 
-const TO_A_FILE: &str = "Write to this file instead of standard output (same as --file)";
-const DRIVER_OPTION: &str = "Set a driver option (same as --opt); table or json selects the output format";
-
-/// Commands whose `-o` is rewritten by [`super::with_own_option`]: group, verb, name of the value, help.
-const OWN_OUTPUT: [(&str, &str, &str, &str); 5] = [
-    ("image", "build", "DESTINATION", "Write the result to a directory or an archive (same as --export)"),
-    ("image", "save", "FILE", TO_A_FILE),
-    ("container", "export", "FILE", TO_A_FILE),
-    ("network", "create", "KEY=VALUE", DRIVER_OPTION),
-    ("volume", "create", "KEY=VALUE", DRIVER_OPTION),
-];
-
 /// The grammar as help texts show it. It is not used to read arguments.
 pub(super) fn for_help(grammar: Command) -> Command {
     let template = template(&grammar);
-    OWN_OUTPUT.iter().fold(grammar.help_template(template), |grammar, (group, verb, value, help)| {
-        // An argument with the id of a global one takes its place.
-        let output = Arg::new("output").short('o').long("output").value_name(*value).help(*help);
-        grammar.mut_subcommand(group, |group| group.mut_subcommand(verb, |verb| verb.arg(output)))
-    })
+    grammar.help_template(template)
 }
 
 fn template(grammar: &Command) -> StyledStr {

@@ -1,4 +1,4 @@
-//! `ctl builder`: steps of builds whose results are kept, so that the next build need not do them again.
+//! `ctl builder`: builds and their cache.
 
 use std::process::ExitCode;
 
@@ -6,8 +6,10 @@ use proto::v1::builds_client::BuildsClient;
 use proto::v1::{CachedBuildStep, ListBuildCacheRequest, PruneBuildCacheRequest};
 use serde::Serialize;
 
+use super::container::filter::{self, Filter};
+use super::image;
 use crate::cmd::service::spec::size;
-use crate::error::CommandError;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::moment;
 use crate::output::{self, Row, time};
@@ -15,20 +17,25 @@ use crate::output::{self, Row, time};
 /// Manage the build cache
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Build an image from a Dockerfile (image build)
+    Build(Box<image::BuildArgs>),
     /// List cached build steps and their disk usage
     Du,
     /// Remove cached build steps and free the disk space that only they use
     Prune(PruneArgs),
 }
 
-/// Which steps are forgotten.
+/// Which cached steps to remove.
 #[derive(Debug, clap::Args)]
 pub struct PruneArgs {
     /// Remove only steps that no build has used for this long, such as 24h
     #[arg(long, value_name = "TIME", value_parser = seconds)]
     unused_for: Option<u64>,
+    /// Remove only steps that no build has used since a time: until=24h, or until=TIMESTAMP
+    #[arg(long, value_name = "KEY=VALUE", value_parser = filter::parse)]
+    filter: Vec<Filter>,
     /// Keep up to this much of the most recent cache
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, visible_alias = "keep-storage", alias = "reserved-space", value_name = "SIZE", value_parser = size)]
     keep: Option<u64>,
     /// Accepted for Docker's sake: all steps that no build is using are removed anyway
     #[arg(long, short, hide = true)]
@@ -38,11 +45,29 @@ pub struct PruneArgs {
     force: bool,
 }
 
+impl PruneArgs {
+    /// The request for the steps that match every condition.
+    fn request(&self, now_ms: u64) -> Result<PruneBuildCacheRequest, CommandError> {
+        let mut unused_seconds = self.unused_for.unwrap_or_default();
+        for filter in &self.filter {
+            if !matches!(filter.key.as_str(), "until" | "unused-for") {
+                let text = format!("the build cache cannot be pruned by {:?}; expected until", filter.key);
+                return Err(
+                    CommandError::new(Kind::Usage, text).hint("to limit its size, use --keep-storage")
+                );
+            }
+            let age_ms = now_ms.saturating_sub(filter.time_ms(now_ms)?);
+            unused_seconds = unused_seconds.max(age_ms.div_ceil(1000));
+        }
+        Ok(PruneBuildCacheRequest { unused_seconds, keep_bytes: self.keep.unwrap_or_default() })
+    }
+}
+
 fn seconds(text: &str) -> Result<u64, String> {
     moment::age(text).map(|age| age.as_secs())
 }
 
-/// One of them.
+/// A cached build step.
 #[derive(Debug, Serialize)]
 struct StepRow {
     id: String,
@@ -76,16 +101,54 @@ impl From<CachedBuildStep> for StepRow {
 /// # Errors
 /// When the agent can't be asked.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
-    let mut client = BuildsClient::new(super::host(global).await?);
+    let client = async || super::host(global).await.map(BuildsClient::new);
     let steps = match command {
-        Command::Du => client.list_build_cache(ListBuildCacheRequest {}).await?,
+        Command::Build(args) => return Box::pin(image::run(global, image::Command::Build(args))).await,
+        Command::Du => client().await?.list_build_cache(ListBuildCacheRequest {}).await?,
         Command::Prune(args) => {
-            let unused_seconds = args.unused_for.unwrap_or_default();
-            let keep_bytes = args.keep.unwrap_or_default();
-            client.prune_build_cache(PruneBuildCacheRequest { unused_seconds, keep_bytes }).await?
+            let request = args.request(time::now_ms())?;
+            client().await?.prune_build_cache(request).await?
         }
     };
     let steps: Vec<StepRow> = steps.into_inner().steps.into_iter().map(StepRow::from).collect();
     output::list(global.output, &steps);
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        args: PruneArgs,
+    }
+
+    fn request(flags: &str) -> Result<PruneBuildCacheRequest, CommandError> {
+        Line::parse_from(format!("prune {flags}").split(' ')).args.request(1_700_000_000_500)
+    }
+
+    #[test]
+    fn the_strictest_age_decides() {
+        for (flags, seconds) in [
+            ("-af", 0),
+            ("--filter until=24h", 86_400),
+            ("--filter until=1699999990", 11),
+            ("--filter until=2h --filter unused-for=1h", 7200),
+            ("--filter until=1h --unused-for 3h", 10_800),
+        ] {
+            assert_eq!(request(flags).unwrap().unused_seconds, seconds, "{flags}");
+        }
+        assert_eq!(request("--keep-storage 2g").unwrap().keep_bytes, 2 << 30);
+    }
+
+    #[test]
+    fn a_filter_that_cannot_be_honoured_is_refused() {
+        for filter in ["type=exec.cachemount", "label=a", "until=soon", "until="] {
+            assert_eq!(request(&format!("--filter {filter}")).unwrap_err().kind, Kind::Usage, "{filter}");
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! `ctl container`: one file per verb, all on the agent of one host. Where the container is a task of the cluster, that
 //! host is found by its name.
 
-mod attach;
+pub(super) mod attach;
 mod commit;
 mod copy;
 mod create;
@@ -24,7 +24,7 @@ mod prune;
 mod remove;
 mod rename;
 mod run;
-mod session;
+pub(super) mod session;
 pub(super) mod several;
 mod start;
 mod stats;
@@ -39,11 +39,9 @@ use std::process::ExitCode;
 pub(super) use options::refused;
 
 pub use events::Args as EventsArgs;
-pub use exec::Args as ExecArgs;
 pub use list::Args as ListArgs;
-pub use logs::Args as LogsArgs;
-pub use run::Args as RunArgs;
 
+use crate::cli::output_flag::WithOutputFlag;
 use crate::error::CommandError;
 use crate::global::Global;
 
@@ -72,7 +70,7 @@ pub enum Command {
     /// List the files that a container has added, changed or deleted
     Diff(diff::Args),
     /// Export a container's file system as a tar archive
-    Export(export::Args),
+    Export(WithOutputFlag<export::Args>),
     /// Create an image from a container's changes
     Commit(commit::Args),
     /// Stop containers: send the stop signal, then SIGKILL after a timeout
@@ -119,7 +117,7 @@ impl Command {
             Self::Port(args) => &mut args.container,
             Self::PortForward(args) => &mut args.container,
             Self::Diff(args) => &mut args.container,
-            Self::Export(args) => &mut args.container,
+            Self::Export(args) => &mut args.0.container,
             Self::Inspect(args) => args.containers.one()?,
             _ => return None,
         })
@@ -147,7 +145,7 @@ pub async fn run(global: &Global, mut command: Command) -> Result<ExitCode, Comm
         Command::Logs(args) => logs::run(global, args).await,
         Command::Cp(args) => copy::run(global, args).await,
         Command::Diff(args) => diff::run(global, args).await,
-        Command::Export(args) => export::run(global, args).await,
+        Command::Export(args) => export::run(global, args.0).await,
         Command::Commit(args) => commit::run(global, args).await,
         Command::Stop(args) => stop::run(global, args).await,
         Command::Restart(args) => stop::restart(global, args).await,

@@ -21,7 +21,7 @@ use layout::Layout;
 use program::Program;
 
 /// Everything must be ready within this time, or the user hears what is wrong.
-const READY_WITHIN: Duration = Duration::from_secs(10);
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(25);
 
 /// Run a single-node development cluster on this machine until Ctrl-C
@@ -56,7 +56,7 @@ pub struct Args {
 /// Starts the cluster, waits for Ctrl-C, stops the cluster.
 ///
 /// # Errors
-/// With what is wrong and what to do, within ten seconds.
+/// With what is wrong and what to do.
 pub async fn run(args: Args) -> Result<ExitCode, CommandError> {
     let started = Instant::now();
     let layout = Layout::new(&args.data_dir)?;
@@ -142,7 +142,7 @@ async fn bring_up(
     layout: &Layout,
     controller: &mut Program,
 ) -> Result<(Program, Control), CommandError> {
-    let deadline = Instant::now() + READY_WITHIN;
+    let deadline = Instant::now() + READY_TIMEOUT;
     let context = Context {
         controllers: vec![args.controller.to_string()],
         root: layout.admin("root.pem"),

@@ -4,7 +4,7 @@ mod archive;
 mod build;
 mod distribute;
 mod history;
-mod import;
+pub(super) mod import;
 mod inspect;
 mod list;
 mod load;
@@ -16,13 +16,13 @@ mod save;
 pub(crate) mod ship;
 mod tag;
 
-pub use self::pull::{Args as PullArgs, fetch};
-pub use self::push::Args as PushArgs;
+pub use self::pull::fetch;
 
 use std::process::ExitCode;
 
 use proto::v1::images_client::ImagesClient;
 
+use crate::cli::output_flag::WithOutputFlag;
 use crate::client::Host;
 use crate::error::CommandError;
 use crate::global::Global;
@@ -30,11 +30,14 @@ use crate::global::Global;
 pub use list::Args as ListArgs;
 pub use remove::Args as RemoveArgs;
 
+/// The arguments of `ctl image build` and `ctl builder build`.
+pub type BuildArgs = WithOutputFlag<build::Args>;
+
 /// Manage images on this host
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Build an image from a Dockerfile
-    Build(Box<build::Args>),
+    Build(Box<BuildArgs>),
     /// List images
     #[command(visible_alias = "list")]
     Ls(list::Args),
@@ -54,7 +57,7 @@ pub enum Command {
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
     /// Save images to a tar archive
-    Save(save::Args),
+    Save(WithOutputFlag<save::Args>),
     /// Load images from a tar archive
     Load(load::Args),
     /// Create an image from a tar archive of a file system
@@ -69,7 +72,7 @@ pub enum Command {
 /// When the agent can't be asked or what it says.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
-        Command::Build(args) => build::run(global, *args).await,
+        Command::Build(args) => build::run(global, args.0).await,
         Command::Ls(args) => list::run(global, args).await,
         Command::Pull(args) => pull::run(global, args).await,
         Command::Push(args) => push::run(global, args).await,
@@ -78,7 +81,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::History(args) => history::run(global, args).await,
         Command::Tag(args) => tag::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,
-        Command::Save(args) => save::run(global, args).await,
+        Command::Save(args) => save::run(global, args.0).await,
         Command::Load(args) => load::run(global, args).await,
         Command::Import(args) => import::run(global, args).await,
         Command::Prune(args) => prune::run(global, args).await,

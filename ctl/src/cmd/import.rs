@@ -1,4 +1,4 @@
-//! `ctl import swarm`: the stack files for what runs on a Docker Swarm. `ctl import FILE` is `ctl image import`.
+//! `ctl import swarm` writes stack files for what runs on a Docker Swarm. `ctl import FILE` is `ctl image import`.
 
 mod docker;
 mod fields;
@@ -6,24 +6,42 @@ mod service;
 mod stack;
 mod yaml;
 
+use std::ffi::OsString;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use self::stack::{Configs, Stack};
+use super::image;
 use crate::error::{CommandError, Kind};
+use crate::global::Global;
 use crate::output;
 
-/// Import from another system
-#[derive(Debug, clap::Subcommand)]
-pub enum Command {
-    /// Read a running Docker Swarm and print a Compose file for each of its stacks
-    Swarm(Args),
+/// Create an image from a tar archive, or stack files from a Docker Swarm
+#[derive(Debug, clap::Args)]
+#[command(subcommand_negates_reqs = true, disable_help_subcommand = true, arg_required_else_help = true)]
+#[command(
+    override_usage = "ctl import [OPTIONS] <FILE> [IMAGE]\n       ctl import swarm [OPTIONS] [STACK]..."
+)]
+pub struct Args {
+    #[command(flatten)]
+    options: image::import::Options,
+    /// Tar archive of a file system, or - for standard input; then a name for the new image
+    // One argument for both, so that an image named "swarm" does not start the subcommand.
+    #[arg(value_names = ["FILE", "IMAGE"], num_args = 1..=2, required = true)]
+    operands: Vec<OsString>,
+    #[command(subcommand)]
+    command: Option<Command>,
 }
 
-/// Read a running Docker Swarm and print a Compose file for each of its stacks
+#[derive(Debug, clap::Subcommand)]
+enum Command {
+    /// Read a running Docker Swarm and print a Compose file for each of its stacks
+    Swarm(SwarmArgs),
+}
+
 #[derive(Debug, clap::Args)]
-pub struct Args {
+struct SwarmArgs {
     /// Docker API of a Swarm manager: unix://PATH, ssh://[USER@]HOST[:PORT], or tcp://HOST:PORT without TLS
     #[arg(
         long,
@@ -41,12 +59,32 @@ pub struct Args {
     stacks: Vec<String>,
 }
 
-/// Performs the command. It only reads from the Swarm.
+/// Performs the command.
 ///
 /// # Errors
-/// When the Swarm cannot be read, a stack is not there, or a file cannot be written.
-pub async fn run(command: Command) -> Result<ExitCode, CommandError> {
-    let Command::Swarm(args) = command;
+/// When the archive or the Swarm cannot be read, a stack is not there, or a file cannot be written.
+pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    let (file, name) = match (args.operands.as_slice(), args.command) {
+        ([], Some(Command::Swarm(swarm))) if args.options == Default::default() && global.node.is_none() => {
+            return from_swarm(swarm).await;
+        }
+        ([file], None) => (file, String::new()),
+        ([file, name], None) => (file, name.to_string_lossy().into_owned()),
+        // In `import FILE --message TEXT swarm`, the last word names the image.
+        ([file], Some(Command::Swarm(swarm))) if swarm.stacks.is_empty() && swarm.dir.is_none() => {
+            (file, "swarm".to_owned())
+        }
+        _ => {
+            let text =
+                "expected `ctl import [OPTIONS] FILE [IMAGE]` or `ctl import swarm [OPTIONS] [STACK]...`";
+            return Err(CommandError::new(Kind::Usage, text).hint("for a file named swarm, write ./swarm"));
+        }
+    };
+    image::import::from_archive(global, Path::new(file), name, args.options).await
+}
+
+/// Prints or writes the stack files. It only reads from the Swarm.
+async fn from_swarm(args: SwarmArgs) -> Result<ExitCode, CommandError> {
     let swarm = docker::read(&args.host).await?;
     let mut stacks = stack::all(&swarm, if args.dir.is_some() { Configs::Files } else { Configs::Inline });
     if let Some(unknown) = args.stacks.iter().find(|name| !stacks.iter().any(|stack| stack.name == **name)) {

@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use proto::v1::{GetClusterRequest, GetClusterResponse, GetInfoRequest, GetInfoResponse};
 use serde::Serialize;
+use serde_json::{Value, json};
 
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::rows::{bytes as size, short};
+use crate::output::shape::{self, Shape};
 use crate::output::{self, Format};
 
 /// How long a controller may take: the host's answer is there already.
@@ -18,7 +20,11 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Show system information about a host, including missing features
 #[derive(Debug, clap::Args)]
-pub struct Args {}
+pub struct Args {
+    /// Output format: table, json, or a Go template with Docker's field names such as '{{.ServerVersion}}'
+    #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
+    format: Option<Shape>,
+}
 
 /// What is printed as JSON; later versions only add keys.
 #[derive(Debug, Serialize)]
@@ -115,7 +121,7 @@ struct Cluster {
 ///
 /// # Errors
 /// When the agent can't be asked.
-pub async fn run(global: &Global, _: Args) -> Result<ExitCode, CommandError> {
+pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let mut agent = super::agent(global).await?;
     let answer = agent.get_info(GetInfoRequest {}).await?.into_inner();
     let cluster = match answer.node_id.is_empty() {
@@ -123,9 +129,12 @@ pub async fn run(global: &Global, _: Args) -> Result<ExitCode, CommandError> {
         false => tokio::time::timeout(TIMEOUT, cluster(global)).await.ok().flatten(),
     };
     let info = Info::new(answer, cluster);
-    match global.output {
-        Format::Json => output::json(&info),
-        Format::Table => info.lines().iter().for_each(|line| output::line(line)),
+    match args.format.unwrap_or(Shape::Plain(global.output)) {
+        Shape::Plain(Format::Json) => output::json(&info),
+        Shape::Plain(Format::Table) => info.lines().iter().for_each(|line| output::line(line)),
+        Shape::Lines(template) | Shape::Columns(template) => {
+            output::line(&shape::filled(&template, &info.docker_fields())?);
+        }
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -190,6 +199,43 @@ impl Info {
                 .collect(),
             cluster,
         }
+    }
+
+    /// The fields of `docker info` that are known here, for templates.
+    fn docker_fields(&self) -> Value {
+        let count = |state: &str| self.containers.get(state).copied().unwrap_or_default();
+        let total: u32 = self.containers.values().sum();
+        let mut swarm = json!({
+            "NodeID": self.agent.node_id.clone().unwrap_or_default(),
+            "LocalNodeState": if self.agent.node_id.is_some() { "active" } else { "inactive" },
+            "ControlAvailable": self.cluster.is_some(),
+        });
+        if let Some(cluster) = &self.cluster {
+            swarm["Nodes"] = cluster.nodes.into();
+            swarm["Cluster"] = json!({ "ID": cluster.id });
+        }
+        json!({
+            "Architecture": self.host.architecture,
+            "CDISpecDirs": self.cdi.directories,
+            "CgroupDriver": "cgroupfs",
+            "CgroupVersion": if self.cgroups.version == "v2" { "2" } else { "1" },
+            "ClientInfo": { "Version": self.ctl_version },
+            "Containers": total,
+            "ContainersPaused": count("paused"),
+            "ContainersRunning": count("running"),
+            "ContainersStopped": total - count("running") - count("paused"),
+            "DockerRootDir": self.storage.data_dir,
+            "Driver": "overlayfs",
+            "Images": self.images,
+            "KernelVersion": self.host.kernel,
+            "MemTotal": self.host.memory_bytes,
+            "NCPU": self.host.processors,
+            "Name": self.host.name,
+            "OSType": "linux",
+            "OperatingSystem": self.host.os,
+            "ServerVersion": self.agent.version,
+            "Swarm": swarm,
+        })
     }
 
     fn lines(&self) -> Vec<String> {
@@ -308,6 +354,23 @@ mod tests {
     use proto::v1::HostFeature;
 
     use super::*;
+
+    #[test]
+    fn templates_use_dockers_field_names() {
+        let template = "{{.ServerVersion}} {{.Driver}} {{.Swarm.LocalNodeState}} {{.Swarm.ControlAvailable}} \
+                        {{.Containers}} {{.ContainersStopped}}";
+        let shown = |node_id: &str| {
+            let answer = GetInfoResponse {
+                version: "1.2.3".into(),
+                node_id: node_id.into(),
+                containers: [("running".to_owned(), 3), ("exited".to_owned(), 1)].into(),
+                ..GetInfoResponse::default()
+            };
+            shape::filled(&template.parse().unwrap(), &Info::new(answer, None).docker_fields()).unwrap()
+        };
+        assert_eq!(shown(""), "1.2.3 overlayfs inactive false 4 1");
+        assert_eq!(shown("n1"), "1.2.3 overlayfs active false 4 1");
+    }
 
     #[test]
     fn what_is_missing_says_what_follows() {

@@ -85,10 +85,7 @@ fn matches(known: &Known<'_>, filter: &Filter) -> bool {
     match filter.key.as_str() {
         "name" => known.name.contains(&filter.value),
         "id" => known.id.starts_with(&filter.value),
-        _ => known.labels.is_some_and(|labels| match filter.value.split_once('=') {
-            Some((key, value)) => labels.get(key).is_some_and(|has| has == value),
-            None => labels.contains_key(&filter.value),
-        }),
+        _ => known.labels.is_some_and(|labels| filter::has_label(labels, &filter.value)),
     }
 }
 

@@ -12,6 +12,7 @@ mod remove;
 
 use std::process::ExitCode;
 
+use crate::cli::output_flag::WithOutputFlag;
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::rows::NetworkRow;
@@ -20,7 +21,7 @@ use crate::output::rows::NetworkRow;
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Create a network
-    Create(create::Args),
+    Create(WithOutputFlag<create::Args>),
     /// List networks
     #[command(visible_alias = "list")]
     Ls(list::Args),
@@ -43,7 +44,7 @@ pub enum Command {
 /// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
-        Command::Create(args) => create::run(global, args).await,
+        Command::Create(args) => create::run(global, args.0).await,
         Command::Ls(args) => list::run(global, args).await,
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,

@@ -4,6 +4,7 @@ use std::io::Read as _;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+use clap::builder::StyledStr;
 use proto::v1::secrets_client::SecretsClient;
 use proto::v1::{
     CreateFileRequest, FileKind, FileValue, GetFileRequest, ListFilesRequest, RemoveFileRequest,
@@ -19,17 +20,17 @@ use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{self, rows::FileRow};
 
-/// Secrets or configs of the cluster.
+/// The commands of `ctl secret`, and through [`for_configs`] those of `ctl config`.
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
-    /// Create a secret or config from a file or standard input
+    /// Create a secret from a file or standard input
     Create(Create),
-    /// List secrets or configs
+    /// List secrets
     #[command(visible_alias = "list")]
     Ls(Listing),
-    /// Show details as JSON, including a config's value; a secret's value is never shown
+    /// Show details of secrets as JSON; their values are never shown
     Inspect(Inspect),
-    /// Change the value or labels of a secret or config; services that use its latest version are updated
+    /// Change the value or labels of a secret; services that use its latest version are updated
     Update {
         /// Add or change a label: KEY=VALUE
         #[arg(long, value_name = "LABEL", value_parser = label)]
@@ -37,20 +38,21 @@ pub enum Command {
         /// Remove a label
         #[arg(long, value_name = "KEY")]
         label_rm: Vec<String>,
-        /// Name of the secret or config
+        /// Name of the secret
         name: String,
         /// File containing the new value, or "-" for standard input
         file: Option<PathBuf>,
     },
-    /// Remove secrets or configs that no service uses
+    /// Remove secrets that no service uses
+    #[command(visible_alias = "remove")]
     Rm {
-        /// Names of the secrets or configs
+        /// Names of the secrets
         #[arg(required = true, value_name = "NAME")]
         names: Vec<String>,
     },
 }
 
-/// Create a secret or config from a file or standard input
+/// Create a secret from a file or standard input
 #[derive(Debug, clap::Args)]
 pub struct Create {
     /// Set a label: KEY=VALUE
@@ -59,28 +61,39 @@ pub struct Create {
     /// Render the value as a template for each task; golang selects Go templates
     #[arg(long, value_name = "DRIVER", value_parser = ["golang"])]
     template_driver: Option<String>,
-    /// Name for the new secret or config
+    /// Name for the new secret
     name: String,
     /// File containing the value, or "-" for standard input (the default)
     #[arg(default_value = "-", hide_default_value = true)]
     file: PathBuf,
-    /// What Docker knows beyond that.
     #[command(flatten)]
     refused: Refused<OfFile>,
 }
 
-/// Show details as JSON, including a config's value; a secret's value is never shown
+/// Show details of secrets as JSON; their values are never shown
 #[derive(Debug, clap::Args)]
 pub struct Inspect {
-    /// Secrets or configs to inspect: NAME, or NAME:VERSION for the value of an earlier version
+    /// Names of the secrets: NAME, or NAME:VERSION for an earlier version
     #[arg(required = true, value_name = "NAME")]
     names: Vec<String>,
-    /// Output format: json, or a Go template applied to each secret or config, such as '{{.Updated}}'
+    /// Output format: json, or a Go template applied to each secret, such as '{{.Updated}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
-    /// What Docker knows beyond that.
     #[command(flatten)]
     refused: Refused<OfInspect>,
+}
+
+/// Turns the help of a command of `ctl secret` into that of the same command of `ctl config`.
+pub(crate) fn for_configs(command: clap::Command) -> clap::Command {
+    let reword = |text: Option<&StyledStr>| text.map(|text| text.to_string().replace("secret", "config"));
+    let about = match command.get_name() {
+        "inspect" => "Show details of configs as JSON, including their values".to_owned(),
+        _ => reword(command.get_about()).unwrap_or_default(),
+    };
+    command.about(about).mut_args(|argument| match reword(argument.get_help()) {
+        Some(help) => argument.help(help),
+        None => argument,
+    })
 }
 
 type Client = SecretsClient<Cluster>;

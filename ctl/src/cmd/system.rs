@@ -1,4 +1,4 @@
-//! `ctl system`: what a host's disk holds, and making room on it.
+//! `ctl system`: information about a host, its events and disk usage, and pruning.
 
 mod df;
 mod dial;
@@ -7,6 +7,7 @@ mod prune;
 
 use std::process::ExitCode;
 
+use super::{container, info};
 use crate::error::CommandError;
 use crate::global::Global;
 
@@ -17,6 +18,10 @@ pub enum Command {
     Df(df::Args),
     /// Proxy standard input and output to the Docker API socket; used by `docker -H ssh://HOST`
     DialStdio(dial::Args),
+    /// Stream events from a host in real time
+    Events(container::EventsArgs),
+    /// Show system information about a host, including missing features
+    Info(info::Args),
     /// Remove stopped containers, unused networks and dangling images
     Prune(prune::Args),
 }
@@ -29,6 +34,8 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     match command {
         Command::Df(args) => df::run(global, args).await,
         Command::DialStdio(args) => dial::run(global, args).await,
+        Command::Events(args) => container::all_events(global, args).await,
+        Command::Info(args) => info::run(global, args).await,
         Command::Prune(args) => prune::run(global, args).await,
     }
 }

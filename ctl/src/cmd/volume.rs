@@ -3,7 +3,7 @@
 mod create;
 mod inspect;
 mod list;
-mod prune;
+pub(super) mod prune;
 pub(super) mod records;
 mod remove;
 
@@ -12,6 +12,7 @@ use std::process::ExitCode;
 use proto::v1::GetVolumeRequest;
 use proto::v1::volumes_client::VolumesClient;
 
+use crate::cli::output_flag::WithOutputFlag;
 use crate::client::Host;
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
@@ -22,7 +23,7 @@ use crate::output::rows::VolumeRow;
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
     /// Create a volume
-    Create(create::Args),
+    Create(WithOutputFlag<create::Args>),
     /// List volumes
     #[command(visible_alias = "list")]
     Ls(list::Args),
@@ -41,7 +42,7 @@ pub enum Command {
 /// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
-        Command::Create(args) => create::run(global, args).await,
+        Command::Create(args) => create::run(global, args.0).await,
         Command::Ls(args) => list::run(global, args).await,
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,

@@ -19,8 +19,8 @@ use crate::global::Global;
 use crate::output::Format;
 use crate::output::rows::{short, short_image};
 
-/// Nobody waits longer for what he could type himself.
-const LIMIT: Duration = Duration::from_millis(500);
+/// How long a shell waits for names.
+const TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What has names.
 #[derive(Debug, Clone, Copy)]
@@ -39,7 +39,7 @@ pub(super) enum Which {
     All,
     Running,
     Paused,
-    Resting,
+    Stopped,
 }
 
 impl Which {
@@ -47,7 +47,7 @@ impl Which {
     pub(super) fn of(command: &str) -> Which {
         match command {
             "attach" | "exec" | "kill" | "pause" | "port" | "stats" | "stop" | "top" => Which::Running,
-            "start" => Which::Resting,
+            "start" => Which::Stopped,
             "unpause" => Which::Paused,
             _ => Which::All,
         }
@@ -58,7 +58,7 @@ impl Which {
             (Which::All, _) | (Which::Paused | Which::Running, "paused") => true,
             (Which::Running, state) => state == "running",
             (Which::Paused, _) => false,
-            (Which::Resting, state) => matches!(state, "created" | "exited"),
+            (Which::Stopped, state) => matches!(state, "created" | "exited"),
         }
     }
 }
@@ -73,7 +73,7 @@ pub(super) fn of(kind: Kind, typed: &OsStr) -> Vec<CompletionCandidate> {
         return Vec::new();
     };
     let global = global();
-    let asked = runtime.block_on(async { tokio::time::timeout(LIMIT, ask(kind, &global, typed)).await });
+    let asked = runtime.block_on(async { tokio::time::timeout(TIMEOUT, ask(kind, &global, typed)).await });
     runtime.shutdown_background();
     let names = asked.ok().and_then(Result::ok).unwrap_or_default();
     let shown = names.into_iter().filter(|(name, _)| name.starts_with(typed));

@@ -11,12 +11,12 @@ use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Row};
 
-/// Between two looks at how far it is.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// How often the progress of a rotation is checked.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// A node renews its certificate within a second of being told; one that fails tries again after half a minute.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// The root, and who has yet to follow it.
+/// The root certificate, and who has no certificate from it yet.
 #[derive(Debug, Serialize)]
 struct RootRow {
     sha256: String,
@@ -34,7 +34,7 @@ impl From<GetRootResponse> for RootRow {
 
 impl Row for RootRow {
     fn headings() -> Vec<&'static str> {
-        vec!["SHA256", "STATUS", "WAITS FOR", "AWAY WITHOUT IT"]
+        vec!["SHA256", "STATUS", "WAITS FOR", "OFFLINE NODES"]
     }
     fn cells(&self) -> Vec<String> {
         let status = if self.replacing { "replacing the old one" } else { "in use" };
@@ -86,7 +86,7 @@ async fn until_retired(global: &Global) -> Result<GetRootResponse, CommandError>
             Err(error) if matches!(error.kind, Kind::Unavailable | Kind::Denied) => {}
             Err(error) => return Err(error),
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
     let names = waits_for.join(", ");
     let late = format!(

@@ -75,8 +75,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 }
 
 /// An open attachment.
-pub(super) struct Session {
-    line: Line,
+pub(crate) struct Session {
+    pub(crate) line: Line,
     /// Asked for before there is an end, so that the answer does not depend on how long the record outlives it.
     exit: tokio::task::JoinHandle<Result<WaitContainerResponse, tonic::Status>>,
     options: Options,
@@ -86,7 +86,7 @@ pub(super) struct Session {
 ///
 /// # Errors
 /// When there is no such container.
-pub(super) async fn open(agent: &mut Node, id: &str, options: Options) -> Result<Session, CommandError> {
+pub(crate) async fn open(agent: &mut Node, id: &str, options: Options) -> Result<Session, CommandError> {
     open_at(agent, id, options, false).await
 }
 

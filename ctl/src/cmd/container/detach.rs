@@ -9,7 +9,7 @@ const MAX_KEYS: usize = 16;
 
 /// A sequence of keys.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Keys {
+pub(crate) struct Keys {
     keys: [u8; MAX_KEYS],
     length: usize,
 }

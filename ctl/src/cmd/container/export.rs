@@ -1,5 +1,6 @@
 //! `ctl container export`: the tree of a container as an archive.
 
+use std::ffi::OsStr;
 use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -10,6 +11,7 @@ use proto::v1::read_files_response::Message;
 
 use super::copy;
 use crate::archive::Whole;
+use crate::cli::output_flag::{self, OutputFlag};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
@@ -17,11 +19,20 @@ use crate::output;
 /// Export a container's file system as a tar archive
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Write to this file instead of standard output (also -o)
+    /// Write to this file instead of standard output
     #[arg(long, short = 'f', value_name = "FILE")]
     file: Option<PathBuf>,
     /// Container name or ID
     pub(super) container: String,
+}
+
+impl OutputFlag for Args {
+    const VALUE_NAME: &str = "FILE";
+    const HELP: &str = "Same as --file, for any file name but table and json";
+
+    fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
+        output_flag::set_file(&mut self.file, value)
+    }
 }
 
 /// Exports it. What is mounted on the tree, volumes for instance, is not part of it.

@@ -21,24 +21,24 @@ const CONFIRMATION: Duration = Duration::from_secs(5);
 
 /// What the user's side offers.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Options {
+pub(crate) struct Options {
     /// Send standard input.
-    pub(super) stdin: bool,
+    pub(crate) stdin: bool,
     /// The program has a terminal.
-    pub(super) terminal: bool,
+    pub(crate) terminal: bool,
     /// Keep signals to this side instead of passing them on.
-    pub(super) keep_signals: bool,
+    pub(crate) keep_signals: bool,
     /// What takes the user away from a terminal.
-    pub(super) keys: Keys,
+    pub(crate) keys: Keys,
     /// Do not show what it writes to standard output.
-    pub(super) mute_stdout: bool,
+    pub(crate) mute_stdout: bool,
     /// Do not show what it writes to standard error.
-    pub(super) mute_stderr: bool,
+    pub(crate) mute_stderr: bool,
 }
 
 impl Options {
     /// Whether the program's terminal gets each key that is pressed here, Ctrl-C too.
-    pub(super) fn is_typed_to(&self) -> bool {
+    pub(crate) fn is_typed_to(&self) -> bool {
         self.terminal && self.stdin
     }
 
@@ -54,7 +54,7 @@ impl Options {
 
 /// To the program.
 #[derive(Debug)]
-pub(super) enum Up {
+pub(crate) enum Up {
     Stdin(Vec<u8>),
     Resize(WindowSize),
     StdinClosed,
@@ -62,7 +62,7 @@ pub(super) enum Up {
 
 /// From the program.
 #[derive(Debug)]
-pub(super) enum Down {
+pub(crate) enum Down {
     Output {
         data: Vec<u8>,
         stderr: bool,
@@ -74,17 +74,17 @@ pub(super) enum Down {
 }
 
 /// What comes from the program.
-pub(super) type Downward = Pin<Box<dyn Stream<Item = Result<Down, Status>> + Send>>;
+pub(crate) type Downward = Pin<Box<dyn Stream<Item = Result<Down, Status>> + Send>>;
 
 /// A connection to a program.
-pub(super) struct Line {
-    pub(super) up: mpsc::Sender<Up>,
-    pub(super) down: Downward,
+pub(crate) struct Line {
+    pub(crate) up: mpsc::Sender<Up>,
+    pub(crate) down: Downward,
 }
 
 /// Why data is no longer passed.
 #[derive(Debug)]
-pub(super) enum End {
+pub(crate) enum End {
     /// All output has come.
     Output,
     /// And this is the exit code.
@@ -98,13 +98,13 @@ pub(super) enum End {
 }
 
 /// The user's input.
-pub(super) struct Input {
+pub(crate) struct Input {
     source: Option<mpsc::Receiver<Vec<u8>>>,
     watcher: Option<Watcher>,
 }
 
 impl Input {
-    pub(super) fn new(options: Options) -> Self {
+    pub(crate) fn new(options: Options) -> Self {
         let source = options.stdin.then(read_stdin);
         Self { source, watcher: options.terminal.then(|| Watcher::new(options.keys)) }
     }
@@ -127,7 +127,7 @@ impl Input {
 }
 
 /// Passes data both ways until one side has ended; `kill` passes a signal on.
-pub(super) async fn relay(
+pub(crate) async fn relay(
     line: &mut Line,
     input: &mut Input,
     options: Options,
@@ -218,6 +218,6 @@ async fn send_size(up: &mpsc::Sender<Up>) {
 }
 
 /// Whether a status means that the agent itself went away.
-pub(super) fn is_gone(status: &Status) -> bool {
+pub(crate) fn is_gone(status: &Status) -> bool {
     matches!(status.code(), Code::Unavailable | Code::Cancelled | Code::Unknown)
 }

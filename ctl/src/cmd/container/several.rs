@@ -41,23 +41,24 @@ pub(super) async fn each(
     Ok(failures.exit_code())
 }
 
-/// Failures that were told already.
+/// Whether any failure has been printed.
 #[derive(Debug, Default)]
 pub(in crate::cmd) struct Failures {
     any: bool,
 }
 
 impl Failures {
-    /// Tells a failure and goes on.
+    /// Prints a failure, so that the command can continue with the next object.
     ///
     /// # Errors
-    /// With the failure, when there is no sense in going on: nobody answers.
+    /// The failure itself if the agent cannot be reached, since the other objects would fail too.
     pub(in crate::cmd) fn add(&mut self, object: &str, error: CommandError) -> Result<(), CommandError> {
         if error.kind == Kind::Unavailable {
             return Err(error);
         }
         self.any = true;
-        let about = if error.message.contains(object) { String::new() } else { format!("{object}: ") };
+        // An error for a missing object names it already.
+        let about = if error.kind == Kind::NotFound { String::new() } else { format!("{object}: ") };
         output::fail(&CommandError { message: format!("{about}{}", error.message), ..error });
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! `ctl build`.
 
 mod args;
+mod output_flag;
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -1,6 +1,6 @@
 //! `ctl image import`.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use proto::v1::import_image_request::Message;
@@ -14,6 +14,18 @@ use crate::output;
 /// Create an image from a tar archive of a file system (plain or gzip), as written by `container export`
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    #[command(flatten)]
+    options: Options,
+    /// Tar archive to import, or - for standard input
+    file: PathBuf,
+    /// Name for the new image
+    #[arg(default_value = "", hide_default_value = true)]
+    image: String,
+}
+
+/// The options that `ctl image import` and `ctl import` share.
+#[derive(Debug, Default, PartialEq, Eq, clap::Args)]
+pub(in crate::cmd) struct Options {
     /// Apply a Dockerfile instruction to the new image: CMD, ENTRYPOINT, ENV, EXPOSE, LABEL, ONBUILD, USER,
     /// VOLUME or WORKDIR
     #[arg(long, short = 'c', value_name = "INSTRUCTION")]
@@ -24,32 +36,36 @@ pub struct Args {
     /// Platform of the new image (default: the host's)
     #[arg(long, value_name = "PLATFORM", default_value = "", hide_default_value = true)]
     platform: String,
-    /// Tar archive to import, or - for standard input
-    file: PathBuf,
-    /// Name for the new image
-    #[arg(default_value = "", hide_default_value = true)]
-    image: String,
 }
 
-/// Makes the image and prints its id.
+pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    from_archive(global, &args.file, args.image, args.options).await
+}
+
+/// Creates the image, unnamed if `image` is empty, and prints its ID.
 ///
 /// # Errors
-/// When the archive can't be read or unpacked; no image is made then.
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let text = args.file.to_string_lossy();
+/// When the archive can't be read or unpacked; no image is created then.
+pub(in crate::cmd) async fn from_archive(
+    global: &Global,
+    file: &Path,
+    image: String,
+    options: Options,
+) -> Result<ExitCode, CommandError> {
+    let text = file.to_string_lossy();
     if text.starts_with("http://") || text.starts_with("https://") {
         return Err(CommandError::new(Kind::Usage, format!("{text} is a URL; only files can be imported"))
             .hint(format!("fetch it yourself:  curl {text} | ctl image import - NAME")));
     }
-    let path = (text != "-").then_some(args.file.as_path());
+    let path = (text != "-").then_some(file);
     let source = archive::open(path, "ctl image import - NAME < FILE")?;
     let mut client = super::images(global).await?;
     let message = |message| ImportImageRequest { message: Some(message) };
     let open = ImportImageOpen {
-        image: args.image,
-        message: args.message,
-        changes: args.change,
-        platform: args.platform,
+        image,
+        message: options.message,
+        changes: options.change,
+        platform: options.platform,
     };
     let piece = move |data| message(Message::Archive(data));
     let last = message(Message::Complete(true));

@@ -15,6 +15,9 @@ use crate::output::{self, Format};
 /// List images
 #[derive(Debug, clap::Args)]
 pub struct Args {
+    /// Accepted for Docker's sake: builds leave no intermediate images, so all images are listed anyway
+    #[arg(long, short = 'a', hide = true)]
+    all: bool,
     /// Print only IDs
     #[arg(long, short = 'q', conflicts_with = "tree")]
     quiet: bool,
@@ -43,7 +46,7 @@ pub struct Args {
 /// # Errors
 /// When the agent can't be asked or a filter makes no sense.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let mut filters = super::prune::filters(args.filter)?;
+    let mut filters = filter::for_agent(args.filter)?;
     filters.extend(args.name.map(|value| proto::v1::Filter { key: "reference".to_owned(), value }));
     let request = ListImagesRequest { filters, variants: args.tree };
     let images = crate::cmd::agent(global).await?.list_images(request).await?.into_inner().images;

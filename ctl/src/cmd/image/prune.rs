@@ -2,14 +2,13 @@
 
 use std::process::ExitCode;
 
-use proto::v1;
 use proto::v1::{PruneImagesRequest, PruneImagesResponse};
 
 use crate::cmd::container::filter::{self, Filter};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::output::{self, Format, rows, time};
-use crate::{moment, terminal};
+use crate::output::{self, Format, rows};
+use crate::terminal;
 
 /// Remove dangling images: untagged images that no container uses
 #[derive(Debug, clap::Args)]
@@ -30,7 +29,12 @@ pub struct Args {
 /// # Errors
 /// When nobody can be asked and `--force` is not given.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let filters = filters(args.filter)?;
+    for key in ["before", "since"] {
+        if args.filter.iter().filter(|filter| filter.key == key).count() > 1 {
+            return Err(CommandError::new(Kind::Usage, format!("the filter {key} can be given only once")));
+        }
+    }
+    let filters = filter::for_agent(args.filter)?;
     let question = match args.all {
         true => "Remove all images that no container uses?",
         false => "Remove all dangling images (untagged and unused)?",
@@ -55,22 +59,4 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 /// What was pruned, for programs.
 pub(in crate::cmd) fn as_json(pruned: &PruneImagesResponse) -> serde_json::Value {
     serde_json::json!({"untagged": pruned.untagged, "deleted": pruned.deleted, "bytes": pruned.bytes})
-}
-
-/// Filters as the agent takes them: a moment in milliseconds since 1970.
-///
-/// # Errors
-/// When what should be a moment is none.
-pub(in crate::cmd) fn filters(given: Vec<Filter>) -> Result<Vec<v1::Filter>, CommandError> {
-    let mut filters = Vec::new();
-    for filter in given {
-        let mut filter = v1::Filter::from(filter);
-        if filter.key == "until" {
-            let until = moment::parse(&filter.value, time::now_ms().saturating_mul(1_000_000));
-            let until = until.map_err(|reason| CommandError::new(Kind::Usage, reason))?;
-            filter.value = (until / 1_000_000).to_string();
-        }
-        filters.push(filter);
-    }
-    Ok(filters)
 }

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use proto::v1::{PullImageRequest, TransferPhase};
 
 use crate::client::Node;
+use crate::cmd::container::refused::{OfTransfer, Refused};
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::transfer::Transfers;
@@ -24,9 +25,12 @@ pub struct Args {
     /// Do not show progress; print only the digest
     #[arg(long, short)]
     quiet: bool,
+    #[command(flatten)]
+    refused: Refused<OfTransfer>,
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    args.refused.check()?;
     let mut agent = crate::cmd::agent(global).await?;
     let platform = args.platform;
     let all_tags = args.all_tags;

@@ -6,6 +6,7 @@ use proto::v1::registries_client::RegistriesClient;
 use proto::v1::{PushImageRequest, PushedImage};
 use serde::Serialize;
 
+use crate::cmd::container::refused::{OfTransfer, Refused};
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::transfer::Transfers;
@@ -26,6 +27,8 @@ pub struct Args {
     /// Do not show progress; print only the digests
     #[arg(long, short)]
     quiet: bool,
+    #[command(flatten)]
+    refused: Refused<OfTransfer>,
 }
 
 /// One tag that is in the registry now.
@@ -37,6 +40,7 @@ struct Line {
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    args.refused.check()?;
     let mut agent = RegistriesClient::new(cmd::host(global).await?);
     let request = PushImageRequest {
         image: args.image.clone(),

@@ -4,8 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use proto::v1::RemoveImageRequest;
-use tonic::Code;
+use proto::v1::images_client::ImagesClient;
+use serde_json::Value;
 
+use crate::client::Host;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};
@@ -19,6 +21,12 @@ pub struct Args {
     /// Remove distributed images from all nodes: one version by its reference, or all versions by name
     #[arg(long)]
     cluster: bool,
+    /// Remove an image only if it has these platforms and no others on the host, such as linux/amd64
+    #[arg(long, value_name = "PLATFORM", value_delimiter = ',', conflicts_with = "cluster")]
+    platform: Vec<String>,
+    /// Accepted for Docker's sake: removing an image never removes its parent images
+    #[arg(long, hide = true)]
+    no_prune: bool,
     /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
@@ -37,18 +45,21 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let mut deleted = Vec::new();
     let mut failure = None;
     for image in args.images {
-        match client.remove_image(RemoveImageRequest { image, force: args.force }).await {
+        let removed = async {
+            check_platforms(&mut client, &image, &args.platform).await?;
+            let request = RemoveImageRequest { image, force: args.force };
+            Ok::<_, CommandError>(client.remove_image(request).await?.into_inner())
+        };
+        match removed.await {
             Ok(done) => {
-                let done = done.into_inner();
                 if global.output == Format::Table {
                     show(&done.untagged, &done.deleted);
                 }
                 untagged.extend(done.untagged);
                 deleted.extend(done.deleted);
             }
-            Err(status) if args.force && status.code() == Code::NotFound => {}
-            Err(status) => {
-                let error = CommandError::from(status);
+            Err(error) if args.force && error.kind == Kind::NotFound => {}
+            Err(error) => {
                 output::fail(&error);
                 failure.get_or_insert(error.kind);
             }
@@ -58,6 +69,38 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         output::json(&serde_json::json!({"untagged": untagged, "deleted": deleted}));
     }
     Ok(failure.map_or(ExitCode::SUCCESS, |kind| ExitCode::from(kind.exit_code())))
+}
+
+/// The image store removes only whole images, so `--platform` must name every variant that the host has.
+async fn check_platforms(
+    client: &mut ImagesClient<Host>,
+    image: &str,
+    platforms: &[String],
+) -> Result<(), CommandError> {
+    let mut named = Vec::new();
+    for platform in platforms {
+        named.push(super::inspect::one(client, image.to_owned(), platform.clone()).await?);
+    }
+    match other_platforms(&named).as_slice() {
+        [] => Ok(()),
+        others => {
+            let others = others.join(", ");
+            let text =
+                format!("cannot remove single platforms of {image}, which also has {others} on this host");
+            Err(CommandError::new(Kind::Usage, text)
+                .hint("remove the whole image, then pull the platform to keep with `ctl pull --platform`"))
+        }
+    }
+}
+
+/// The platforms that an image has on the host besides the `named` variants, which are results of `image inspect`.
+fn other_platforms(named: &[Value]) -> Vec<&str> {
+    let variants = named.first().and_then(|image| image["variants"].as_array()).into_iter().flatten();
+    variants
+        .filter(|variant| variant["kind"] == "image" && variant["here"] == true)
+        .filter(|variant| named.iter().all(|image| image["manifest"] != variant["digest"]))
+        .map(|variant| variant["platform"].as_str().unwrap_or_default())
+        .collect()
 }
 
 async fn from_cluster(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
@@ -90,8 +133,28 @@ async fn from_cluster(global: &Global, args: Args) -> Result<ExitCode, CommandEr
     Ok(failures.first().map_or(ExitCode::SUCCESS, |failure| ExitCode::from(failure.kind.exit_code())))
 }
 
-/// As Docker says it.
+/// Prints what was removed, in the words of `docker rmi`.
 pub(super) fn show(untagged: &[String], deleted: &[String]) {
     untagged.iter().for_each(|name| output::line(&format!("Untagged: {name}")));
     deleted.iter().for_each(|id| output::line(&format!("Deleted: {id}")));
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn only_local_image_variants_that_are_not_named_count_as_other_platforms() {
+        let variants = json!([
+            {"digest": "a", "kind": "image", "here": true, "platform": "linux/amd64"},
+            {"digest": "b", "kind": "image", "here": true, "platform": "linux/arm64"},
+            {"digest": "c", "kind": "image", "here": false, "platform": "linux/s390x"},
+            {"digest": "d", "kind": "attestation", "here": true, "platform": "unknown/unknown"},
+        ]);
+        let named = |digest: &str| json!({"manifest": digest, "variants": variants});
+        assert_eq!(other_platforms(&[named("a")]), ["linux/arm64"]);
+        assert!(other_platforms(&[named("a"), named("b")]).is_empty());
+    }
 }

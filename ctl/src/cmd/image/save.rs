@@ -1,5 +1,6 @@
 //! `ctl image save`.
 
+use std::ffi::OsStr;
 use std::io::{IsTerminal, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -7,6 +8,7 @@ use std::process::ExitCode;
 use proto::v1::SaveImagesRequest;
 
 use crate::archive::Whole;
+use crate::cli::output_flag::{self, OutputFlag};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
@@ -14,7 +16,7 @@ use crate::output;
 /// Save images to a tar archive in OCI image layout, which `docker load` can also read
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Write to this file instead of standard output (also -o)
+    /// Write to this file instead of standard output
     #[arg(long, short = 'f', value_name = "FILE")]
     file: Option<PathBuf>,
     /// Save only the variant for this platform
@@ -23,6 +25,15 @@ pub struct Args {
     /// Image names or IDs
     #[arg(required = true, value_name = "IMAGE")]
     images: Vec<String>,
+}
+
+impl OutputFlag for Args {
+    const VALUE_NAME: &str = "FILE";
+    const HELP: &str = "Same as --file, for any file name but table and json";
+
+    fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
+        output_flag::set_file(&mut self.file, value)
+    }
 }
 
 /// Writes them. A file appears under its name once it is whole.

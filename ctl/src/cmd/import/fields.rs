@@ -136,3 +136,37 @@ pub(super) fn left(value: &Value, path: &str) -> Vec<String> {
         _ => vec![format!("{path} ({})", value.to_string().chars().take(100).collect::<String>())],
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn values_are_written_in_the_notation_of_compose() {
+        for (notation, value, expected) in [
+            (As::Time, json!(90_500_000_000_u64), json!("1m30s500ms")),
+            (As::Time, json!(0), Value::Null),
+            (As::GivenTime, json!(0), json!("0s")),
+            (As::Cpus, json!(250_000_000), json!("0.25")),
+            (As::Cpus, json!(10_000_000_000_u64), json!("10")),
+            (As::Bytes, json!(64 << 20), json!("64M")),
+            (As::Bytes, json!(1025), json!("1025")),
+            (As::Set, json!(false), Value::Null),
+            (As::Given, json!(false), json!(false)),
+            (As::Labels, json!({NAMESPACE: "shop", "tier": "db"}), json!({"tier": "db"})),
+        ] {
+            let mut to = Value::Null;
+            carry(&mut json!({"A": {"B": value}}), &mut to, &[("A.B", "a.b", notation)]);
+            assert_eq!(to["a"]["b"], expected, "{notation:?} {value}");
+        }
+    }
+
+    #[test]
+    fn fields_without_a_rule_are_reported() {
+        let mut from = json!({"Known": 1, "Spec": {"New": "x", "Empty": []}});
+        carry(&mut from, &mut Value::Null, &[("Known", "known", As::Set)]);
+        assert_eq!(left(&from, ""), [r#"Spec.New ("x")"#]);
+    }
+}

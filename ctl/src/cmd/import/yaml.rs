@@ -59,3 +59,29 @@ fn string(text: &str) -> String {
     };
     Value::from(text).to_string().chars().map(escaped).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn what_yaml_would_read_as_another_type_is_quoted() {
+        for text in ["no", "On", "null", "22:22", "2020-01-01", "1", "", "a b", "a:", "#a"] {
+            assert_eq!(string(text), format!("\"{text}\""));
+        }
+        for text in ["nginx:1.27", "/data", "A=b"] {
+            assert_eq!(string(text), text);
+        }
+        assert_eq!(string("a\n\u{2028}"), r#""a\n\u2028""#);
+    }
+
+    #[test]
+    fn a_document_is_nested_ordered_and_not_interpolated() {
+        let web = json!({"command": ["echo", "$A"], "image": "i", "labels": {}, "ports": [{"mode": "host", "target": 80}]});
+        let expected = "services:\n  web:\n    image: i\n    command:\n      - echo\n      - \"$$A\"\n    labels: {}\n    \
+                        ports:\n      - target: 80\n        mode: host\n";
+        assert_eq!(document(&json!({"services": {"web": web}})), expected);
+    }
+}

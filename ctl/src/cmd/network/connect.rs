@@ -34,13 +34,25 @@ pub struct Args {
     /// Set a network driver option: KEY=VALUE
     #[arg(long, value_name = "OPTION", value_parser = pair)]
     driver_opt: Vec<(String, String)>,
-    /// What is known and not taken.
+    /// Accepted for Docker's sake: containers on a network find each other by name anyway
+    #[arg(long, value_name = "CONTAINER", value_parser = link, hide = true)]
+    link: Vec<String>,
     #[command(flatten)]
     refused: Refused<OfConnect>,
     /// Network name or ID
     network: String,
     /// Container name or ID
     container: String,
+}
+
+/// Accepts `NAME` and `NAME:NAME`. Another alias would have to resolve for one container only.
+fn link(text: &str) -> Result<String, String> {
+    match text.split_once(':') {
+        Some((name, alias)) if name != alias => Err(format!(
+            "a link cannot have an alias; connect {name} with `ctl network connect --alias {alias}` instead"
+        )),
+        _ => Ok(text.to_owned()),
+    }
 }
 
 /// Options of Docker's that make no sense here.
@@ -69,4 +81,13 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let request = ConnectNetworkRequest { container: args.container, endpoint: Some(endpoint) };
     super::cluster::host(global).await?.connect_network(request).await?;
     Ok(ExitCode::SUCCESS)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_link_is_accepted_unless_it_renames_the_container() {
+        assert!(super::link("db").is_ok() && super::link("db:db").is_ok());
+        assert!(super::link("db:store").unwrap_err().contains("--alias store"));
+    }
 }

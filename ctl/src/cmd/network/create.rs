@@ -1,11 +1,13 @@
 //! `ctl network create`.
 
+use std::ffi::OsStr;
 use std::process::ExitCode;
 
 use proto::v1::{CreateNetworkRequest, NetworkSpec};
 
 use super::addresses::Addresses;
 use super::cluster;
+use crate::cli::output_flag::{self, OutputFlag};
 use crate::cmd::container::refused::{List, Refusal, Refused, switch, valued};
 use crate::cmd::volume::pair;
 use crate::error::CommandError;
@@ -36,7 +38,7 @@ pub struct Args {
     /// Set a label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = pair)]
     label: Vec<(String, String)>,
-    /// Set a driver option (also -o), such as com.docker.network.driver.mtu=1400, parent=eth0 or encrypted
+    /// Set a driver option, such as com.docker.network.driver.mtu=1400, parent=eth0 or encrypted
     #[arg(long, value_name = "OPTION", value_parser = pair)]
     opt: Vec<(String, String)>,
     /// Its addresses.
@@ -45,6 +47,16 @@ pub struct Args {
     /// What is known and not taken.
     #[command(flatten)]
     refused: Refused<OfNetwork>,
+}
+
+impl OutputFlag for Args {
+    const VALUE_NAME: &str = "KEY=VALUE";
+    const HELP: &str = "Same as --opt, except that table or json selects the output format";
+
+    fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
+        self.opt.push(pair(output_flag::text(value)?)?);
+        Ok(())
+    }
 }
 
 /// Options of Docker's that make no sense here.

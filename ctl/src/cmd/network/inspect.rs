@@ -17,6 +17,9 @@ pub struct Args {
     /// .IPAM.Config}}{{.Subnet}}{{end}}'
     #[arg(long, short = 'f', value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
+    /// Accepted for Docker's sake: the services on a cluster network are always shown
+    #[arg(long, short = 'v', hide = true)]
+    verbose: bool,
 }
 
 /// Prints each network.

@@ -5,7 +5,6 @@ use std::process::ExitCode;
 use proto::v1::PruneNetworksRequest;
 
 use crate::cmd::container::filter::{self, Filter};
-use crate::cmd::image::prune::filters;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};
@@ -27,7 +26,7 @@ pub struct Args {
 /// # Errors
 /// When nobody can be asked and `--force` is not given.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let filters = filters(args.filter)?;
+    let filters = filter::for_agent(args.filter)?;
     if !args.force && !terminal::confirm("Remove all unused networks?")? {
         output::note("nothing was removed");
         return Ok(ExitCode::from(Kind::Internal.exit_code()));

@@ -303,3 +303,16 @@ impl Attempt<'_> {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn a_controller_address_is_one_plain_word_with_a_port() {
+        for good in ["host:7443", "10.0.0.1:1", "[::1]:7443"] {
+            assert_eq!(super::address(good).as_deref(), Ok(good));
+        }
+        for bad in ["host", ":7443", "host:65536", "-host:1", "a b:1", "a;b:1"] {
+            assert!(super::address(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -27,17 +27,53 @@ const NAMES: [[&str; 3]; 13] = [
     ["ulimit", "ulimit", "ulimit-add"],
 ];
 
+/// Limits as `run` calls them, and as Swarm does.
+const LIMITS: [[&str; 2]; 3] =
+    [["cpus", "limit-cpu"], ["memory", "limit-memory"], ["pids-limit", "limit-pids"]];
+
+/// Flags of `service update` that are not in [`NAMES`], and what `service create` calls them.
+const ADDITIONS: [[&str; 2]; 7] = [
+    ["config-add", "config"],
+    ["env-add", "env"],
+    ["label-add", "label"],
+    ["network-add", "network"],
+    ["publish-add", "publish"],
+    ["route-add", "route"],
+    ["secret-add", "secret"],
+];
+
 /// Gives a flag the name that it has in `docker service create`.
 pub(super) fn name_for_create(flag: Arg) -> Arg {
-    rename(flag, |[_, create, _]| create)
+    rename(with_service_alias(flag), |[_, create, _]| create)
 }
 
-/// Gives a flag the name that it has in `docker service update`.
+/// Gives a flag the name that it has in `docker service update`; its name in `service create` works too.
 pub(super) fn name_for_update(flag: Arg) -> Arg {
-    rename(flag, |[_, _, update]| update)
+    let flag = rename(with_service_alias(alias_from(&ADDITIONS, flag)), |[_, _, update]| update);
+    match flag.get_long() {
+        Some("env-add") => flag.visible_short_alias('e'),
+        Some("label-add") => flag.visible_short_alias('l'),
+        Some("publish-add") => flag.visible_short_alias('p'),
+        Some("group-add") => flag.alias("group"),
+        Some("host-add") => flag.alias("host"),
+        _ => flag,
+    }
 }
 
-/// The declared name remains as an alias.
+/// Adds the alias that a flag has for services but not for `run`.
+fn with_service_alias(flag: Arg) -> Arg {
+    if flag.get_long() == Some("cap-add") { flag.alias("cap") } else { alias_from(&LIMITS, flag) }
+}
+
+/// Adds a visible alias if `table` has one for the flag's name.
+fn alias_from(table: &[[&'static str; 2]], flag: Arg) -> Arg {
+    match table.iter().find(|[name, _]| flag.get_long() == Some(*name)) {
+        Some([_, alias]) => flag.visible_alias(*alias),
+        None => flag,
+    }
+}
+
+/// Renames a flag of [`NAMES`]; its declared name remains as an alias.
 fn rename(flag: Arg, choose: fn([&'static str; 3]) -> &'static str) -> Arg {
     match NAMES.into_iter().find(|names| flag.get_long() == Some(names[0])) {
         Some(names) if choose(names) != names[0] => flag.long(choose(names)).alias(names[0]),

@@ -17,26 +17,35 @@ use crate::output::{self, Row, time};
 pub struct Args {
     /// Revision to roll back to (default: the most recent earlier revision that did not fail)
     #[arg(long, value_name = "REVISION")]
-    pub(super) to: Option<u64>,
+    to: Option<u64>,
     /// How it is waited for.
     #[command(flatten)]
-    pub(super) waiting: Waiting,
+    waiting: Waiting,
     /// Service name or ID
-    pub(super) service: String,
+    service: String,
 }
 
-/// Returns and waits.
+pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    roll_back(global, args.service, args.to, &args.waiting).await
+}
+
+/// Rolls a service back to the revision `to`, or else to the last good one, and waits for its tasks.
 ///
 /// # Errors
 /// When there is no such revision, or the service does not come to run it.
-pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+pub(super) async fn roll_back(
+    global: &Global,
+    service: String,
+    to: Option<u64>,
+    waiting: &Waiting,
+) -> Result<ExitCode, CommandError> {
     let mut steer = crate::cmd::steer(global).await?;
-    let request = RollBackServiceRequest { service: args.service, to: args.to.unwrap_or(0) };
+    let request = RollBackServiceRequest { service, to: to.unwrap_or(0) };
     let service = steer.roll_back_service(request).await?.into_inner().service.unwrap_or_default();
     let name = service.spec.clone().unwrap_or_default().name;
-    if !args.waiting.detach {
+    if !waiting.detach {
         let mut control = crate::cmd::control(global).await?;
-        let waited = converge::wait(&mut control, &name, &Change::of(&service), &args.waiting).await;
+        let waited = converge::wait(&mut control, &name, &Change::of(&service), waiting).await;
         if !waited.map_err(|error| what_runs(error, &name))? {
             return Ok(ExitCode::SUCCESS);
         }

@@ -120,3 +120,29 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     }
     Ok(ExitCode::SUCCESS)
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        changes: RouteChanges,
+    }
+
+    fn change(flags: &str, spec: &mut v1::ServiceSpec) -> Result<(), CommandError> {
+        Line::parse_from(format!("update {flags}").split(' ')).changes.change(spec)
+    }
+
+    #[test]
+    fn routes_are_replaced_and_removed_by_address() {
+        let mut spec = v1::ServiceSpec::default();
+        change("--route-add a.example=80 --route-add b.example=80", &mut spec).unwrap();
+        change("--route-add a.example=81 --route-rm b.example", &mut spec).unwrap();
+        assert_eq!(spec.routes, [read("a.example=81").unwrap().into()]);
+        assert_eq!(change("--route-rm b.example", &mut spec).unwrap_err().kind, Kind::NotFound);
+    }
+}

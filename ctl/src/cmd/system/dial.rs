@@ -11,7 +11,7 @@ use tokio::net::UnixStream;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
-use crate::client::{self, tunnel, tunnel::Peer};
+use crate::client::{self, tunnel};
 use crate::context::{AGENT_SOCKET, Config};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -23,6 +23,15 @@ pub struct Args {
     /// Proxy to this instead; used by ssh:// contexts
     #[arg(long, value_enum, value_name = "PEER")]
     to: Option<Peer>,
+}
+
+/// What the proxy connects to.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Peer {
+    /// The agent of the host
+    Agent,
+    /// The cluster of the current context on the host, with that context's certificate
+    Cluster,
 }
 
 /// Passes standard input on, and the answers to standard output, until both have ended.

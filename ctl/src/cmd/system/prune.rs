@@ -1,15 +1,16 @@
-//! `ctl system prune`: containers that do not run, then networks that none is on, volumes if that is wished, and images.
+//! `ctl system prune`: removes stopped containers, then unused networks, volumes (with `--volumes`) and images.
 
 use std::process::ExitCode;
 
 use proto::v1::images_client::ImagesClient;
 use proto::v1::networks_client::NetworksClient;
 use proto::v1::volumes_client::VolumesClient;
-use proto::v1::{PruneContainersRequest, PruneImagesRequest, PruneNetworksRequest, PruneVolumesRequest};
+use proto::v1::{PruneImagesRequest, PruneNetworksRequest};
 
 use crate::client::Node;
 use crate::cmd::container::filter::{self, Filter};
-use crate::cmd::image::prune::{as_json, filters};
+use crate::cmd::image::prune::as_json;
+use crate::cmd::volume::prune::Selection;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format, rows};
@@ -37,12 +38,9 @@ pub struct Args {
 /// # Errors
 /// When nobody can be asked and `--force` is not given, or the agent refuses; what was removed before is gone.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let filters = filters(args.filter)?;
-    if args.volumes && !filters.is_empty() {
-        let message = "--volumes and --filter cannot be used together";
-        return Err(CommandError::new(Kind::Usage, message));
-    }
-    let containers = containers(&filters)?;
+    let containers = filter::prune_containers(&args.filter)?;
+    let unused_volumes = args.volumes.then(|| Selection::new(false, &args.filter)).transpose()?;
+    let filters = filter::for_agent(args.filter)?;
     let images = if args.all { "all images that no container uses" } else { "dangling images" };
     let volumes = if args.volumes { ", unused anonymous volumes" } else { "" };
     let networks = "unused networks";
@@ -56,9 +54,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let request = PruneNetworksRequest { filters: filters.clone() };
     let networks = NetworksClient::new(host.clone()).prune_networks(request).await?.into_inner().names;
     let mut names = Vec::new();
-    if args.volumes {
-        let request = PruneVolumesRequest { all: false };
-        names = VolumesClient::new(host.clone()).prune_volumes(request).await?.into_inner().names;
+    if let Some(selection) = unused_volumes {
+        selection.remove(VolumesClient::new(host.clone()), |name| names.push(name)).await?;
     }
     let request = PruneImagesRequest { all: args.all, filters };
     let pruned = ImagesClient::new(host).prune_images(request).await?.into_inner();
@@ -81,20 +78,4 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     }
     let is_done = stopped.failures.is_empty();
     Ok(if is_done { ExitCode::SUCCESS } else { ExitCode::from(Kind::Internal.exit_code()) })
-}
-
-fn containers(filters: &[proto::v1::Filter]) -> Result<PruneContainersRequest, CommandError> {
-    let mut request = PruneContainersRequest::default();
-    for filter in filters {
-        match filter.key.as_str() {
-            "until" => request.until_ms = filter.value.parse().ok(),
-            "label" => request.labels.push(filter.value.clone()),
-            "label!" => request.without_labels.push(filter.value.clone()),
-            other => {
-                let message = format!("unknown filter {other:?}; expected until, label or label!");
-                return Err(CommandError::new(Kind::Usage, message));
-            }
-        }
-    }
-    Ok(request)
 }

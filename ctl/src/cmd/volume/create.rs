@@ -1,9 +1,12 @@
 //! `ctl volume create`.
 
+use std::ffi::OsStr;
 use std::process::ExitCode;
 
 use proto::v1::CreateVolumeRequest;
 
+use crate::cli::output_flag::{self, OutputFlag};
+use crate::cmd::container::refused::{List, Refusal, Refused, valued};
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output;
@@ -22,6 +25,40 @@ pub struct Args {
     /// Set a driver option: type=, device= and o= as for `mount`, or size=
     #[arg(long, visible_alias = "option", value_name = "OPTION", value_parser = super::pair)]
     opt: Vec<(String, String)>,
+    #[command(flatten)]
+    refused: Refused<OfClusterVolume>,
+}
+
+/// Docker's options for cluster volumes.
+#[derive(Debug, Default)]
+struct OfClusterVolume;
+
+const NO_CSI: &str = "it is an option of CSI cluster volumes, which are not supported; a volume lives on one node \
+                      (--node), and --opt size= limits its size";
+
+impl List for OfClusterVolume {
+    const ALL: &'static [Refusal] = &[
+        valued("availability", NO_CSI),
+        valued("group", NO_CSI),
+        valued("limit-bytes", NO_CSI),
+        valued("required-bytes", NO_CSI),
+        valued("scope", NO_CSI),
+        valued("secret", NO_CSI),
+        valued("sharing", NO_CSI),
+        valued("topology-preferred", NO_CSI),
+        valued("topology-required", NO_CSI),
+        valued("type", NO_CSI),
+    ];
+}
+
+impl OutputFlag for Args {
+    const VALUE_NAME: &str = "KEY=VALUE";
+    const HELP: &str = "Same as --opt, except that table or json selects the output format";
+
+    fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
+        self.opt.push(super::pair(output_flag::text(value)?)?);
+        Ok(())
+    }
 }
 
 /// Creates the volume and prints its name.
@@ -29,6 +66,7 @@ pub struct Args {
 /// # Errors
 /// When a name or option breaks a rule, or the agent refuses.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    args.refused.check()?;
     let request = CreateVolumeRequest {
         name: args.name.unwrap_or_default(),
         driver: args.driver,

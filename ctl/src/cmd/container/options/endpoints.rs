@@ -146,3 +146,46 @@ impl Endpoints {
         Ok(())
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Line {
+        #[command(flatten)]
+        endpoints: Endpoints,
+    }
+
+    fn read(flags: &str) -> Result<Vec<EndpointSpec>, String> {
+        let line =
+            Line::try_parse_from(format!("run {flags}").split(' ')).map_err(|error| error.to_string())?;
+        line.endpoints.read(&mut NetworkMode::default()).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn flags_without_a_network_apply_to_the_first() {
+        let short = read("--net a --network b --ip 10.0.0.2 --network-alias x").unwrap();
+        assert_eq!(short, read("--network name=a,ip=10.0.0.2,alias=x --network b").unwrap());
+        assert_eq!(short[0].ipv4, "10.0.0.2");
+        assert_eq!(read("--ip 10.0.0.2").unwrap()[0].network, "bridge");
+        assert_eq!(read("--network host").unwrap(), []);
+    }
+
+    #[test]
+    fn contradictions_and_malformed_fields_are_refused() {
+        for (flags, reason) in [
+            ("--network host --network a", "cannot be combined"),
+            ("--network none --ip 10.0.0.2", "no addresses"),
+            ("--network name=a,ip=10.0.0.2 --ip 10.0.0.3", "contradict"),
+            ("--network alias=x", "names no network"),
+            ("--network name=a,ip=::1", "not a valid address"),
+            ("--network name=a,colour=red", "unexpected key"),
+        ] {
+            let error = read(flags).unwrap_err();
+            assert!(error.contains(reason), "{flags}: {error}");
+        }
+    }
+}

@@ -69,7 +69,7 @@ pub(super) fn name_in(line: &str) -> Result<&str, String> {
 
 /// Reads `NAME=VALUE`, or `NAME` alone, which takes its value from here. Where it has none, the name goes on alone: the
 /// container does not have it then, whatever its image says.
-pub(in crate::cmd::container) fn env(text: &str) -> Result<String, String> {
+pub(in crate::cmd) fn env(text: &str) -> Result<String, String> {
     match (text.split_once('='), std::env::var(text)) {
         (Some(("", _)), _) => Err(format!("{text:?} has no name; expected NAME=VALUE")),
         (None, Ok(value)) => Ok(format!("{text}={value}")),

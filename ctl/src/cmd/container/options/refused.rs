@@ -1,32 +1,60 @@
-//! Options of Docker's that are known and not taken, each with the reason: somebody who brings a command along
-//! learns why it can't work here, instead of "unexpected argument".
+//! Docker's options that `ctl` refuses, each with the reason and what to do instead, so that nobody who brings a
+//! command along gets only "unexpected argument".
 
 use std::marker::PhantomData;
 
+use clap::builder::BoolishValueParser;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 
 use crate::error::{CommandError, Kind};
 
-/// An option that is not taken.
+/// An option that is refused.
 #[derive(Debug)]
 pub(in crate::cmd) struct Refusal {
     name: &'static str,
     short: Option<char>,
-    /// A switch; all others are followed by a value.
-    is_switch: bool,
+    form: Form,
     reason: &'static str,
 }
 
-pub(in crate::cmd) const fn valued(name: &'static str, reason: &'static str) -> Refusal {
-    Refusal { name, short: None, is_switch: false, reason }
+/// How an option is written, and when it is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Form {
+    /// Takes a value; always refused.
+    Valued,
+    /// A switch that is refused when it is on.
+    Switch,
+    /// A switch that describes what happens anyway; only `--NAME=false` is refused.
+    AlwaysOn,
 }
 
-pub(in crate::cmd) const fn switch(name: &'static str, reason: &'static str) -> Refusal {
-    Refusal { name, short: None, is_switch: true, reason }
+/// An option with a value.
+pub(in crate::cmd) const fn valued(name: &'static str, reason: &'static str) -> Refusal {
+    Refusal { name, short: None, form: Form::Valued, reason }
 }
+
+/// A switch; `--NAME=false` is accepted.
+pub(in crate::cmd) const fn switch(name: &'static str, reason: &'static str) -> Refusal {
+    Refusal { name, short: None, form: Form::Switch, reason }
+}
+
+impl Refusal {
+    /// The same option with a short name.
+    pub(in crate::cmd) const fn short(self, short: char) -> Self {
+        Self { short: Some(short), ..self }
+    }
+}
+
+/// `--disable-content-trust`, which is on by default in Docker too.
+pub(in crate::cmd) const CONTENT_TRUST: Refusal = Refusal {
+    name: "disable-content-trust",
+    short: None,
+    form: Form::AlwaysOn,
+    reason: "images are neither signed nor verified with Docker Content Trust; name them by digest to pin them",
+};
 
 const CHECKPOINT: &str = "checkpoints are not supported; use pause, or restart the container";
-/// Of addresses that only hold on one link.
+/// Why link-local addresses are refused.
 pub(in crate::cmd) const LINK_LOCAL: &str =
     "nothing routes to such addresses; --ip and --ip6 give fixed ones";
 const WINDOWS: &str = "it is an option for Windows containers";
@@ -47,10 +75,7 @@ impl List for OfCreate {
         valued("cgroup-manager", "cgroups are written directly; there is no manager to choose"),
         valued("cpu-count", WINDOWS),
         valued("cpu-percent", WINDOWS),
-        switch(
-            "disable-content-trust",
-            "there is no content trust to disable; name images by digest to pin them",
-        ),
+        CONTENT_TRUST,
         valued("io-maxbandwidth", WINDOWS),
         valued("io-maxiops", WINDOWS),
         valued("isolation", WINDOWS),
@@ -67,6 +92,14 @@ impl List for OfCreate {
             "it would give the container the whole host; mount a socket on purpose with --volume",
         ),
     ];
+}
+
+/// Of `pull` and `push`.
+#[derive(Debug, Default)]
+pub(in crate::cmd) struct OfTransfer;
+
+impl List for OfTransfer {
+    const ALL: &'static [Refusal] = &[CONTENT_TRUST];
 }
 
 /// Of `update`.
@@ -90,13 +123,11 @@ impl List for OfStart {
 pub(in crate::cmd) struct OfRemove;
 
 impl List for OfRemove {
-    const ALL: &'static [Refusal] = &[Refusal {
-        short: Some('l'),
-        ..switch(
-            "link",
-            "only Docker's client removes links: run `docker rm --link NAME/ALIAS` against the agent's Docker socket",
-        )
-    }];
+    const ALL: &'static [Refusal] = &[switch(
+        "link",
+        "only Docker's client removes links: run `docker rm --link NAME/ALIAS` against the agent's Docker socket",
+    )
+    .short('l')];
 }
 
 /// Of `service create` and `update`.
@@ -143,13 +174,11 @@ impl List for OfNode {
 pub(in crate::cmd) struct OfFile;
 
 impl List for OfFile {
-    const ALL: &'static [Refusal] = &[Refusal {
-        short: Some('d'),
-        ..valued("driver", "the controllers keep secrets themselves, encrypted")
-    }];
+    const ALL: &'static [Refusal] =
+        &[valued("driver", "the controllers keep secrets themselves, encrypted").short('d')];
 }
 
-/// Which of a list were given.
+/// The refused options of `L` that a command line has.
 #[derive(Debug, Clone, Default)]
 pub(in crate::cmd) struct Refused<L> {
     given: Vec<&'static Refusal>,
@@ -160,9 +189,15 @@ impl<L: List> clap::Args for Refused<L> {
     fn augment_args(command: Command) -> Command {
         L::ALL.iter().fold(command, |command, refusal| {
             let argument = Arg::new(refusal.name).long(refusal.name).short(refusal.short).hide(true);
-            command.arg(match refusal.is_switch {
-                true => argument.action(ArgAction::SetTrue),
-                false => argument.action(ArgAction::Append).allow_hyphen_values(true),
+            command.arg(match refusal.form {
+                Form::Valued => argument.action(ArgAction::Append).allow_hyphen_values(true),
+                Form::Switch => argument.action(ArgAction::SetTrue),
+                Form::AlwaysOn => argument
+                    .num_args(0..=1)
+                    .require_equals(true)
+                    .value_parser(BoolishValueParser::new())
+                    .default_value("true")
+                    .default_missing_value("true"),
             })
         })
     }
@@ -174,10 +209,10 @@ impl<L: List> clap::Args for Refused<L> {
 
 impl<L: List> clap::FromArgMatches for Refused<L> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let by_hand = Some(clap::parser::ValueSource::CommandLine);
-        let given = L::ALL.iter().filter(|refusal| {
-            let is_off = || refusal.is_switch && !matches.get_flag(refusal.name);
-            matches.value_source(refusal.name) == by_hand && !is_off()
+        let given = L::ALL.iter().filter(|refusal| match refusal.form {
+            Form::Valued => matches.contains_id(refusal.name),
+            Form::Switch => matches.get_flag(refusal.name),
+            Form::AlwaysOn => !matches.get_flag(refusal.name),
         });
         Ok(Self { given: given.collect(), list: PhantomData })
     }
@@ -195,8 +230,9 @@ impl<L: List> Refused<L> {
     /// When one was given.
     pub(in crate::cmd) fn check(&self) -> Result<(), CommandError> {
         match self.given.first() {
-            Some(Refusal { name, reason, .. }) => {
-                Err(CommandError::new(Kind::Usage, format!("--{name} is not taken: {reason}")))
+            Some(Refusal { name, form, reason, .. }) => {
+                let value = if *form == Form::AlwaysOn { "=false" } else { "" };
+                Err(CommandError::new(Kind::Usage, format!("--{name}{value} is not taken: {reason}")))
             }
             None => Ok(()),
         }
@@ -213,9 +249,13 @@ mod tests {
         for refusal in L::ALL {
             let command =
                 Refused::<L>::augment_args(Command::new("run").arg(Arg::new("image").required(true)));
-            let option = format!("--{}", refusal.name);
-            let value: &[&str] = if refusal.is_switch { &[] } else { &["-1"] };
-            let line = [&["run", &option], value, &["image"]].concat();
+            let value = match refusal.form {
+                Form::Valued => " -1",
+                Form::Switch => "",
+                Form::AlwaysOn => "=false",
+            };
+            let line = format!("run --{}{value} image", refusal.name);
+            let line = line.split(' ');
             let matches = command.try_get_matches_from(line).expect("it parses, and leaves the image alone");
             let refused = Refused::<L>::from_arg_matches(&matches).expect("it parses");
             let error = refused.check().unwrap_err().to_string();
@@ -237,8 +277,11 @@ mod tests {
     }
 
     #[test]
-    fn without_one_nothing_is_refused() {
-        let matches = Refused::<OfCreate>::augment_args(Command::new("run")).get_matches_from(["run"]);
-        assert!(Refused::<OfCreate>::from_arg_matches(&matches).expect("they parse").check().is_ok());
+    fn what_asks_for_the_default_is_not_refused() {
+        for line in ["run", "run --disable-content-trust", "run --disable-content-trust=true"] {
+            let command = Refused::<OfCreate>::augment_args(Command::new("run"));
+            let matches = command.get_matches_from(line.split(' '));
+            assert!(Refused::<OfCreate>::from_arg_matches(&matches).unwrap().check().is_ok(), "{line}");
+        }
     }
 }

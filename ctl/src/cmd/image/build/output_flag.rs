@@ -1,0 +1,16 @@
+//! `ctl build -o`.
+
+use std::ffi::OsStr;
+
+use super::Args;
+use crate::cli::output_flag::{self, OutputFlag};
+
+impl OutputFlag for Args {
+    const VALUE_NAME: &str = "DESTINATION";
+    const HELP: &str = "Same as --export, except that table or json selects the output format";
+
+    fn set_output(&mut self, value: &OsStr) -> Result<(), String> {
+        self.export.push(output_flag::text(value)?.to_owned());
+        Ok(())
+    }
+}
