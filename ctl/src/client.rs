@@ -13,20 +13,6 @@ use crate::global::Global;
 use crate::output::build::Style;
 use crate::output::events::Renderer;
 
-/// The host's end of a connection through ssh.
-pub mod tunnel {
-    pub use ctl_client::connect::tunnel::{NO_CLUSTER, READY};
-
-    /// What `ctl system dial-stdio` connects to.
-    #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-    pub enum Peer {
-        /// The agent of the host
-        Agent,
-        /// The cluster of the current context on the host, with that context's certificate
-        Cluster,
-    }
-}
-
 impl From<&Global> for Target {
     fn from(global: &Global) -> Self {
         Self {

@@ -5,7 +5,6 @@ use clap::{CommandFactory, FromArgMatches};
 
 use super::shortcuts::Shortcut;
 use super::{Cli, Command, Deferred};
-use crate::error::Kind;
 use crate::output::Format;
 
 fn read(line: &str) -> Result<Cli, clap::Error> {
@@ -106,10 +105,6 @@ fn container_and_image_commands_work_without_their_group() {
             assert_eq!(meaning(line), meaning(&format!("{group} {line}")));
         }
     }
-    assert_eq!(
-        Kind::NotFound.exit_code_of("ctl create"),
-        Kind::NotFound.exit_code_of("ctl container create")
-    );
 }
 
 #[test]

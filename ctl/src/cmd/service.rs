@@ -9,7 +9,6 @@ mod inspect;
 mod lists;
 pub(super) mod logs;
 mod network;
-pub(super) mod patience;
 pub(super) mod plan;
 mod policy;
 pub(super) mod ps;

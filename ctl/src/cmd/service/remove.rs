@@ -3,9 +3,9 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use ctl_client::follow::{connection_lost, retry_watch, watch_ended};
 use proto::v1::{GetServiceRequest, RemoveServiceRequest, TaskState, WatchServiceRequest};
 
-use super::patience::{self, broken};
 use crate::client::Control;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -75,9 +75,8 @@ async fn wait_until_gone(
 /// Watches until no task is left; a controller that restarts meanwhile is found again.
 async fn follow(control: &mut Control, id: &str, progress: &mut Progress) -> Result<(), CommandError> {
     let mut most = 0;
-    let outcome = patience::watch_again(async |heard: &mut Instant| {
-        watch(control, id, progress, &mut most, heard).await
-    });
+    let outcome =
+        retry_watch(async |heard: &mut Instant| watch(control, id, progress, &mut most, heard).await);
     match outcome.await {
         Err(error) if error.kind == Kind::NotFound => Ok(()),
         outcome => outcome,
@@ -93,13 +92,13 @@ async fn watch(
     heard: &mut Instant,
 ) -> Result<(), CommandError> {
     let request = WatchServiceRequest { service: id.to_owned(), since_ms: 0 };
-    let mut changes = control.watch_service(request).await.map_err(broken)?.into_inner();
-    while let Some(snapshot) = changes.message().await.map_err(broken)? {
+    let mut changes = control.watch_service(request).await.map_err(connection_lost)?.into_inner();
+    while let Some(snapshot) = changes.message().await.map_err(connection_lost)? {
         *heard = Instant::now();
         let alive = |state: i32| state < TaskState::Complete as i32;
         let left = snapshot.tasks.iter().filter(|task| alive(task.state)).count() as u64;
         *most = left.max(*most);
         progress.set(left, *most, "tasks left");
     }
-    Err(patience::ended())
+    Err(watch_ended())
 }

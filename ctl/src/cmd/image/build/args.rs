@@ -153,7 +153,7 @@ impl List for OfBuild {
                 "compress",
                 "the context is not sent as an archive; only the changed files that the build uses are sent",
             ),
-            valued("cpu-shares", CPU),
+            valued("cpu-shares", CPU).short('c'),
             valued("cpuset-cpus", CPU),
             valued("cpuset-mems", CPU),
             valued("isolation", "it is an option for Windows containers"),
