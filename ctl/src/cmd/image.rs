@@ -13,7 +13,6 @@ mod pull;
 mod push;
 mod remove;
 mod save;
-pub(crate) mod ship;
 mod tag;
 
 pub use self::pull::fetch;

@@ -64,7 +64,7 @@ pub(crate) mod fixtures {
 
     use super::*;
 
-    pub(crate) fn set_mode(path: &Path, mode: u32) {
-        std::fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
+    pub(crate) fn set_mode(path: &Path, mode: u32) -> io::Result<()> {
+        std::fs::set_permissions(path, Permissions::from_mode(mode))
     }
 }

@@ -110,7 +110,7 @@ async fn from_cluster(global: &Global, args: Args) -> Result<ExitCode, CommandEr
     let mut removed = Vec::new();
     let mut failures = Vec::new();
     for image in &args.images {
-        let done = super::ship::withdraw(global, image, args.force, Duration::ZERO).await?;
+        let done = ctl_client::ship::withdraw(&global.into(), image, args.force, Duration::ZERO).await?;
         if done.removed.is_empty() && done.failures.is_empty() && !args.force {
             failures.push(CommandError::new(
                 Kind::NotFound,

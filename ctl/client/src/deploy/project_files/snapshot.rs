@@ -166,10 +166,10 @@ mod tests {
             for (seconds, name) in (1..).zip(names) {
                 fs::write(top.path().join(name), name).unwrap();
                 let file = File::open(top.path().join(name)).unwrap();
-                set_mode(&top.path().join(name), 0o750);
+                set_mode(&top.path().join(name), 0o750).unwrap();
                 file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds)).unwrap();
             }
-            set_mode(top.path(), 0o711);
+            set_mode(top.path(), 0o711).unwrap();
             symlink("/etc", top.path().join("link")).unwrap();
             Listener::bind(top.path().join("socket")).unwrap();
             packed(top.path(), 1 << 20).unwrap().unwrap()

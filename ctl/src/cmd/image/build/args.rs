@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use container_spec::notation::size;
 use ctl_client::build::{Dockerfile, Query, Request, read_secret};
 
-use crate::cmd::container::options::refused::{List, Refusal, Refused, switch, valued};
+use crate::cmd::container::options::refused::{CONTENT_TRUST, List, Refusal, Refused, switch, valued};
 use crate::error::{CommandError, Kind};
 use crate::output::build::Style;
 
@@ -134,9 +134,6 @@ pub struct Args {
     /// Ignored: the containers of a build are always removed
     #[arg(long, alias = "force-rm", hide = true, overrides_with = "rm")]
     rm: bool,
-    /// Accepted as Docker's default: there is no content trust
-    #[arg(long, hide = true, num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    disable_content_trust: Option<bool>,
     /// Options of Docker's that are refused.
     #[command(flatten)]
     refused: Refused<OfBuild>,
@@ -149,6 +146,7 @@ impl List for OfBuild {
     const ALL: &'static [Refusal] = {
         const CPU: &str = "the only CPU limit of RUN is --cpu-quota";
         &[
+            CONTENT_TRUST,
             switch(
                 "compress",
                 "the context is not sent as an archive; only the changed files that the build uses are sent",
@@ -171,10 +169,6 @@ impl Args {
     /// What the flags ask for. Secrets, and build arguments without a value, are read now.
     pub(super) fn request(&self) -> Result<Request, CommandError> {
         self.refused.check()?;
-        if self.disable_content_trust == Some(false) {
-            let why = "--disable-content-trust=false is not taken: there is no content trust; name images by digest to pin them";
-            return Err(CommandError::new(Kind::Usage, why));
-        }
         let pair = |text: &str| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
         let build_arg =
             |text: &String| pair(text).or_else(|| Some((text.clone(), std::env::var(text).ok()?)));
