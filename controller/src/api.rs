@@ -12,6 +12,7 @@ mod key_lock;
 mod log;
 mod network;
 mod node;
+mod one_off;
 mod root;
 mod route;
 mod service;

@@ -10,6 +10,7 @@ use std::{
 use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{Desired, FileVersion, NetworkAddress, Sealed, Task, TaskFile, TaskSpec, TaskState},
+    one_off,
     resources::GenericResources,
     spec::{EndpointMode, UpdatePolicy},
     state::State,
@@ -40,7 +41,7 @@ pub struct Assignment {
     pub login: Option<Sealed>,
     /// Its secrets and configs in the order of its specification, while it may have to be started.
     pub files: Vec<(TaskFile, Arc<FileVersion>)>,
-    /// `None` unless the controllers deployed its service as part of a stack.
+    /// `None` unless the controllers deployed its service as part of a stack; also for a one-off command.
     pub stack: Option<StackRules>,
 }
 
@@ -102,7 +103,8 @@ fn files(state: &State, task: &Task) -> Vec<(TaskFile, Arc<FileVersion>)> {
 }
 
 fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
-    let stack = state.stack_of(&task.spec.container)?;
+    let stack =
+        state.stack_of(&task.spec.container).filter(|_| !one_off::is_one_off(&task.spec.container))?;
     let service = state.service(&task.service);
     let name = &task.spec.service_name;
     // Compose gives up on an unhealthy service that another one waits for. An update policy asks for Swarm's verdict.

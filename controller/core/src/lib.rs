@@ -32,6 +32,7 @@ pub mod forecast;
 pub mod generation;
 pub mod ids;
 pub mod object;
+pub mod one_off;
 pub mod peers;
 pub mod ranges;
 pub mod reconcile;

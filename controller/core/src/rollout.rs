@@ -23,6 +23,7 @@ use crate::{
         Dependency, Rollout, Service, Stack, StackContent, StackService, StackState, TaskState, UpdateState,
         is_of_stack,
     },
+    one_off,
     state::State,
     time::Timestamp,
 };
@@ -65,7 +66,12 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     let revision = stack.revisions.last()?;
     let is_undo = revision.state == StackState::RollingBack;
     let content = stack.wanted()?;
-    let removals = removals(state, &stack.name, content, now);
+    let mut removals = removals(state, &stack.name, content, now);
+    if revision.state == StackState::Removing {
+        let jobs =
+            one_off::of_stack(state, &stack.name).filter(|job| !is_of_stack(&job.spec.labels, &stack.name));
+        removals.extend(jobs.map(|job| Command::RemoveService { id: job.id, at: now }));
+    }
     // New services go first: they may hold ports that the old ones need back.
     if is_undo && !removals.is_empty() {
         let is_read = now.since(rollout.stepped_at) >= LOG_GRACE;

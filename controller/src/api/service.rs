@@ -4,7 +4,7 @@ use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worke
 use proto::v1;
 
 use super::image::{self, Lookup};
-use super::{access, data};
+use super::{access, data, one_off};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -17,6 +17,12 @@ pub(super) async fn create(
     caller: &Caller,
     request: v1::CreateServiceRequest,
 ) -> Result<v1::CreateServiceResponse, ApiError> {
+    if let Some(spec) = &request.spec
+        && let Some(origin) = one_off::requested_origin(spec)
+    {
+        let id = one_off::create(context, caller, origin, spec).await?;
+        return Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings: Vec::new() });
+    }
     access::check_spec(&context.store.state(), caller, request.spec.as_ref(), None)?;
     let state = context.store.state();
     let spec = convert::service_spec(&state, request.spec, None)?;
@@ -45,6 +51,7 @@ pub(super) async fn update(
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
     access::check_spec(&state, caller, request.spec.as_ref(), same)?;
     let spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
+    one_off::check_update(&before.spec, &spec)?;
     data::check_agents(&state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {

@@ -76,7 +76,7 @@ fn network_from_wire(network: v1::ServiceNetwork) -> ServiceNetwork {
     ServiceNetwork { network: network.network, aliases: network.aliases }
 }
 
-fn container_from_wire(spec: v1::ContainerSpec) -> Result<ContainerSpec, SpecError> {
+pub(crate) fn container_from_wire(spec: v1::ContainerSpec) -> Result<ContainerSpec, SpecError> {
     let files = spec.files.into_iter().enumerate();
     Ok(ContainerSpec {
         image: spec.image,

@@ -17,6 +17,7 @@ mod rebalance;
 mod remove;
 mod rollback;
 mod route;
+mod run;
 mod scale;
 pub mod spec;
 mod update;
@@ -61,6 +62,8 @@ pub enum Command {
     /// Remove services and wait until their tasks are removed
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
+    /// Run a one-off command with a service's image, settings and data
+    Run(Box<run::Args>),
     /// Set the number of replicas of services: NAME=REPLICAS
     Scale(scale::Args),
     /// Update a service, replacing its tasks in a rolling update
@@ -88,6 +91,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Rollback(args) => rollback::run(global, args).await,
         Command::Routes(args) => route::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,
+        Command::Run(args) => Box::pin(run::run(global, *args)).await,
         Command::Scale(args) => scale::run(global, args).await,
         Command::Update(args) => update::run(global, *args).await,
     }

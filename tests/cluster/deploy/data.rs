@@ -1,5 +1,7 @@
 //! A stack's tasks stay with their data.
 
+mod one_off;
+
 use std::process::Child;
 
 use itest::dev::Dev;

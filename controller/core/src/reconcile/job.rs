@@ -1,10 +1,12 @@
 //! Jobs: in each slot a task ends with success once for the current revision. Another revision begins all of it again, and
 //! so does each time of its schedule, unless the last run has not ended by then: then it follows on that.
+//! A [one-off job](crate::one_off) gets one task, and no other when that ends or is lost.
 
 use crate::{
     command::Change,
     ids::Ids,
     object::{Desired, Service, Task, TaskState},
+    one_off,
     reconcile::{
         Outcome, View, restart,
         slot::{Past, Slot},
@@ -16,6 +18,7 @@ use crate::{
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     let mut outcome = Outcome::default();
     let Some(service) = view.job() else { return outcome };
+    let is_one_off = one_off::is_one_off(&service.spec.container);
     let mut busy = 0;
     let mut open = Vec::new();
     for (number, slot) in view.wanted_slots() {
@@ -28,8 +31,14 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
             outcome.changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
         }
         if slot.wanted().any(|task| !is_over(task)) {
-            slot.settle(&view.state, &mut outcome.changes);
+            if !is_one_off || slot.wanted().all(|task| one_off::may_start(service, task)) {
+                slot.settle(&view.state, &mut outcome.changes);
+            }
             busy += 1;
+        } else if is_one_off {
+            if slot.newest().is_none() && !service.spec.labels.contains_key(one_off::START_LABEL) {
+                outcome.changes.push(Past::default().create(service.id, number, Desired::Ready, ids));
+            }
         } else if !service.waits
             && let Some(past) = next(service, slot, now, &mut outcome)
         {
