@@ -21,7 +21,7 @@ use self::acme::Acme;
 pub(crate) use self::http::check_authorities;
 use crate::ca::{Ca, CaError};
 use crate::clock::clock;
-use crate::kept_file;
+use crate::file_value;
 use crate::store::{ProposeError, Store, settled};
 
 /// How often expiry and retries are checked, beside after each change.
@@ -100,7 +100,7 @@ impl Vault {
     async fn copy(&self, state: &State, host: &str, issuer: Issuer, names: [&str; 2]) -> Result<(), Error> {
         let [chain, key] = names.map(|name| {
             let file = state.file_by_name(FileKind::Secret, name);
-            file.and_then(|file| kept_file::open(&self.ca, file, file.newest())).unwrap_or_default()
+            file.and_then(|file| file_value::open(&self.ca, file, file.newest())).unwrap_or_default()
         });
         let copied = async { self.keep(host, issuer.clone(), pem::Pair::read(&chain, &key)?).await };
         match copied.await {

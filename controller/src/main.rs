@@ -34,9 +34,9 @@ use controller::identity::join::{self, Introduction, JoinError};
 use controller::ids::SharedIds;
 use controller::ingress::ensure_ingress;
 use controller::keys::{self, Keys};
+use controller::member_id::{FOUNDER, MemberId};
 use controller::own::{Exile, Own};
-use controller::rebirth::{self, Kept, RebirthError};
-use controller::seat::{FOUNDER, Seat};
+use controller::recovery::{self, Recovered, RecoveryError};
 use controller::server::{self, Services};
 use controller::store::{ProposeError, Store};
 use controller::tls::Limits;
@@ -50,8 +50,6 @@ use tokio::sync::watch;
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
-/// Name and address of a controller that is not running; it tells them when it starts.
-const UNDESCRIBED: (&str, &str) = ("", "");
 /// Rebuilding the state and leading a group of one takes milliseconds; more means trouble.
 const LEAD_WITHIN: Duration = Duration::from_secs(30);
 /// Between two attempts to join, where nobody is there to make them.
@@ -90,11 +88,11 @@ async fn perform(cli: Cli, begun: Instant) -> anyhow::Result<()> {
         Some(Begin::Recover(Recover { place, unlock_key_file })) => {
             // Holding it would make it.
             if !place.data_dir.is_dir() {
-                return Err(RebirthError::Empty(place.data_dir).into());
+                return Err(RecoveryError::Empty(place.data_dir).into());
             }
             let _held = DataDir::hold(&place.data_dir)?;
             let key = unlock_key_file.as_deref();
-            say_kept(&rebirth::recover(&place.data_dir, key, UNDESCRIBED).await?);
+            print_recovered(&recovery::recover(&place.data_dir, key).await?);
             return Ok(());
         }
         Some(Begin::Unlock(place)) => return Ok(unlock::bring(&place.data_dir).await?),
@@ -113,16 +111,16 @@ fn restore(wanted: &Restore) -> anyhow::Result<()> {
     let _held = DataDir::hold(directory)?;
     let passphrase = std::fs::read_to_string(&wanted.passphrase_file)
         .with_context(|| format!("cannot read {}", wanted.passphrase_file.display()))?;
-    match rebirth::restore(directory, &wanted.file, passphrase.trim_end_matches('\n'), UNDESCRIBED) {
-        Err(occupied @ RebirthError::Occupied(_)) if wanted.if_empty => {
+    match recovery::restore(directory, &wanted.file, passphrase.trim_end_matches('\n')) {
+        Err(occupied @ RecoveryError::Occupied(_)) if wanted.if_empty => {
             eprintln!("cannot restore: {occupied}");
         }
-        restored => say_kept(&restored?),
+        restored => print_recovered(&restored?),
     }
     Ok(())
 }
 
-fn say_kept(kept: &Kept) {
+fn print_recovered(kept: &Recovered) {
     eprintln!("kept: the log up to entry {}", kept.index);
     eprintln!("      {} services, {} tasks, {} nodes", kept.services, kept.tasks, kept.nodes);
     eprintln!("this is now controller {} and the only one; start it, then let others join", kept.number);
@@ -144,8 +142,8 @@ async fn control(
     let name = config.name();
     let own = Introduction { name: &name, address: &advertised };
     let keys = config.keys.as_deref().map(Keys::read).transpose()?;
-    let seat = seat(config, join, own, keys.as_ref(), &mut stop).await?;
-    let Some(Seat { number, incarnation }) = seat else { return Ok(()) };
+    let member_id = member_id(config, join, own, keys.as_ref(), &mut stop).await?;
+    let Some(MemberId { number, incarnation }) = member_id else { return Ok(()) };
     let ca = unlocked.map_or_else(|| Ca::open_or_create(&config.ca_dir()), Ok)?;
     let log = EngineLog::open(&config.raft_dir())?;
     let own = Own {
@@ -166,7 +164,7 @@ async fn control(
     if is_alone(&store, number, &mut raft).await? {
         lead(&store, &mut raft).await?;
         same_cluster(&store.state(), cluster)?;
-        complete(&mut raft, found(&store, &ca, &own, (&ids, &pools))).await?;
+        complete(&mut raft, found(&store, &ca, &own, &ids, &pools)).await?;
     }
     let (leader, leading) = leader::run(store.clone(), random_seed()?);
     let leading = tokio::spawn(leading);
@@ -236,13 +234,13 @@ async fn complete(
 }
 
 /// Who this controller is: as its directory says, or as the cluster does that it joins. Nobody, if it is to stop before.
-async fn seat(
+async fn member_id(
     config: &Config,
     join: Option<(String, Vec<String>)>,
     own: Introduction<'_>,
     keys: Option<&Keys>,
     stop: &mut (impl Future<Output = shutdown::Reason> + Unpin),
-) -> anyhow::Result<Option<Seat>> {
+) -> anyhow::Result<Option<MemberId>> {
     // With keys it has joined before, whatever became of the token since.
     if let Some((token, controllers)) = join.filter(|_| !config.ca_dir().join("root.pem").exists()) {
         loop {
@@ -259,7 +257,7 @@ async fn seat(
             }
         }
     }
-    Ok(Some(Seat::load(&config.data_dir)?.unwrap_or(Seat { number: FOUNDER, incarnation: 0 })))
+    Ok(Some(MemberId::load(&config.data_dir)?.unwrap_or(MemberId { number: FOUNDER, incarnation: 0 })))
 }
 
 fn read_token(token: &str) -> anyhow::Result<JoinToken> {
@@ -298,7 +296,8 @@ async fn found(
     store: &Store,
     ca: &Ca,
     own: &Own,
-    (ids, pools): (&SharedIds, &NetworkPools),
+    ids: &SharedIds,
+    pools: &NetworkPools,
 ) -> Result<(), ProposeError> {
     let at = clock();
     if store.state().cluster().is_none()
@@ -397,7 +396,7 @@ fn code(error: &anyhow::Error) -> u8 {
     if error.is::<Exile>() {
         return 8;
     }
-    if let Some(RebirthError::Ca(_) | RebirthError::Unlock(_)) = error.downcast_ref() {
+    if let Some(RecoveryError::Ca(_) | RecoveryError::Unlock(_)) = error.downcast_ref() {
         return 4;
     }
     match error.downcast_ref::<DataDirError>() {

@@ -45,7 +45,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
             controller::admit(state, name, address, token_hash, *at)
         }
         Command::DescribeController { number, name, address, root, release, at } => {
-            controller::describe(state, *number, (name, address, root, release), *at)
+            controller::describe(state, *number, name, address, root, release, *at)
         }
         Command::StandController { number, standing } => controller::stand(state, *number, *standing),
         Command::RemoveController { number } => controller::remove(state, *number),
@@ -76,7 +76,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::CreateNetwork { id, spec, at } => network::create(state, *id, spec, *at),
         Command::RemoveNetwork { id } => network::remove(state, *id),
         Command::AttachContainer { id, node, container, network, names, addresses } => {
-            container::attach(state, *id, (*node, container, *network), names, addresses)
+            container::attach(state, *id, *node, container, *network, names, addresses)
         }
         Command::DetachContainers { node, containers, others } => {
             Ok(container::detach(state, node, containers, *others))
@@ -87,7 +87,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         }
         Command::RemoveFile { id } => file::remove(state, *id),
         Command::ChangeStack { name, version, step, commands, at } => {
-            stack::change(state, (name, *version), step, commands, *at)
+            stack::change(state, name, *version, step, commands, *at)
         }
         Command::ReplaceRoot { root_der, root_key, link_der, at } => {
             root::replace(state, root_der, root_key, link_der, *at)

@@ -57,7 +57,7 @@ pub fn plan(state: &State, budget: usize, now: Timestamp) -> Placements {
         {
             group.push(task);
         }
-        problem.count_like(state, first.service, (&first.spec, first.spec_version), now);
+        problem.count_like(state, first.service, &first.spec, first.spec_version, now);
         let service = state.service(&first.service);
         let need = Need::of(&first.spec, service);
         if service.is_some_and(|service| service.spec.mode.is_global()) {

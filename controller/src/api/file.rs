@@ -14,7 +14,7 @@ use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
-use crate::kept_file;
+use crate::file_value;
 use crate::store::ProposeError;
 
 /// How often a change that names no version is made anew because somebody else was faster.
@@ -94,7 +94,7 @@ async fn create(
     let kind = convert::file_kind("kind", request.kind)?;
     let missing = || SpecError { field: "value".to_owned(), rule: "must be given".to_owned() };
     let value = request.value.ok_or_else(missing)?;
-    let first = version(context, kind, (&id, 1), &value.data, request.is_template)?;
+    let first = version(context, kind, &id, 1, &value.data, request.is_template)?;
     let file = File {
         id,
         version: 0,
@@ -115,15 +115,16 @@ async fn create(
 pub(super) fn version(
     context: &Context,
     kind: FileKind,
-    (id, number): (&controller_core::FileId, u64),
+    id: &controller_core::FileId,
+    number: u64,
     value: &[u8],
     is_template: bool,
 ) -> Result<FileVersion, ApiError> {
-    let size = kept_file::size(kind, value)?;
+    let size = file_value::size(kind, value)?;
     if is_template {
-        kept_file::check_template(value)?;
+        file_value::check_template(value)?;
     }
-    let value: Sealed = kept_file::seal(&context.ca, id, number, value)?;
+    let value: Sealed = file_value::seal(&context.ca, id, number, value)?;
     Ok(FileVersion { value, size, created_at: clock(), is_template })
 }
 
@@ -135,7 +136,7 @@ pub(super) fn archive_version(
     value: &[u8],
 ) -> Result<FileVersion, ApiError> {
     let size = u32::try_from(value.len()).unwrap_or(u32::MAX);
-    let value = kept_file::seal(&context.ca, id, number, value)?;
+    let value = file_value::seal(&context.ca, id, number, value)?;
     Ok(FileVersion { value, size, created_at: clock(), is_template: false })
 }
 
@@ -152,7 +153,7 @@ async fn update(
         labels.retain(|name, _| !request.labels_remove.contains(name));
         labels.extend(request.labels_add.clone());
         let is_new = |value: &&v1::FileValue| {
-            let newest = kept_file::open(&context.ca, file, file.newest());
+            let newest = file_value::open(&context.ca, file, file.newest());
             newest.is_none_or(|newest| newest != value.data)
         };
         if request.value.is_some() {
@@ -161,7 +162,7 @@ async fn update(
         let value = request.value.as_ref().filter(is_new);
         let number = file.newest() + 1;
         let value =
-            value.map(|value| version(context, kind, (&file.id, number), &value.data, file.is_template()));
+            value.map(|value| version(context, kind, &file.id, number, &value.data, file.is_template()));
         let value = value.transpose()?;
         let read = if request.version == 0 { file.version } else { request.version };
         let command = Command::UpdateFile { id: file.id, version: read, labels, value, at: clock() };
@@ -206,7 +207,7 @@ fn get(context: &Context, request: &v1::GetFileRequest) -> Result<v1::GetFileRes
     }
     let value = match kind {
         FileKind::Secret => None,
-        FileKind::Config => kept_file::open(&context.ca, file, number).map(|data| v1::FileValue { data }),
+        FileKind::Config => file_value::open(&context.ca, file, number).map(|data| v1::FileValue { data }),
     };
     Ok(v1::GetFileResponse { file: Some(convert::file(&state, file)), value })
 }

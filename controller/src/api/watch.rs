@@ -32,7 +32,7 @@ pub(super) fn open(
     let since = Timestamp(request.since_ms);
     let watch = async move {
         let end = tokio::select! {
-            end = run(&context, (id, &name, since), &sender) => end,
+            end = run(&context, id, &name, since, &sender) => end,
             () = context.closing.closed() => Some(ApiError::ShuttingDown),
             () = sender.closed() => None,
         };
@@ -47,7 +47,9 @@ pub(super) fn open(
 
 async fn run(
     context: &Context,
-    (id, name, since): (ServiceId, &str, Timestamp),
+    id: ServiceId,
+    name: &str,
+    since: Timestamp,
     sender: &Sender,
 ) -> Option<ApiError> {
     let mut changes = context.store.changes();

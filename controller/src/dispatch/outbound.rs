@@ -15,7 +15,7 @@ use super::session::Sender;
 use crate::ca::{Ca, wanted_roots};
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::{convert, kept_file, registry_login};
+use crate::{convert, file_value, registry_login};
 
 /// Changes within this time become one message.
 const MERGE: Duration = Duration::from_millis(20);
@@ -94,7 +94,7 @@ impl Chain {
         let message = is_news.then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
             registry_login::lend(&self.ca, &diff, &mut message);
-            kept_file::lend(&self.ca, &diff, &mut message);
+            file_value::lend(&self.ca, &diff, &mut message);
             message.renew = renew;
             message.routing = routing;
             message.peers = convert::peers(image_peers(&state, &self.node, &set));

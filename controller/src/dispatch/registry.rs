@@ -26,7 +26,7 @@ pub(super) struct Sessions(Mutex<Table>);
 
 /// A session's place in the table; leaves it when dropped.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct Registration {
     node: NodeId,
     serial: u64,
     sessions: Arc<Sessions>,
@@ -34,14 +34,14 @@ pub(super) struct Seat {
 }
 
 impl Sessions {
-    /// Takes the node's seat; whoever sits there is told to leave.
-    pub(super) fn take(self: &Arc<Self>, node: NodeId) -> Seat {
+    /// Registers a session of the node. An older one is told to end.
+    pub(super) fn register(self: &Arc<Self>, node: NodeId) -> Registration {
         let (end, ended) = oneshot::channel();
         let mut table = self.table();
         table.last_serial += 1;
         let serial = table.last_serial;
         table.current.insert(node, Current { serial, _end: end });
-        Seat { node, serial, sessions: Arc::clone(self), ended }
+        Registration { node, serial, sessions: Arc::clone(self), ended }
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -49,7 +49,7 @@ impl Sessions {
     }
 }
 
-impl Seat {
+impl Registration {
     /// Different for each session of this controller.
     pub(super) fn serial(&self) -> u64 {
         self.serial
@@ -67,7 +67,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for Registration {
     fn drop(&mut self) {
         let mut table = self.sessions.table();
         if table.current.get(&self.node).is_some_and(|current| current.serial == self.serial) {
@@ -86,9 +86,9 @@ mod tests {
         let mut ids = controller_core::Ids::new(1);
         let one = ids.node();
         let other = ids.node();
-        let mut first = sessions.take(one);
-        let unrelated = sessions.take(other);
-        let second = sessions.take(one);
+        let mut first = sessions.register(one);
+        let unrelated = sessions.register(other);
+        let second = sessions.register(one);
         first.superseded().await;
         assert!(!first.is_current() && second.is_current() && unrelated.is_current());
         drop(first);

@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 use tracing::Instrument as _;
 
-use super::registry::{Seat, Sessions};
+use super::registry::{Registration, Sessions};
 use super::{inbound, outbound};
 use crate::clock::clock;
 use crate::context::Context;
@@ -78,7 +78,7 @@ async fn run(
     let generation = description.generation();
     let is_cut = context.store.state().behind(generation).is_some();
     let description = description.kept_since(context.store.state().generation());
-    let mut seat = sessions.take(node);
+    let mut registration = sessions.register(node);
     let name = admit(context, node, description).await?;
     let lease = context.store.state().cluster().map_or(LEASE, Cluster::lease);
     let welcome = v1::Welcome {
@@ -95,11 +95,11 @@ async fn run(
     context.leader.send(Input::Connected { node }).await;
     tracing::info!("a session began");
     let end = tokio::select! {
-        end = serve(context, node, &mut seat, &mut requests, sender) => end,
+        end = serve(context, node, &mut registration, &mut requests, sender) => end,
         // So that the agent says again what was left out.
         () = upgraded(context, generation), if is_cut => Ok(()),
     };
-    if seat.is_current() {
+    if registration.is_current() {
         context.leader.send(Input::Disconnected { node }).await;
     }
     end
@@ -109,15 +109,15 @@ async fn run(
 async fn serve(
     context: &Context,
     node: NodeId,
-    seat: &mut Seat,
+    registration: &mut Registration,
     requests: &mut Streaming<v1::SessionRequest>,
     sender: &Sender,
 ) -> Result<(), Status> {
-    let serial = seat.serial();
+    let serial = registration.serial();
     tokio::select! {
         end = inbound::run(context, node, requests) => end,
         end = outbound::run(context, node, serial, sender) => Ok(end?),
-        () = seat.superseded() => Err(ApiError::Superseded.into()),
+        () = registration.superseded() => Err(ApiError::Superseded.into()),
         () = stops_leading(context) => Err(ApiError::NotLeading.into()),
     }
 }

@@ -45,7 +45,7 @@ impl View<'_> {
         self.wanted.first()?;
         let steps = self.members.iter().filter_map(|member| self.leave(member));
         steps
-            .chain(self.wanted.iter().filter_map(|wanted| self.enter(*wanted)))
+            .chain(self.wanted.iter().filter_map(|&(number, standing)| self.enter(number, standing)))
             .next()
             .or_else(|| self.forget())
     }
@@ -66,7 +66,7 @@ impl View<'_> {
     }
 
     /// A controller that is to join, or to get a vote.
-    fn enter(&self, (number, standing): (u64, Standing)) -> Option<Step> {
+    fn enter(&self, number: u64, standing: Standing) -> Option<Step> {
         match self.members.iter().find(|member| member.id == number) {
             None => Some(Step::Change(MemberChange::Learner(number))),
             Some(member) => {

@@ -14,7 +14,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::ca::{Authority, Ca, CaError, JoinToken};
-use crate::seat::{Seat, SeatError};
+use crate::member_id::{MemberId, MemberIdError};
 use crate::tls::{self, TlsError};
 
 /// How long a cluster may take to answer, elections included.
@@ -45,7 +45,7 @@ pub enum JoinError {
     Ca(#[from] CaError),
     /// `controller.json` could not be written.
     #[error(transparent)]
-    Seat(#[from] SeatError),
+    MemberId(#[from] MemberIdError),
 }
 
 /// How this controller introduces itself.
@@ -66,7 +66,7 @@ pub async fn join(
     token: &JoinToken,
     addresses: &[String],
     own: Introduction<'_>,
-) -> Result<Seat, JoinError> {
+) -> Result<MemberId, JoinError> {
     let stranger = tls::pinning(token, None)?;
     let mut reasons = Vec::new();
     for address in addresses {
@@ -84,7 +84,7 @@ async fn through(
     data_dir: &Path,
     token: &JoinToken,
     own: Introduction<'_>,
-) -> Result<Seat, JoinError> {
+) -> Result<MemberId, JoinError> {
     let unusable = |error: rcgen::Error| JoinError::Answer(error.to_string());
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).map_err(unusable)?;
     let csr = rcgen::CertificateParams::default().serialize_request(&key).map_err(unusable)?;
@@ -100,11 +100,11 @@ async fn through(
     let keys = within(ControllerEntryClient::new(channel).get_keys(GetKeysRequest {})).await?;
     let authority: Authority =
         serde_json::from_slice(&keys.authority).map_err(|error| JoinError::Answer(error.to_string()))?;
-    let seat = Seat { number: admitted.number, incarnation: keys.incarnation };
-    // The seat first: with keys and no seat this would be taken for the founder.
-    seat.save(data_dir)?;
+    let member_id = MemberId { number: admitted.number, incarnation: keys.incarnation };
+    // Before the keys: a directory with keys and no member ID is taken for the founder's.
+    member_id.save(data_dir)?;
     Ca::import(&data_dir.join("ca"), &authority)?;
-    Ok(seat)
+    Ok(member_id)
 }
 
 fn member_config(

@@ -14,7 +14,9 @@ use crate::{
 pub(super) fn attach(
     state: &mut State,
     id: TaskId,
-    (node, container, network): (NodeId, &str, NetworkId),
+    node: NodeId,
+    container: &str,
+    network: NetworkId,
     names: &[String],
     addresses: &[IpAddr],
 ) -> Result<Vec<Event>, Refusal> {

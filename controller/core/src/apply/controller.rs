@@ -63,7 +63,10 @@ pub(super) fn admit(
 pub(super) fn describe(
     state: &mut State,
     number: u64,
-    (name, address, root, release): (&str, &str, &str, &Release),
+    name: &str,
+    address: &str,
+    root: &str,
+    release: &Release,
     at: Timestamp,
 ) -> Result<Vec<Event>, Refusal> {
     let name = bounded(name);

@@ -43,7 +43,7 @@ pub(crate) fn carry_out(state: &mut State, change: &Change, at: Timestamp) -> Op
         Change::Orphan { task } => orphan(state, *task, at),
         Change::Forget { task } => forget(state, *task),
         Change::Schedule { service, version, next, runs } => {
-            super::revision::schedule(state, (*service, *version), (*next, *runs), at)
+            super::revision::schedule(state, *service, *version, *next, *runs, at)
         }
         Change::Update { service, spec_version, progress } => {
             super::revision::progress(state, *service, *spec_version, progress, at)

@@ -63,8 +63,10 @@ fn next_number(state: &State, service: &Service) -> u64 {
 /// A job with a schedule has another time to run at, and runs now if this was one.
 pub(super) fn schedule(
     state: &mut State,
-    (id, version): (ServiceId, u64),
-    (next, runs): (Timestamp, bool),
+    id: ServiceId,
+    version: u64,
+    next: Timestamp,
+    runs: bool,
     at: Timestamp,
 ) -> Option<Event> {
     let known = state.service(&id).filter(|service| service.version == version);

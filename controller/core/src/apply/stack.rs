@@ -14,7 +14,8 @@ use crate::{
 
 pub(super) fn change(
     state: &mut State,
-    (name, version): (&str, u64),
+    name: &str,
+    version: u64,
     step: &StackStep,
     commands: &[Command],
     at: Timestamp,

@@ -47,8 +47,8 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         }
     }
     let policy = &service.spec.update;
-    for slot in outdated.into_iter().take(policy.parallelism().saturating_sub(busy)) {
-        replace::begin(&view.state, service, policy, slot, (now, &mut *ids), &mut outcome);
+    for (number, slot) in outdated.into_iter().take(policy.parallelism().saturating_sub(busy)) {
+        replace::begin(&view.state, service, number, slot, now, ids, &mut outcome);
     }
     outcome
 }

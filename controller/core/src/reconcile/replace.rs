@@ -15,7 +15,7 @@ use crate::{
         slot::{Past, Slot, awaits_writer},
     },
     schedule,
-    spec::{Order, UpdatePolicy},
+    spec::Order,
     state::State,
     time::Timestamp,
     volume,
@@ -105,11 +105,13 @@ fn only_fits_instead(state: &State, new: &Task, old: &Task) -> bool {
 pub(super) fn begin(
     state: &State,
     service: &Service,
-    policy: &UpdatePolicy,
-    (number, slot): (u32, &Slot),
-    (now, ids): (Timestamp, &mut Ids),
+    number: u32,
+    slot: &Slot,
+    now: Timestamp,
+    ids: &mut Ids,
     outcome: &mut Outcome,
 ) {
+    let policy = service.policy();
     let mut past = Past::default();
     if let Some(ended) = slot.ended(service.spec_version) {
         match restart::due(service, ended) {

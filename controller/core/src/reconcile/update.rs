@@ -62,8 +62,8 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         monitored_until = None;
     }
     let room = policy.parallelism().saturating_sub(busy);
-    for slot in outdated.into_iter().take(room) {
-        replace::begin(&view.state, service, policy, slot, (now, &mut *ids), &mut outcome);
+    for (number, slot) in outdated.into_iter().take(room) {
+        replace::begin(&view.state, service, number, slot, now, ids, &mut outcome);
     }
     match monitored_until {
         Some(until) if until <= now => outcome.changes.push(progress(Progress::Done)),

@@ -26,7 +26,7 @@ pub fn misplaced(state: &State, service: &Arc<Service>, now: Timestamp) -> Vec<T
         return Vec::new();
     }
     let mut problem = Problem::of(state);
-    problem.count_like(state, service.id, (&service.template, service.spec_version), now);
+    problem.count_like(state, service.id, &service.template, service.spec_version, now);
     let need = Need::of(&service.template, Some(service));
     let mut here: Vec<Vec<&Arc<Task>>> =
         problem.rows.iter().map(|row| movable(state, service, &row.node.id)).collect();

@@ -137,7 +137,8 @@ impl<'a> Problem<'a> {
         &mut self,
         state: &State,
         service: ServiceId,
-        (spec, version): (&TaskSpec, u64),
+        spec: &TaskSpec,
+        version: u64,
         now: Timestamp,
     ) {
         for ordinal in self.counted.drain(..) {

@@ -26,7 +26,7 @@ pub(super) type Counts<'a> = BTreeMap<Vec<&'a str>, u32>;
 #[must_use]
 pub fn turns(state: &State, service: &Arc<Service>, now: Timestamp) -> BTreeMap<NodeId, String> {
     let mut problem = Problem::of(state);
-    problem.count_like(state, service.id, (&service.template, service.spec_version), now);
+    problem.count_like(state, service.id, &service.template, service.spec_version, now);
     let need = Need::of_next(state, service);
     let counts = values(&problem, &need.preferences);
     let fit = problem.rows.iter().enumerate().filter(|(_, row)| first_reason(row, &need).is_none());

@@ -17,7 +17,7 @@ use super::plan::{Trial, about, foreign};
 use crate::api::image::{self, Lookup};
 use crate::api::{access, data, file};
 use crate::context::Context;
-use crate::{convert, kept_file};
+use crate::{convert, file_value};
 
 /// The most services, networks, or secrets and configs of one stack.
 const MAX_OBJECTS: usize = 500;
@@ -127,7 +127,7 @@ fn file(
     labels.insert(STACK_LABEL.to_owned(), trial.stack.to_owned());
     let seal = |id: &FileId, number: u64| match wanted.is_archive {
         true => file::archive_version(context, id, number, &value),
-        false => file::version(context, kind, (id, number), &value, wanted.is_template),
+        false => file::version(context, kind, id, number, &value, wanted.is_template),
     };
     let Some(live) = trial.state.file_by_name(kind, &name).cloned() else {
         let id = context.ids.file();
@@ -146,7 +146,7 @@ fn file(
     let in_use = before.files.iter().find(|has| has.file == live.id).map(|has| has.version);
     let same = in_use.into_iter().chain([live.newest()]).find(|number| {
         live.versions.get(number).is_some_and(|version| version.is_template == wanted.is_template)
-            && kept_file::open(&context.ca, &live, *number).is_some_and(|known| known == value)
+            && file_value::open(&context.ca, &live, *number).is_some_and(|known| known == value)
     });
     let version = same.unwrap_or(live.newest() + 1);
     let value = match same {

@@ -68,12 +68,12 @@ impl Member<'_> {
 impl Members {
     /// A network that plain containers may join is known to all nodes, or not any more.
     pub(super) fn offer(&mut self, network: NetworkId, is_offered: bool) {
-        self.count((ALL_NODES, network), is_offered);
+        self.count(ALL_NODES, network, is_offered);
     }
 
     /// One more service, or one less, has routes that lead to its tasks by this network.
     pub(super) fn route(&mut self, network: NetworkId, is_more: bool) {
-        self.count((ROUTERS, network), is_more);
+        self.count(ROUTERS, network, is_more);
     }
 
     /// The networks by which routes lead to tasks, beside `ingress`.
@@ -81,7 +81,8 @@ impl Members {
         self.of_node(ROUTERS)
     }
 
-    fn count(&mut self, key: (NodeId, NetworkId), is_more: bool) {
+    fn count(&mut self, node: NodeId, network: NetworkId, is_more: bool) {
+        let key = (node, network);
         let count = self.nodes.get(&key).copied().unwrap_or(0);
         match if is_more { count + 1 } else { count.saturating_sub(1) } {
             0 => {
@@ -96,8 +97,8 @@ impl Members {
         for network in places {
             self.tasks.insert_mut((network, member.id));
         }
-        for key in nodes {
-            self.count(key, true);
+        for (node, network) in nodes {
+            self.count(node, network, true);
         }
     }
 
@@ -106,8 +107,8 @@ impl Members {
         for network in places {
             self.tasks.remove_mut(&(network, member.id));
         }
-        for key in nodes {
-            self.count(key, false);
+        for (node, network) in nodes {
+            self.count(node, network, false);
         }
     }
 

@@ -13,7 +13,7 @@ pub const FOUNDER: u64 = 1;
 
 /// Who this controller is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seat {
+pub struct MemberId {
     /// Its number, which is its Raft id.
     pub number: u64,
     /// Of the cluster; grows when it is recovered or restored, so that those who were left behind are known by it.
@@ -24,7 +24,7 @@ pub struct Seat {
 /// The file cannot be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {source}", path.display())]
-pub struct SeatError {
+pub struct MemberIdError {
     path: PathBuf,
     source: io::Error,
 }
@@ -33,26 +33,26 @@ fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("controller.json")
 }
 
-impl Seat {
+impl MemberId {
     /// What the directory says; none when it says nothing.
     ///
     /// # Errors
     /// When the file cannot be read or makes no sense.
-    pub fn load(data_dir: &Path) -> Result<Option<Self>, SeatError> {
+    pub fn load(data_dir: &Path) -> Result<Option<Self>, MemberIdError> {
         let path = path(data_dir);
         let read = read_if_there(&path).and_then(|text| {
             text.map(|text| serde_json::from_str(&text).map_err(io::Error::from)).transpose()
         });
-        read.map_err(|source| SeatError { path, source })
+        read.map_err(|source| MemberIdError { path, source })
     }
 
     /// Writes it, durably.
     ///
     /// # Errors
     /// When the file cannot be written.
-    pub fn save(&self, data_dir: &Path) -> Result<(), SeatError> {
+    pub fn save(&self, data_dir: &Path) -> Result<(), MemberIdError> {
         let path = path(data_dir);
         let write = || write_private(&path, &serde_json::to_vec(self)?);
-        write().map_err(|source| SeatError { path: path.clone(), source })
+        write().map_err(|source| MemberIdError { path: path.clone(), source })
     }
 }

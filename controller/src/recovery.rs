@@ -1,4 +1,4 @@
-//! A cluster that begins anew from what is left of it: from the log of one controller when the majority is lost
+//! Disaster recovery of a cluster: from the log of one controller when the majority is lost
 //! ([`recover`]), or from a backup ([`restore`]).
 //!
 //! Either way it goes on as a cluster of one, under a number that no controller had and in a new incarnation, so that
@@ -18,17 +18,17 @@ use crate::backup::{BackupError, Saved};
 use crate::ca::{Ca, CaError};
 use crate::clock::clock;
 use crate::consensus::{EngineLog, LogError, RaftError, begin, replay};
+use crate::member_id::{FOUNDER, MemberId, MemberIdError};
 use crate::node_client::{Destination, NodeClients};
-use crate::seat::{FOUNDER, Seat, SeatError};
 use crate::tls::{self, OwnCertificate, TlsError};
 use crate::unlock::{self, UnlockError};
 
 /// How long another controller may take to answer.
-const ANSWER: Duration = Duration::from_secs(5);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why a cluster cannot begin anew.
+/// Why a cluster cannot be recovered or restored.
 #[derive(Debug, thiserror::Error)]
-pub enum RebirthError {
+pub enum RecoveryError {
     /// Another controller knows more.
     #[error(
         "controller {name} at {address} has a longer log (entry {theirs}, here {ours}): recover there, \
@@ -94,15 +94,15 @@ pub enum RebirthError {
     Tls(#[from] TlsError),
     /// `controller.json`.
     #[error(transparent)]
-    Seat(#[from] SeatError),
+    MemberId(#[from] MemberIdError),
     /// The State refuses to be one of a single controller, which is a bug.
     #[error("the state cannot be changed: {0}")]
     Refused(Refusal),
 }
 
-/// What was kept.
+/// What the recovered cluster contains.
 #[derive(Debug)]
-pub struct Kept {
+pub struct Recovered {
     /// This controller's number from now on.
     pub number: u64,
     /// Index of the last entry.
@@ -122,49 +122,40 @@ pub struct Kept {
 /// # Errors
 /// When another controller that can be reached knows more, or there is a majority; or the keys are locked and the file
 /// does not hold what opens them.
-pub async fn recover(
-    data_dir: &Path,
-    unlock_key_file: Option<&Path>,
-    own: (&str, &str),
-) -> Result<Kept, RebirthError> {
+pub async fn recover(data_dir: &Path, unlock_key_file: Option<&Path>) -> Result<Recovered, RecoveryError> {
     let raft = data_dir.join("raft");
     let next = data_dir.join("raft.new");
     if !data_dir.join("ca").is_dir() || !(raft.is_dir() || next.is_dir()) {
-        return Err(RebirthError::Empty(data_dir.to_owned()));
+        return Err(RecoveryError::Empty(data_dir.to_owned()));
     }
     if !raft.is_dir() {
         // An earlier attempt ended between the two renames below.
         rename(&next, &raft)?;
     }
     let ca = unlock::open(data_dir, unlock_key_file)?;
-    let number = Seat::load(data_dir)?.map_or(FOUNDER, |seat| seat.number);
+    let number = MemberId::load(data_dir)?.map_or(FOUNDER, |member_id| member_id.number);
     let (state, term, index) = replay(&EngineLog::open(&raft)?)?;
     ask_others(&ca, number, &state, term, index).await?;
-    begin_anew(data_dir, state, term, index, own)
+    write_new_log(data_dir, state, term, index)
 }
 
 /// Fills an empty data directory from a backup.
 ///
 /// # Errors
 /// When the directory is not empty, or the backup cannot be opened.
-pub fn restore(
-    data_dir: &Path,
-    file: &Path,
-    passphrase: &str,
-    own: (&str, &str),
-) -> Result<Kept, RebirthError> {
+pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recovered, RecoveryError> {
     // The log comes last: keys alone are what an interrupted attempt left, or of another cluster, which is refused below.
     if data_dir.join("raft").exists() {
-        return Err(RebirthError::Occupied(data_dir.to_owned()));
+        return Err(RecoveryError::Occupied(data_dir.to_owned()));
     }
-    let unreadable = |source| RebirthError::File { path: file.to_owned(), source };
+    let unreadable = |source| RecoveryError::File { path: file.to_owned(), source };
     let file = &if file.is_dir() { newest(file).map_err(unreadable)? } else { file.to_owned() };
-    let bytes = fs::read(file).map_err(|source| RebirthError::File { path: file.clone(), source })?;
+    let bytes = fs::read(file).map_err(|source| RecoveryError::File { path: file.clone(), source })?;
     let opened = crate::backup::open(&bytes, passphrase);
-    let saved = opened.map_err(|error| RebirthError::Backup { path: file.clone(), error })?;
+    let saved = opened.map_err(|error| RecoveryError::Backup { path: file.clone(), error })?;
     let Saved { authority, state, term, index } = saved;
     Ca::import(&data_dir.join("ca"), &authority)?;
-    begin_anew(data_dir, state, term, index, own)
+    write_new_log(data_dir, state, term, index)
 }
 
 /// The last backup of a directory by name, and so by time, as `ctl cluster backup` names them.
@@ -178,7 +169,7 @@ fn newest(directory: &Path) -> io::Result<PathBuf> {
 }
 
 /// Refuses when somebody knows more, or when nothing is lost.
-async fn ask_others(ca: &Ca, own: u64, state: &State, term: u64, index: u64) -> Result<(), RebirthError> {
+async fn ask_others(ca: &Ca, own: u64, state: &State, term: u64, index: u64) -> Result<(), RecoveryError> {
     let card = OwnCertificate::issue(ca, &own.to_string(), std::time::SystemTime::now())?;
     let clients = NodeClients::new(tls::client_config(ca, card)?, ca.cluster_id());
     let others = || state.controllers().filter(|controller| controller.number != own);
@@ -186,13 +177,13 @@ async fn ask_others(ca: &Ca, own: u64, state: &State, term: u64, index: u64) -> 
     let asked = others().map(|controller| async move {
         let channel = clients.channel(&Destination::of_controller(controller)).ok()?;
         let call = async { ControllerEntryClient::new(channel).get_position(GetPositionRequest {}).await };
-        let answer = timeout(ANSWER, call).await.ok()?.ok()?.into_inner();
+        let answer = timeout(ANSWER_TIMEOUT, call).await.ok()?.ok()?.into_inner();
         Some((controller, answer))
     });
     let answers: Vec<_> = futures::future::join_all(asked).await.into_iter().flatten().collect();
     for (controller, answer) in &answers {
         if (answer.term, answer.index) > (term, index) {
-            return Err(RebirthError::Behind {
+            return Err(RecoveryError::Behind {
                 name: controller.name.clone(),
                 address: controller.address.clone(),
                 theirs: answer.index,
@@ -203,28 +194,25 @@ async fn ask_others(ca: &Ca, own: u64, state: &State, term: u64, index: u64) -> 
     let is_voter = |standing| standing == controller_core::Standing::Voter;
     let voters = state.controllers().filter(|controller| is_voter(controller.standing)).count();
     let answering = 1 + answers.iter().filter(|(controller, _)| is_voter(controller.standing)).count();
-    if answering > voters / 2 { Err(RebirthError::Majority { answering, voters }) } else { Ok(()) }
+    if answering > voters / 2 { Err(RecoveryError::Majority { answering, voters }) } else { Ok(()) }
 }
 
 /// Writes a log that begins with `state`, as a new controller that is the only one.
-fn begin_anew(
+fn write_new_log(
     data_dir: &Path,
     mut state: State,
     term: u64,
     index: u64,
-    (name, address): (&str, &str),
-) -> Result<Kept, RebirthError> {
+) -> Result<Recovered, RecoveryError> {
     let number =
         (FOUNDER..).find(|n| state.controller(*n).is_none() && !state.controller_left(*n)).unwrap_or(FOUNDER);
     let at = clock();
-    let name = name.to_owned();
-    let address = address.to_owned();
     let leave = state.controllers().map(|old| Command::RemoveController { number: old.number });
-    // It says which root it has, and what it understands, when it starts.
+    // The controller reports its name, address, root certificate and release when it starts.
     let describe = Command::DescribeController {
         number,
-        name,
-        address,
+        name: String::new(),
+        address: String::new(),
         root: String::new(),
         release: Release::default(),
         at,
@@ -232,32 +220,32 @@ fn begin_anew(
     let commands = std::iter::once(describe).chain(leave);
     for command in commands.collect::<Vec<_>>() {
         if let Some(controller_core::Event::Refused(refusal)) = apply(&mut state, &command).pop() {
-            return Err(RebirthError::Refused(refusal));
+            return Err(RecoveryError::Refused(refusal));
         }
     }
     let raft = data_dir.join("raft");
     let next = data_dir.join("raft.new");
     if next.exists() {
-        fs::remove_dir_all(&next).map_err(|source| RebirthError::File { path: next.clone(), source })?;
+        fs::remove_dir_all(&next).map_err(|source| RecoveryError::File { path: next.clone(), source })?;
     }
     // A later term than anybody's, so that no old message counts.
     let term = term + 1;
     begin(&EngineLog::open(&next)?, number, &state, term, index)?;
     // First who we are: under the new number the old log is only read, never led.
-    Seat { number, incarnation: at.0 }.save(data_dir)?;
+    MemberId { number, incarnation: at.0 }.save(data_dir)?;
     if raft.exists() {
         rename(&raft, &data_dir.join(format!("raft.before-{}", at.0)))?;
     }
     rename(&next, &raft)?;
     let nodes = state.nodes().count();
     let services = state.services().count();
-    Ok(Kept { number, index, term, nodes, services, tasks: state.tasks().count() })
+    Ok(Recovered { number, index, term, nodes, services, tasks: state.tasks().count() })
 }
 
-fn rename(from: &Path, to: &Path) -> Result<(), RebirthError> {
+fn rename(from: &Path, to: &Path) -> Result<(), RecoveryError> {
     let moved = fs::rename(from, to).and_then(|()| match to.parent() {
         Some(parent) => fs::File::open(parent)?.sync_all(),
         None => Ok(()),
     });
-    moved.map_err(|source| RebirthError::File { path: from.to_owned(), source })
+    moved.map_err(|source| RecoveryError::File { path: from.to_owned(), source })
 }
