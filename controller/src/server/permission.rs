@@ -82,6 +82,8 @@ mod tests {
             ("Exec/Session", UserRole::Operator),
             ("ContainerFiles/ReadFiles", UserRole::Operator),
             ("Volumes/RemoveVolume", UserRole::Admin),
+            ("Networks/ListNetworks", UserRole::Viewer),
+            ("Networks/CreateNetwork", UserRole::Admin),
         ];
         assert_eq!(needed("moby.buildkit.v1.Control", "ListenBuildHistory"), UserRole::Admin);
         for (call, role) in table {
