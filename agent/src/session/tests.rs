@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::*;
 use crate::identity::testing::{Authority, listen};
 use crate::task::supervisor;
-use crate::task::world::World;
+use crate::task::world::{Failure, World};
 use agent_task::machine::{Health, Seen};
 
 /// One session as the controller sees it.
@@ -118,7 +118,7 @@ impl World for Instant {
         Ok(())
     }
 
-    async fn start(&self, _: Arc<TaskAssignment>) -> Result<(), String> {
+    async fn start(&self, _: Arc<TaskAssignment>) -> Result<(), Failure> {
         Ok(())
     }
 

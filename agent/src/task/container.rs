@@ -20,7 +20,7 @@ use tracing::warn;
 use super::fetch::Fetcher;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
-use super::world::World;
+use super::world::{Failure, World};
 use super::{archive, file, generic, stack, writers};
 use crate::api::credentials;
 use crate::error::{describe, of_service_image};
@@ -142,6 +142,14 @@ impl Containers {
     }
 }
 
+fn start_failure(error: &EngineError) -> Failure {
+    let exit_code = match error {
+        EngineError::Start { exit_code, .. } => *exit_code,
+        _ => 125,
+    };
+    Failure { reason: describe(error), exit_code: Some(exit_code) }
+}
+
 /// What the last check says, when it is bad.
 fn health(known: &agent_engine::container::health::Health) -> Health {
     let output = known.log.back().map(|last| match last.output.trim() {
@@ -245,19 +253,22 @@ impl World for Containers {
         self.create(config).await
     }
 
-    async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), String> {
+    async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), Failure> {
         let trace = telemetry::context(&task.traceparent);
         let Link { node_id, node_name, .. } = self.link.borrow().clone();
         let config = self.find(&task.task_id).map(|container| container.config).unwrap_or_default();
         let files = file::all(&task, &Names::of(&task, &node_id, &node_name), &config.env)?;
         archive::unpack_all(&self.engine, &task, &config.mounts).await?;
         let begun = SystemTime::now();
-        let timings =
-            self.engine.start_with(&task.task_id, files, trace).await.map_err(|error| describe(&error))?;
+        let timings = self
+            .engine
+            .start_with(&task.task_id, files, trace)
+            .await
+            .map_err(|error| start_failure(&error))?;
         telemetry::start_steps(begun, &timings);
         if let Err(reason) = self.hold(&config.ports).await {
             self.stop(&task.task_id).await?;
-            return Err(reason);
+            return Err(reason.into());
         }
         Ok(())
     }

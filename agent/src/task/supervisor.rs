@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, info, warn};
 
-use super::world::World;
+use super::world::{Failure, World};
 use crate::clock::now_ms;
 use crate::report::Reports;
 use crate::telemetry;
@@ -86,7 +86,7 @@ struct Entry {
     wanted: Option<(Arc<TaskAssignment>, Desired)>,
     /// What was recorded here last; none of an adopted task.
     status: Option<Status>,
-    fault: Option<String>,
+    fault: Option<Failure>,
     retry_at_ms: Option<u64>,
     failures: u32,
     /// The work under way, and what fires when a preparation is not wanted any more.
@@ -141,7 +141,7 @@ struct Supervisor<W> {
     world: Arc<W>,
     reports: Reports,
     entries: BTreeMap<String, Entry>,
-    work: JoinSet<Result<(), String>>,
+    work: JoinSet<Result<(), Failure>>,
     /// What each piece of work under way is.
     begun: BTreeMap<tokio::task::Id, (String, Action)>,
     preparations: Arc<Semaphore>,
@@ -167,7 +167,7 @@ impl<W: World> Supervisor<W> {
                 Some(done) = self.work.join_next_with_id() => {
                     let (work, result) = match done {
                         Ok((work, result)) => (work, result),
-                        Err(error) => (error.id(), Err(format!("it ended abnormally: {error}"))),
+                        Err(error) => (error.id(), Err(format!("it ended abnormally: {error}").into())),
                     };
                     if let Some((id, action)) = self.begun.remove(&work) {
                         self.done(&id, &action, result);
@@ -267,7 +267,7 @@ impl<W: World> Supervisor<W> {
             },
             slot_volumes: if task.stack.is_some() { self.world.slot_volumes(&task) } else { Vec::new() },
             container,
-            fault: entry.fault.clone(),
+            fault: entry.fault.as_ref().map(|fault| fault.reason.clone()),
             retry_at_ms: entry.retry_at_ms,
         };
         let known = Task {
@@ -294,8 +294,9 @@ impl<W: World> Supervisor<W> {
                     self.reports.drop_task(id);
                     return;
                 }
-                Action::Advance(status) => {
+                Action::Advance(mut status) => {
                     let Some(entry) = self.entries.get_mut(id) else { return };
+                    status.exit_code = status.exit_code.or_else(|| entry.fault.as_ref()?.exit_code);
                     if entry.status.as_ref().is_none_or(|last| last.state != status.state) {
                         log_status(id, &task, &status);
                     }
@@ -329,7 +330,7 @@ impl<W: World> Supervisor<W> {
         self.begun.insert(begun.id(), (id, action));
     }
 
-    fn done(&mut self, id: &str, action: &Action, result: Result<(), String>) {
+    fn done(&mut self, id: &str, action: &Action, result: Result<(), Failure>) {
         let Some(entry) = self.entries.get_mut(id) else { return };
         entry.busy = None;
         if *action == Action::Prepare {
@@ -337,8 +338,8 @@ impl<W: World> Supervisor<W> {
         }
         match (action, result) {
             (Action::WaitUntil(_), _) => entry.retry_at_ms = None,
-            (Action::Prepare | Action::Start, Err(reason)) => entry.fault = Some(reason),
-            (action, Err(reason)) => {
+            (Action::Prepare | Action::Start, Err(failure)) => entry.fault = Some(failure),
+            (action, Err(Failure { reason, .. })) => {
                 entry.failures += 1;
                 let pause = retry_pause(entry.failures);
                 warn!(task = id, ?action, reason, "trying again in {} ms", pause.as_millis());
@@ -360,27 +361,27 @@ async fn perform<W: World>(
     task: Arc<TaskAssignment>,
     action: Action,
     cancel: CancellationToken,
-) -> Result<(), String> {
+) -> Result<(), Failure> {
     let result = match action {
         Action::Prepare => {
             let place = tokio::select! {
                 place = places.acquire_owned() => place,
-                () = cancel.cancelled() => return Err("not wanted any more".to_owned()),
+                () = cancel.cancelled() => return Err("not wanted any more".to_owned().into()),
             };
             let result = world.prepare(task, cancel).await;
             drop(place);
-            result
+            result.map_err(Failure::from)
         }
         Action::Start => world.start(task).await,
-        Action::Stop => world.stop(&task.task_id).await,
-        Action::Remove => world.remove(&task.task_id).await,
+        Action::Stop => world.stop(&task.task_id).await.map_err(Failure::from),
+        Action::Remove => world.remove(&task.task_id).await.map_err(Failure::from),
         Action::WaitUntil(at_ms) => {
             tokio::time::sleep(Duration::from_millis(at_ms.saturating_sub(now_ms()))).await;
             Ok(())
         }
         Action::Advance(_) | Action::Forget | Action::Wait => Ok(()),
     };
-    result.inspect_err(|reason| telemetry::record_failure(&tracing::Span::current(), reason))
+    result.inspect_err(|failure| telemetry::record_failure(&tracing::Span::current(), &failure.reason))
 }
 
 fn log_status(id: &str, task: &TaskAssignment, status: &Status) {

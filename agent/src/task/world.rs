@@ -9,6 +9,21 @@ use tokio_util::sync::CancellationToken;
 use agent_task::machine::Seen;
 use agent_task::overlap::Writer;
 
+/// Why a piece of work on a task's container failed.
+#[derive(Debug)]
+pub struct Failure {
+    /// A sentence for the person who reads `ctl service ps`.
+    pub reason: String,
+    /// Of a failed start, as in `ctl run`: 127 when the program is not found, 126 when it is not executable, else 125.
+    pub exit_code: Option<i32>,
+}
+
+impl From<String> for Failure {
+    fn from(reason: String) -> Self {
+        Self { reason, exit_code: None }
+    }
+}
+
 /// The containers of tasks.
 ///
 /// Each piece of work may be repeated: an agent that was killed in the middle
@@ -40,7 +55,7 @@ pub trait World: Send + Sync + 'static {
     ) -> impl Future<Output = Result<(), String>> + Send;
 
     /// Starts the container. When this answers, its published ports lead to it.
-    fn start(&self, task: Arc<TaskAssignment>) -> impl Future<Output = Result<(), String>> + Send;
+    fn start(&self, task: Arc<TaskAssignment>) -> impl Future<Output = Result<(), Failure>> + Send;
 
     /// Stops the container, gently first.
     fn stop(&self, task_id: &str) -> impl Future<Output = Result<(), String>> + Send;

@@ -83,7 +83,7 @@ impl World for Memory {
         Ok(())
     }
 
-    async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), String> {
+    async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), Failure> {
         tokio::time::sleep(self.delay).await;
         self.note("start", &task.task_id);
         self.set(&task.task_id, Seen::Running { address: None, pid: 9, health: Health::Good });

@@ -94,6 +94,8 @@ fn a_command_has_the_settings_and_data_of_its_service_and_leaves_nothing() {
             &vec![0; 40_000_000],
         );
         project.refused("service run app_db missing", 127, "missing");
+        project.refused("service run app_db /settings", 126, "/settings");
+        project.refused("service run -u stranger app_db true", 125, "stranger");
         project.refused("service run nothing true", 125, "no service");
 
         let interrupted = spawn(project);
