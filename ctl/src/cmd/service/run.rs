@@ -115,11 +115,7 @@ enum Outcome {
 /// # Errors
 /// When it cannot be run, or does not run to its end.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let code = run_job(global, &args).await.map_err(|error| match error.kind {
-        Kind::NotExecutable | Kind::NoProgram => error,
-        _ => error.of_kind(Kind::Run),
-    })?;
-    Ok(ExitCode::from(code))
+    run_job(global, &args).await.map(ExitCode::from)
 }
 
 async fn run_job(global: &Global, args: &Args) -> Result<u8, CommandError> {
