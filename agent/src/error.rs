@@ -83,6 +83,7 @@ fn network_code(error: &NetworkError) -> Code {
         NetworkError::Ambiguous(..)
         | NetworkError::BadName { .. }
         | NetworkError::Joined { .. }
+        | NetworkError::Overlap { .. }
         | NetworkError::Rule { .. } => Code::InvalidArgument,
         _ => Code::FailedPrecondition,
     }

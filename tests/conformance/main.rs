@@ -19,6 +19,7 @@ mod links;
 mod networks;
 mod oci;
 mod raw;
+mod read_only;
 mod references;
 mod registry;
 mod remote;

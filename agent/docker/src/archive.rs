@@ -13,14 +13,14 @@ use base64::engine::general_purpose::STANDARD;
 use futures::stream;
 use serde_json::{Value, json};
 
+use crate::body::upload;
 use crate::error::ApiError;
-use crate::image::archive::fed;
 use crate::query::{Params, text};
 
-/// What a path leads to, as JSON in base64.
-const STAT: HeaderName = HeaderName::from_static("x-docker-container-path-stat");
-/// So many links in a row lead somewhere.
-const LINKS: usize = 40;
+/// A path's `stat`, as JSON in base64.
+const STAT_HEADER: HeaderName = HeaderName::from_static("x-docker-container-path-stat");
+/// The longest chain of symbolic links that is followed.
+const MAX_SYMLINKS: usize = 40;
 
 fn path(params: &Params) -> Result<Vec<u8>, ApiError> {
     match text(params, "path").filter(|path| !path.is_empty()) {
@@ -49,7 +49,7 @@ pub(crate) async fn read(
 ) -> Result<Response, ApiError> {
     let name = name.trim_start_matches('/');
     let path = path(&params)?;
-    // The content of a directory that is asked for with "/." goes by that name.
+    // With a trailing "/.", the entries are named relative to the directory.
     let inside = if path.ends_with(b"/.") { b".".to_vec() } else { Vec::new() };
     let mut steps = engine.read_files(name, path.clone(), false, inside, false)?;
     let found = match steps.recv().await {
@@ -61,7 +61,7 @@ pub(crate) async fn read(
     Ok((headers, [(CONTENT_TYPE, "application/x-tar")], body(steps)).into_response())
 }
 
-/// `GET /containers/{name}/export`: all of a container but what is mounted on it.
+/// `GET /containers/{name}/export`: a container's file system without its mounts.
 pub(crate) async fn export(
     State(engine): State<Engine>,
     Path(name): Path<String>,
@@ -70,7 +70,7 @@ pub(crate) async fn export(
     Ok(([(CONTENT_TYPE, "application/octet-stream")], body(steps)).into_response())
 }
 
-/// An archive as it comes. What fails once it has begun breaks it off.
+/// Streams an archive. An error after the first byte aborts the response.
 fn body(steps: CopySteps) -> Body {
     let pieces = stream::unfold(steps, |mut steps| async {
         loop {
@@ -88,7 +88,7 @@ fn body(steps: CopySteps) -> Body {
     Body::from_stream(pieces)
 }
 
-/// `PUT /containers/{name}/archive`: what is unpacked belongs to whom the archive says.
+/// `PUT /containers/{name}/archive`. Files get the owners that the archive names.
 pub(crate) async fn write(
     State(engine): State<Engine>,
     Path(name): Path<String>,
@@ -98,15 +98,15 @@ pub(crate) async fn write(
     let name = name.trim_start_matches('/');
     let path = path(&params)?;
     let container = engine.inspect(name)?;
-    if container.config.read_only_root && !is_mounted(&container, &path) {
+    if container.config.read_only_root && !is_writable_mount(&container, &path) {
         return Err(ApiError::Forbidden("container rootfs is marked read-only".to_owned()));
     }
-    fed(archive, async |archive| engine.write_files(name, path, true, archive).await).await?;
+    upload(archive, async |archive| engine.write_files(name, path, true, archive).await).await?;
     Ok(StatusCode::OK)
 }
 
-/// Whether something that may be written is mounted there.
-fn is_mounted(container: &agent_engine::Container, path: &[u8]) -> bool {
+/// Whether `path` is on a writable mount.
+fn is_writable_mount(container: &agent_engine::Container, path: &[u8]) -> bool {
     let path = String::from_utf8_lossy(path);
     let holds =
         |target: &str| path.strip_prefix(target).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -135,7 +135,7 @@ pub(crate) async fn changes(
 
 async fn headers(engine: &Engine, container: &str, path: &[u8], found: &FileInfo) -> HeaderMap {
     let target = if found.kind == FileKind::Symlink {
-        followed(engine, container, path, found).await
+        resolve_link(engine, container, path, found).await
     } else {
         String::new()
     };
@@ -150,15 +150,15 @@ async fn headers(engine: &Engine, container: &str, path: &[u8], found: &FileInfo
         "linkTarget": target,
     });
     let value = HeaderValue::from_str(&STANDARD.encode(stat.to_string()));
-    value.map(|value| (STAT, value)).into_iter().collect()
+    value.map(|value| (STAT_HEADER, value)).into_iter().collect()
 }
 
-/// Where a link leads in the end, from the root.
-async fn followed(engine: &Engine, container: &str, path: &[u8], found: &FileInfo) -> String {
+/// The absolute path at the end of a chain of symbolic links.
+async fn resolve_link(engine: &Engine, container: &str, path: &[u8], found: &FileInfo) -> String {
     let mut at = String::from_utf8_lossy(path).into_owned();
     let mut link = found.link.clone();
-    for _ in 0..LINKS {
-        at = joined(&at, &String::from_utf8_lossy(&link));
+    for _ in 0..MAX_SYMLINKS {
+        at = link_target(&at, &String::from_utf8_lossy(&link));
         match engine.stat_file(container, at.clone().into_bytes(), false).await {
             Ok(next) if next.kind == FileKind::Symlink => link = next.link,
             _ => break,
@@ -168,7 +168,7 @@ async fn followed(engine: &Engine, container: &str, path: &[u8], found: &FileInf
 }
 
 /// The target of a link at `path`, without "." and "..".
-fn joined(path: &str, link: &str) -> String {
+fn link_target(path: &str, link: &str) -> String {
     let folder = path.trim_end_matches('/').rsplit_once('/').map_or("", |(folder, _)| folder);
     let whole = if link.starts_with('/') { link.to_owned() } else { format!("{folder}/{link}") };
     let mut parts: Vec<&str> = Vec::new();
@@ -182,7 +182,7 @@ fn joined(path: &str, link: &str) -> String {
     format!("/{}", parts.join("/"))
 }
 
-/// Type and permissions as Go writes them.
+/// A Unix mode as Go's `os.FileMode`.
 fn mode(unix: u32) -> u32 {
     let kind = match unix & 0o170_000 {
         0o040_000 => 1 << 31,
@@ -219,7 +219,7 @@ mod tests {
             ("/a", "/x/./y", "/x/y"),
             ("a", "../../..", "/"),
         ] {
-            assert_eq!(joined(path, link), target, "{path} -> {link}");
+            assert_eq!(link_target(path, link), target, "{path} -> {link}");
         }
     }
 }

@@ -1,25 +1,26 @@
-//! `/containers/{name}/attach` and `/containers/{name}/logs`: what a container writes, as it comes and as it was kept.
+//! `/containers/{name}/attach` and `/containers/{name}/logs`: a container's live streams, and its stored output.
 
-use agent_engine::{Container, ContainerState, Engine, LogEntry, LogOptions};
+use agent_engine::{Container, ContainerState, Engine, LogOptions};
 use axum::body::Body;
 use axum::extract::ws::{Message, WebSocket, WebSocketUpgrade};
 use axum::extract::{Path, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
-use futures::{SinkExt, Stream, StreamExt};
+use futures::{SinkExt, StreamExt};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::error::ApiError;
-use crate::query::{Params, flag, moment_ms, text};
-use crate::stream::{self, Line, Wanted};
+use crate::log_line::{Format, details};
+use crate::query::{Params, flag, text, timestamp_ns};
+use crate::stream::{self, Options, Transport};
 
-/// Most bytes in one message to a browser.
-const MESSAGE: usize = 32 << 10;
+/// The largest WebSocket message that is sent.
+const MAX_MESSAGE_BYTES: usize = 32 << 10;
 
-/// What a client wants of a container's streams, and the container.
-fn asked(engine: &Engine, name: &str, params: &Params) -> Result<(Container, Wanted), ApiError> {
+/// Finds the container, and reads which of its streams the client wants.
+fn prepare(engine: &Engine, name: &str, params: &Params) -> Result<(Container, Options), ApiError> {
     let container = engine.inspect(name.trim_start_matches('/'))?;
-    let wanted = Wanted {
+    let options = Options {
         stdin: flag(params, "stdin"),
         stdout: flag(params, "stdout"),
         stderr: flag(params, "stderr"),
@@ -32,18 +33,18 @@ fn asked(engine: &Engine, name: &str, params: &Params) -> Result<(Container, Wan
             "container {name} is paused, unpause the container before attach"
         )));
     }
-    Ok((container, wanted))
+    Ok((container, options))
 }
 
-/// `POST /containers/{name}/attach`. To one that does not run, from its next start on.
+/// `POST /containers/{name}/attach`. A container that is not running is attached to from its next start.
 pub(crate) async fn attach(
     State(engine): State<Engine>,
     Path(name): Path<String>,
     params: Params,
     mut request: Request,
 ) -> Result<Response, ApiError> {
-    let (container, wanted) = asked(&engine, &name, &params)?;
-    let line = Line::of(&mut request);
+    let (container, options) = prepare(&engine, &name, &params)?;
+    let transport = Transport::of(&mut request);
     let attachment = engine.attach_next(&container.id).await?;
     let terminal = attachment.raw;
     // The log is read later, and what is written from now on arrives by the attachment.
@@ -53,47 +54,49 @@ pub(crate) async fn attach(
         false => None,
     };
     let live = flag(&params, "stream");
-    let (answer, opening) = line.answer(terminal);
+    let (response, opening) = transport.respond(terminal);
     tokio::spawn(async move {
         let Some(mut client) = opening.open().await else { return };
         if let Some(past) = past {
+            let format = Format { terminal, timestamps: false };
             let mut past = std::pin::pin!(past);
             while let Some(entry) = past.next().await {
-                if client.write_all(&shown(&entry, terminal, "")).await.is_err() {
+                if client.write_all(&format.line(entry.time_ns, entry.stderr, "", &entry.data)).await.is_err()
+                {
                     return;
                 }
             }
         }
         if live {
-            stream::join(&mut client, attachment, wanted).await;
+            stream::join(&mut client, attachment, options).await;
         }
         stream::close(client).await;
     });
-    Ok(answer)
+    Ok(response)
 }
 
-/// `GET /containers/{name}/attach/ws`: the same for programs in browsers, over a websocket. Output has no frames.
+/// `GET /containers/{name}/attach/ws`: attach over a WebSocket, for browsers. The output has no frames.
 pub(crate) async fn websocket(
     State(engine): State<Engine>,
     Path(name): Path<String>,
     params: Params,
     upgrade: WebSocketUpgrade,
 ) -> Result<Response, ApiError> {
-    let (container, wanted) = asked(&engine, &name, &params)?;
+    let (container, options) = prepare(&engine, &name, &params)?;
     let attachment = engine.attach_next(&container.id).await?;
     Ok(upgrade.on_upgrade(async move |socket| {
-        let (client, ours) = tokio::io::duplex(MESSAGE);
+        let (client, ours) = tokio::io::duplex(MAX_MESSAGE_BYTES);
         let program = async {
-            // Its end is that of the output, which still has to reach the browser.
-            stream::join(ours, attachment, Wanted { frames: false, ..wanted }).await;
+            // The output has ended, but the relay may not have sent all of it yet.
+            stream::join(ours, attachment, Options { frames: false, ..options }).await;
             std::future::pending::<()>().await;
         };
-        tokio::select! { () = program => {}, () = pass(socket, client) => {} }
+        tokio::select! { () = program => {}, () = relay(socket, client) => {} }
     }))
 }
 
-/// Messages both ways until one side leaves.
-async fn pass(socket: WebSocket, client: tokio::io::DuplexStream) {
+/// Relays messages both ways until one side disconnects.
+async fn relay(socket: WebSocket, client: tokio::io::DuplexStream) {
     let (mut to_browser, mut from_browser) = socket.split();
     let (mut output, mut input) = tokio::io::split(client);
     let typed = async {
@@ -104,7 +107,7 @@ async fn pass(socket: WebSocket, client: tokio::io::DuplexStream) {
         }
     };
     let shown = async {
-        let mut piece = vec![0; MESSAGE];
+        let mut piece = vec![0; MAX_MESSAGE_BYTES];
         while let Ok(count @ 1..) = output.read(&mut piece).await {
             if to_browser.send(Message::binary(piece[..count].to_vec())).await.is_err() {
                 return;
@@ -129,98 +132,22 @@ pub(crate) async fn logs(
     let options = LogOptions {
         follow: flag(&params, "follow"),
         tail: text(&params, "tail").and_then(|lines| lines.parse().ok()),
-        since_ns: moment(&params, "since")?,
-        until_ns: moment(&params, "until")?,
+        since_ns: timestamp_ns(&params, "since")?,
+        until_ns: timestamp_ns(&params, "until")?,
     };
     let details = match flag(&params, "details") {
-        true => details(engine.log_attributes(&container.id)?),
+        true => details(&engine.log_attributes(&container.id)?),
         false => String::new(),
     };
     let terminal = container.config.terminal;
-    let timestamps = flag(&params, "timestamps");
+    let format = Format { terminal, timestamps: flag(&params, "timestamps") };
     let lines = engine.logs(&container.id, options)?;
     let lines = lines.filter(move |entry| {
         let is_wanted = if entry.stderr { stderr } else { stdout };
         std::future::ready(is_wanted)
     });
-    let head = (
-        [(CONTENT_TYPE, stream::kind(terminal))],
-        Body::from_stream(frames(lines, terminal, timestamps, details)),
-    );
-    Ok(head.into_response())
-}
-
-fn frames(
-    lines: impl Stream<Item = LogEntry> + Send + 'static,
-    terminal: bool,
-    timestamps: bool,
-    details: String,
-) -> impl Stream<Item = Result<Vec<u8>, std::convert::Infallible>> + Send + 'static {
-    lines.map(move |entry| {
-        let time = if timestamps { format!("{} ", rfc3339_nano(entry.time_ns)) } else { String::new() };
-        Ok(shown(&entry, terminal, &format!("{time}{details}")))
-    })
-}
-
-fn shown(entry: &LogEntry, terminal: bool, before: &str) -> Vec<u8> {
-    let data = [before.as_bytes(), &entry.data].concat();
-    if terminal { data } else { stream::frame(entry.stderr, &data) }
-}
-
-/// Nine digits after the point, always.
-pub(crate) fn rfc3339_nano(time_ns: u64) -> String {
-    let time = jiff::Timestamp::from_nanosecond(time_ns.into()).unwrap_or_default();
-    format!("{time:.9}")
-}
-
-/// 0 is no bound: Docker's client writes it for none.
-pub(crate) fn moment(params: &Params, name: &str) -> Result<Option<u64>, ApiError> {
-    let Some(text) = text(params, name).filter(|text| !matches!(*text, "" | "0")) else { return Ok(None) };
-    // Seconds and nanoseconds, which a floating point number would round.
-    if let Some((seconds, fraction)) = text.split_once('.')
-        && let (Ok(seconds), Ok(nanoseconds)) =
-            (seconds.parse::<u64>(), format!("{fraction:0<9}").parse::<u64>())
-        && fraction.len() <= 9
-    {
-        return Ok(Some(seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds)));
-    }
-    let ms = moment_ms(text).map_err(|error| ApiError::BadRequest(format!("{name}: {error}")))?;
-    Ok(Some(ms.saturating_mul(1_000_000)))
-}
-
-/// `key=value,key=value `, as `docker logs --details` expects them.
-pub(crate) fn details(pairs: impl IntoIterator<Item = (String, String)>) -> String {
-    let escape = |text: &str| {
-        let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte);
-        text.bytes()
-            .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
-            .collect::<String>()
-    };
-    let pairs: Vec<String> =
-        pairs.into_iter().map(|(key, value)| format!("{}={}", escape(&key), escape(&value))).collect();
-    format!("{} ", pairs.join(","))
-}
-
-#[cfg(test)]
-mod tests {
-    use axum::extract::Query;
-
-    use super::*;
-
-    #[test]
-    fn moments_keep_their_nanoseconds() {
-        let read = |value: &str| moment(&Query(vec![("since".to_owned(), value.to_owned())]), "since");
-        assert_eq!(read("1700000000.000000007").unwrap(), Some(1_700_000_000_000_000_007));
-        assert_eq!(read("1700000000.5").unwrap(), Some(1_700_000_000_500_000_000));
-        assert_eq!((read("0").unwrap(), read("").unwrap()), (None, None));
-        assert!(read("soon").is_err());
-    }
-
-    #[test]
-    fn a_line_has_its_time_in_nine_digits() {
-        let entry = LogEntry { time_ns: 1_700_000_000_000_000_000, stderr: true, data: b"x\n".to_vec() };
-        assert_eq!(rfc3339_nano(entry.time_ns), "2023-11-14T22:13:20.000000000Z");
-        assert_eq!(shown(&entry, false, "t "), [&[2, 0, 0, 0, 0, 0, 0, 4][..], b"t x\n"].concat());
-        assert_eq!(shown(&entry, true, ""), b"x\n");
-    }
+    let lines = lines.map(move |entry| {
+        Ok::<_, std::convert::Infallible>(format.line(entry.time_ns, entry.stderr, &details, &entry.data))
+    });
+    Ok(([(CONTENT_TYPE, stream::content_type(terminal))], Body::from_stream(lines)).into_response())
 }

@@ -24,11 +24,10 @@ use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Status};
 
+use crate::body::{discard, upload};
 use crate::credentials;
 use crate::error::ApiError;
-use crate::image::archive::fed;
 use crate::query::{Params, flag, text};
-use crate::server::discard;
 
 type Metadata = HashMap<String, String>;
 
@@ -45,7 +44,7 @@ pub(crate) async fn build(
     let context =
         if !has_session && request.as_ref().is_ok_and(|it| !it.frontend_attrs.contains_key("context")) {
             let building = engine.building();
-            Some((fed(body, async |archive| building.take_in(archive).await).await?, building))
+            Some((upload(body, async |archive| building.take_in(archive).await).await?, building))
         } else {
             discard(body.into_data_stream()).await;
             None

@@ -12,28 +12,28 @@ use hyper_util::rt::TokioIo;
 
 use crate::error::ApiError;
 
-/// The connection of a request that asks to go on with HTTP/2, and the answer that allows it.
-fn taken_over(request: &mut Request) -> Result<(OnUpgrade, Response), ApiError> {
+/// Accepts an upgrade to HTTP/2: the future connection, and the response that switches to it.
+fn upgrade(request: &mut Request) -> Result<(OnUpgrade, Response), ApiError> {
     let wants = |value: &HeaderValue| value.as_bytes().eq_ignore_ascii_case(b"h2c");
-    let line = request.extensions_mut().remove::<OnUpgrade>();
-    let line = line.filter(|_| request.headers().get(UPGRADE).is_some_and(wants));
-    let line = line.ok_or_else(|| {
+    let connection = request.extensions_mut().remove::<OnUpgrade>();
+    let connection = connection.filter(|_| request.headers().get(UPGRADE).is_some_and(wants));
+    let connection = connection.ok_or_else(|| {
         ApiError::BadRequest("this needs the headers Connection: Upgrade and Upgrade: h2c".to_owned())
     })?;
     let mut response = (StatusCode::SWITCHING_PROTOCOLS, Body::empty()).into_response();
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     response.headers_mut().insert(UPGRADE, HeaderValue::from_static("h2c"));
-    Ok((line, response))
+    Ok((connection, response))
 }
 
-/// `POST /grpc`: the client asks.
+/// `POST /grpc`: the client calls the builder's gRPC services on this connection.
 pub(crate) async fn grpc(State(builder): State<Builder>, mut request: Request) -> Result<Response, ApiError> {
-    let (line, response) = taken_over(&mut request)?;
-    tokio::spawn(async move { line.await.map(|stream| builder.serve(Box::new(TokioIo::new(stream)))) });
+    let (connection, response) = upgrade(&mut request)?;
+    tokio::spawn(async move { connection.await.map(|stream| builder.serve(Box::new(TokioIo::new(stream)))) });
     Ok(response)
 }
 
-/// `POST /session`: the client answers.
+/// `POST /session`: the builder calls the client on this connection, for files, secrets and credentials.
 pub(crate) async fn session(
     State(builder): State<Builder>,
     mut request: Request,
@@ -43,9 +43,10 @@ pub(crate) async fn session(
     let id = id.ok_or_else(|| {
         ApiError::BadRequest("a session needs the header X-Docker-Expose-Session-Uuid".to_owned())
     })?;
-    let (line, response) = taken_over(&mut request)?;
+    let (connection, response) = upgrade(&mut request)?;
     tokio::spawn(async move {
-        line.await
+        connection
+            .await
             .map(|stream| builder.open_session(id, key.unwrap_or_default(), Box::new(TokioIo::new(stream))))
     });
     Ok(response)

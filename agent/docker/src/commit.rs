@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use agent_engine::image::Reference;
 use agent_engine::{CommitOptions, Engine};
 use axum::Json;
 use axum::body::Bytes;
@@ -13,28 +12,28 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use crate::body;
-use crate::create::Words;
 use crate::error::ApiError;
-use crate::query::{Params, is_true, text};
+use crate::model::StringOrList;
+use crate::query::{Params, is_true, new_image_name, text};
 
-/// What the image is to say of containers, where that is another thing than the container had.
+/// Overrides of the container's configuration for the new image.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Config {
     user: String,
     exposed_ports: BTreeMap<String, IgnoredAny>,
     env: Vec<String>,
-    cmd: Words,
-    entrypoint: Words,
+    cmd: StringOrList,
+    entrypoint: StringOrList,
     volumes: BTreeMap<String, IgnoredAny>,
     working_dir: String,
     labels: BTreeMap<String, String>,
 }
 
 impl Config {
-    /// The same as instructions of a Dockerfile.
+    /// The overrides as Dockerfile instructions.
     fn instructions(self) -> Vec<String> {
-        let pair = |(name, value): (&str, &str)| {
+        let pair = |name: &str, value: &str| {
             let value = value.replace('\\', r"\\").replace('"', "\\\"");
             format!("{name}=\"{value}\"")
         };
@@ -50,11 +49,11 @@ impl Config {
         say("WORKDIR", self.working_dir);
         say("EXPOSE", self.exposed_ports.into_keys().collect::<Vec<_>>().join(" "));
         say("VOLUME", list(self.volumes.into_keys().collect()));
-        for variable in self.env.iter().filter_map(|text| text.split_once('=')) {
-            say("ENV", pair(variable));
+        for (name, value) in self.env.iter().filter_map(|text| text.split_once('=')) {
+            say("ENV", pair(name, value));
         }
         for (key, value) in &self.labels {
-            say("LABEL", pair((key, value)));
+            say("LABEL", pair(key, value));
         }
         say("ENTRYPOINT", list(self.entrypoint.into_list()));
         say("CMD", list(self.cmd.into_list()));
@@ -69,16 +68,9 @@ pub(crate) async fn commit(
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let container = text(&params, "container").unwrap_or_default().trim_start_matches('/');
-    let image = match text(&params, "repo").filter(|name| !name.is_empty()) {
-        None => None,
-        Some(name) => {
-            let tag = text(&params, "tag").filter(|tag| !tag.is_empty()).map(|tag| format!(":{tag}"));
-            let name = format!("{name}{}", tag.unwrap_or_default()).parse::<Reference>();
-            Some(name.map_err(|fault| ApiError::BadRequest(format!("invalid reference format: {fault}")))?)
-        }
-    };
+    let image = new_image_name(&params)?;
     let mut changes = body::read::<Config>(&bytes)?.instructions();
-    // Python's client sends them as lines of one.
+    // Python's client sends several changes as the lines of one parameter.
     let given = params.iter().filter(|(key, _)| key == "changes").flat_map(|(_, value)| value.lines());
     changes.extend(given.filter(|line| !line.trim().is_empty()).map(str::to_owned));
     let words = |name: &str| text(&params, name).unwrap_or_default().to_owned();

@@ -1,6 +1,5 @@
-//! `POST /containers/create`: what a client asks for, turned into what the engine takes. One file per part: `host` is
-//! the `HostConfig`, `confinement` what of it confines, `mounts` what is mounted, `ports` what is published, `endpoints`
-//! the networks. What is asked for and cannot be had is refused by its name, never left out.
+//! `POST /containers/create`: converts Docker's request into the engine's `ContainerConfig`, with one file for each
+//! part. An option that is not supported is refused by name, never dropped.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,11 +18,11 @@ use serde::de::IgnoredAny;
 use serde_json::{Value, json};
 
 use self::host::HostConfig;
-pub(crate) use self::host::{RestartPolicy, window};
 use crate::body;
 use crate::error::ApiError;
-use crate::query::{Params, text};
-use crate::server::Settings;
+use crate::model::{StringOrList, stop_timeout};
+use crate::query::{Params, platform, text};
+use crate::state::Settings;
 
 mod confinement;
 pub(crate) mod endpoints;
@@ -32,12 +31,9 @@ mod mounts;
 mod ports;
 mod resources;
 
-/// The seconds that mean "wait for ever".
-const FOR_EVER: i64 = -1;
-
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Asked {
+pub(crate) struct CreateRequest {
     hostname: String,
     domainname: String,
     user: String,
@@ -45,9 +41,9 @@ struct Asked {
     tty: bool,
     open_stdin: bool,
     env: Vec<String>,
-    cmd: Words,
-    entrypoint: Words,
-    healthcheck: Option<Check>,
+    cmd: StringOrList,
+    entrypoint: StringOrList,
+    healthcheck: Option<HealthConfig>,
     image: String,
     volumes: BTreeMap<String, IgnoredAny>,
     working_dir: String,
@@ -60,33 +56,10 @@ struct Asked {
     networking_config: endpoints::NetworkingConfig,
 }
 
-/// A command is a list of words, or one.
-#[derive(Debug, Deserialize)]
-#[serde(untagged)]
-pub(crate) enum Words {
-    List(Vec<String>),
-    One(String),
-}
-
-impl Default for Words {
-    fn default() -> Self {
-        Self::List(Vec::new())
-    }
-}
-
-impl Words {
-    pub(crate) fn into_list(self) -> Vec<String> {
-        match self {
-            Self::List(words) => words,
-            Self::One(word) => vec![word],
-        }
-    }
-}
-
-/// Times in nanoseconds; 0 is the image's.
+/// Durations are nanoseconds; 0 means the image's value.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Check {
+struct HealthConfig {
     test: Vec<String>,
     interval: u64,
     timeout: u64,
@@ -95,8 +68,8 @@ struct Check {
     start_interval: u64,
 }
 
-impl From<Check> for Healthcheck {
-    fn from(check: Check) -> Self {
+impl From<HealthConfig> for Healthcheck {
+    fn from(check: HealthConfig) -> Self {
         let time = |nanoseconds: u64| (nanoseconds > 0).then(|| Duration::from_nanos(nanoseconds));
         Self {
             test: check.test,
@@ -118,7 +91,7 @@ pub(crate) async fn create(
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let (mut config, mut warnings) = config(body::read(&bytes)?, &settings.log_driver)?;
-    config.platform = crate::image::one::platform(&params)?;
+    config.platform = platform(&params)?;
     let names_platform = config.platform.is_some();
     if let Some(name) = text(&params, "name").filter(|name| !name.is_empty()) {
         let name = name.strip_prefix('/').unwrap_or(name);
@@ -139,7 +112,7 @@ pub(crate) async fn create(
         warnings.push("Published ports are discarded when using host network mode".to_owned());
     }
     let id = engine.create(config).await.map_err(|error| match ApiError::from(error) {
-        // For clients "not found" is the image, which they would pull.
+        // Clients take a 404 for a missing image, and would pull it.
         error @ (ApiError::NoSuchNetwork(_) | ApiError::NoSuchContainer(_)) => {
             ApiError::BadRequest(error.message())
         }
@@ -156,34 +129,37 @@ pub(crate) async fn create(
     Ok((StatusCode::CREATED, Json(json!({ "Id": id, "Warnings": warnings }))))
 }
 
-/// What the engine is asked for, and warnings about options that have no effect.
-fn config(asked: Asked, log_driver: &str) -> Result<(ContainerConfig, Vec<String>), ApiError> {
-    if asked.image.is_empty() {
+/// The engine's configuration, and warnings about options that have no effect.
+pub(crate) fn config(
+    request: CreateRequest,
+    log_driver: &str,
+) -> Result<(ContainerConfig, Vec<String>), ApiError> {
+    if request.image.is_empty() {
         return Err(ApiError::BadRequest("no image is named".to_owned()));
     }
     let mut config = ContainerConfig {
-        image: asked.image,
-        entrypoint: asked.entrypoint.into_list(),
-        command: asked.cmd.into_list(),
-        env: asked.env,
-        user: asked.user,
-        working_dir: asked.working_dir,
-        hostname: asked.hostname,
-        labels: asked.labels,
-        terminal: asked.tty,
-        open_stdin: asked.open_stdin,
-        health: asked.healthcheck.map(Healthcheck::from),
-        stop_grace: asked.stop_timeout.map(grace),
+        image: request.image,
+        entrypoint: request.entrypoint.into_list(),
+        command: request.cmd.into_list(),
+        env: request.env,
+        user: request.user,
+        working_dir: request.working_dir,
+        hostname: request.hostname,
+        labels: request.labels,
+        terminal: request.tty,
+        open_stdin: request.open_stdin,
+        health: request.healthcheck.map(Healthcheck::from),
+        stop_grace: request.stop_timeout.map(stop_timeout),
         ..ContainerConfig::default()
     };
-    config.isolation.names.domainname = asked.domainname;
-    config.isolation.stop_signal = asked.stop_signal;
-    let exposed = asked.exposed_ports.keys().map(|text| ports::target(text));
+    config.isolation.names.domainname = request.domainname;
+    config.isolation.stop_signal = request.stop_signal;
+    let exposed = request.exposed_ports.keys().map(|text| ports::target(text));
     config.isolation.expose = exposed.collect::<Result<_, _>>()?;
-    config.mounts = asked.volumes.into_keys().map(mounts::anonymous).collect();
-    let host = HostConfig::read(&asked.host_config)?;
-    let network = if asked.network_disabled { "none" } else { host.network_mode.as_str() };
-    let (network, networks) = endpoints::of(network, asked.networking_config, &asked.mac_address)?;
+    config.mounts = request.volumes.into_keys().map(mounts::anonymous).collect();
+    let host = HostConfig::read(&request.host_config)?;
+    let network = if request.network_disabled { "none" } else { host.network_mode.as_str() };
+    let (network, networks) = endpoints::of(network, request.networking_config, &request.mac_address)?;
     config.isolation.namespaces.network = network;
     config.networks = networks;
     let mut warnings = host.confinement.warnings();
@@ -194,18 +170,10 @@ fn config(asked: Asked, log_driver: &str) -> Result<(ContainerConfig, Vec<String
         .filter(|name| is_foreign_option(name));
     warnings.extend(unused.map(|name| format!("Endpoint option {name:?} has no effect")));
     host.fill(&mut config, log_driver)?;
-    // What is published is exposed anyway, and may be thousands.
+    // Published ports are exposed anyway, and a range may have thousands.
     let ContainerConfig { ports, isolation, .. } = &mut config;
     isolation.expose.retain(|exposed| !ports.iter().any(|row| row.serves(*exposed)));
     Ok((config, warnings))
-}
-
-/// Seconds between the stop signal and the end.
-pub(crate) fn grace(seconds: i64) -> Duration {
-    match seconds {
-        FOR_EVER => Duration::MAX,
-        seconds => Duration::from_secs(u64::try_from(seconds).unwrap_or(0)),
-    }
 }
 
 #[cfg(test)]
@@ -240,7 +208,47 @@ mod tests {
     #[test]
     fn a_command_may_be_one_word_and_an_image_must_be_named() {
         assert_eq!(read(r#"{"Image":"a","Cmd":"true"}"#).command, ["true"]);
-        assert!(config(Asked::default(), "").is_err());
-        assert_eq!((grace(-1), grace(-7), grace(5)), (Duration::MAX, Duration::ZERO, Duration::from_secs(5)));
+        assert!(config(CreateRequest::default(), "").is_err());
+    }
+
+    #[test]
+    fn what_the_python_sdk_sends_is_understood() {
+        let config = read(
+            r#"{"Hostname":null,"ExposedPorts":{"80/tcp":{},"9090/udp":{}},"User":"1000:1000","Tty":true,"OpenStdin":true,
+            "Env":["A=1"],"Cmd":null,"Image":"app","Volumes":{"/data":{},"/cache":{}},"NetworkDisabled":false,
+            "Entrypoint":"/init","Labels":{"Image":"kept"},"StopSignal":"SIGINT","StopTimeout":-1,"Runtime":null,
+            "HostConfig":{"NetworkMode":"back","Binds":["/srv:/data:rw"],
+            "PortBindings":{"80/tcp":[{"HostIp":"","HostPort":""}]}},"NetworkingConfig":{"back":null}}"#,
+        );
+        assert_eq!(config.entrypoint, ["/init"]);
+        assert_eq!(config.labels["Image"], "kept");
+        assert_eq!(config.stop_grace, Some(Duration::MAX));
+        assert!(config.terminal && config.open_stdin);
+        assert_eq!(config.networks[0].network, "back");
+        assert_eq!(config.isolation.expose, [(9090, Protocol::Udp)], "published ports are not listed twice");
+        let mounts: Vec<_> =
+            config.mounts.iter().map(|mount| format!("{}:{}", mount.source, mount.target)).collect();
+        assert_eq!(mounts, [":/cache", "/srv:/data"], "a bind replaces the anonymous volume at its path");
+    }
+
+    #[test]
+    fn a_request_that_cannot_be_honoured_names_the_reason() {
+        for (fields, reason) in [
+            (r#""ExposedPorts":{"http":{}}"#, "invalid port \"http\""),
+            (r#""MacAddress":"02:42""#, "invalid MAC address"),
+            (
+                r#""NetworkDisabled":true,"NetworkingConfig":{"EndpointsConfig":{"back":{}}}"#,
+                "cannot be combined",
+            ),
+            (r#""HostConfig":{"Memory":"1g"}"#, "invalid JSON"),
+            (r#""HostConfig":{"PortBindings":{"80/tcp":[{"HostPort":"65536"}]}}"#, "\"65536\" is not a port"),
+            (r#""HostConfig":{"PortBindings":{"80/tcp":[{"HostIp":"localhost"}]}}"#, "is not an IP address"),
+            (r#""HostConfig":{"ExtraHosts":["db"]}"#, "add-host"),
+            (r#""HostConfig":{"StorageOpt":{"size":"1g","zfs.compression":"on"}}"#, "zfs.compression"),
+        ] {
+            let request = body::read(format!(r#"{{"Image":"app",{fields}}}"#).as_bytes()).unwrap();
+            let message = config(request, "json-file").err().map(|error| error.message()).unwrap_or_default();
+            assert!(message.contains(reason), "{fields}: {message}");
+        }
     }
 }

@@ -32,18 +32,18 @@ struct Sent {
     registrytoken: String,
 }
 
-/// What is null is as good as absent, as in Go: bollard sends all fields.
+/// Reads `null` as an empty string, as Go does: bollard sends every field.
 fn or_null<'de, D: Deserializer<'de>>(from: D) -> Result<String, D::Error> {
     Option::deserialize(from).map(Option::unwrap_or_default)
 }
 
-/// The credentials in a request, if it has any and they are for the image's registry. What is not readable is as good as
-/// none, as with Docker: what is public can be had all the same.
+/// The credentials of a request, if they are for the image's registry. As with Docker, a malformed header counts as
+/// none, so that public images can still be pulled.
 pub(crate) fn of(headers: &HeaderMap, image: &Reference) -> Option<Credentials> {
     sent(headers, image)?.credentials()
 }
 
-/// The same, for the cluster to keep. A registry's own token is too short-lived for that.
+/// The credentials of a request, for the cluster to store. A registry's bearer token is too short-lived for that.
 pub(crate) fn for_cluster(headers: &HeaderMap, image: &Reference) -> Option<RegistryAuth> {
     let sent = sent(headers, image)?;
     let (username, password) = sent.login().unwrap_or_default();
@@ -82,7 +82,7 @@ pub(crate) fn of_builds(headers: &HeaderMap) -> BTreeMap<String, Credentials> {
 
 /// The registry and the credentials of a login.
 pub(crate) fn of_login(body: &[u8]) -> Result<(String, Credentials), ApiError> {
-    // Not the parser's own words: they may quote a secret.
+    // The parser's message is left out: it may quote a secret.
     let sent: Sent = serde_json::from_slice(body)
         .map_err(|_| ApiError::BadRequest("the body is not a valid login request".to_owned()))?;
     let registry = if sent.serveraddress.is_empty() { "docker.io" } else { host(&sent.serveraddress) };
@@ -115,7 +115,7 @@ impl Sent {
     }
 }
 
-/// Addresses are hosts, or URLs; Docker Hub goes by its first name.
+/// The host of a server address, which may be a URL. Docker Hub is always `docker.io`.
 fn host(address: &str) -> &str {
     let address =
         address.strip_prefix("https://").or_else(|| address.strip_prefix("http://")).unwrap_or(address);

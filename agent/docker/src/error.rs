@@ -13,55 +13,53 @@ use axum::response::{IntoResponse, Response};
 use serde_json::json;
 use tonic::{Code, Status};
 
-use crate::version::{MAXIMUM, MINIMUM, Version};
+use crate::version::Unsupported;
 
 mod words;
 
 /// A refused or failed request.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum ApiError {
-    /// The path's version is beyond what is spoken.
-    #[error("client version {0} is too new. Maximum supported API version is {MAXIMUM}")]
-    TooNew(Version),
-    /// The path's version is no longer spoken. Such clients read errors as plain text.
-    #[error(
-        "client version {0} is too old. Minimum supported API version is {MINIMUM}, please upgrade your client to a newer version"
-    )]
-    TooOld(Version),
-    /// The path or a parameter makes no sense.
+    /// The API version in the path is not supported.
+    #[error(transparent)]
+    Version(#[from] Unsupported),
+    /// The socket is read-only, and the route is not readable.
+    #[error("this socket is read-only; use this host's read-write socket to make changes")]
+    ReadOnly,
+    /// The path, a parameter or the body is invalid.
     #[error("{0}")]
     BadRequest(String),
-    /// Docker has it, this engine has not. Clients that only look around know the words and go on.
+    /// A feature of Docker that Roadstead lacks. Clients that probe for features recognise the message.
     #[error("{0} is not supported by Roadstead")]
     NotSupported(String),
-    /// Nothing answers on this path.
+    /// No route has this method and path.
     #[error("page not found")]
     NoSuchPage,
-    /// The container is not there, in the words that clients look for.
+    /// Clients match on this message.
     #[error("No such container: {0}")]
     NoSuchContainer(String),
-    /// The further process is not there, or its end is long forgotten.
+    /// The exec instance does not exist, or has been forgotten.
     #[error("No such exec instance: {0}")]
     NoSuchExec(String),
-    /// The network is not there, in the words that clients look for.
+    /// Clients match on this message.
     #[error("network {0} not found")]
     NoSuchNetwork(String),
-    /// This host's cluster is no swarm of Docker's. Clients know the words.
+    /// A Swarm route on a host that is in no cluster, with Docker's message.
     #[error("{0}")]
     NoSwarm(&'static str),
     /// There are no plugins to install.
     #[error("plugin \"{0}\" not found")]
     NoSuchPlugin(String),
-    /// Networks are not made of that.
+    /// An unknown network driver.
     #[error("plugin \"{0}\" not found: the supported network drivers are bridge, macvlan and overlay")]
     NoSuchDriver(String),
-    /// It may not be done to what is there.
+    /// The operation is not allowed on this object.
     #[error("{0}")]
     Forbidden(String),
-    /// It does not go with what is there now.
+    /// The operation conflicts with the object's current state.
     #[error("{0}")]
     Conflict(String),
-    /// The image is not there, in the words that clients look for.
+    /// Clients match on this message.
     #[error("No such image: {0}")]
     NoSuchImage(String),
     /// The engine refused or failed, in its own words.
@@ -98,7 +96,7 @@ impl From<PullError> for ApiError {
 }
 
 impl ApiError {
-    /// The last line of a stream of progress.
+    /// The error as the last line of a progress stream.
     pub(crate) fn line(&self) -> serde_json::Value {
         let message = self.message();
         json!({ "errorDetail": { "message": message }, "error": message })
@@ -115,14 +113,14 @@ impl ApiError {
         }
     }
 
-    /// Whether what was named is not there.
+    /// Whether the status is 404.
     pub(crate) fn is_missing(&self) -> bool {
         self.status() == StatusCode::NOT_FOUND
     }
 
     fn status(&self) -> StatusCode {
         match self {
-            Self::TooNew(_) | Self::TooOld(_) | Self::BadRequest(_) => StatusCode::BAD_REQUEST,
+            Self::Version(_) | Self::BadRequest(_) => StatusCode::BAD_REQUEST,
             Self::NotSupported(_) => StatusCode::NOT_IMPLEMENTED,
             Self::NoSwarm(_) => StatusCode::SERVICE_UNAVAILABLE,
             Self::NoSuchPage
@@ -133,7 +131,7 @@ impl ApiError {
             | Self::NoSuchDriver(_)
             | Self::NoSuchPlugin(_) => StatusCode::NOT_FOUND,
             Self::Conflict(_) => StatusCode::CONFLICT,
-            Self::Forbidden(_) => StatusCode::FORBIDDEN,
+            Self::Forbidden(_) | Self::ReadOnly => StatusCode::FORBIDDEN,
             Self::Cluster(status) => of_cluster(status.code()),
             Self::Engine(error) => match error {
                 EngineError::Ambiguous(..) | EngineError::Invalid { .. } => StatusCode::BAD_REQUEST,
@@ -141,7 +139,7 @@ impl ApiError {
                 EngineError::NoSuchExec(_) | EngineError::Volume(VolumeError::NotFound(_)) => {
                     StatusCode::NOT_FOUND
                 }
-                // Docker's client looks for its exit code in the words.
+                // Docker's client derives its exit code from the message: see `exit_code_hint`.
                 EngineError::Start { .. } | EngineError::Exec { .. } => StatusCode::BAD_REQUEST,
                 EngineError::Volume(
                     VolumeError::Name(_) | VolumeError::Option { .. } | VolumeError::Subpath { .. },
@@ -169,6 +167,7 @@ impl ApiError {
                     NetworkError::Exists { .. } => StatusCode::CONFLICT,
                     NetworkError::Permanent { .. }
                     | NetworkError::InUse { .. }
+                    | NetworkError::Overlap { .. }
                     | NetworkError::Joined { .. } => StatusCode::FORBIDDEN,
                     NetworkError::Ambiguous(..)
                     | NetworkError::BadName { .. }
@@ -199,17 +198,18 @@ impl IntoResponse for ApiError {
         let status = self.status();
         let mut message = self.message();
         if let Self::Engine(EngineError::Start { exit_code, .. }) = &self {
-            message.push_str(verdict(*exit_code));
+            message.push_str(exit_code_hint(*exit_code));
         }
         match self {
-            Self::TooOld(_) => (status, format!("{message}\n")).into_response(),
+            // Clients that old read errors as plain text.
+            Self::Version(Unsupported::TooOld(_)) => (status, format!("{message}\n")).into_response(),
             _ => (status, Json(json!({ "message": message }))).into_response(),
         }
     }
 }
 
 /// Docker's client exits with 127 or 126 when it finds these words, else with 125.
-fn verdict(exit_code: i32) -> &'static str {
+fn exit_code_hint(exit_code: i32) -> &'static str {
     match exit_code {
         127 => " (executable file not found in $PATH)",
         126 => " (permission denied)",
@@ -235,19 +235,82 @@ fn describe(error: &dyn Error) -> String {
 mod tests {
     use super::*;
 
-    #[test]
-    fn each_refusal_has_dockers_status() {
-        let of = |error: EngineError| ApiError::from(error).status().as_u16();
-        assert_eq!(of(EngineError::NoSuchContainer("x".into())), 404);
-        assert_eq!(of(EngineError::Ambiguous("a".into(), 2)), 400);
-        assert_eq!(of(EngineError::NameTaken { name: "a".into(), id: "b".into() }), 409);
-        assert_eq!(of(EngineError::Closed), 503);
-        assert_eq!(of(EngineError::Keeper("gone".into())), 500);
+    /// The status and the body that a client receives.
+    async fn received(error: impl Into<ApiError>) -> String {
+        let response = error.into().into_response();
+        let status = response.status().as_u16();
+        let body = axum::body::to_bytes(response.into_body(), usize::MAX).await.unwrap();
+        format!("{status} {}", String::from_utf8_lossy(&body))
     }
 
-    #[test]
-    fn clients_find_the_words_they_look_for() {
-        let error = ApiError::from(EngineError::NoSuchContainer("web".into()));
-        assert_eq!(describe(&error), "No such container: web");
+    #[tokio::test]
+    async fn engine_errors_have_docker_s_status_and_the_text_that_clients_match() {
+        let overlap = NetworkError::Overlap {
+            name: "a".into(),
+            subnet: "10.5.0.0/16".parse().unwrap(),
+            other: "b".into(),
+            taken: "10.0.0.0/8".parse().unwrap(),
+        };
+        let rule = NetworkError::Rule { name: "a".into(), rule: "option \"x overlaps y\" is unknown".into() };
+        let volume = VolumeError::InUse { name: "data".into(), containers: vec!["web".into()] };
+        for (error, status, text) in [
+            (EngineError::NoSuchContainer("web".into()), 404, "No such container: web"),
+            (EngineError::NoSuchImage("app:1".into()), 404, "No such image: app:1"),
+            (PullError::Absent { image: "app:1".into() }.into(), 404, "No such image: app:1"),
+            (EngineError::Ambiguous("a".into(), 2), 400, ""),
+            (
+                EngineError::NameTaken { name: "a".into(), id: "b".into() },
+                409,
+                "Conflict. The container name",
+            ),
+            (EngineError::Volume(VolumeError::NotFound("data".into())), 404, ""),
+            (EngineError::Volume(volume), 409, "remove data: volume is in use - [web]"),
+            (EngineError::Network(NetworkError::NotFound("a".into())), 404, "network a not found"),
+            (
+                EngineError::Network(NetworkError::Exists { name: "a".into() }),
+                409,
+                "network with name a already",
+            ),
+            (EngineError::Network(NetworkError::Permanent { name: "host".into() }), 403, ""),
+            (
+                EngineError::Network(overlap),
+                403,
+                "Pool overlaps with other one on this address space: network a: subnet",
+            ),
+            (EngineError::Network(rule), 400, "network a: option"),
+            (EngineError::Closed, 503, ""),
+            (EngineError::Keeper("gone".into()), 500, ""),
+        ] {
+            let received = received(error).await;
+            assert!(received.starts_with(&format!("{status} {{\"message\":\"{text}")), "{received}");
+        }
+    }
+
+    #[tokio::test]
+    async fn controller_errors_have_docker_s_status() {
+        for (code, status) in [
+            (Code::InvalidArgument, 400),
+            (Code::FailedPrecondition, 400),
+            (Code::PermissionDenied, 403),
+            (Code::NotFound, 404),
+            (Code::AlreadyExists, 409),
+            (Code::Unimplemented, 501),
+            (Code::Unavailable, 503),
+            (Code::Internal, 500),
+        ] {
+            assert_eq!(received(Status::new(code, "why")).await, format!(r#"{status} {{"message":"why"}}"#));
+        }
+        // Clients retry an update when they see this text.
+        assert_eq!(
+            received(Status::aborted("why")).await,
+            r#"500 {"message":"update out of sequence: why"}"#
+        );
+    }
+
+    #[tokio::test]
+    async fn only_clients_that_are_too_old_get_plain_text() {
+        let refusal = |path| crate::version::split(path).unwrap_err();
+        assert!(received(refusal("/v1.12/info")).await.starts_with("400 client version 1.12 is too old"));
+        assert!(received(refusal("/v1.99/info")).await.starts_with(r#"400 {"message":"client version 1.99"#));
     }
 }

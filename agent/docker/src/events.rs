@@ -14,9 +14,10 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::error::ApiError;
-use crate::query::{Filters, Params, moment_ms, text};
+use crate::query::{Filters, Params, text};
+use crate::time;
 
-const KNOWN: [&str; 15] = [
+const FILTERS: [&str; 15] = [
     "config",
     "container",
     "daemon",
@@ -36,10 +37,10 @@ const KNOWN: [&str; 15] = [
 
 /// `GET /events`.
 pub(crate) async fn events(State(engine): State<Engine>, params: Params) -> Result<Response, ApiError> {
-    let filters = Filters::of(&params, &KNOWN, &[])?;
+    let filters = Filters::of(&params, &FILTERS)?;
     let moment = |name: &str| match text(&params, name).filter(|text| !text.is_empty()) {
         None => Ok(None),
-        Some(text) => moment_ms(text)
+        Some(text) => time::parse_ms(text)
             .map(|ms| Some(ms.saturating_mul(1_000_000)))
             .map_err(|error| ApiError::BadRequest(format!("{name}: {error}"))),
     };
@@ -52,13 +53,13 @@ pub(crate) async fn events(State(engine): State<Engine>, params: Params) -> Resu
     let lines = events.filter_map(move |event| {
         let is_wanted = until.is_none_or(|until| event.at_ns <= until) && admits(&filters, &event);
         std::future::ready(
-            is_wanted.then(|| Ok::<_, std::convert::Infallible>(format!("{}\n", shown(&event)))),
+            is_wanted.then(|| Ok::<_, std::convert::Infallible>(format!("{}\n", to_json(&event)))),
         )
     });
     Ok(([(CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response())
 }
 
-/// What happens from now on, until then. A client that is too slow loses the oldest.
+/// New events until `until_ns`. A client that reads too slowly loses the oldest.
 fn live(
     events: Receiver<Arc<Event>>,
     until_ns: Option<u64>,
@@ -103,8 +104,8 @@ fn admits(filters: &Filters, event: &Event) -> bool {
         && filters.admits_labels(&event.attributes)
 }
 
-fn shown(event: &Event) -> Value {
-    let mut told = json!({
+fn to_json(event: &Event) -> Value {
+    let mut message = json!({
         "Type": event.subject.to_string(),
         "Action": event.action,
         "Actor": { "ID": event.actor, "Attributes": event.attributes },
@@ -112,15 +113,15 @@ fn shown(event: &Event) -> Value {
         "time": event.at_ns / 1_000_000_000,
         "timeNano": event.at_ns,
     });
-    // The names that these had before there were other objects than containers.
+    // Deprecated fields, which older clients read.
     if matches!(event.subject, Subject::Container | Subject::Image) {
-        told["status"] = event.action.clone().into();
-        told["id"] = event.actor.clone().into();
+        message["status"] = event.action.clone().into();
+        message["id"] = event.actor.clone().into();
         if event.subject == Subject::Container {
-            told["from"] = event.attributes.get("image").cloned().into();
+            message["from"] = event.attributes.get("image").cloned().into();
         }
     }
-    told
+    message
 }
 
 #[cfg(test)]
@@ -143,7 +144,7 @@ mod tests {
         };
         let admitted = |filters: &str| {
             let params = Query(vec![("filters".to_owned(), filters.to_owned())]);
-            admits(&Filters::of(&params, &KNOWN, &[]).unwrap(), &event)
+            admits(&Filters::of(&params, &FILTERS).unwrap(), &event)
         };
         for wanted in [
             r#"{"type":{"container":true},"label":{"part=db":true}}"#,
@@ -161,9 +162,9 @@ mod tests {
         ] {
             assert!(!admitted(other), "{other}");
         }
-        let told = shown(&event);
+        let message = to_json(&event);
         assert_eq!(
-            (&told["time"], &told["id"], &told["from"]),
+            (&message["time"], &message["id"], &message["from"]),
             (&5.into(), &"abcdef".into(), &"app:1".into())
         );
     }

@@ -1,8 +1,4 @@
-//! Further processes in containers. Docker's clients prepare one, then start it; the engine knows only those that run,
-//! so what is prepared is kept here until then.
-
-use std::collections::VecDeque;
-use std::sync::Arc;
+//! `docker exec`: creates, starts, inspects and resizes exec instances.
 
 use agent_engine::{Attachment, ContainerState, Engine, EngineError, ExecConfig, ExecInfo};
 use axum::Json;
@@ -10,86 +6,32 @@ use axum::body::Body;
 use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use parking_lot::{Mutex, MutexGuard};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use self::table::{Exec, Execs, Phase};
 use crate::body;
-use crate::create::{Words, window};
 use crate::error::ApiError;
-use crate::lifecycle::size;
-use crate::query::Params;
-use crate::stream::{self, Line, Wanted};
+use crate::model::{StringOrList, window};
+use crate::query::{Params, window_size};
+use crate::stream::{self, Options, Transport};
 
-/// How long a client waits for the exit code of a program that says nothing more.
-const SETTLED: std::time::Duration = std::time::Duration::from_secs(10);
-/// So many are remembered.
-const MAX_EXECS: usize = 1024;
+pub(crate) mod table;
 
-/// Those that clients have prepared, the oldest first. Clones are the same.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct Execs(Arc<Mutex<VecDeque<Exec>>>);
-
-#[derive(Debug, Clone)]
-struct Exec {
-    id: String,
-    container: String,
-    config: ExecConfig,
-    wanted: Wanted,
-    phase: Phase,
-}
-
-#[derive(Debug, Clone)]
-enum Phase {
-    Prepared,
-    Starting,
-    /// With the engine's id.
-    Started(String),
-    /// With the exit code that shells have for it.
-    Failed(i32),
-}
-
-impl Execs {
-    /// The data behind this lock is valid between any two statements.
-    fn all(&self) -> MutexGuard<'_, VecDeque<Exec>> {
-        self.0.lock()
-    }
-
-    fn get(&self, id: &str) -> Result<Exec, ApiError> {
-        let found = self.all().iter().find(|exec| exec.id == id).cloned();
-        found.ok_or_else(|| ApiError::NoSuchExec(id.to_owned()))
-    }
-
-    fn set(&self, id: &str, phase: Phase) {
-        if let Some(exec) = self.all().iter_mut().find(|exec| exec.id == id) {
-            exec.phase = phase;
-        }
-    }
-
-    /// Each is started once.
-    fn take(&self, id: &str) -> Result<Exec, ApiError> {
-        let mut all = self.all();
-        let exec =
-            all.iter_mut().find(|exec| exec.id == id).ok_or_else(|| ApiError::NoSuchExec(id.to_owned()))?;
-        if !matches!(exec.phase, Phase::Prepared) {
-            return Err(ApiError::Conflict(format!("exec {id} has already been started")));
-        }
-        exec.phase = Phase::Starting;
-        Ok(exec.clone())
-    }
-}
+/// For a process to exit after its output has ended.
+const EXIT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(10);
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Asked {
+struct CreateRequest {
     attach_stdin: bool,
     attach_stdout: bool,
     attach_stderr: bool,
     detach_keys: String,
     tty: bool,
     env: Vec<String>,
-    cmd: Words,
+    cmd: StringOrList,
     privileged: bool,
     user: String,
     working_dir: String,
@@ -103,9 +45,9 @@ pub(crate) async fn create(
     Path(name): Path<String>,
     bytes: axum::body::Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
-    let asked: Asked = body::read(&bytes)?;
+    let request: CreateRequest = body::read(&bytes)?;
     let container = engine.inspect(name.trim_start_matches('/'))?;
-    let command = asked.cmd.into_list();
+    let command = request.cmd.into_list();
     if command.is_empty() {
         return Err(ApiError::BadRequest("No exec command specified".to_owned()));
     }
@@ -118,33 +60,29 @@ pub(crate) async fn create(
         }
         _ => return Err(ApiError::Conflict(format!("container {} is not running", container.id))),
     }
-    let wanted = Wanted {
-        stdin: asked.attach_stdin,
-        stdout: asked.attach_stdout,
-        stderr: asked.attach_stderr,
+    let options = Options {
+        stdin: request.attach_stdin,
+        stdout: request.attach_stdout,
+        stderr: request.attach_stderr,
         ends_input: true,
-        keys: stream::keys(&asked.detach_keys)?,
+        keys: stream::keys(&request.detach_keys)?,
         frames: true,
     };
     let config = ExecConfig {
         command,
-        env: asked.env,
-        user: asked.user,
-        working_dir: asked.working_dir,
-        privileged: asked.privileged,
-        terminal: asked.tty,
-        open_stdin: asked.attach_stdin,
-        window: asked.console_size.and_then(window),
+        env: request.env,
+        user: request.user,
+        working_dir: request.working_dir,
+        privileged: request.privileged,
+        terminal: request.tty,
+        open_stdin: request.attach_stdin,
+        window: request.console_size.and_then(window),
         ..ExecConfig::default()
     };
     let id =
         new_id().map_err(|error| EngineError::File { action: "read", path: RANDOM.into(), source: error })?;
-    let exec = Exec { id: id.clone(), container: container.id, config, wanted, phase: Phase::Prepared };
-    let mut all = execs.all();
-    if all.len() >= MAX_EXECS {
-        all.pop_front();
-    }
-    all.push_back(exec);
+    let exec = Exec { id: id.clone(), container: container.id, config, options, phase: Phase::Created };
+    execs.add(exec);
     Ok((StatusCode::CREATED, Json(json!({ "Id": id }))))
 }
 
@@ -158,9 +96,9 @@ fn new_id() -> std::io::Result<String> {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Start {
+struct StartRequest {
     detach: bool,
-    /// Decides about frames, whether the program has a terminal or not.
+    /// Whether the output is sent without frames, regardless of whether the process has a terminal.
     tty: bool,
     console_size: Option<[u16; 2]>,
 }
@@ -172,9 +110,9 @@ pub(crate) async fn start(
     Path(id): Path<String>,
     mut request: Request,
 ) -> Result<Response, ApiError> {
-    let line = Line::of(&mut request);
-    let start: Start = body::read(&body::whole(request).await?)?;
-    let mut exec = execs.take(&id)?;
+    let transport = Transport::of(&mut request);
+    let start: StartRequest = body::read(&body::whole(request).await?)?;
+    let mut exec = execs.begin_start(&id)?;
     if let Some(size) = start.console_size.and_then(window) {
         exec.config.window = Some(size);
     }
@@ -183,35 +121,35 @@ pub(crate) async fn start(
         return Ok((StatusCode::OK, Body::empty()).into_response());
     }
     exec.config.attach = true;
-    exec.wanted.frames = !start.tty;
-    let (answer, opening) = line.answer(start.tty);
+    exec.options.frames = !start.tty;
+    let (response, opening) = transport.respond(start.tty);
     tokio::spawn(async move {
-        let Some(mut client) = opening.open().await else { return execs.set(&id, Phase::Prepared) };
+        let Some(mut client) = opening.open().await else { return execs.set(&id, Phase::Created) };
         match run(&engine, &execs, &exec).await {
             Ok((running, Some(attachment))) => {
-                if stream::join(&mut client, attachment, exec.wanted).await {
-                    settle(&engine, &running.id).await;
+                if stream::join(&mut client, attachment, exec.options).await {
+                    wait_for_exit(&engine, &running.id).await;
                 }
             }
             Ok((_, None)) => {}
-            // The answer has gone out, so the client is told in the stream, as a program would say it.
-            Err(error) => tell(&mut client, start.tty, &ApiError::from(error).message()).await,
+            // The status has been sent, so the error goes into the stream.
+            Err(error) => write_error(&mut client, start.tty, &ApiError::from(error).message()).await,
         }
         stream::close(client).await;
     });
-    Ok(answer)
+    Ok(response)
 }
 
-/// Clients ask for the exit code when their stream has ended, and take none for 0. Between the end of a program's output and its own
-/// lies a moment, on a busy host a longer one; a program that closed its output goes on.
-async fn settle(engine: &Engine, id: &str) {
-    let _ = tokio::time::timeout(SETTLED, engine.exec_wait(id)).await;
+/// Clients ask for the exit code as soon as their stream ends, and take a missing one for 0. A process exits a moment
+/// after its output ends, or much later if it closed its output itself.
+async fn wait_for_exit(engine: &Engine, id: &str) {
+    let _ = tokio::time::timeout(EXIT_TIMEOUT, engine.exec_wait(id)).await;
 }
 
-async fn tell(client: &mut (impl AsyncWrite + Unpin), terminal: bool, text: &str) {
+async fn write_error(client: &mut (impl AsyncWrite + Unpin), terminal: bool, text: &str) {
     let text = format!("{text}\r\n");
     let data = if terminal { text.into_bytes() } else { stream::frame(true, text.as_bytes()) };
-    // It may have left.
+    // The client may have disconnected.
     let _ = client.write_all(&data).await;
 }
 
@@ -240,7 +178,7 @@ pub(crate) async fn inspect(
 ) -> Result<Json<Value>, ApiError> {
     let exec = execs.get(&id)?;
     let (running, code, pid) = match &exec.phase {
-        Phase::Prepared | Phase::Starting => (false, None, 0),
+        Phase::Created | Phase::Starting => (false, None, 0),
         Phase::Failed(code) => (false, Some(*code), 0),
         Phase::Started(id) => {
             let info = engine.exec_info(id)?;
@@ -260,9 +198,9 @@ pub(crate) async fn inspect(
             "privileged": config.privileged,
             "user": config.user,
         },
-        "OpenStdin": exec.wanted.stdin,
-        "OpenStderr": exec.wanted.stderr,
-        "OpenStdout": exec.wanted.stdout,
+        "OpenStdin": exec.options.stdin,
+        "OpenStderr": exec.options.stderr,
+        "OpenStdout": exec.options.stdout,
         "CanRemove": !running,
         "ContainerID": exec.container,
         "DetachKeys": "",
@@ -280,6 +218,6 @@ pub(crate) async fn resize(
     let Phase::Started(running) = execs.get(&id)?.phase else {
         return Err(ApiError::Conflict(format!("exec {id} is not running")));
     };
-    engine.exec_resize(&running, size(&params)?).await?;
+    engine.exec_resize(&running, window_size(&params)?).await?;
     Ok(StatusCode::OK)
 }

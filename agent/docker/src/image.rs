@@ -1,20 +1,23 @@
-//! `/images`: the list, and removing what is not used; one image is [`one`], archives are [`archive`]. As with Docker's own content store, an image's id is the digest of what its names stand for:
-//! of an index, or of a manifest.
+//! `/images`: listing and pruning. As with Docker's containerd image store, an image's id is the digest of its index or
+//! manifest.
 
 use agent_engine::Engine;
-use agent_engine::image::{ImageFilter, ImageSummary, Reference, Removal};
+use agent_engine::image::{ImageFilter, ImageSummary};
 use axum::Json;
 use axum::extract::State;
 use serde_json::{Value, json};
 
+use self::summary::{removals, row};
 use crate::error::ApiError;
-use crate::query::{Filters, Params, flag, moment_ms};
+use crate::query::{Filters, Params, flag};
+use crate::time;
 
 pub(crate) mod archive;
 mod manifests;
 pub(crate) mod one;
+pub(crate) mod summary;
 
-const KNOWN: [&str; 7] = ["before", "dangling", "label", "label!", "reference", "since", "until"];
+const FILTERS: [&str; 7] = ["before", "dangling", "label", "label!", "reference", "since", "until"];
 
 /// `GET /images/json`: one row for each id, with all its names; with `manifests` also what each consists of.
 pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
@@ -29,21 +32,21 @@ pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result
         let mut row = row(image);
         row["Descriptor"] = image.descriptor.clone();
         row["Manifests"] = manifests::of(image, &containers);
-        // The tree has both: this is its "disk usage".
-        let size = json!(manifests::size(image));
-        (row["VirtualSize"], row["Size"]) = (size.clone(), size);
+        // `docker images --tree` shows this size as "disk usage".
+        row["Size"] = manifests::size(image).into();
+        row["VirtualSize"] = manifests::size(image).into();
         row
     };
     Ok(Json(images.iter().map(row).collect()))
 }
 
-/// What a list or a prune is to be reduced to.
+/// The filters of a list or a prune.
 fn filter(params: &Params) -> Result<ImageFilter, ApiError> {
-    let filters = Filters::of(params, &KNOWN, &[])?;
+    let filters = Filters::of(params, &FILTERS)?;
     let last = |name: &str| filters.values(name).last().cloned();
     let until_ms = match last("until") {
         Some(text) => Some(
-            moment_ms(&text)
+            time::parse_ms(&text)
                 .map_err(|rule| ApiError::BadRequest(format!("invalid filter 'until={text}': {rule}")))?,
         ),
         None => None,
@@ -59,53 +62,11 @@ fn filter(params: &Params) -> Result<ImageFilter, ApiError> {
     })
 }
 
-/// `POST /images/prune`: without a word about it, only images without a name.
+/// `POST /images/prune`. Only dangling images are removed, unless the filter is `dangling=false`.
 pub(crate) async fn prune(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
     let mut filter = filter(&params)?;
     let all = filter.dangling.take() == Some(false);
     let (removed, reclaimed) = engine.prune_images(all, filter).await?;
     let deleted = if removed.is_empty() { Value::Null } else { removals(removed) };
     Ok(Json(json!({ "ImagesDeleted": deleted, "SpaceReclaimed": reclaimed.bytes() })))
-}
-
-/// What is gone, a line for each name and image.
-fn removals(done: Vec<Removal>) -> Value {
-    done.into_iter()
-        .map(|removal| match removal {
-            Removal::Untagged(name) => json!({ "Untagged": name.to_string() }),
-            Removal::Deleted(id) => json!({ "Deleted": id.to_string() }),
-        })
-        .collect()
-}
-
-/// An image as lists show it.
-pub(crate) fn row(image: &ImageSummary) -> Value {
-    let (tags, digests) = names(image);
-    json!({
-        "Id": image.id.to_string(),
-        "ParentId": "",
-        "RepoTags": tags,
-        "RepoDigests": digests,
-        "Created": image.created_at_ms / 1000,
-        "Size": image.size,
-        "VirtualSize": image.size,
-        "SharedSize": -1,
-        "Labels": if image.labels.is_empty() { Value::Null } else { json!(image.labels) },
-        "Containers": -1,
-    })
-}
-
-/// `RepoTags` and `RepoDigests`. A name with a digest is known by that alone.
-fn names(image: &ImageSummary) -> (Vec<String>, Vec<String>) {
-    let tag = |name: &Reference| {
-        let tag = name.tag().filter(|_| name.digest().is_none())?;
-        Some(format!("{}:{tag}", name.familiar_repository()))
-    };
-    let mut digests: Vec<String> = image
-        .names
-        .iter()
-        .map(|name| format!("{}@{}", name.familiar_repository(), image.repo_digest))
-        .collect();
-    digests.dedup();
-    (image.names.iter().filter_map(tag).collect(), digests)
 }

@@ -1,11 +1,9 @@
-//! What is done to a container that is there: start, stop and the like, and waiting for its end.
+//! The life cycle of an existing container: start, stop, kill, update, remove, wait and the like.
 
 use std::time::Duration;
 
 use agent_engine::container::{Update, signal};
-use agent_engine::{
-    Container, ContainerEventKind, ContainerState, Engine, PruneFilter, StopOptions, WindowSize,
-};
+use agent_engine::{Container, ContainerEventKind, ContainerState, Engine, StopOptions};
 use axum::Json;
 use axum::body::{Body, Bytes};
 use axum::extract::{Path, State};
@@ -17,18 +15,18 @@ use serde_json::{Value, json};
 use tokio::sync::broadcast::error::RecvError;
 
 use crate::body;
-use crate::create::{RestartPolicy, grace};
 use crate::error::ApiError;
-use crate::query::{self, Filters, Params, flag, moment_ms, text};
+use crate::model::{RestartPolicy, given, stop_timeout};
+use crate::query::{Params, flag, prune_filter, text, window_size};
 
-type Done = Result<StatusCode, ApiError>;
+type StatusResult = Result<StatusCode, ApiError>;
 
 fn find(engine: &Engine, name: &str) -> Result<Container, ApiError> {
     Ok(engine.inspect(name.trim_start_matches('/'))?)
 }
 
 /// `POST /containers/{name}/start`.
-pub(crate) async fn start(State(engine): State<Engine>, Path(name): Path<String>) -> Done {
+pub(crate) async fn start(State(engine): State<Engine>, Path(name): Path<String>) -> StatusResult {
     let container = find(&engine, &name)?;
     if container.state == ContainerState::Running {
         return Ok(StatusCode::NOT_MODIFIED);
@@ -38,7 +36,11 @@ pub(crate) async fn start(State(engine): State<Engine>, Path(name): Path<String>
 }
 
 /// `POST /containers/{name}/stop`.
-pub(crate) async fn stop(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
+pub(crate) async fn stop(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+) -> StatusResult {
     let options = stop_options(&params)?;
     let container = find(&engine, &name)?;
     if matches!(container.state, ContainerState::Created | ContainerState::Exited) {
@@ -49,7 +51,11 @@ pub(crate) async fn stop(State(engine): State<Engine>, Path(name): Path<String>,
 }
 
 /// `POST /containers/{name}/restart`.
-pub(crate) async fn restart(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
+pub(crate) async fn restart(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+) -> StatusResult {
     let options = stop_options(&params)?;
     engine.restart(&find(&engine, &name)?.id, options, None).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -63,7 +69,7 @@ fn stop_options(params: &Params) -> Result<StopOptions, ApiError> {
                 .map_err(|_| ApiError::BadRequest(format!("t: {text:?} is not a number of seconds")))?,
         ),
     };
-    Ok(StopOptions { signal: signal_of(params)?, grace: seconds.map(grace) })
+    Ok(StopOptions { signal: signal_of(params)?, grace: seconds.map(stop_timeout) })
 }
 
 fn signal_of(params: &Params) -> Result<Option<i32>, ApiError> {
@@ -72,7 +78,11 @@ fn signal_of(params: &Params) -> Result<Option<i32>, ApiError> {
 }
 
 /// `POST /containers/{name}/kill`.
-pub(crate) async fn kill(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
+pub(crate) async fn kill(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+) -> StatusResult {
     const SIGKILL: i32 = 9;
     let signal = signal_of(&params)?.unwrap_or(SIGKILL);
     engine.kill(&find(&engine, &name)?.id, signal).await?;
@@ -80,28 +90,36 @@ pub(crate) async fn kill(State(engine): State<Engine>, Path(name): Path<String>,
 }
 
 /// `POST /containers/{name}/pause`.
-pub(crate) async fn pause(State(engine): State<Engine>, Path(name): Path<String>) -> Done {
+pub(crate) async fn pause(State(engine): State<Engine>, Path(name): Path<String>) -> StatusResult {
     engine.pause(&find(&engine, &name)?.id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /containers/{name}/unpause`.
-pub(crate) async fn unpause(State(engine): State<Engine>, Path(name): Path<String>) -> Done {
+pub(crate) async fn unpause(State(engine): State<Engine>, Path(name): Path<String>) -> StatusResult {
     engine.unpause(&find(&engine, &name)?.id).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /containers/{name}/rename`.
-pub(crate) async fn rename(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
+pub(crate) async fn rename(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+) -> StatusResult {
     let new = text(&params, "name").unwrap_or_default().trim_start_matches('/');
     engine.rename(&find(&engine, &name)?.id, new).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// `POST /containers/{name}/resize`.
-pub(crate) async fn resize(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
+pub(crate) async fn resize(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+) -> StatusResult {
     let container = find(&engine, &name)?;
-    let size = size(&params)?;
+    let size = window_size(&params)?;
     // Without a terminal there is nothing to do, and clients ask all the same.
     if container.config.terminal || !container.state.is_alive() {
         engine.resize(&container.id, size).await?;
@@ -109,20 +127,12 @@ pub(crate) async fn resize(State(engine): State<Engine>, Path(name): Path<String
     Ok(StatusCode::OK)
 }
 
-/// `h` and `w` of a terminal.
-pub(crate) fn size(params: &Params) -> Result<WindowSize, ApiError> {
-    let number =
-        |name: &str| text(params, name).and_then(|text| text.parse().ok()).filter(|number| *number > 0);
-    match (number("h"), number("w")) {
-        (Some(rows), Some(columns)) => Ok(WindowSize { rows, columns }),
-        _ => Err(ApiError::BadRequest(
-            "h and w must be the terminal's height and width in rows and columns".to_owned(),
-        )),
-    }
-}
-
 /// `DELETE /containers/{name}`.
-pub(crate) async fn remove(State(engine): State<Engine>, Path(name): Path<String>, params: Params) -> Done {
+pub(crate) async fn remove(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+    params: Params,
+) -> StatusResult {
     if flag(&params, "link") {
         return Err(ApiError::BadRequest(
             "Conflict, cannot remove the default link name of the container: a link is named CONTAINER/ALIAS"
@@ -131,7 +141,7 @@ pub(crate) async fn remove(State(engine): State<Engine>, Path(name): Path<String
     }
     let container = find(&engine, &name)?;
     let state = container.state;
-    if !flag(&params, "force") && (state.is_alive() || state == agent_engine::ContainerState::Restarting) {
+    if !flag(&params, "force") && (state.is_alive() || state == ContainerState::Restarting) {
         return Err(ApiError::Conflict(format!(
             "cannot remove container {name:?}: container is {state}: stop the container before removing or force remove"
         )));
@@ -143,16 +153,23 @@ pub(crate) async fn remove(State(engine): State<Engine>, Path(name): Path<String
     Ok(StatusCode::NO_CONTENT)
 }
 
+/// The path of a legacy link: a container, and its alias for another one.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Link {
+    name: String,
+    alias: String,
+}
+
 /// `DELETE /containers/{name}/{alias}`, which is `docker rm --link`.
 pub(crate) async fn unlink(
     State(engine): State<Engine>,
-    Path((name, alias)): Path<(String, String)>,
+    Path(link): Path<Link>,
     params: Params,
-) -> Done {
+) -> StatusResult {
     if !flag(&params, "link") {
         return Err(ApiError::NoSuchPage);
     }
-    engine.unlink(&name, &alias).await?;
+    engine.unlink(&link.name, &link.alias).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -162,20 +179,9 @@ pub(crate) async fn prune(State(engine): State<Engine>, params: Params) -> Resul
     Ok(Json(json!({ "ContainersDeleted": pruned.containers, "SpaceReclaimed": pruned.bytes })))
 }
 
-/// Which of those that nobody uses are removed.
-pub(crate) fn prune_filter(params: &Params) -> Result<PruneFilter, ApiError> {
-    let filters = Filters::of(params, &["label", "label!", "until"], &[])?;
-    let until = filters.values("until").last().map(|text| moment_ms(text)).transpose();
-    Ok(PruneFilter {
-        until_ms: until.map_err(|error| ApiError::BadRequest(format!("invalid filter 'until': {error}")))?,
-        labels: filters.values("label").to_vec(),
-        without_labels: filters.values("label!").to_vec(),
-    })
-}
-
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Changes {
+struct UpdateRequest {
     memory: u64,
     memory_swap: i64,
     memory_reservation: u64,
@@ -198,10 +204,7 @@ pub(crate) async fn update(
     Path(name): Path<String>,
     bytes: Bytes,
 ) -> Result<Json<Value>, ApiError> {
-    fn given<T: Default + PartialEq>(value: T) -> Option<T> {
-        (value != T::default()).then_some(value)
-    }
-    let changes: Changes = body::read(&bytes)?;
+    let changes: UpdateRequest = body::read(&bytes)?;
     let container = find(&engine, &name)?;
     let update = Update {
         memory_bytes: given(changes.memory),
@@ -226,14 +229,14 @@ pub(crate) async fn update(
     Ok(Json(json!({ "Warnings": [] })))
 }
 
-/// `POST /containers/{name}/wait`. The head of the answer goes out at once: clients start the container when they have
-/// it. So from here on no end is missed.
+/// `POST /containers/{name}/wait`. The headers are sent at once, after subscribing to events: clients start the
+/// container when they have them, and no exit may be missed.
 pub(crate) async fn wait(
     State(engine): State<Engine>,
     Path(name): Path<String>,
     params: Params,
 ) -> Result<Response, ApiError> {
-    let condition = match query::text(&params, "condition").unwrap_or_default() {
+    let condition = match text(&params, "condition").unwrap_or_default() {
         "" | "not-running" => Condition::NotRunning,
         "next-exit" => Condition::NextExit,
         "removed" => Condition::Removed,
@@ -264,8 +267,8 @@ async fn ended(
     condition: Condition,
 ) -> i32 {
     let mut code = container.exit.as_ref().map_or(0, |exit| exit.code);
-    let is_at_rest = matches!(container.state, ContainerState::Created | ContainerState::Exited);
-    if condition == Condition::NotRunning && is_at_rest {
+    let is_stopped = matches!(container.state, ContainerState::Created | ContainerState::Exited);
+    if condition == Condition::NotRunning && is_stopped {
         return code;
     }
     loop {
@@ -281,7 +284,7 @@ async fn ended(
                 ContainerEventKind::Removed => return code,
                 _ => {}
             },
-            // Its end may be among those that were missed.
+            // The container's exit may be among the missed events.
             Err(RecvError::Lagged(_)) => match engine.inspect(&container.id) {
                 Ok(now) => {
                     code = now.exit.as_ref().map_or(code, |exit| exit.code);
@@ -292,9 +295,31 @@ async fn ended(
                 Err(_) => return code,
             },
             Err(RecvError::Closed) => {
-                // The agent ends; the container goes on.
+                // The agent is shutting down while the container keeps running, so there is no exit code to send.
                 tokio::time::sleep(Duration::MAX).await;
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::params;
+
+    #[test]
+    fn a_stop_has_a_timeout_and_a_signal() {
+        for (query, signal, timeout) in [
+            ("t=&signal=", None, None),
+            ("t=5&signal=SIGINT", Some(2), Some(Duration::from_secs(5))),
+            ("t=-1&signal=9", Some(9), Some(Duration::MAX)),
+            ("t=-7&signal=HUP", Some(1), Some(Duration::ZERO)),
+        ] {
+            let options = stop_options(&params(query)).unwrap();
+            assert_eq!((options.signal, options.grace), (signal, timeout), "{query}");
+        }
+        for query in ["t=5s", "signal=SIGNOPE"] {
+            assert!(stop_options(&params(query)).is_err(), "{query}");
         }
     }
 }

@@ -11,18 +11,18 @@ use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use self::spec::Asked;
+use self::spec::CreateRequest;
+use crate::body;
+use crate::cluster::Cluster;
 use crate::create::endpoints::Endpoint;
 use crate::error::ApiError;
-use crate::lifecycle::prune_filter;
-use crate::query::{Filters, Params, matches, text};
-use crate::swarm::Cluster;
+use crate::query::{Filters, Params, matches, prune_filter, text};
 use crate::swarm::network as overlay;
-use crate::{body, container};
+use crate::time::rfc3339;
 
 mod spec;
 
-const KNOWN: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
+const FILTERS: [&str; 7] = ["dangling", "driver", "id", "label", "name", "scope", "type"];
 
 /// `GET /networks`.
 pub(crate) async fn list(
@@ -30,7 +30,7 @@ pub(crate) async fn list(
     State(cluster): State<Cluster>,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::of(&params, &KNOWN, &[])?;
+    let filters = Filters::of(&params, &FILTERS)?;
     let dangling = filters.boolean("dangling")?;
     if let Some(kind) =
         filters.values("type").iter().find(|kind| !matches!(kind.as_str(), "custom" | "builtin"))
@@ -38,7 +38,7 @@ pub(crate) async fn list(
         return Err(ApiError::BadRequest(format!("invalid filter: 'type'='{kind}'")));
     }
     let mut networks = engine.networks();
-    // This host's copies of the cluster's networks may be late, and do not say everything.
+    // This host's copies of the cluster's networks may be stale, and lack some fields.
     for network in overlay::all(&cluster).await.unwrap_or_default() {
         match networks.iter_mut().find(|known| known.id == network.id) {
             Some(known) => {
@@ -48,8 +48,8 @@ pub(crate) async fn list(
         }
     }
     let shown = networks.iter().filter(|network| admits(&filters, dangling, network));
-    // As in Docker, the list does not say who is on them.
-    Ok(Json(shown.map(|network| shown_with(network, &[])).collect()))
+    // As in Docker, the list leaves `Containers` empty.
+    Ok(Json(shown.map(|network| to_json(network, &[])).collect()))
 }
 
 fn admits(filters: &Filters, dangling: Option<bool>, network: &NetworkInfo) -> bool {
@@ -64,7 +64,7 @@ fn admits(filters: &Filters, dangling: Option<bool>, network: &NetworkInfo) -> b
         && filters.admits_labels(&spec.labels)
 }
 
-/// Those that are always there were not made.
+/// Built-in networks have no creation time.
 fn is_builtin(network: &NetworkInfo) -> bool {
     network.created_at_ms == 0
 }
@@ -82,7 +82,7 @@ pub(crate) async fn inspect(
 ) -> Result<Json<Value>, ApiError> {
     let prefers_cluster = text(&params, "scope") == Some("swarm");
     let network = find(&engine, &cluster, &name, prefers_cluster).await?;
-    Ok(Json(shown_with(&network, &network.endpoints)))
+    Ok(Json(to_json(&network, &network.endpoints)))
 }
 
 /// A network of this host or of the cluster. Both may have one of that name.
@@ -104,7 +104,7 @@ async fn find(
 }
 
 /// A network in Docker's words.
-fn shown_with(network: &NetworkInfo, endpoints: &[EndpointInfo]) -> Value {
+fn to_json(network: &NetworkInfo, endpoints: &[EndpointInfo]) -> Value {
     let spec = &network.spec;
     let pool = |pool: &agent_engine::network::spec::AddressPool| {
         let mut shown = json!({ "Subnet": pool.subnet });
@@ -123,7 +123,7 @@ fn shown_with(network: &NetworkInfo, endpoints: &[EndpointInfo]) -> Value {
     json!({
         "Name": spec.name,
         "Id": network.id,
-        "Created": container::rfc3339(network.created_at_ms),
+        "Created": rfc3339(network.created_at_ms),
         "Scope": scope(network),
         "Driver": spec.driver.name(),
         "EnableIPv4": !spec.no_ipv4,
@@ -156,8 +156,8 @@ pub(crate) async fn create(
     State(cluster): State<Cluster>,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
-    let mut spec = body::read::<Asked>(&bytes)?.spec()?;
-    let warning = spec::drop_idle_options(&mut spec);
+    let mut spec = body::read::<CreateRequest>(&bytes)?.spec()?;
+    let warning = spec::drop_ineffective_options(&mut spec);
     if ["bridge", "default", "host", "none"].contains(&spec.name.as_str()) {
         let rule = format!("operation is not permitted on predefined {} network", spec.name);
         return Err(ApiError::Forbidden(rule));
@@ -166,14 +166,7 @@ pub(crate) async fn create(
         let id = overlay::create(&cluster, &engine, spec).await?;
         return Ok((StatusCode::CREATED, Json(json!({ "Id": id, "Warning": warning }))));
     }
-    let made = engine.create_network(spec).await.map_err(|error| match ApiError::from(error) {
-        // Clients look for the words, and try the next range.
-        error if error.message().contains(" overlaps ") => {
-            let ours = error.message();
-            ApiError::Forbidden(format!("Pool overlaps with other one on this address space: {ours}"))
-        }
-        error => error,
-    })?;
+    let made = engine.create_network(spec).await?;
     Ok((StatusCode::CREATED, Json(json!({ "Id": made.id, "Warning": warning }))))
 }
 
@@ -211,9 +204,9 @@ pub(crate) async fn connect(
     Path(name): Path<String>,
     bytes: Bytes,
 ) -> Result<StatusCode, ApiError> {
-    let asked: Connect = body::read(&bytes)?;
-    let container = asked.container.trim_start_matches('/');
-    engine.connect_network(container, asked.endpoint_config.on(&name)?).await?;
+    let request: Connect = body::read(&bytes)?;
+    let container = request.container.trim_start_matches('/');
+    engine.connect_network(container, request.endpoint_config.on(&name)?).await?;
     Ok(StatusCode::OK)
 }
 
@@ -230,8 +223,8 @@ pub(crate) async fn disconnect(
     Path(name): Path<String>,
     bytes: Bytes,
 ) -> Result<StatusCode, ApiError> {
-    let asked: Disconnect = body::read(&bytes)?;
-    engine.disconnect_network(&name, asked.container.trim_start_matches('/'), asked.force).await?;
+    let request: Disconnect = body::read(&bytes)?;
+    engine.disconnect_network(&name, request.container.trim_start_matches('/'), request.force).await?;
     Ok(StatusCode::OK)
 }
 
@@ -256,7 +249,7 @@ mod tests {
         let all = [network("bridge", 0), network("app_default", 1), network("app_back", 2)];
         let shown = |text: &str| {
             let params = Query(vec![("filters".to_owned(), text.to_owned())]);
-            let filters = Filters::of(&params, &KNOWN, &[]).unwrap();
+            let filters = Filters::of(&params, &FILTERS).unwrap();
             let dangling = filters.boolean("dangling").unwrap();
             let names =
                 all.iter().filter(|one| admits(&filters, dangling, one)).map(|one| one.spec.name.as_str());
@@ -271,7 +264,7 @@ mod tests {
 
     #[test]
     fn a_network_has_dockers_fields() {
-        let shown = shown_with(&network("app", 1_700_000_000_000), &[]);
+        let shown = to_json(&network("app", 1_700_000_000_000), &[]);
         assert_eq!(
             (&shown["Driver"], &shown["Scope"], &shown["EnableIPv4"]),
             (&"bridge".into(), &"local".into(), &true.into())

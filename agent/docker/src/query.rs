@@ -1,18 +1,20 @@
-//! Query parameters as Docker reads them: which of two counts, what is false,
-//! and the two spellings of `filters`.
+//! Query parameters and filters, read as Docker reads them.
 
 use std::collections::BTreeMap;
 
+use agent_engine::image::{Platform, Reference};
+use agent_engine::{PruneFilter, WindowSize};
 use axum::extract::Query;
 use regex::RegexBuilder;
 use serde::Deserialize;
 
 use crate::error::ApiError;
+use crate::time;
 
 /// The parameters of a request, in their order.
 pub(crate) type Params = Query<Vec<(String, String)>>;
 
-/// A parameter; the first of two counts.
+/// A parameter's value. Of two with one name, the first counts.
 pub(crate) fn text<'p>(params: &'p Params, name: &str) -> Option<&'p str> {
     params.iter().find(|(key, _)| key == name).map(|(_, value)| value.as_str())
 }
@@ -27,33 +29,13 @@ pub(crate) fn is_true(value: &str) -> bool {
     !matches!(value.trim().to_ascii_lowercase().as_str(), "" | "0" | "no" | "false" | "none")
 }
 
-/// A moment as Docker's filters have it, in milliseconds since 1970: seconds since 1970, a time, or how long ago.
-pub(crate) fn moment_ms(text: &str) -> Result<u64, String> {
-    let wrong = || "expected a duration (24h), a timestamp, or seconds since 1970".to_owned();
-    let ms = |moment: i64| u64::try_from(moment).map_err(|_| wrong());
-    if let Ok(seconds) = text.parse::<f64>() {
-        // Nanoseconds after the point are more than is asked for here.
-        return jiff::Timestamp::from_duration(
-            jiff::SignedDuration::try_from_secs_f64(seconds).map_err(|_| wrong())?,
-        )
-        .map_err(|_| wrong())
-        .and_then(|moment| ms(moment.as_millisecond()));
-    }
-    if let Ok(moment) = text.parse::<jiff::Timestamp>() {
-        return ms(moment.as_millisecond());
-    }
-    let ago: jiff::SignedDuration = text.parse().map_err(|_| wrong())?;
-    let moment = jiff::Timestamp::now().checked_sub(ago).map_err(|_| wrong())?;
-    ms(moment.as_millisecond())
-}
-
-/// Docker takes names in filters for expressions. One that is no expression matches nothing but itself.
+/// Matches a name filter, which is a regular expression. An invalid expression matches only itself.
 pub(crate) fn matches(expression: &str, text: &str) -> bool {
     let compiled = RegexBuilder::new(expression).size_limit(1 << 20).build();
     expression == text || compiled.is_ok_and(|compiled| compiled.is_match(text))
 }
 
-/// What a list is to be reduced to: values by the name of the filter.
+/// The `filters` parameter: values by filter name.
 #[derive(Debug, Default)]
 pub(crate) struct Filters(BTreeMap<String, Vec<String>>);
 
@@ -66,8 +48,8 @@ enum Values {
 }
 
 impl Filters {
-    /// Reads `filters`, of which `known` are understood and `later` exist, but not here.
-    pub(crate) fn of(params: &Params, known: &[&str], later: &[&str]) -> Result<Self, ApiError> {
+    /// Parses `filters`, and refuses names that are not `known`.
+    pub(crate) fn of(params: &Params, known: &[&str]) -> Result<Self, ApiError> {
         let Some(text) = text(params, "filters").filter(|text| !text.trim().is_empty()) else {
             return Ok(Self::default());
         };
@@ -75,9 +57,6 @@ impl Filters {
             .map_err(|error| ApiError::BadRequest(format!("invalid filters: {error}")))?;
         let mut filters = BTreeMap::new();
         for (name, values) in sent {
-            if later.contains(&name.as_str()) {
-                return Err(ApiError::NotSupported(format!("filter '{name}'")));
-            }
             if !known.contains(&name.as_str()) {
                 return Err(ApiError::BadRequest(format!("invalid filter '{name}'")));
             }
@@ -106,7 +85,7 @@ impl Filters {
         self.admits_labels_by("label", labels)
     }
 
-    /// The same for a filter of another name.
+    /// Like [`Self::admits_labels`], for a label filter with another name.
     pub(crate) fn admits_labels_by(&self, name: &str, labels: &BTreeMap<String, String>) -> bool {
         self.values(name).iter().all(|wanted| match wanted.split_once('=') {
             Some((key, value)) => labels.get(key).is_some_and(|found| found == value),
@@ -133,12 +112,73 @@ impl Filters {
     }
 }
 
+/// `since` or `until` of logs, in nanoseconds since 1970. Docker's client sends 0 for no bound.
+pub(crate) fn timestamp_ns(params: &Params, name: &str) -> Result<Option<u64>, ApiError> {
+    let Some(text) = text(params, name).filter(|text| !matches!(*text, "" | "0")) else { return Ok(None) };
+    // Seconds and nanoseconds, which a floating point number would round.
+    if let Some((seconds, fraction)) = text.split_once('.')
+        && let (Ok(seconds), Ok(nanoseconds)) =
+            (seconds.parse::<u64>(), format!("{fraction:0<9}").parse::<u64>())
+        && fraction.len() <= 9
+    {
+        return Ok(Some(seconds.saturating_mul(1_000_000_000).saturating_add(nanoseconds)));
+    }
+    let ms = time::parse_ms(text).map_err(|error| ApiError::BadRequest(format!("{name}: {error}")))?;
+    Ok(Some(ms.saturating_mul(1_000_000)))
+}
+
+/// The `platform` parameter, as JSON or as `os/arch`.
+pub(crate) fn platform(params: &Params) -> Result<Option<Platform>, ApiError> {
+    let Some(given) = text(params, "platform").filter(|text| !text.is_empty()) else { return Ok(None) };
+    let parsed = match given.starts_with('{') {
+        true => serde_json::from_str(given).map_err(|fault| fault.to_string()),
+        false => given.parse::<Platform>().map_err(|fault| fault.to_string()),
+    };
+    parsed.map(Some).map_err(|fault| ApiError::BadRequest(format!("invalid platform: {fault}")))
+}
+
+/// The `h` and `w` parameters of a resize.
+pub(crate) fn window_size(params: &Params) -> Result<WindowSize, ApiError> {
+    let number =
+        |name: &str| text(params, name).and_then(|text| text.parse().ok()).filter(|number| *number > 0);
+    match (number("h"), number("w")) {
+        (Some(rows), Some(columns)) => Ok(WindowSize { rows, columns }),
+        _ => Err(ApiError::BadRequest(
+            "h and w must be the terminal's height and width in rows and columns".to_owned(),
+        )),
+    }
+}
+
+/// The filters of a prune of containers or networks.
+pub(crate) fn prune_filter(params: &Params) -> Result<PruneFilter, ApiError> {
+    let filters = Filters::of(params, &["label", "label!", "until"])?;
+    let until = filters.values("until").last().map(|text| time::parse_ms(text)).transpose();
+    Ok(PruneFilter {
+        until_ms: until.map_err(|error| ApiError::BadRequest(format!("invalid filter 'until': {error}")))?,
+        labels: filters.values("label").to_vec(),
+        without_labels: filters.values("label!").to_vec(),
+    })
+}
+
+/// Parses an image reference that a client has sent.
+pub(crate) fn reference(text: &str) -> Result<Reference, ApiError> {
+    text.parse().map_err(|error| ApiError::BadRequest(format!("invalid reference format: {error}")))
+}
+
+/// `repo` and `tag` of a commit or an import: the name of the new image, if it is to have one.
+pub(crate) fn new_image_name(params: &Params) -> Result<Option<Reference>, ApiError> {
+    let given = |name| text(params, name).filter(|value| !value.is_empty());
+    let tag = given("tag").map(|tag| format!(":{tag}")).unwrap_or_default();
+    given("repo").map(|repository| reference(&format!("{repository}{tag}"))).transpose()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fixtures::params;
 
-    fn params(filters: &str) -> Params {
-        Query(vec![("filters".to_owned(), filters.to_owned())])
+    fn filters(text: &str) -> Params {
+        params(&format!("filters={text}"))
     }
 
     #[test]
@@ -153,7 +193,7 @@ mod tests {
     #[test]
     fn both_spellings_of_filters_mean_the_same() {
         for text in [r#"{"label":{"a=b":true,"c":true,"d":false}}"#, r#"{"label":["a=b","c"]}"#] {
-            let filters = Filters::of(&params(text), &["label"], &[]).unwrap();
+            let filters = Filters::of(&filters(text), &["label"]).unwrap();
             assert_eq!(filters.values("label"), ["a=b", "c"], "{text}");
             let labels = |pairs: &[(&str, &str)]| {
                 pairs.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect()
@@ -165,24 +205,74 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_seconds_times_or_how_long_ago() {
-        assert_eq!(moment_ms("1700000000").unwrap(), 1_700_000_000_000);
-        assert_eq!(moment_ms("1700000000.5").unwrap(), 1_700_000_000_500);
-        assert_eq!(moment_ms("2023-11-14T22:13:20Z").unwrap(), 1_700_000_000_000);
-        let now = u64::try_from(jiff::Timestamp::now().as_millisecond()).unwrap();
-        assert!(now - moment_ms("24h").unwrap() < 86_500_000);
-        for text in ["soon", "-5", "", "1e300", "NaN"] {
-            assert!(moment_ms(text).is_err(), "{text}");
-        }
+    fn filters_that_nobody_knows_are_refused() {
+        let refusal = |text| Filters::of(&filters(text), &["label"]).map(drop).unwrap_err().to_string();
+        assert_eq!(refusal(r#"{"colour":["red"]}"#), "invalid filter 'colour'");
+        assert!(refusal("[1]").contains("invalid filters"));
+        assert!(Filters::of(&filters(""), &[]).is_ok(), "an empty one is none");
     }
 
     #[test]
-    fn filters_that_nobody_knows_are_refused() {
-        let refusal =
-            |text| Filters::of(&params(text), &["label"], &["health"]).map(drop).unwrap_err().to_string();
-        assert_eq!(refusal(r#"{"colour":["red"]}"#), "invalid filter 'colour'");
-        assert!(refusal(r#"{"health":["none"]}"#).contains("not supported"));
-        assert!(refusal("[1]").contains("invalid filters"));
-        assert!(Filters::of(&params(""), &[], &[]).is_ok(), "an empty one is none");
+    fn moments_keep_their_nanoseconds() {
+        let read = |value: &str| timestamp_ns(&Query(vec![("since".to_owned(), value.to_owned())]), "since");
+        assert_eq!(read("1700000000.000000007").unwrap(), Some(1_700_000_000_000_000_007));
+        assert_eq!(read("1700000000.5").unwrap(), Some(1_700_000_000_500_000_000));
+        assert_eq!((read("0").unwrap(), read("").unwrap()), (None, None));
+        assert!(read("soon").is_err());
+    }
+
+    #[test]
+    fn the_first_of_two_parameters_counts() {
+        assert!(!flag(&params("all=0&all=1"), "all"));
+        assert!(!flag(&params("size=1"), "all"));
+    }
+
+    #[test]
+    fn a_boolean_filter_has_exactly_one_value() {
+        let read = |text| Filters::of(&filters(text), &["dangling"]).unwrap().boolean("dangling").ok();
+        assert_eq!(read("{}"), Some(None));
+        assert_eq!(read(r#"{"dangling":{"true":true}}"#), Some(Some(true)));
+        assert_eq!(read(r#"{"dangling":["0"]}"#), Some(Some(false)));
+        assert_eq!(read(r#"{"dangling":["true","false"]}"#), None);
+        assert_eq!(read(r#"{"dangling":["yes"]}"#), None);
+    }
+
+    #[test]
+    fn a_prune_takes_labels_and_a_time() {
+        let filter =
+            prune_filter(&filters(r#"{"label":["a=b"],"label!":["keep"],"until":["1700000000"]}"#)).unwrap();
+        assert_eq!(filter.labels, ["a=b"]);
+        assert_eq!(filter.without_labels, ["keep"]);
+        assert_eq!(filter.until_ms, Some(1_700_000_000_000));
+        assert!(prune_filter(&filters(r#"{"until":["soon"]}"#)).is_err());
+        assert!(prune_filter(&filters(r#"{"name":["web"]}"#)).is_err(), "ignoring it would remove too much");
+    }
+
+    #[test]
+    fn a_platform_is_text_or_json() {
+        let read = |query| platform(&params(query)).unwrap().map(|platform| platform.to_string());
+        assert_eq!(read("platform="), None);
+        assert_eq!(read("platform=linux/arm/v7").unwrap(), "linux/arm/v7");
+        assert_eq!(
+            read(r#"platform={"architecture":"arm","os":"linux","variant":"v7"}"#).unwrap(),
+            "linux/arm/v7"
+        );
+    }
+
+    #[test]
+    fn a_new_image_is_named_by_repo_and_tag() {
+        let read = |query| new_image_name(&params(query)).map(|name| name.map(|name| name.to_string())).ok();
+        assert_eq!(read("repo=&tag=1"), Some(None));
+        assert_eq!(read("repo=docker.io/library/app&tag=1"), Some(Some("app:1".to_owned())));
+        assert_eq!(read("repo=app:2&tag="), Some(Some("app:2".to_owned())));
+        assert_eq!(read("repo=app:2&tag=1"), None);
+    }
+
+    #[test]
+    fn a_resize_needs_rows_and_columns() {
+        assert_eq!(window_size(&params("h=24&w=80")).unwrap(), WindowSize { rows: 24, columns: 80 });
+        for query in ["h=24", "h=0&w=80", "h=24&w=65536"] {
+            assert!(window_size(&params(query)).is_err(), "{query}");
+        }
     }
 }

@@ -1,6 +1,6 @@
-//! Quotation marks in the address of a request. By the rules they are written `%22`; scripts with `curl` write filters as they are,
-//! and Docker's engine takes that. Only the first line of a connection is looked at: who sends several requests over one knows the
-//! rules.
+//! Accepts unescaped quotation marks in the request line. Scripts with `curl` write JSON filters that way and Docker
+//! accepts it, but hyper requires `%22`. Only the first request of a connection is rewritten: clients that reuse
+//! connections escape correctly.
 
 use std::io;
 use std::pin::Pin;
@@ -8,10 +8,10 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Longest first line that is looked at whole.
+/// The longest request line that is rewritten.
 const MAX_REQUEST_LINE_BYTES: usize = 64 << 10;
 
-/// A connection whose first line has no quotation marks.
+/// A connection on which the quotation marks of the first line are escaped.
 #[derive(Debug)]
 pub(crate) struct Unquoted<S> {
     stream: S,
@@ -27,8 +27,8 @@ impl<S> Unquoted<S> {
     }
 }
 
-/// The bytes with the marks of their first line written out.
-fn written_out(bytes: &[u8]) -> Vec<u8> {
+/// Escapes the quotation marks in the first line of `bytes`.
+fn escape_quotes(bytes: &[u8]) -> Vec<u8> {
     let end = bytes.iter().position(|byte| *byte == b'\n').unwrap_or(bytes.len());
     let (line, rest) = bytes.split_at(end);
     let mut whole = Vec::with_capacity(bytes.len() + 16);
@@ -56,7 +56,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Unquoted<S> {
             let read = buffer.filled();
             own.line.extend_from_slice(read);
             if read.is_empty() || read.contains(&b'\n') || own.line.len() > MAX_REQUEST_LINE_BYTES {
-                own.line = written_out(&own.line);
+                own.line = escape_quotes(&own.line);
                 own.passed = Some(0);
             }
         }
@@ -68,7 +68,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for Unquoted<S> {
         into.put_slice(&own.line[passed..passed + count]);
         own.passed = Some(passed + count);
         if passed + count == own.line.len() {
-            (own.line, own.passed) = (Vec::new(), Some(0));
+            own.line = Vec::new();
+            own.passed = Some(0);
         }
         Poll::Ready(Ok(()))
     }

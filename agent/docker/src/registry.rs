@@ -9,22 +9,21 @@ use serde_json::{Value, json};
 
 use crate::credentials;
 use crate::error::ApiError;
-use crate::query::{Filters, Params, text};
+use crate::query::{Filters, Params, reference, text};
+use crate::router::without_suffix;
 
 /// Results of a search, unless the client says how many.
-const USUAL: usize = 25;
-/// The most of them.
+const DEFAULT_RESULTS: usize = 25;
+/// The largest `limit` of a search.
 const MAX_RESULTS: usize = 100;
 
-/// `GET /distribution/{name}/json`: what a name stands for in its registry.
+/// `GET /distribution/{name}/json`: an image's descriptor and platforms, from its registry.
 pub(crate) async fn distribution(
     State(engine): State<Engine>,
     Path(path): Path<String>,
     headers: HeaderMap,
 ) -> Result<Json<Value>, ApiError> {
-    let name = path.strip_suffix("/json").ok_or(ApiError::NoSuchPage)?;
-    let image = name.parse::<Reference>();
-    let image = image.map_err(|fault| ApiError::BadRequest(format!("invalid reference format: {fault}")))?;
+    let image = reference(without_suffix(&path))?;
     let found = engine.images().distribution(&image, credentials::of(&headers, &image).as_ref()).await?;
     Ok(Json(json!({
         "Descriptor": {
@@ -44,15 +43,15 @@ pub(crate) async fn search(
 ) -> Result<Json<Value>, ApiError> {
     let term = text(&params, "term").map(str::trim).filter(|term| !term.is_empty());
     let term = term.ok_or_else(|| ApiError::BadRequest("a search needs a term".to_owned()))?;
-    let most = match text(&params, "limit").filter(|limit| !matches!(*limit, "" | "0")) {
-        None => USUAL,
+    let limit = match text(&params, "limit").filter(|limit| !matches!(*limit, "" | "0")) {
+        None => DEFAULT_RESULTS,
         Some(limit) => {
             limit.parse().ok().filter(|limit| (1..=MAX_RESULTS).contains(limit)).ok_or_else(|| {
                 ApiError::BadRequest(format!("limit {limit} is outside the range of [1, {MAX_RESULTS}]"))
             })?
         }
     };
-    let filters = Filters::of(&params, &["is-automated", "is-official", "stars"], &[])?;
+    let filters = Filters::of(&params, &["is-automated", "is-official", "stars"])?;
     let official = filters.boolean("is-official")?;
     let automated = filters.boolean("is-automated")?;
     let stars = filters.values("stars").iter().filter_map(|count| count.parse().ok()).max().unwrap_or(0);
@@ -68,7 +67,7 @@ pub(crate) async fn search(
         None => ("docker.io", term),
     };
     let login = format!("{registry}/x").parse().ok().and_then(|image| credentials::of(&headers, &image));
-    let found = engine.images().search(registry, word, most, login.as_ref()).await?;
+    let found = engine.images().search(registry, word, limit, login.as_ref()).await?;
     let row = |one: FoundRepository| {
         let name = if named.is_some() { format!("{registry}/{}", one.name) } else { one.name };
         json!({

@@ -1,5 +1,5 @@
-//! `GET /containers/{name}/stats`: what a container uses, with the numbers from which `docker stats`, Portainer and monitors make
-//! theirs: shares of the processor come from two readings and what the host did meanwhile.
+//! `GET /containers/{name}/stats`: a container's resource usage. Clients compute CPU percentages from two samples and
+//! the host's CPU time between them.
 
 use std::time::Duration;
 
@@ -14,8 +14,8 @@ use serde_json::{Map, Value, json};
 use crate::error::ApiError;
 use crate::query::{Params, is_true, text};
 
-/// Between two readings.
-const EVERY: Duration = Duration::from_secs(1);
+/// Between two samples.
+const INTERVAL: Duration = Duration::from_secs(1);
 /// Linux counts the host's processor time in hundredths of a second.
 const TICK_NS: u64 = 10_000_000;
 
@@ -27,25 +27,25 @@ pub(crate) async fn stats(
 ) -> Result<Response, ApiError> {
     let container = engine.inspect(name.trim_start_matches('/'))?;
     let flag = |name: &str, otherwise: bool| text(&params, name).map_or(otherwise, is_true);
-    let goes_on = flag("stream", true);
+    let is_streaming = flag("stream", true);
     let one_shot = flag("one-shot", false);
-    let mut before = Reading::default();
-    if !goes_on && !one_shot && container.state.is_alive() {
-        before = Reading::take(&engine, &container).await;
-        tokio::time::sleep(EVERY).await;
+    let mut before = Sample::default();
+    if !is_streaming && !one_shot && container.state.is_alive() {
+        before = Sample::take(&engine, &container).await;
+        tokio::time::sleep(INTERVAL).await;
     }
-    let first = Reading::take(&engine, &container).await;
-    let line = format!("{}\n", shown(&container, &first, &before));
+    let first = Sample::take(&engine, &container).await;
+    let line = format!("{}\n", to_json(&container, &first, &before));
     let kind = [(CONTENT_TYPE, "application/json")];
-    if !goes_on {
+    if !is_streaming {
         return Ok((kind, line).into_response());
     }
     let rest = stream::unfold((engine, container, first), |(engine, container, before)| async move {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(INTERVAL).await;
         // The stream ends with the container's removal.
         let container = engine.inspect(&container.id).ok()?;
-        let now = Reading::take(&engine, &container).await;
-        let line = format!("{}\n", shown(&container, &now, &before));
+        let now = Sample::take(&engine, &container).await;
+        let line = format!("{}\n", to_json(&container, &now, &before));
         Some((line, (engine, container, now)))
     });
     let lines = futures::StreamExt::chain(stream::iter([line]), rest);
@@ -53,20 +53,20 @@ pub(crate) async fn stats(
         .into_response())
 }
 
-/// What a container and its host did until a moment; of one that does not run, nothing.
+/// The counters of a container and its host at one time. Empty for a container that is not running.
 #[derive(Default)]
-struct Reading {
+struct Sample {
     at: String,
     used: Option<Statistics>,
     host_ns: u64,
 }
 
-impl Reading {
+impl Sample {
     async fn take(engine: &Engine, container: &Container) -> Self {
         if !container.state.is_alive() {
             return Self::default();
         }
-        // One that ends in this moment uses nothing.
+        // A container that has just exited has no statistics.
         let used = engine.statistics(&container.id).await.ok();
         let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
         Self { at: jiff::Timestamp::now().to_string(), used, host_ns: host_ns(&stat) }
@@ -80,9 +80,9 @@ fn host_ns(stat: &str) -> u64 {
     ticks.fold(0, u64::saturating_add).saturating_mul(TICK_NS)
 }
 
-fn shown(container: &Container, now: &Reading, before: &Reading) -> Value {
+fn to_json(container: &Container, now: &Sample, before: &Sample) -> Value {
     const NEVER: &str = "0001-01-01T00:00:00Z";
-    let time = |reading: &Reading| if reading.at.is_empty() { NEVER.to_owned() } else { reading.at.clone() };
+    let time = |sample: &Sample| if sample.at.is_empty() { NEVER.to_owned() } else { sample.at.clone() };
     let mut all = json!({
         "name": format!("/{}", container.name),
         "id": container.id,
@@ -118,8 +118,8 @@ fn shown(container: &Container, now: &Reading, before: &Reading) -> Value {
     all
 }
 
-fn cpu(reading: &Reading) -> Value {
-    let Some(used) = &reading.used else {
+fn cpu(sample: &Sample) -> Value {
+    let Some(used) = &sample.used else {
         let usage = json!({ "total_usage": 0, "usage_in_kernelmode": 0, "usage_in_usermode": 0 });
         let throttling = json!({ "periods": 0, "throttled_periods": 0, "throttled_time": 0 });
         return json!({ "cpu_usage": usage, "throttling_data": throttling });
@@ -131,7 +131,7 @@ fn cpu(reading: &Reading) -> Value {
             "usage_in_kernelmode": counted("system_usec") * 1000,
             "usage_in_usermode": counted("user_usec") * 1000,
         },
-        "system_cpu_usage": reading.host_ns,
+        "system_cpu_usage": sample.host_ns,
         "online_cpus": std::thread::available_parallelism().map_or(1, usize::from),
         "throttling_data": {
             "periods": counted("nr_periods"),
@@ -143,13 +143,19 @@ fn cpu(reading: &Reading) -> Value {
 
 fn blocks(used: Option<&Statistics>) -> Value {
     let transfers = used.map(|used| used.detail.block.as_slice()).unwrap_or_default();
-    let row = |device: (u64, u64), is_write: bool, value: u64| json!({ "major": device.0, "minor": device.1, "op": if is_write { "write" } else { "read" }, "value": value });
-    let bytes = transfers.iter().map(|one| row(one.device, one.is_write, one.bytes)).collect::<Vec<_>>();
-    let counts = transfers.iter().filter_map(|one| Some(row(one.device, one.is_write, one.operations?)));
+    let mut bytes = Vec::new();
+    let mut counts = Vec::new();
+    for transfer in transfers {
+        let (major, minor) = transfer.device;
+        let operation = if transfer.is_write { "write" } else { "read" };
+        let row = |value: u64| json!({ "major": major, "minor": minor, "op": operation, "value": value });
+        bytes.push(row(transfer.bytes));
+        counts.extend(transfer.operations.map(row));
+    }
     let given = |rows: Vec<Value>| if rows.is_empty() { Value::Null } else { Value::Array(rows) };
     json!({
         "io_service_bytes_recursive": given(bytes),
-        "io_serviced_recursive": given(counts.collect()),
+        "io_serviced_recursive": given(counts),
         "io_queue_recursive": null,
         "io_service_time_recursive": null,
         "io_wait_time_recursive": null,

@@ -1,5 +1,5 @@
-//! Streams between a client and a program: the connection stops being HTTP and carries input one way and output the
-//! other, in frames that tell output and errors apart, or as they are where there is a terminal.
+//! The streams of attach and exec. The HTTP connection is hijacked, and carries input one way and output the other.
+//! Output is multiplexed in frames that tell stdout from stderr, unless there is a terminal.
 
 use std::time::Duration;
 
@@ -15,50 +15,50 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::error::ApiError;
 
-/// The most that is passed on at once, in bytes.
-const PIECE: usize = 32 << 10;
-/// How long a client that has seen the end may take to leave.
-const LAST_INPUT: Duration = Duration::from_secs(10);
+/// The most that is copied at once.
+const CHUNK_BYTES: usize = 32 << 10;
+/// For a client to disconnect after the end of its stream.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Docker's library for Python reads the head of the answer through a buffer and the stream past it, so it loses output that
 /// arrives together with the head. Docker's engine is slow enough to hide that.
 const PYTHON_HEAD_START: Duration = Duration::from_millis(30);
-/// Stream, three zeros, length.
-const HEAD: usize = 8;
-/// What output in frames is called, and output that is not.
-const FRAMES: &str = "application/vnd.docker.multiplexed-stream";
-pub(crate) const RAW: &str = "application/vnd.docker.raw-stream";
+/// A frame's header: the stream's number, three zeros, and the length.
+const HEADER_BYTES: usize = 8;
+/// The content types of output with and without frames.
+const MULTIPLEXED: &str = "application/vnd.docker.multiplexed-stream";
+const RAW: &str = "application/vnd.docker.raw-stream";
 
-/// The type of a stream of a program with or without a terminal.
-pub(crate) fn kind(terminal: bool) -> &'static str {
-    if terminal { RAW } else { FRAMES }
+/// The content type for a process with or without a terminal.
+pub(crate) fn content_type(terminal: bool) -> &'static str {
+    if terminal { RAW } else { MULTIPLEXED }
 }
 
-/// What a client wants of a program's streams.
+/// Which of a process's streams a client attaches to, and how.
 #[derive(Debug, Clone)]
-pub(crate) struct Wanted {
+pub(crate) struct Options {
     pub(crate) stdin: bool,
     pub(crate) stdout: bool,
     pub(crate) stderr: bool,
-    /// Whether the end of what the client sends is the end of the program's input. That of a container which runs already is left
+    /// Whether the end of the client's input closes the process's stdin. A container that is already running keeps it
     /// open for the next client.
     pub(crate) ends_input: bool,
-    /// Of a terminal: what is typed to leave it.
+    /// The key sequence that detaches from a terminal.
     pub(crate) keys: Vec<u8>,
     /// Whether output comes in frames. That is the client's choice; most want none of a terminal.
     pub(crate) frames: bool,
 }
 
-/// One output in a frame.
+/// Wraps output in a frame of stdout or stderr.
 pub(crate) fn frame(stderr: bool, data: &[u8]) -> Vec<u8> {
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX).to_be_bytes();
     [&[if stderr { 2 } else { 1 }, 0, 0, 0], &length[..], data].concat()
 }
 
-/// How a client takes part in a stream.
-pub(crate) enum Line {
-    /// The connection stops being HTTP, as most clients ask for; output begins after the delay.
+/// How a stream reaches the client.
+pub(crate) enum Transport {
+    /// The connection is hijacked, as most clients request. Output begins after the delay.
     Upgraded(OnUpgrade, Option<Duration>),
-    /// Output is the body of an ordinary answer, and there is no input: for those that only read.
+    /// Output is the body of an ordinary response, and there is no input.
     Plain,
 }
 
@@ -73,37 +73,39 @@ pub(crate) enum Opening {
     Here(Client),
 }
 
-impl Line {
-    /// Takes the connection over, if the client asked for that.
-    pub(crate) fn of(request: &mut Request) -> Line {
-        let wanted =
+impl Transport {
+    /// Hijacks the connection, if the client asked for an upgrade.
+    pub(crate) fn of(request: &mut Request) -> Transport {
+        let wants_upgrade =
             request.headers().get(UPGRADE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"tcp"));
-        let line = request.extensions_mut().remove::<OnUpgrade>().filter(|_| wanted);
+        let upgrade = request.extensions_mut().remove::<OnUpgrade>().filter(|_| wants_upgrade);
         let is_python = request
             .headers()
             .get(USER_AGENT)
             .is_some_and(|name| name.as_bytes().starts_with(b"docker-sdk-python"));
-        line.map_or(Line::Plain, |line| Line::Upgraded(line, is_python.then_some(PYTHON_HEAD_START)))
+        upgrade.map_or(Transport::Plain, |upgrade| {
+            Transport::Upgraded(upgrade, is_python.then_some(PYTHON_HEAD_START))
+        })
     }
 
-    /// The answer, and the stream that begins with it.
-    pub(crate) fn answer(self, terminal: bool) -> (Response, Opening) {
-        let kind = HeaderValue::from_static(kind(terminal));
+    /// The response, and the stream that begins once it is sent.
+    pub(crate) fn respond(self, terminal: bool) -> (Response, Opening) {
+        let content_type = HeaderValue::from_static(content_type(terminal));
         match self {
-            Self::Upgraded(line, delay) => {
+            Self::Upgraded(upgrade, delay) => {
                 let mut response = (StatusCode::SWITCHING_PROTOCOLS, Body::empty()).into_response();
                 let headers = response.headers_mut();
-                headers.insert(CONTENT_TYPE, kind);
+                headers.insert(CONTENT_TYPE, content_type);
                 headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
                 headers.insert(UPGRADE, HeaderValue::from_static("tcp"));
-                (response, Opening::Upgraded(line, delay))
+                (response, Opening::Upgraded(upgrade, delay))
             }
             Self::Plain => {
-                let (ours, theirs) = tokio::io::duplex(PIECE);
+                let (ours, theirs) = tokio::io::duplex(CHUNK_BYTES);
                 let (output, input) = tokio::io::split(theirs);
                 // Whoever reads the input sees its end.
-                let body = Body::from_stream(pieces(output, input));
-                (([(CONTENT_TYPE, kind)], body).into_response(), Opening::Here(Box::new(ours)))
+                let body = Body::from_stream(chunks(output, input));
+                (([(CONTENT_TYPE, content_type)], body).into_response(), Opening::Here(Box::new(ours)))
             }
         }
     }
@@ -113,8 +115,8 @@ impl Opening {
     /// The stream; `None` when the client has gone.
     pub(crate) async fn open(self) -> Option<Client> {
         match self {
-            Self::Upgraded(line, delay) => {
-                let opened = line.await.inspect_err(
+            Self::Upgraded(upgrade, delay) => {
+                let opened = upgrade.await.inspect_err(
                     |error| tracing::debug!(%error, "a docker client disconnected before its stream started"),
                 );
                 if let Some(delay) = delay {
@@ -127,53 +129,53 @@ impl Opening {
     }
 }
 
-/// What comes out of a stream, to its end; nothing goes in.
-fn pieces(
+/// Reads `output` to its end, after closing `input`.
+fn chunks(
     output: impl AsyncRead + Unpin,
     input: impl AsyncWrite + Unpin,
 ) -> impl futures::Stream<Item = std::io::Result<Vec<u8>>> {
     futures::stream::unfold((output, Some(input)), |(mut output, input)| async move {
         if let Some(mut input) = input {
-            // A stream of this process cannot refuse that.
+            // Closing an in-memory pipe cannot fail.
             let _ = input.shutdown().await;
         }
-        let mut piece = vec![0; PIECE];
-        match output.read(&mut piece).await {
+        let mut chunk = vec![0; CHUNK_BYTES];
+        match output.read(&mut chunk).await {
             Ok(0) => None,
             Ok(count) => {
-                piece.truncate(count);
-                Some((Ok(piece), (output, None)))
+                chunk.truncate(count);
+                Some((Ok(chunk), (output, None)))
             }
             Err(error) => Some((Err(error), (output, None))),
         }
     })
 }
 
-/// Passes everything on until the program's output has ended, or the client leaves; answers whether it has ended. The client is not
-/// told that yet: it asks for the exit code next.
+/// Copies both ways until the process's output ends (true) or the client detaches or disconnects (false). The client's
+/// connection is left open, because the client asks for the exit code as soon as it closes.
 pub(crate) async fn join(
     client: impl AsyncRead + AsyncWrite + Unpin,
     program: Attachment,
-    wanted: Wanted,
+    options: Options,
 ) -> bool {
     let raw = program.raw;
     let (from_client, to_client) = tokio::io::split(client);
     let (from_program, to_program) = tokio::io::split(program);
     let output = async {
         let done = match raw {
-            true if wanted.frames => copy_framing(from_program, to_client).await,
+            true if options.frames => copy_framing(from_program, to_client).await,
             true => copy(from_program, to_client).await,
-            false => copy_frames(from_program, to_client, &wanted).await,
+            false => copy_frames(from_program, to_client, &options).await,
         };
         done.inspect_err(|error| tracing::debug!(%error, "a docker client disconnected from its stream"))
             .is_ok()
     };
     let input = async {
-        if !wanted.stdin {
+        if !options.stdin {
             return std::future::pending().await;
         }
-        let keys = Keys { keys: if raw { wanted.keys.clone() } else { Vec::new() }, matched: 0 };
-        if !feed(from_client, to_program, keys, wanted.ends_input).await {
+        let keys = DetachKeys { keys: if raw { options.keys.clone() } else { Vec::new() }, matched: 0 };
+        if !feed(from_client, to_program, keys, options.ends_input).await {
             // Output may go on after the end of the input.
             std::future::pending::<()>().await;
         }
@@ -181,16 +183,16 @@ pub(crate) async fn join(
     tokio::select! { has_ended = output => has_ended, () = input => false }
 }
 
-/// Ends the stream once the client has all of it. A program may leave its input unread; what is then still there when the
-/// connection is closed would have the kernel tell the client of a reset connection instead of the end.
+/// Closes the stream, and drains what the client still sends. Closing a socket with unread input would show the client
+/// a connection reset instead of the end of the stream.
 pub(crate) async fn close(mut client: impl AsyncRead + AsyncWrite + Unpin) {
-    // It may have left.
+    // The client may have disconnected.
     let _ = client.shutdown().await;
     let rest = async {
-        let mut piece = vec![0; PIECE];
-        while client.read(&mut piece).await.is_ok_and(|count| count > 0) {}
+        let mut chunk = vec![0; CHUNK_BYTES];
+        while client.read(&mut chunk).await.is_ok_and(|count| count > 0) {}
     };
-    let _ = tokio::time::timeout(LAST_INPUT, rest).await;
+    let _ = tokio::time::timeout(CLOSE_TIMEOUT, rest).await;
 }
 
 async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> std::io::Result<()> {
@@ -203,34 +205,36 @@ async fn copy_framing(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
 ) -> std::io::Result<()> {
-    let mut piece = vec![0; PIECE];
-    while let count @ 1.. = from.read(&mut piece).await? {
-        to.write_all(&frame(false, &piece[..count])).await?;
+    let mut chunk = vec![0; CHUNK_BYTES];
+    while let count @ 1.. = from.read(&mut chunk).await? {
+        to.write_all(&frame(false, &chunk[..count])).await?;
     }
     to.flush().await
 }
 
-/// Leaves out what was not asked for.
+/// Copies multiplexed output, without the streams that the client did not ask for.
 async fn copy_frames(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    wanted: &Wanted,
+    options: &Options,
 ) -> std::io::Result<()> {
-    let mut head = [0; HEAD];
-    let mut piece = vec![0; PIECE];
+    let mut header = [0; HEADER_BYTES];
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
-        match from.read_exact(&mut head).await {
-            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => return to.flush().await,
+        match from.read_exact(&mut header).await {
+            Err(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => {
+                return to.flush().await;
+            }
             other => other?,
         };
-        let is_wanted = if head[0] == 2 { wanted.stderr } else { wanted.stdout };
-        let length = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
+        let is_wanted = if header[0] == 2 { options.stderr } else { options.stdout };
+        let length = u32::from_be_bytes([header[4], header[5], header[6], header[7]]);
         let mut left = usize::try_from(length).unwrap_or(usize::MAX);
-        if is_wanted && wanted.frames {
-            to.write_all(&head).await?;
+        if is_wanted && options.frames {
+            to.write_all(&header).await?;
         }
         while left > 0 {
-            let part = &mut piece[..left.min(PIECE)];
+            let part = &mut chunk[..left.min(CHUNK_BYTES)];
             from.read_exact(part).await?;
             if is_wanted {
                 to.write_all(part).await?;
@@ -240,23 +244,25 @@ async fn copy_frames(
     }
 }
 
-/// Passes input on; whether the client typed the keys that leave.
+/// Copies input to the process. Returns whether the client typed the detach keys.
 async fn feed(
     mut from: impl AsyncRead + Unpin,
     mut to: impl AsyncWrite + Unpin,
-    mut keys: Keys,
+    mut keys: DetachKeys,
     ends_input: bool,
 ) -> bool {
-    let mut piece = vec![0; PIECE];
+    let mut chunk = vec![0; CHUNK_BYTES];
     loop {
-        let count = from.read(&mut piece).await.unwrap_or(0);
-        let (data, leaves) = keys.without(&piece[..count]);
-        if leaves {
+        let count = from.read(&mut chunk).await.unwrap_or(0);
+        let (data, detaches) = keys.without(&chunk[..count]);
+        if detaches {
+            // The client detaches whether or not the process still reads.
+            let _ = to.write_all(&data).await;
             return true;
         }
         if count == 0 || to.write_all(&data).await.is_err() {
             if ends_input {
-                // One with a terminal does not see it.
+                // A process with a terminal does not notice this.
                 let _ = to.shutdown().await;
             }
             return false;
@@ -264,15 +270,15 @@ async fn feed(
     }
 }
 
-/// Looks for the keys that leave a terminal in what is typed.
+/// Finds the detach keys in the input, also across chunks.
 #[derive(Debug)]
-struct Keys {
+struct DetachKeys {
     keys: Vec<u8>,
     matched: usize,
 }
 
-impl Keys {
-    /// What is not the beginning of the keys, and whether they are complete.
+impl DetachKeys {
+    /// The input to pass on, and whether the detach keys are complete. A partial match is held back.
     fn without(&mut self, typed: &[u8]) -> (Vec<u8>, bool) {
         if self.keys.is_empty() {
             return (typed.to_vec(), false);
@@ -296,7 +302,7 @@ impl Keys {
     }
 }
 
-/// Reads `ctrl-p,ctrl-q`; letters stand for themselves.
+/// Parses detach keys such as `ctrl-p,ctrl-q`, which is the default.
 pub(crate) fn keys(text: &str) -> Result<Vec<u8>, ApiError> {
     let key = |name: &str| match (name.strip_prefix("ctrl-"), name.as_bytes()) {
         (Some(letter), _) => match letter.as_bytes() {
@@ -317,7 +323,7 @@ mod tests {
 
     #[test]
     fn keys_that_leave_are_found_across_pieces() {
-        let mut typed = Keys { keys: keys("").unwrap(), matched: 0 };
+        let mut typed = DetachKeys { keys: keys("").unwrap(), matched: 0 };
         assert_eq!(typed.without(b"a\x10"), (b"a".to_vec(), false));
         assert_eq!(typed.without(b"b"), (b"\x10b".to_vec(), false));
         assert_eq!(typed.without(b"\x10"), (Vec::new(), false));
@@ -328,8 +334,9 @@ mod tests {
 
     #[tokio::test]
     async fn only_what_is_wanted_gets_through() {
-        let sent = [frame(false, b"out"), frame(true, b"err"), frame(false, &vec![b'x'; PIECE + 1])].concat();
-        let wanted = Wanted {
+        let sent =
+            [frame(false, b"out"), frame(true, b"err"), frame(false, &vec![b'x'; CHUNK_BYTES + 1])].concat();
+        let options = Options {
             stdin: false,
             stdout: true,
             stderr: false,
@@ -338,8 +345,8 @@ mod tests {
             frames: true,
         };
         let mut got = Vec::new();
-        copy_frames(&sent[..], &mut got, &wanted).await.unwrap();
-        assert_eq!(got, [frame(false, b"out"), frame(false, &vec![b'x'; PIECE + 1])].concat());
+        copy_frames(&sent[..], &mut got, &options).await.unwrap();
+        assert_eq!(got, [frame(false, b"out"), frame(false, &vec![b'x'; CHUNK_BYTES + 1])].concat());
     }
 
     /// As for a program that ended without having read its input.
@@ -358,7 +365,37 @@ mod tests {
     #[tokio::test]
     async fn input_is_passed_on_to_its_end() {
         let mut got = Vec::new();
-        assert!(!feed(&b"in"[..], &mut got, Keys { keys: Vec::new(), matched: 0 }, true).await);
+        assert!(!feed(&b"in"[..], &mut got, DetachKeys { keys: Vec::new(), matched: 0 }, true).await);
         assert_eq!(got, b"in");
+    }
+
+    #[tokio::test]
+    async fn input_before_the_detach_keys_is_passed_on() {
+        let mut got = Vec::new();
+        let keys = DetachKeys { keys: keys("").unwrap(), matched: 0 };
+        assert!(feed(&b"make\r\x10\x11later"[..], &mut got, keys, true).await);
+        assert_eq!(got, b"make\r");
+    }
+
+    #[tokio::test]
+    async fn frames_are_added_or_removed_as_the_client_wants() {
+        let mut framed = Vec::new();
+        copy_framing(&b"hi"[..], &mut framed).await.unwrap();
+        assert_eq!(framed, b"\x01\0\0\0\0\0\0\x02hi");
+
+        let sent = [frame(false, b"out "), frame(true, b""), frame(true, b"err")].concat();
+        let options = Options {
+            stdin: false,
+            stdout: true,
+            stderr: true,
+            ends_input: true,
+            keys: Vec::new(),
+            frames: false,
+        };
+        let mut raw = Vec::new();
+        copy_frames(&sent[..], &mut raw, &options).await.unwrap();
+        assert_eq!(raw, b"out err");
+        let truncated = &sent[..sent.len() - 1];
+        assert!(copy_frames(truncated, &mut raw, &options).await.is_err());
     }
 }

@@ -1,4 +1,4 @@
-//! What a client asks first: whether anyone is there, and who.
+//! `/_ping`, `/version`, `/info` and `/plugins`.
 
 use agent_engine::image::ImageFilter;
 use agent_engine::{ContainerState, Engine};
@@ -9,18 +9,13 @@ use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
 
 use crate::error::ApiError;
-use crate::server::Settings;
+use crate::product::{RELEASE, RUNTIME, STORAGE_DRIVER};
+use crate::state::Settings;
 use crate::swarm;
 use crate::version::{MAXIMUM, MINIMUM};
 
 mod host;
 pub(crate) mod usage;
-
-const RELEASE: &str = env!("CARGO_PKG_VERSION");
-/// How images and containers are stored, in Docker's words.
-pub(crate) const STORAGE: &str = "overlayfs";
-/// Who runs containers; there is no other.
-pub(crate) const RUNTIME: &str = "roadstead";
 
 /// `HEAD` and `GET /_ping`: the headers are what clients negotiate by.
 pub(crate) async fn ping(State(settings): State<Settings>, method: Method) -> impl IntoResponse {
@@ -153,7 +148,7 @@ fn abilities(engine: &Engine, socket: &Settings) -> Value {
         security.push("name=no-new-privileges");
     }
     json!({
-        "Driver": STORAGE,
+        "Driver": STORAGE_DRIVER,
         "DriverStatus": [],
         "Plugins": {
             "Volume": ["local"],
@@ -163,7 +158,7 @@ fn abilities(engine: &Engine, socket: &Settings) -> Value {
         },
         "Runtimes": { RUNTIME: { "path": engine.config().keeper_program } },
         "DefaultRuntime": RUNTIME,
-        // Containers go on while the agent is away.
+        // Containers keep running while the agent is down.
         "LiveRestoreEnabled": true,
         "Isolation": "",
         "InitBinary": "",

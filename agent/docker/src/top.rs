@@ -7,12 +7,12 @@ use axum::extract::{Path, State};
 use serde_json::{Value, json};
 use tokio::process::Command;
 
-use crate::container;
 use crate::error::ApiError;
 use crate::query::{Params, text};
+use crate::time::rfc3339;
 
-/// What clients get that ask for nothing else.
-const USUAL: &str = "-ef";
+/// As in Docker.
+const DEFAULT_PS_ARGS: &str = "-ef";
 
 /// `GET /containers/{name}/top`.
 pub(crate) async fn top(
@@ -23,23 +23,25 @@ pub(crate) async fn top(
     let processes = engine.top(name.trim_start_matches('/')).await?;
     let asked = text(&params, "ps_args").map(str::trim).filter(|text| !text.is_empty());
     let pids: Vec<String> = processes.iter().map(|process| process.pid.to_string()).collect();
-    let options = || asked.unwrap_or(USUAL).split_whitespace();
+    let options = || asked.unwrap_or(DEFAULT_PS_ARGS).split_whitespace();
     let mut output = Command::new("ps").args(options()).arg(format!("-q{}", pids.join(","))).output().await;
-    // Some options do not go with a choice of processes.
+    // Some options of `ps` cannot be combined with `-q`.
     if output.as_ref().is_ok_and(|output| !output.status.success()) {
         output = Command::new("ps").args(options()).output().await;
     }
     let output = match output {
         Ok(output) => output,
-        // Not every host has it.
-        Err(_) if asked.is_none_or(|asked| asked == USUAL) => return Ok(Json(own(&processes))),
+        // Not every host has `ps`.
+        Err(_) if asked.is_none_or(|asked| asked == DEFAULT_PS_ARGS) => {
+            return Ok(Json(without_ps(&processes)));
+        }
         Err(source) => {
             return Err(EngineError::File { action: "run", path: "ps".into(), source }.into());
         }
     };
     if !output.status.success() {
-        let said = String::from_utf8_lossy(&output.stderr);
-        return Err(ApiError::BadRequest(format!("ps: {}", said.lines().next().unwrap_or_default())));
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        return Err(ApiError::BadRequest(format!("ps: {}", stderr.lines().next().unwrap_or_default())));
     }
     Ok(Json(rows(&String::from_utf8_lossy(&output.stdout), &pids)?))
 }
@@ -64,12 +66,12 @@ fn rows(printed: &str, pids: &[String]) -> Result<Value, ApiError> {
     Ok(json!({ "Titles": titles, "Processes": processes }))
 }
 
-/// The same columns without `ps`.
-fn own(processes: &[Process]) -> Value {
+/// The columns of `ps -ef`, for a host without `ps`.
+fn without_ps(processes: &[Process]) -> Value {
     let row = |process: &Process| {
         let seconds = process.cpu_ms / 1000;
         let spent = format!("{:02}:{:02}:{:02}", seconds / 3600, seconds / 60 % 60, seconds % 60);
-        let started = container::rfc3339(process.started_at_ms);
+        let started = rfc3339(process.started_at_ms);
         let started = started.get(11..16).unwrap_or_default().to_owned();
         let user = process.user.to_string();
         let pid = process.pid.to_string();

@@ -1,41 +1,37 @@
-//! `/images/create`, `/images/{name}/push` and `/auth`: what goes between this host and registries. Progress is one JSON
-//! object a line; what fails after the first line is told in the stream, since the status has gone out by then.
+//! Pull, push and login. Progress is one JSON object per line. An error after the first line is reported in the stream,
+//! since the status has been sent by then.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use agent_engine::Engine;
 use agent_engine::content::Digest;
 use agent_engine::image::{
-    Credentials, LayerStep, PullError, PullOptions, PullProgress, PushOptions, PushProgress, PushStep,
-    Reference,
+    LayerStep, PullError, PullOptions, PullProgress, PushOptions, PushProgress, PushStep, Reference,
 };
 use axum::Json;
 use axum::body::{Body, Bytes};
-use axum::extract::State;
+use axum::extract::{Path, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::credentials;
 use crate::error::ApiError;
-use crate::image::one::platform;
-use crate::query::{Params, text};
+use crate::query::{self, Params, platform, text};
+use crate::router::without_suffix;
 
-/// Lines that may wait for a slow client; further ones are left out, and the next says more anyway.
-const WAITING: usize = 64;
-/// Longest body of a login, in bytes.
-const MAX_LOGIN: usize = 64 << 10;
+/// Progress lines that may wait for a slow client. Further ones are dropped.
+const MAX_QUEUED_LINES: usize = 64;
+/// The largest body of `POST /auth`.
+const MAX_LOGIN_BYTES: usize = 64 << 10;
 
 type Lines = mpsc::Sender<Value>;
 
 /// `POST /images/create` of an image that a registry has: a pull.
-pub(crate) async fn create(
-    engine: Engine,
-    params: &Params,
-    headers: &HeaderMap,
-) -> Result<Response, ApiError> {
+pub(crate) async fn pull(engine: Engine, params: &Params, headers: &HeaderMap) -> Result<Response, ApiError> {
     let name = text(params, "fromImage").unwrap_or_default();
     let tag = text(params, "tag");
     let image = reference(name, tag)?;
@@ -44,7 +40,7 @@ pub(crate) async fn create(
     let platform = platform(params)?;
     let login = credentials::of(headers, &image);
     let options = PullOptions { platform, login, ..PullOptions::default() };
-    let (lines, received) = mpsc::channel(WAITING);
+    let (lines, received) = mpsc::channel(MAX_QUEUED_LINES);
     let work = async move {
         let tags = match all_tags {
             true => engine.images().tags_in_registry(&image, options.login.as_ref()).await?,
@@ -60,7 +56,7 @@ pub(crate) async fn create(
         let _ = lines.send(json!({ "status": status })).await;
         Ok(())
     };
-    answer(Box::pin(work), received).await
+    respond(Box::pin(work), received).await
 }
 
 async fn pull_one(
@@ -74,7 +70,7 @@ async fn pull_one(
     let begun = AtomicBool::new(false);
     let progress = |step| {
         let Some(line) = pulling(step) else { return };
-        // The name is resolved once there is something to tell of its layers.
+        // The first progress of a layer shows that the name was resolved.
         if !begun.swap(true, Ordering::Relaxed) {
             let _ = lines.try_send(title.clone());
         }
@@ -94,25 +90,25 @@ async fn pull_one(
 
 /// `POST /images/{name}/push`.
 pub(crate) async fn push(
-    engine: Engine,
-    name: &str,
-    params: &Params,
-    headers: &HeaderMap,
+    State(engine): State<Engine>,
+    Path(path): Path<String>,
+    params: Params,
+    headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let image = reference(name, text(params, "tag"))?;
-    let options = PushOptions { platform: platform(params)?, login: credentials::of(headers, &image) };
-    let tags = match text(params, "tag") {
+    let image = reference(without_suffix(&path), text(&params, "tag"))?;
+    let options = PushOptions { platform: platform(&params)?, login: credentials::of(&headers, &image) };
+    let tags = match text(&params, "tag") {
         Some(tag) if !tag.is_empty() => vec![image],
         _ => engine.images().tags_here(&image).await?,
     };
-    let (lines, received) = mpsc::channel(WAITING);
+    let (lines, received) = mpsc::channel(MAX_QUEUED_LINES);
     let work = async move {
         for image in tags {
             push_one(&engine, &image, &options, &lines).await?;
         }
         Ok(())
     };
-    answer(Box::pin(work), received).await
+    respond(Box::pin(work), received).await
 }
 
 async fn push_one(
@@ -145,17 +141,17 @@ async fn push_one(
 
 /// `POST /auth`: tries credentials.
 pub(crate) async fn auth(State(engine): State<Engine>, body: Bytes) -> Result<Json<Value>, ApiError> {
-    if body.len() > MAX_LOGIN {
+    if body.len() > MAX_LOGIN_BYTES {
         return Err(ApiError::BadRequest("the login request is too large".to_owned()));
     }
     let (registry, credentials) = credentials::of_login(&body)?;
-    let credentials: Credentials = credentials;
     engine.images().check_login(&registry, &credentials).await?;
     Ok(Json(json!({ "Status": "Login Succeeded", "IdentityToken": "" })))
 }
 
-/// The lines of some work as they come. What fails before there is any is an answer of its own.
-async fn answer(
+/// Streams the progress of `work`, which is cancelled when the client disconnects. An error before the first line
+/// becomes the response.
+async fn respond(
     work: futures::future::BoxFuture<'static, Result<(), ApiError>>,
     mut received: mpsc::Receiver<Value>,
 ) -> Result<Response, ApiError> {
@@ -173,7 +169,7 @@ async fn answer(
         work.await.map_err(|_| ApiError::from(PullError::Interrupted))??;
         return Ok(().into_response());
     };
-    let state = (Some(first), received, Some(Stopping(work)));
+    let state = (Some(first), received, Some(AbortOnDropHandle::new(work)));
     let lines = stream::unfold(state, |(first, mut received, mut work)| async move {
         let line = match first {
             Some(first) => Some(first),
@@ -181,7 +177,7 @@ async fn answer(
         };
         let line = match line {
             Some(line) => line,
-            None => match (&mut work.take()?.0).await {
+            None => match work.take()?.await {
                 Ok(Err(error)) => error.line(),
                 _ => return None,
             },
@@ -191,22 +187,13 @@ async fn answer(
     Ok(([(header::CONTENT_TYPE, "application/json")], Body::from_stream(lines)).into_response())
 }
 
-/// Work that ends when nobody reads of it any more.
-struct Stopping(tokio::task::JoinHandle<Result<(), ApiError>>);
-
-impl Drop for Stopping {
-    fn drop(&mut self) {
-        self.0.abort();
-    }
-}
-
 fn reference(name: &str, tag: Option<&str>) -> Result<Reference, ApiError> {
     let text = match tag.filter(|tag| !tag.is_empty()) {
         Some(digest) if digest.contains(':') => format!("{name}@{digest}"),
         Some(tag) => format!("{name}:{tag}"),
         None => name.to_owned(),
     };
-    text.parse().map_err(|error| ApiError::BadRequest(format!("invalid reference format: {error}")))
+    query::reference(&text)
 }
 
 fn pulling(progress: PullProgress) -> Option<Value> {
@@ -216,10 +203,10 @@ fn pulling(progress: PullProgress) -> Option<Value> {
             Some(json!({ "status": format!("{reason}; retrying in {} s", wait.as_secs()) }))
         }
         PullProgress::Layer { digest, step } => Some(match step {
-            LayerStep::Waiting => line(&digest, "Pulling fs layer", None),
-            LayerStep::Fetching { done, total } => line(&digest, "Downloading", Some((done, total))),
-            LayerStep::Unpacking => line(&digest, "Extracting", None),
-            LayerStep::Done => line(&digest, "Pull complete", None),
+            LayerStep::Waiting => line(&digest, "Pulling fs layer"),
+            LayerStep::Fetching { done, total } => bar(&digest, "Downloading", done, total),
+            LayerStep::Unpacking => line(&digest, "Extracting"),
+            LayerStep::Done => line(&digest, "Pull complete"),
         }),
     }
 }
@@ -230,19 +217,25 @@ fn pushing(progress: PushProgress) -> Option<Value> {
             Some(json!({ "status": format!("{reason}; retrying in {} s", wait.as_secs()) }))
         }
         PushProgress::Blob { digest, step } => Some(match step {
-            PushStep::Waiting => line(&digest, "Waiting", None),
-            PushStep::Sending { done, total } => line(&digest, "Pushing", Some((done, total))),
-            PushStep::Done => line(&digest, "Pushed", None),
-            PushStep::Present => line(&digest, "Layer already exists", None),
-            PushStep::Mounted(source) => line(&digest, &format!("Mounted from {source}"), None),
+            PushStep::Waiting => line(&digest, "Waiting"),
+            PushStep::Sending { done, total } => bar(&digest, "Pushing", done, total),
+            PushStep::Done => line(&digest, "Pushed"),
+            PushStep::Present => line(&digest, "Layer already exists"),
+            PushStep::Mounted(source) => line(&digest, &format!("Mounted from {source}")),
         }),
     }
 }
 
-fn line(digest: &Digest, status: &str, bytes: Option<(u64, u64)>) -> Value {
+fn line(digest: &Digest, status: &str) -> Value {
     let id: String = digest.hex().chars().take(12).collect();
-    let detail = bytes.map_or(json!({}), |(current, total)| json!({ "current": current, "total": total }));
-    json!({ "status": status, "progressDetail": detail, "id": id })
+    json!({ "status": status, "progressDetail": {}, "id": id })
+}
+
+/// A layer's status with byte counts, of which clients draw a progress bar.
+fn bar(digest: &Digest, status: &str, current: u64, total: u64) -> Value {
+    let mut line = line(digest, status);
+    line["progressDetail"] = json!({ "current": current, "total": total });
+    line
 }
 
 #[cfg(test)]

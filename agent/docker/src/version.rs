@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use crate::error::ApiError;
-
 /// A version of the Engine API, such as 1.51.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Version {
@@ -17,10 +15,21 @@ impl Version {
     }
 }
 
-/// The newest version that is spoken.
+/// The newest supported version.
 pub(crate) const MAXIMUM: Version = Version { major: 1, minor: 51 };
-/// The oldest version that is spoken.
+/// The oldest supported version.
 pub(crate) const MINIMUM: Version = Version { major: 1, minor: 24 };
+
+/// A version outside the supported range. Clients parse these messages to negotiate.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unsupported {
+    #[error("client version {0} is too new. Maximum supported API version is {MAXIMUM}")]
+    TooNew(Version),
+    #[error(
+        "client version {0} is too old. Minimum supported API version is {MINIMUM}, please upgrade your client to a newer version"
+    )]
+    TooOld(Version),
+}
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -28,17 +37,17 @@ impl fmt::Display for Version {
     }
 }
 
-/// Takes the version off `/v1.43/info`. A path without one speaks the newest.
+/// Splits `/v1.43/info` into a version and `/info`. A path without a version means the newest.
 ///
 /// # Errors
 /// Docker's own words for a client that is too old or too new.
-pub(crate) fn split(path: &str) -> Result<(Version, &str), ApiError> {
+pub(crate) fn split(path: &str) -> Result<(Version, &str), Unsupported> {
     let Some((version, rest)) = versioned(path) else { return Ok((MAXIMUM, path)) };
     if version > MAXIMUM {
-        return Err(ApiError::TooNew(version));
+        return Err(Unsupported::TooNew(version));
     }
     if version < MINIMUM {
-        return Err(ApiError::TooOld(version));
+        return Err(Unsupported::TooOld(version));
     }
     Ok((version, rest))
 }
@@ -49,7 +58,7 @@ fn versioned(path: &str) -> Option<(Version, &str)> {
     if number.is_empty() || !number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
         return None;
     }
-    // Digits that fit no number are one that is too new.
+    // A number that overflows counts as too new.
     let part = |text: Option<&str>| match text {
         None | Some("") => 0,
         Some(digits) => digits.parse().unwrap_or(u16::MAX),

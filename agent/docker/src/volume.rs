@@ -11,22 +11,23 @@ use axum::http::StatusCode;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::body;
 use crate::error::ApiError;
 use crate::query::{Filters, Params, flag, is_true, matches};
+use crate::time::rfc3339;
 use crate::version::Version;
-use crate::{body, container};
 
-/// From then on volumes with names are pruned only on request.
-const NAMED_STAY: Version = Version::new(1, 42);
+/// From this API version on, a prune removes named volumes only with the filter `all`.
+const PRUNE_SPARES_NAMED_SINCE: Version = Version::new(1, 42);
 
 /// A volume as Docker shows it.
-pub(crate) fn shown(found: &VolumeInUse) -> Value {
+fn to_json(found: &VolumeInUse) -> Value {
     let volume = &found.volume;
     json!({
         "Name": volume.name,
         "Driver": "local",
         "Mountpoint": volume.mountpoint,
-        "CreatedAt": container::rfc3339(volume.created_at_ms),
+        "CreatedAt": rfc3339(volume.created_at_ms),
         "Labels": volume.labels,
         "Options": volume.options,
         "Scope": "local",
@@ -35,7 +36,7 @@ pub(crate) fn shown(found: &VolumeInUse) -> Value {
 
 /// `GET /volumes`.
 pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::of(&params, &["dangling", "driver", "label", "name"], &[])?;
+    let filters = Filters::of(&params, &["dangling", "driver", "label", "name"])?;
     let dangling = filters.boolean("dangling")?;
     let is_wanted = |found: &VolumeInUse| {
         dangling.is_none_or(|wanted| found.containers.is_empty() == wanted)
@@ -43,7 +44,7 @@ pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result
             && filters.admits("name", |wanted| matches(wanted, &found.volume.name))
             && filters.admits_labels(&found.volume.labels)
     };
-    let volumes: Vec<Value> = engine.volumes().iter().filter(|found| is_wanted(found)).map(shown).collect();
+    let volumes: Vec<Value> = engine.volumes().iter().filter(|found| is_wanted(found)).map(to_json).collect();
     Ok(Json(json!({ "Volumes": volumes, "Warnings": [] })))
 }
 
@@ -52,12 +53,12 @@ pub(crate) async fn inspect(
     State(engine): State<Engine>,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    Ok(Json(shown(&engine.volume(&name)?)))
+    Ok(Json(to_json(&engine.volume(&name)?)))
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Asked {
+struct CreateRequest {
     name: String,
     driver: String,
     driver_opts: BTreeMap<String, String>,
@@ -72,17 +73,17 @@ pub(crate) async fn create(
     if bytes.is_empty() {
         return Err(ApiError::BadRequest("got EOF while reading request body".to_owned()));
     }
-    let asked: Asked = body::read(&bytes)?;
-    if !matches!(asked.driver.as_str(), "" | "local") {
-        return Err(ApiError::NoSuchPlugin(asked.driver));
+    let request: CreateRequest = body::read(&bytes)?;
+    if !matches!(request.driver.as_str(), "" | "local") {
+        return Err(ApiError::NoSuchPlugin(request.driver));
     }
     let config = VolumeConfig {
-        anonymous: asked.name.is_empty(),
-        name: asked.name,
-        labels: asked.labels,
-        options: asked.driver_opts,
+        anonymous: request.name.is_empty(),
+        name: request.name,
+        labels: request.labels,
+        options: request.driver_opts,
     };
-    Ok((StatusCode::CREATED, Json(shown(&engine.create_volume(config).await?))))
+    Ok((StatusCode::CREATED, Json(to_json(&engine.create_volume(config).await?))))
 }
 
 /// `DELETE /volumes/{name}`.
@@ -104,8 +105,8 @@ pub(crate) async fn prune(
     Extension(version): Extension<Version>,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::of(&params, &["all", "label", "label!"], &[])?;
-    let all = filters.values("all").iter().any(|value| is_true(value)) || version < NAMED_STAY;
+    let filters = Filters::of(&params, &["all", "label", "label!"])?;
+    let all = filters.values("all").iter().any(|value| is_true(value)) || version < PRUNE_SPARES_NAMED_SINCE;
     if filters.values("label").is_empty() && filters.values("label!").is_empty() {
         let names = engine.prune_volumes(all).await?;
         return Ok(Json(json!({ "VolumesDeleted": names, "SpaceReclaimed": 0 })));
@@ -117,7 +118,7 @@ pub(crate) async fn prune(
             && (all || volume.anonymous)
             && filters.admits_labels(&volume.labels)
             && !filters.refuses_labels(&volume.labels);
-        // One that got a container meanwhile stays.
+        // A volume that a container has begun to use meanwhile stays.
         if is_meant && engine.remove_volume(&volume.name).await.is_ok() {
             names.push(volume.name.clone());
         }

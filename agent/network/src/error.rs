@@ -105,6 +105,18 @@ pub enum NetworkError {
         /// The names of the containers.
         containers: Vec<String>,
     },
+    /// The subnet of a new network overlaps that of another network.
+    #[error("network {name}: subnet {subnet} overlaps {taken} of network {other}")]
+    Overlap {
+        /// The name of the new network.
+        name: String,
+        /// Its subnet.
+        subnet: ipnet::IpNet,
+        /// The name of the other network.
+        other: String,
+        /// The subnet of the other network.
+        taken: ipnet::IpNet,
+    },
     /// What was asked for breaks a rule.
     #[error("network {name}: {rule}")]
     Rule {

@@ -67,8 +67,12 @@ pub(super) fn choose_ranges(
 ) -> Result<(), NetworkError> {
     for pool in &spec.pools {
         if let Some((other, range)) = networks.iter().find(|(_, range)| overlap(*range, pool.subnet)) {
-            let rule = format!("subnet {} overlaps {range} of network {other}", pool.subnet);
-            return Err(NetworkError::Rule { name: spec.name.clone(), rule });
+            return Err(NetworkError::Overlap {
+                name: spec.name.clone(),
+                subnet: pool.subnet,
+                other: other.clone(),
+                taken: *range,
+            });
         }
     }
     let taken: Vec<IpNet> = networks.iter().map(|(_, range)| *range).chain(host.iter().copied()).collect();

@@ -8,8 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::ApiError;
-use crate::image::one::platform;
-use crate::query::{Params, flag, text};
+use crate::query::{Params, flag, platform, text};
 
 /// Parameters that the builder knows by another name.
 const RENAMED: [(&str, &str); 6] = [
@@ -111,4 +110,61 @@ fn options(params: &Params) -> Result<HashMap<String, String>, ApiError> {
             .extend(map.into_iter().filter_map(|(name, value)| Some((format!("{prefix}:{name}"), value?))));
     }
     Ok(options)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::params;
+
+    fn options_of(query: &str) -> String {
+        let options = read(&params(query)).unwrap().frontend_attrs;
+        let mut options: Vec<_> = options.iter().map(|(name, value)| format!("{name}={value}")).collect();
+        options.sort();
+        options.join(" ")
+    }
+
+    #[test]
+    fn parameters_become_the_options_of_the_dockerfile_frontend() {
+        for (query, expected) in [
+            // Docker's client sends every parameter, set or not.
+            (
+                "buildargs={}&cachefrom=[]&cpuperiod=0&cpuquota=0&labels={}&memory=0&shmsize=0&target=&ulimits=null",
+                "",
+            ),
+            ("dockerfile=ci/Dockerfile&target=0&nocache=1", "filename=ci/Dockerfile no-cache= target=0"),
+            (r#"buildargs={"A":"1","UNSET":null}&labels={"team":""}"#, "build-arg:A=1 label:team="),
+            ("cpuquota=50000", "nano-cpus=500000000"),
+            ("cpuquota=50000&cpuperiod=25000&memory=1024", "memory=1024 nano-cpus=2000000000"),
+            (r#"extrahosts=a:10.0.0.1&extrahosts=["b:10.0.0.2"]"#, "add-hosts=a:10.0.0.1,b:10.0.0.2"),
+            (r#"ulimits=[{"Name":"nofile","Soft":1,"Hard":2}]"#, "ulimit=nofile=1:2"),
+            (r#"cachefrom=["a","b"]&pull=True"#, "cache-from=a,b image-resolve-mode=pull"),
+            ("platform=linux/arm64&networkmode=host", "force-network-mode=host platform=linux/arm64"),
+            ("remote=https://git.example/app.git", "context=https://git.example/app.git"),
+            ("remote=client-session&version=2&session=s", ""),
+        ] {
+            assert_eq!(options_of(query), expected, "{query}");
+        }
+    }
+
+    #[test]
+    fn all_tags_go_to_the_image_exporter() {
+        let exporters = read(&params("t=app:1&t=app:latest")).unwrap().exporters;
+        assert_eq!(exporters.len(), 1);
+        assert_eq!(exporters[0].r#type, "moby");
+        assert_eq!(exporters[0].attrs["name"], "app:1,app:latest");
+    }
+
+    #[test]
+    fn invalid_parameters_are_named() {
+        for (query, reason) in [
+            ("t=a b", "invalid reference format"),
+            ("version=2", "needs a session"),
+            ("buildargs=[1]", "buildargs"),
+            ("platform={", "invalid platform"),
+        ] {
+            let message = read(&params(query)).unwrap_err().message();
+            assert!(message.contains(reason), "{query}: {message}");
+        }
+    }
 }

@@ -1,4 +1,4 @@
-//! Everything about one container.
+//! A container as `docker inspect` shows it.
 
 use std::collections::BTreeSet;
 
@@ -8,13 +8,15 @@ use agent_engine::image::{Image, ImageConfig};
 use agent_engine::{Container, ContainerState, Engine};
 use serde_json::{Value, json};
 
-use super::{host_config, labels, mounts, networks, ports, rfc3339};
-use crate::system::STORAGE;
+use super::images::labels;
+use super::{host_config, mounts, networks, ports};
+use crate::product::STORAGE_DRIVER;
+use crate::time::rfc3339;
 
 /// A container as `inspect` shows it.
 pub(super) fn detail(engine: &Engine, container: &Container, image: Option<&Image>) -> Value {
     let dir = engine.config().container_dir(&container.id);
-    // They appear with the first start.
+    // These files exist from the first start on.
     let file = |name: &str| container.started_at_ms.map(|_| dir.join(name)).unwrap_or_default();
     let (path, arguments) = match container.command.split_first() {
         Some((path, arguments)) => (path.as_str(), arguments),
@@ -33,14 +35,14 @@ pub(super) fn detail(engine: &Engine, container: &Container, image: Option<&Imag
         "LogPath": engine.log_path(container).filter(|_| container.started_at_ms.is_some()).unwrap_or_default(),
         "Name": format!("/{}", container.name),
         "RestartCount": container.restart_count,
-        "Driver": STORAGE,
+        "Driver": STORAGE_DRIVER,
         "Platform": "linux",
         "MountLabel": "",
         "ProcessLabel": "",
         "AppArmorProfile": "",
         "ExecIDs": null,
         "HostConfig": host_config::host_config(container),
-        "GraphDriver": { "Name": STORAGE, "Data": null },
+        "GraphDriver": { "Name": STORAGE_DRIVER, "Data": null },
         "Mounts": mounts::all(engine, container),
         "Config": config(container, image),
         "NetworkSettings": network_settings(engine, container, image),
@@ -124,13 +126,13 @@ fn config(container: &Container, image: Option<&Image>) -> Value {
     value
 }
 
-/// As it was asked for, or as the image says; nothing stands for the root.
+/// The container's working directory, else the image's. Empty means `/`.
 fn working_dir<'c>(container: &'c Container, image: Option<&'c ImageConfig>) -> &'c str {
     let own = container.config.working_dir.as_str();
     if own.is_empty() { image.map_or("", |image| image.working_dir.as_str()) } else { own }
 }
 
-/// The paths of volumes that have no name: what the image wants, and what was asked for.
+/// The targets of anonymous volumes, from the image and from the request.
 fn volumes(container: &Container, image: Option<&ImageConfig>) -> Vec<String> {
     let own = container.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume && mount.anonymous);
     let mut paths: BTreeSet<String> = own.map(|mount| mount.target.clone()).collect();
@@ -138,7 +140,7 @@ fn volumes(container: &Container, image: Option<&ImageConfig>) -> Vec<String> {
     paths.into_iter().collect()
 }
 
-/// How its health is checked; what the container does not say is the image's. Clients wait for its result where there is one.
+/// The container's health check, with the image's values where it has none. Clients wait for `healthy` if there is one.
 fn healthcheck(own: Option<&Healthcheck>, image: Option<&Healthcheck>) -> Option<Value> {
     let Healthcheck { test, interval, timeout, retries, start_period, start_interval, restart_unhealthy } =
         own.cloned().unwrap_or_default().over(image.unwrap_or(&Healthcheck::default()));
@@ -159,14 +161,14 @@ fn healthcheck(own: Option<&Healthcheck>, image: Option<&Healthcheck>) -> Option
     if let Some(retries) = retries {
         shown["Retries"] = json!(retries);
     }
-    // Docker has no field for it.
+    // Roadstead's own field.
     if restart_unhealthy {
         shown["RestartUnhealthy"] = json!(true);
     }
     Some(shown)
 }
 
-/// What was merged when the container was made, taken apart again.
+/// Splits the container's full command into `Entrypoint` and `Cmd` again.
 fn entrypoint_and_command<'c>(
     container: &'c Container,
     image: Option<&'c Image>,

@@ -1,5 +1,5 @@
-//! What a container was allowed on its host. What was not asked for has the value that Docker has for it then.
-//! The types of [`container_spec`] are taken apart without `..`, so that a new option does not compile until it is shown.
+//! `HostConfig` of `docker inspect`. Options that were not set have Docker's values for that. The types of
+//! [`container_spec`] are taken apart without `..`, so that a new option does not compile until it is shown.
 
 use agent_engine::Container;
 use agent_engine::container::restart::RestartPolicy;
@@ -13,9 +13,12 @@ use container_spec::mount::{Bind, Kind, Mount, Spread, Tmpfs, VolumeOptions};
 use serde_json::{Map, Value, json};
 
 use super::{networks, ports};
-use crate::system::RUNTIME;
+use crate::product::RUNTIME;
 
-/// The part of `inspect` with this name.
+#[cfg(test)]
+mod tests;
+
+/// A container's `HostConfig`.
 pub(super) fn host_config(container: &Container) -> Value {
     let config = &container.config;
     let Isolation {
@@ -28,7 +31,7 @@ pub(super) fn host_config(container: &Container) -> Value {
         init,
         publish_all,
         resources,
-        confinement: trust,
+        confinement: security,
         namespaces: modes,
         devices: given,
         sysctls,
@@ -45,7 +48,7 @@ pub(super) fn host_config(container: &Container) -> Value {
         "Isolation": "",
         "LogConfig": { "Type": log.name(), "Config": log.options },
         "NetworkMode": networks::mode(container),
-        "PortBindings": ports::asked(container),
+        "PortBindings": ports::requested(container),
         "PublishAllPorts": publish_all,
         "RestartPolicy": restart_policy(config.restart),
         "Runtime": RUNTIME,
@@ -55,8 +58,8 @@ pub(super) fn host_config(container: &Container) -> Value {
         own,
         names(&container.name, resolved),
         files(container),
-        confinement(trust),
-        namespaces(modes, trust.privileged),
+        confinement(security),
+        namespaces(modes, security.privileged),
         limits(&config.limits, resources),
         devices(given),
         json!(config.verbatim),
@@ -86,7 +89,7 @@ fn files(container: &Container) -> Value {
     let given = || config.mounts.iter().filter(|mount| !mount.anonymous);
     let tmpfs = given().filter(|mount| mount.kind == Kind::Tmpfs && is_short(mount));
     let tmpfs: Map<String, Value> =
-        tmpfs.map(|mount| (mount.target.clone(), json!(mount.tmpfs.options.join(",")))).collect();
+        tmpfs.map(|mount| (mount.target.clone(), tmpfs_options(mount).into())).collect();
     json!({
         "Binds": given().filter(|mount| mount.kind != Kind::Tmpfs && is_short(mount)).map(bind).collect::<Vec<_>>(),
         "Mounts": given().filter(|mount| !is_short(mount)).map(long).collect::<Vec<_>>(),
@@ -97,7 +100,8 @@ fn files(container: &Container) -> Value {
     })
 }
 
-/// Whether `--volume` or `--tmpfs` can say all of it; a container that is made again from what is shown must be the same.
+/// Whether `--volume` or `--tmpfs` can express the whole mount. A container that is recreated from `inspect` must be
+/// the same.
 fn is_short(mount: &Mount) -> bool {
     let Mount { bind, volume, tmpfs, .. } = mount;
     match mount.kind {
@@ -109,6 +113,12 @@ fn is_short(mount: &Mount) -> bool {
         Kind::Tmpfs => tmpfs.size_bytes.is_none() && tmpfs.mode.is_none(),
         Kind::Image => false,
     }
+}
+
+/// A value of `Tmpfs`.
+fn tmpfs_options(mount: &Mount) -> String {
+    let options = mount.tmpfs.options.iter().map(String::as_str);
+    mount.read_only.then_some("ro").into_iter().chain(options).collect::<Vec<_>>().join(",")
 }
 
 /// One of `Binds`.
@@ -161,11 +171,11 @@ fn long(mount: &Mount) -> Value {
     shown
 }
 
-fn confinement(trust: &Confinement) -> Value {
+fn confinement(security: &Confinement) -> Value {
     let Confinement { cap_add, cap_drop, privileged, no_new_privileges: _, seccomp, system_paths_unconfined } =
-        trust;
+        security;
     let mut options = Vec::new();
-    if trust.no_new_privileges() {
+    if security.no_new_privileges() {
         options.push("no-new-privileges".to_owned());
     }
     match seccomp {
@@ -257,7 +267,7 @@ fn limits(limits: &Limits, resources: &Resources) -> Value {
         "IOMaximumIOps": 0,
         "Memory": memory,
         "MemoryReservation": memory_reservation.unwrap_or(0),
-        // Memory and swap together: none but the memory, unless asked for.
+        // The limit of memory plus swap. By default a container gets no swap.
         "MemorySwap": memory_swap.map_or(json!(memory), |bytes| json!(bytes)),
         "MemorySwappiness": memory_swappiness,
         "NanoCpus": nano_cpus.unwrap_or(0),
@@ -291,11 +301,11 @@ fn devices(given: &Devices) -> Value {
 }
 
 fn restart_policy(policy: RestartPolicy) -> Value {
-    let (name, most) = match policy {
+    let (name, max_retries) = match policy {
         RestartPolicy::No => ("no", 0),
         RestartPolicy::OnFailure { max } => ("on-failure", max.map_or(0, std::num::NonZeroU32::get)),
         RestartPolicy::Always => ("always", 0),
         RestartPolicy::UnlessStopped => ("unless-stopped", 0),
     };
-    json!({ "Name": name, "MaximumRetryCount": most })
+    json!({ "Name": name, "MaximumRetryCount": max_retries })
 }

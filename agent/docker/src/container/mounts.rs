@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 /// `Mounts` of the list and of `inspect`.
 pub(super) fn all(engine: &Engine, container: &Container) -> Vec<Value> {
-    // What is in memory is told in `HostConfig.Tmpfs`, as Docker does.
+    // As in Docker, tmpfs mounts are shown only in `HostConfig`.
     container
         .config
         .mounts
@@ -36,7 +36,7 @@ fn one(engine: &Engine, mount: &Mount) -> Value {
         shown["Source"] = json!(place);
         shown["Driver"] = json!("local");
     }
-    // Docker has no fields for these.
+    // Roadstead's own fields.
     for (name, is_set) in [
         ("NoSuid", mount.bind.no_suid),
         ("NoExec", mount.bind.no_exec),

@@ -1,11 +1,11 @@
-//! The networks of a container in Docker's words: how it was to be on each, and how it is.
+//! A container's network endpoints in Docker's JSON.
 
 use agent_engine::Container;
 use agent_engine::isolation::NetworkMode;
 use agent_engine::network::spec::{EndpointInfo, EndpointSpec};
 use serde_json::{Map, Value, json};
 
-/// `HostConfig.NetworkMode`: whose network it has, or the first that it is on.
+/// `HostConfig.NetworkMode`: `host`, `none`, `container:NAME`, or the name of the container's first network.
 pub(super) fn mode(container: &Container) -> String {
     match &container.config.isolation.namespaces.network {
         NetworkMode::Bridge => container
@@ -20,12 +20,13 @@ pub(super) fn mode(container: &Container) -> String {
 
 /// `NetworkSettings.Networks`: each by its name.
 pub(super) fn all(container: &Container) -> Value {
-    let one =
-        |endpoint: &EndpointInfo| (endpoint.network_name.clone(), Value::Object(shown(container, endpoint)));
+    let one = |endpoint: &EndpointInfo| {
+        (endpoint.network_name.clone(), Value::Object(endpoint_settings(container, endpoint)))
+    };
     Value::Object(container.endpoints.iter().map(one).collect())
 }
 
-/// What older clients read: the same of the default network.
+/// The endpoint on the default bridge, which older clients read directly from `NetworkSettings`.
 pub(super) fn legacy(container: &Container) -> Map<String, Value> {
     const NAMES: [&str; 8] = [
         "EndpointID",
@@ -38,18 +39,19 @@ pub(super) fn legacy(container: &Container) -> Map<String, Value> {
         "MacAddress",
     ];
     let default = container.endpoints.iter().find(|endpoint| endpoint.network_name == "bridge");
-    let mut fields = default.map(|endpoint| shown(container, endpoint)).unwrap_or_else(nowhere);
+    let mut fields =
+        default.map(|endpoint| endpoint_settings(container, endpoint)).unwrap_or_else(unconnected);
     fields.retain(|name, _| NAMES.contains(&name.as_str()));
     fields
 }
 
-fn nowhere() -> Map<String, Value> {
+fn unconnected() -> Map<String, Value> {
     let texts = ["EndpointID", "Gateway", "GlobalIPv6Address", "IPAddress", "IPv6Gateway", "MacAddress"];
     let numbers = ["GlobalIPv6PrefixLen", "IPPrefixLen"].map(|name| (name.to_owned(), json!(0)));
     texts.map(|name| (name.to_owned(), json!(""))).into_iter().chain(numbers).collect()
 }
 
-fn shown(container: &Container, endpoint: &EndpointInfo) -> Map<String, Value> {
+fn endpoint_settings(container: &Container, endpoint: &EndpointInfo) -> Map<String, Value> {
     let config = &container.config;
     let asked =
         config.networks.iter().find(|spec| spec.network == endpoint.network).cloned().unwrap_or_default();
@@ -76,7 +78,7 @@ fn shown(container: &Container, endpoint: &EndpointInfo) -> Map<String, Value> {
     fields.into_iter().map(|(name, value)| (name.to_owned(), value)).collect()
 }
 
-/// The fixed addresses that were asked for.
+/// `IPAMConfig`: the static addresses that were requested.
 fn addresses(asked: &EndpointSpec) -> Value {
     let mut fields = Map::new();
     if let Some(address) = asked.ipv4 {
@@ -100,6 +102,6 @@ mod tests {
         let fixed = EndpointSpec { ipv4: Some([10, 5, 0, 7].into()), ..EndpointSpec::default() };
         assert_eq!(addresses(&fixed), json!({ "IPv4Address": "10.5.0.7" }));
         assert_eq!(addresses(&EndpointSpec::default()), Value::Null);
-        assert_eq!(nowhere().len(), 8);
+        assert_eq!(unconnected().len(), 8);
     }
 }

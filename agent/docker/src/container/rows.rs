@@ -1,5 +1,5 @@
-//! Rows of the list of containers as text. Clients ask for it every second; a row is made again only when something of
-//! its container or image has changed.
+//! A cache of the rows of `GET /containers/json`, as JSON text. Dashboards poll the list every second, so a row is
+//! serialised again only when its container or image has changed.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -11,20 +11,20 @@ use serde_json::Value;
 
 use super::summary;
 
-/// The rows that were shown last. Clones share them.
+/// Rows by container id. Clones share them.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Rows(Arc<Mutex<HashMap<String, Row>>>);
+pub(crate) struct RowCache(Arc<Mutex<HashMap<String, Row>>>);
 
 #[derive(Debug)]
 struct Row {
     container: Arc<Container>,
     image: Option<Arc<Image>>,
-    /// A JSON object without what changes by itself.
+    /// The row without `Status`, which changes as time passes.
     text: Arc<str>,
 }
 
 impl Row {
-    fn shows(&self, container: &Arc<Container>, image: Option<&Arc<Image>>) -> bool {
+    fn is_current(&self, container: &Arc<Container>, image: Option<&Arc<Image>>) -> bool {
         let is_same_image = match (&self.image, image) {
             (Some(one), Some(other)) => Arc::ptr_eq(one, other),
             (one, other) => one.is_none() && other.is_none(),
@@ -33,13 +33,14 @@ impl Row {
     }
 }
 
-impl Rows {
-    /// Appends a container to a list, with members of its `own` that no row keeps.
+impl RowCache {
+    /// Appends a container's row to `list`. `own` are the fields that are not cached.
     pub(super) fn write(
         &self,
         list: &mut String,
         engine: &Engine,
-        (container, image): (&Arc<Container>, Option<&Arc<Image>>),
+        container: &Arc<Container>,
+        image: Option<&Arc<Image>>,
         own: &[(&str, Value)],
     ) {
         let row = self.text(engine, container, image);
@@ -52,7 +53,7 @@ impl Rows {
 
     fn text(&self, engine: &Engine, container: &Arc<Container>, image: Option<&Arc<Image>>) -> Arc<str> {
         let rows = || self.0.lock();
-        if let Some(row) = rows().get(&container.id).filter(|row| row.shows(container, image)) {
+        if let Some(row) = rows().get(&container.id).filter(|row| row.is_current(container, image)) {
             return Arc::clone(&row.text);
         }
         let mut shown = summary::summary(engine, container, image.map(Arc::as_ref), 0);
@@ -66,8 +67,8 @@ impl Rows {
         text
     }
 
-    /// Drops the rows of containers that are gone: nobody else has them any more.
-    pub(super) fn tidy(&self) {
+    /// Drops the rows of removed containers, to which only the cache still refers.
+    pub(super) fn evict_removed(&self) {
         let mut rows = self.0.lock();
         rows.retain(|_, row| Arc::strong_count(&row.container) > 1);
     }

@@ -1,15 +1,16 @@
 //! Which containers a list shows: `all`, `limit` and the filters.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use agent_engine::Container;
 use agent_engine::image::{Image, Reference};
 
-use super::{Images, labels};
+use super::images::{Images, labels};
 use crate::error::ApiError;
 use crate::query::{self, Filters, Params, matches};
 
-const KNOWN: [&str; 15] = [
+const FILTERS: [&str; 15] = [
     "ancestor",
     "before",
     "exited",
@@ -35,7 +36,7 @@ pub(super) fn select(
     mut containers: Vec<Arc<Container>>,
     images: &Images,
 ) -> Result<Vec<Arc<Container>>, ApiError> {
-    let filters = Filters::of(params, &KNOWN, &[])?;
+    let filters = Filters::of(params, &FILTERS)?;
     let limit = limit(params)?;
     if let Some(state) = filters.values("status").iter().find(|state| !STATES.contains(&state.as_str())) {
         return Err(ApiError::BadRequest(format!("invalid filter 'status={state}'")));
@@ -65,10 +66,10 @@ pub(super) fn select(
             && filters.admits("network", |wanted| is_on(wanted, container))
             && filters.admits("health", |wanted| wanted == health(container))
             && filters.admits("volume", |wanted| has_mount(wanted, container))
-            // There is one kind of it.
+            // Linux has only this isolation.
             && filters.admits("isolation", |wanted| wanted == "default")
             && (published.is_empty() && exposed.is_empty()
-                || serves(&published, &exposed, container, image()))
+                || has_port(&published, &exposed, container, image()))
             && filters.admits("ancestor", |wanted| is_of(wanted, container))
             && (filters.values("label").is_empty() || filters.admits_labels(&labels(container, image())))
     });
@@ -77,41 +78,45 @@ pub(super) fn select(
     Ok(containers)
 }
 
-/// What the check of a container's health says; "none" where there is no check.
+/// A container's health status; "none" without a health check.
 fn health(container: &Container) -> String {
     container.health.as_ref().map_or_else(|| "none".to_owned(), |health| health.status.to_string())
 }
 
-/// By the name of a volume, a path of the host, or the path in the container.
+/// The `volume` filter: a volume name, a host path, or a path in the container.
 fn has_mount(wanted: &str, container: &Container) -> bool {
     container.config.mounts.iter().any(|mount| mount.source == wanted || mount.target == wanted)
 }
 
-/// Ports in a row, and their protocol.
-type Range = (u16, u16, String);
-
-/// Reads `80`, `80/udp` and `8000-8010/tcp`.
-fn ranges(filters: &Filters, name: &str) -> Result<Vec<Range>, ApiError> {
-    let read = |text: &String| {
-        let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
-        let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
-        Some((first.parse().ok()?, last.parse().ok()?, protocol.to_owned()))
-    };
-    let wrong = |text: &String| ApiError::BadRequest(format!("invalid filter '{name}={text}'"));
-    filters.values(name).iter().map(|text| read(text).ok_or_else(|| wrong(text))).collect()
+/// The value of a `publish` or `expose` filter.
+struct PortRange {
+    ports: RangeInclusive<u16>,
+    protocol: String,
 }
 
-/// Whether a running container has one of these ports of the host, or one of those of its own.
-fn serves(published: &[Range], exposed: &[Range], container: &Container, image: Option<&Image>) -> bool {
+/// Parses `80`, `80/udp` and `8000-8010/tcp`.
+fn ranges(filters: &Filters, name: &str) -> Result<Vec<PortRange>, ApiError> {
+    let parse = |text: &String| {
+        let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
+        let (first, last) = ports.split_once('-').unwrap_or((ports, ports));
+        Some(PortRange { ports: first.parse().ok()?..=last.parse().ok()?, protocol: protocol.to_owned() })
+    };
+    let invalid = |text: &String| ApiError::BadRequest(format!("invalid filter '{name}={text}'"));
+    filters.values(name).iter().map(|text| parse(text).ok_or_else(|| invalid(text))).collect()
+}
+
+/// Whether a running container has a host port in `published` or a container port in `exposed`.
+fn has_port(
+    published: &[PortRange],
+    exposed: &[PortRange],
+    container: &Container,
+    image: Option<&Image>,
+) -> bool {
     super::ports::listed(container, image).iter().any(|port| {
-        let number = |name: &str| port[name].as_u64().and_then(|number| u16::try_from(number).ok());
-        let is_in = |ranges: &[Range], name: &str| {
-            let is_meant = |(first, last, protocol): &Range| {
-                port["Type"] == *protocol && number(name).is_some_and(|port| (*first..=*last).contains(&port))
-            };
-            ranges.iter().any(is_meant)
+        let is_in = |ranges: &[PortRange], number: u16| {
+            ranges.iter().any(|range| range.protocol == port.protocol && range.ports.contains(&number))
         };
-        is_in(published, "PublicPort") || is_in(exposed, "PrivatePort")
+        port.public_port.is_some_and(|number| is_in(published, number)) || is_in(exposed, port.private_port)
     })
 }
 
@@ -130,7 +135,7 @@ fn exit_codes(filters: &Filters) -> Result<Vec<i32>, ApiError> {
     filters.values("exited").iter().map(parse).collect()
 }
 
-/// When the container of a `before` or `since` was made. The last of several counts.
+/// The creation time and id of the container that `before` or `since` names. Of several values the last counts.
 fn bound(
     filters: &Filters,
     name: &str,
@@ -146,19 +151,19 @@ fn bound(
     }
 }
 
-/// Docker takes names for expressions, and knows each with and without a slash.
+/// The `name` filter is a regular expression, and matches with or without the leading slash.
 fn is_named(wanted: &str, name: &str) -> bool {
     matches(wanted, name) || matches(wanted, &format!("/{name}"))
 }
 
-/// By the name of the network, or by the beginning of its id.
+/// The `network` filter: a network's name, or a prefix of its id.
 fn is_on(wanted: &str, container: &Container) -> bool {
     let is_it = |network: &str, id: &str| network == wanted || (wanted.len() >= 12 && id.starts_with(wanted));
     container.endpoints.iter().any(|endpoint| is_it(&endpoint.network_name, &endpoint.network))
         || super::networks::mode(container) == wanted
 }
 
-/// By the name the container was made from, or by the beginning of the image's id.
+/// The `ancestor` filter: the image reference that the container was created from, or a prefix of the image's digest.
 fn is_of(wanted: &str, container: &Container) -> bool {
     let same = |one: &str, other: &str| match (one.parse::<Reference>(), other.parse::<Reference>()) {
         (Ok(one), Ok(other)) => one.is_name_of(&other),
@@ -176,6 +181,7 @@ mod tests {
     use axum::extract::Query;
 
     use super::*;
+    use crate::fixtures;
 
     fn volume() -> Mount {
         Mount { source: "data".to_owned(), target: "/data".to_owned(), ..Mount::default() }
@@ -193,29 +199,15 @@ mod tests {
         Container {
             id: format!("{number}{}", "0".repeat(63)),
             name: name.to_owned(),
-            config,
-            image_digest: format!("sha256:{}", "ab".repeat(32)),
-            command: Vec::new(),
-            env: Vec::new(),
-            working_dir: String::new(),
-            hostname: String::new(),
             state,
-            pid: None,
             exit: (state == ContainerState::Exited).then_some(agent_engine::Exit {
                 code: 3,
                 signal: None,
                 oom_killed: false,
                 at_ms: 9,
             }),
-            restart_count: 0,
-            restart_at_ms: None,
-            error: None,
-            taken_down: false,
-            address: None,
-            endpoints: Vec::new(),
             created_at_ms: number,
-            started_at_ms: None,
-            health: None,
+            ..fixtures::container(config)
         }
     }
 

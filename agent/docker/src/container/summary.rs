@@ -1,11 +1,14 @@
 //! One row of the list of containers.
 
+use std::sync::Arc;
+
 use agent_engine::container::health::HealthStatus;
 use agent_engine::image::Image;
 use agent_engine::{Container, ContainerState, Engine};
 use serde_json::{Value, json};
 
-use super::{labels, mounts, networks, ports};
+use super::images::{self, labels};
+use super::{mounts, networks, ports};
 
 /// A container as the list shows it at `now_ms`.
 pub(super) fn summary(engine: &Engine, container: &Container, image: Option<&Image>, now_ms: i64) -> Value {
@@ -27,14 +30,14 @@ pub(super) fn summary(engine: &Engine, container: &Container, image: Option<&Ima
 }
 
 /// The program as it is; its arguments in quotes if they hold spaces.
-fn command(words: &[String]) -> String {
+fn command(arguments: &[String]) -> String {
     let quoted = |(index, word): (usize, &String)| {
         if index > 0 && word.contains(' ') { format!("'{word}'") } else { word.clone() }
     };
-    words.iter().enumerate().map(quoted).collect::<Vec<_>>().join(" ")
+    arguments.iter().enumerate().map(quoted).collect::<Vec<_>>().join(" ")
 }
 
-/// What people read: since when it runs, or how and when it ended.
+/// The `STATUS` column of `docker ps`.
 pub(super) fn status(container: &Container, now_ms: i64) -> String {
     let since = |at_ms: u64| human(now_ms.saturating_sub(i64::try_from(at_ms).unwrap_or(i64::MAX)));
     match (container.state, &container.exit) {
@@ -46,7 +49,7 @@ pub(super) fn status(container: &Container, now_ms: i64) -> String {
         }
         (ContainerState::Exited, None) => "Exited".to_owned(),
         (ContainerState::Running, _) => {
-            let health = container.health.as_ref().map_or("", |health| words(health.status));
+            let health = container.health.as_ref().map_or("", |health| health_suffix(health.status));
             format!("Up {}{health}", since(container.started_at_ms.unwrap_or_default()))
         }
         (ContainerState::Paused, _) => {
@@ -55,8 +58,8 @@ pub(super) fn status(container: &Container, now_ms: i64) -> String {
     }
 }
 
-/// What follows on how long a container has run; people and scripts look for it.
-fn words(health: HealthStatus) -> &'static str {
+/// The health in the `STATUS` column, which scripts look for.
+fn health_suffix(health: HealthStatus) -> &'static str {
     match health {
         HealthStatus::Starting => " (health: starting)",
         HealthStatus::Healthy => " (healthy)",
@@ -82,6 +85,19 @@ fn human(elapsed_ms: i64) -> String {
         (.., ..17520) => format!("{} months", hours / 24 / 30),
         _ => format!("{} years", hours / 24 / 365),
     }
+}
+
+/// Rows with the size of each writable layer, for `/system/df`.
+pub(crate) async fn with_sizes(engine: &Engine, containers: &[(Arc<Container>, u64)]) -> Vec<Value> {
+    let images = images::by_digest(engine).await;
+    let now = jiff::Timestamp::now().as_millisecond();
+    let row = |(container, bytes): &(Arc<Container>, u64)| {
+        let image = images.get(&container.image_digest).map(Arc::as_ref);
+        let mut row = summary(engine, container, image, now);
+        row["SizeRw"] = json!(bytes);
+        row
+    };
+    containers.iter().map(row).collect()
 }
 
 #[cfg(test)]
@@ -114,8 +130,26 @@ mod tests {
 
     #[test]
     fn arguments_with_spaces_are_quoted() {
-        let words = ["sh", "-c", "echo a"].map(str::to_owned);
-        assert_eq!(command(&words), "sh -c 'echo a'");
+        let arguments = ["sh", "-c", "echo a"].map(str::to_owned);
+        assert_eq!(command(&arguments), "sh -c 'echo a'");
         assert_eq!(command(&[]), "");
+    }
+
+    #[test]
+    fn the_status_column_reads_as_docker_s() {
+        let mut container = crate::fixtures::container(agent_engine::ContainerConfig::default());
+        container.started_at_ms = Some(1000);
+        container.exit =
+            Some(agent_engine::Exit { code: 137, signal: None, oom_killed: false, at_ms: 296_000 });
+        for (state, expected) in [
+            (ContainerState::Created, "Created"),
+            (ContainerState::Running, "Up 5 minutes"),
+            (ContainerState::Paused, "Up 5 minutes (Paused)"),
+            (ContainerState::Restarting, "Restarting (137) 5 seconds ago"),
+            (ContainerState::Exited, "Exited (137) 5 seconds ago"),
+        ] {
+            container.state = state;
+            assert_eq!(status(&container, 301_000), expected);
+        }
     }
 }

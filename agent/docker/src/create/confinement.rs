@@ -1,4 +1,4 @@
-//! How far a new container is trusted.
+//! The security options of `HostConfig`: capabilities, privileges, seccomp and masked paths.
 
 use agent_engine::isolation::{Confinement, MASKED_PATHS, READ_ONLY_PATHS, Seccomp};
 use container_spec::isolation::SecurityOption;
@@ -8,18 +8,18 @@ use crate::error::ApiError;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Asked {
+pub(super) struct Security {
     cap_add: Vec<String>,
     cap_drop: Vec<String>,
     privileged: bool,
     security_opt: Vec<String>,
-    /// An empty list hides nothing; without one it is as usual.
+    /// An empty list masks nothing; `None` means the default paths.
     masked_paths: Option<Vec<String>>,
     readonly_paths: Option<Vec<String>>,
 }
 
-impl Asked {
-    /// Options that are taken and change nothing.
+impl Security {
+    /// Warnings about options that are accepted and have no effect.
     pub(super) fn warnings(&self) -> Vec<String> {
         let specs = self.security_opt.iter().filter(|option| option.starts_with("credentialspec"));
         specs
@@ -40,7 +40,8 @@ impl Asked {
         ] {
             let Some(paths) = paths else { continue };
             confinement.system_paths_unconfined |= paths.is_empty();
-            // Who makes a container again sends what `inspect` had said; Docker hides some that depend on the host.
+            // A tool that recreates a container sends the paths that `inspect` showed. Docker's include some that
+            // depend on the host.
             let is_usual = |path: &String| {
                 usual.contains(&path.as_str()) || path.starts_with("/sys/devices/system/cpu/")
             };
@@ -77,13 +78,13 @@ mod tests {
 
     #[test]
     fn options_are_applied_or_refused() {
-        let read = |text: &str| body::read::<Asked>(text.as_bytes()).unwrap().read();
+        let read = |text: &str| body::read::<Security>(text.as_bytes()).unwrap().read();
         let open =
             read(r#"{"MaskedPaths":[],"SecurityOpt":["seccomp=unconfined","no-new-privileges"]}"#).unwrap();
         assert!(open.system_paths_unconfined && open.no_new_privileges == Some(true));
         assert_eq!(open.seccomp, Seccomp::Unconfined);
         assert_eq!(read(r#"{"MaskedPaths":null}"#).unwrap(), Confinement::default());
-        let windows: Asked = body::read(br#"{"SecurityOpt":["credentialspec=file://a.json"]}"#).unwrap();
+        let windows: Security = body::read(br#"{"SecurityOpt":["credentialspec=file://a.json"]}"#).unwrap();
         assert_eq!((windows.warnings().len(), windows.read().unwrap()), (1, Confinement::default()));
         for bad in [
             r#"{"MaskedPaths":["/proc/x"]}"#,

@@ -1,4 +1,4 @@
-//! On which networks a new container is, and how; and the same for one that is connected later.
+//! A container's network endpoints, as `POST /containers/create` and `POST /networks/{name}/connect` request them.
 
 use std::collections::BTreeMap;
 use std::str::FromStr;
@@ -15,7 +15,7 @@ pub(crate) struct NetworkingConfig {
     endpoints_config: BTreeMap<String, Endpoint>,
 }
 
-/// How a container is to be on a network.
+/// Docker's `EndpointSettings`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(crate) struct Endpoint {
@@ -39,7 +39,7 @@ struct Addresses {
     link_local: Vec<String>,
 }
 
-/// Reads `db`, `db:store` and, as Docker shows it, `/db:/web/store`: another container, and what this one calls it.
+/// Parses a link (`db`, `db:store`, or `/db:/web/store` as `inspect` shows it) into a container and its alias.
 pub(super) fn link(text: &str) -> (String, String) {
     let (container, alias) = text.split_once(':').unwrap_or((text, text));
     let alias = alias.rsplit('/').next().unwrap_or_default();
@@ -47,7 +47,7 @@ pub(super) fn link(text: &str) -> (String, String) {
 }
 
 impl Endpoint {
-    /// As the engine takes it, on the network of that name.
+    /// The engine's specification of this endpoint on `network`.
     pub(crate) fn on(self, network: &str) -> Result<EndpointSpec, ApiError> {
         let wrong = |text: String| ApiError::BadRequest(format!("network {network}: {text}"));
         let link_local = self.addresses.link_local.iter().filter_map(|text| address(text).transpose());
@@ -58,7 +58,7 @@ impl Endpoint {
             ipv4: address(&self.addresses.ipv4).map_err(wrong)?,
             ipv6: address(&self.addresses.ipv6).map_err(wrong)?,
             link_local: link_local.collect::<Result<_, _>>().map_err(wrong)?,
-            mac: hardware(&self.mac_address).map_err(wrong)?,
+            mac: mac(&self.mac_address).map_err(wrong)?,
             gateway_priority: self.gw_priority,
             options: self.driver_opts,
         })
@@ -73,7 +73,7 @@ fn address<A: FromStr>(text: &str) -> Result<Option<A>, String> {
     }
 }
 
-fn hardware(text: &str) -> Result<Option<[u8; 6]>, String> {
+fn mac(text: &str) -> Result<Option<[u8; 6]>, String> {
     if text.is_empty() {
         return Ok(None);
     }
@@ -85,8 +85,8 @@ fn hardware(text: &str) -> Result<Option<[u8; 6]>, String> {
     bytes.map(Some).ok_or_else(|| format!("invalid MAC address {text:?}"))
 }
 
-/// Whose network a container has, and on which it is: that of the mode first, the others by name. None is the default
-/// one, without anything that is asked for.
+/// A new container's network mode and endpoints: the network of `NetworkMode` first, the others by name. The list is
+/// empty for the default bridge without settings.
 pub(super) fn of(
     mode: &str,
     config: NetworkingConfig,
@@ -106,9 +106,11 @@ pub(super) fn of(
             None => Ok((shared, Vec::new())),
         };
     }
-    let first = familiar(mode);
-    let mut named =
-        config.endpoints_config.into_iter().map(|(name, endpoint)| (familiar(&name).to_owned(), endpoint));
+    let first = network_name(mode);
+    let mut named = config
+        .endpoints_config
+        .into_iter()
+        .map(|(name, endpoint)| (network_name(&name).to_owned(), endpoint));
     let mut endpoints: Vec<(String, Endpoint)> = named.by_ref().collect();
     if !endpoints.iter().any(|(name, _)| name == first) {
         endpoints.push((first.to_owned(), Endpoint::default()));
@@ -123,7 +125,7 @@ pub(super) fn of(
     Ok((NetworkMode::Bridge, if specs == [default] { Vec::new() } else { specs }))
 }
 
-fn familiar(name: &str) -> &str {
+fn network_name(name: &str) -> &str {
     if matches!(name, "" | "default") { "bridge" } else { name }
 }
 

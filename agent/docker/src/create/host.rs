@@ -1,18 +1,21 @@
-//! `HostConfig`: how a new container is on its host.
+//! `HostConfig` of `POST /containers/create`.
 
 use std::collections::BTreeMap;
 
-use agent_engine::{ContainerConfig, Logging, WindowSize};
+use agent_engine::{ContainerConfig, Logging};
 use container_spec::isolation::{Modes, Names, NamespaceModes};
+use container_spec::mount::short;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::mounts::{self, Asked};
+use super::mounts::{self, MountRequest};
 use super::ports::{self, Binding};
 use super::resources::Resources;
 use super::{confinement, endpoints};
 use crate::body;
 use crate::error::ApiError;
+use crate::model::{RestartPolicy, window};
+use crate::product::RUNTIME;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -25,7 +28,7 @@ pub(super) struct HostConfig {
     auto_remove: bool,
     volume_driver: String,
     volumes_from: Vec<String>,
-    mounts: Vec<Asked>,
+    mounts: Vec<MountRequest>,
     tmpfs: BTreeMap<String, String>,
     console_size: Option<[u16; 2]>,
     annotations: BTreeMap<String, String>,
@@ -48,7 +51,7 @@ pub(super) struct HostConfig {
     sysctls: BTreeMap<String, String>,
     init: Option<bool>,
     #[serde(skip)]
-    pub(super) confinement: confinement::Asked,
+    pub(super) confinement: confinement::Security,
     #[serde(skip)]
     resources: Resources,
 }
@@ -60,34 +63,12 @@ struct LogConfig {
     config: BTreeMap<String, String>,
 }
 
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(crate) struct RestartPolicy {
-    name: String,
-    maximum_retry_count: u32,
-}
-
-impl RestartPolicy {
-    /// Whether it says anything.
-    pub(crate) fn is_given(&self) -> bool {
-        !self.name.is_empty()
-    }
-
-    pub(crate) fn read(&self) -> Result<agent_engine::container::restart::RestartPolicy, ApiError> {
-        let text = match self.maximum_retry_count {
-            0 => self.name.clone(),
-            most => format!("{}:{most}", self.name),
-        };
-        text.parse().map_err(|error| ApiError::BadRequest(format!("restart policy: {error}")))
-    }
-}
-
-fn wrong(text: String) -> ApiError {
+fn invalid(text: String) -> ApiError {
     ApiError::BadRequest(text)
 }
 
 impl HostConfig {
-    /// Reads it in its three parts, which stand side by side.
+    /// Reads the one JSON object into this struct and its two parts.
     pub(super) fn read(value: &Value) -> Result<Self, ApiError> {
         if value.is_null() {
             return Ok(Self::default());
@@ -99,13 +80,16 @@ impl HostConfig {
         })
     }
 
-    /// What `inspect` shows as it was written.
+    /// The fields that are only stored, for `inspect` to show as they were sent.
     fn verbatim(&self) -> Result<BTreeMap<String, String>, ApiError> {
-        if !matches!(self.runtime.as_str(), "" | "runc" | crate::system::RUNTIME) {
-            return Err(wrong(format!("unknown or invalid runtime name: {}", self.runtime)));
+        if !matches!(self.runtime.as_str(), "" | "runc" | RUNTIME) {
+            return Err(invalid(format!("unknown or invalid runtime name: {}", self.runtime)));
         }
         if !matches!(self.isolation.to_ascii_lowercase().as_str(), "" | "default") {
-            return Err(wrong(format!("invalid isolation {:?}: Linux has only \"default\"", self.isolation)));
+            return Err(invalid(format!(
+                "invalid isolation {:?}: Linux has only \"default\"",
+                self.isolation
+            )));
         }
         let all = [
             ("Runtime", &self.runtime),
@@ -116,7 +100,7 @@ impl HostConfig {
         Ok(given.map(|(name, value)| (name.into(), value.clone())).collect())
     }
 
-    /// Adds all of it but the network. `log_driver` is the socket's default.
+    /// Copies all but the network mode into `config`. `log_driver` is the socket's default.
     pub(super) fn fill(self, config: &mut ContainerConfig, log_driver: &str) -> Result<(), ApiError> {
         config.isolation.names.links.extend(self.links.iter().map(|text| endpoints::link(text)));
         config.verbatim = self.verbatim()?;
@@ -138,18 +122,18 @@ impl HostConfig {
         config.isolation.namespaces = NamespaceModes {
             network: std::mem::take(&mut config.isolation.namespaces.network),
             ..modes.parse().map_err(|error| {
-                wrong(format!("invalid {} mode: {}", error.field.to_uppercase(), error.rule))
+                invalid(format!("invalid {} mode: {}", error.field.to_uppercase(), error.rule))
             })?
         };
         ports::fill(self.port_bindings, config)?;
         let binds = self.binds.iter().map(|text| mounts::bind(text)).collect::<Result<Vec<_>, _>>()?;
-        // One of the volumes of the configuration may be given a source here.
+        // A bind replaces the anonymous volume that `Volumes` declares at the same path.
         config.mounts.retain(|volume| !binds.iter().any(|bind| bind.target == volume.target));
         config.mounts.extend(binds);
-        for asked in self.mounts {
-            config.mounts.push(asked.mount()?);
+        for request in self.mounts {
+            config.mounts.push(request.mount()?);
         }
-        config.mounts.extend(self.tmpfs.into_iter().map(mounts::tmpfs));
+        config.mounts.extend(self.tmpfs.iter().map(|(target, options)| short::tmpfs(target, options)));
         if !self.volume_driver.is_empty() {
             for mount in &mut config.mounts {
                 mount.volume.driver.clone_from(&self.volume_driver);
@@ -161,7 +145,7 @@ impl HostConfig {
         isolation.init = self.init.unwrap_or(false);
         isolation.publish_all = self.publish_all_ports;
         isolation.sysctls = self.sysctls;
-        let server = |text: &String| Names::parse_server(text).map_err(|error| wrong(error.to_string()));
+        let server = |text: &String| Names::parse_server(text).map_err(|error| invalid(error.to_string()));
         isolation.names.dns = self.dns.iter().map(server).collect::<Result<_, _>>()?;
         isolation.names.dns_search = self.dns_search;
         isolation.names.dns_options = self.dns_options;
@@ -171,13 +155,8 @@ impl HostConfig {
     }
 }
 
-/// Rows and columns; a terminal without any has none yet.
-pub(crate) fn window([rows, columns]: [u16; 2]) -> Option<WindowSize> {
-    (rows > 0 && columns > 0).then_some(WindowSize { rows, columns })
-}
-
 fn host(text: &str) -> Result<(String, String), ApiError> {
-    Names::parse_host(text).map_err(|rule| wrong(format!("bad format for add-host: {rule}")))
+    Names::parse_host(text).map_err(|rule| invalid(format!("bad format for add-host: {rule}")))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use crate::error::ApiError;
 /// One of `Mounts`.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Asked {
+pub(super) struct MountRequest {
     r#type: String,
     source: String,
     target: String,
@@ -60,7 +60,7 @@ struct TmpfsOptions {
     options: Vec<Vec<String>>,
 }
 
-impl Asked {
+impl MountRequest {
     pub(super) fn mount(self) -> Result<Mount, ApiError> {
         let kind: Kind = self.r#type.parse().map_err(ApiError::BadRequest)?;
         let bind = self.bind_options;
@@ -96,7 +96,7 @@ impl Asked {
     }
 }
 
-/// A source that nobody makes must be there, which clients want to hear before there is a container.
+/// Checks that the sources of bind mounts exist, unless they are to be created. Clients expect this error at creation.
 pub(super) async fn check_sources(mounts: &[Mount]) -> Result<(), ApiError> {
     for mount in mounts.iter().filter(|mount| mount.kind == Kind::Bind && !mount.bind.create_source) {
         if mount.source.starts_with('/') && tokio::fs::symlink_metadata(&mount.source).await.is_err() {
@@ -109,14 +109,9 @@ pub(super) async fn check_sources(mounts: &[Mount]) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// A volume without a name, at this path.
+/// An anonymous volume at `target`.
 pub(super) fn anonymous(target: String) -> Mount {
     Mount { target, ..Mount::default() }
-}
-
-/// One of `Tmpfs`: a path and options with commas between them.
-pub(super) fn tmpfs((target, options): (String, String)) -> Mount {
-    short::tmpfs(&target, &options)
 }
 
 /// One of `Binds`: `SOURCE:TARGET[:OPTIONS]`, where a source that is no path is the name of a volume.
@@ -145,13 +140,11 @@ mod tests {
         );
         assert!(bind("a:b:c:d").is_err() && bind("data:/data:rslave").is_err() && bind("/a:/b:odd").is_err());
         assert_eq!(bind("/a:/b:").unwrap(), bind("/a:/b").unwrap());
-        let memory = tmpfs(("/run".to_owned(), "size=64m,ro".to_owned()));
-        assert_eq!((memory.read_only, memory.tmpfs.options), (true, vec!["size=64m".to_owned()]));
     }
 
     #[test]
     fn mounts_have_options_of_their_type() {
-        let read = |text: &str| body::read::<Asked>(text.as_bytes()).unwrap().mount();
+        let read = |text: &str| body::read::<MountRequest>(text.as_bytes()).unwrap().mount();
         let volume = read(
             r#"{"Type":"volume","Source":"v","Target":"/v","VolumeOptions":{"Subpath":"a","DriverConfig":null}}"#,
         );

@@ -1,4 +1,4 @@
-//! Ports of the host that lead to a new container.
+//! `PortBindings` and `ExposedPorts` of a new container.
 
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(super) fn target(text: &str) -> Result<(u16, Protocol), ApiError> {
         .map_err(|rule| ApiError::BadRequest(format!("invalid port {text:?}: {rule}")))
 }
 
-/// Adds what is published; rows of ports, which clients take apart, are one again.
+/// Adds the published ports. Clients send a range port by port, so consecutive ports are joined again.
 pub(super) fn fill(
     bindings: BTreeMap<String, Vec<Binding>>,
     config: &mut ContainerConfig,
@@ -40,7 +40,7 @@ pub(super) fn fill(
             let (published, among) = match host_port.split_once('-') {
                 None if host_port.is_empty() => (0, None),
                 None => (number(&host_port)?, None),
-                // Whichever is free.
+                // Any free port of the range.
                 Some((first, last)) => (0, Some((number(first)?.max(1), number(last)?))),
             };
             ports.push(PortMapping { address, among, ..PortMapping::new(protocol, published, port) });

@@ -1,4 +1,4 @@
-//! What a new container may use. Docker writes 0 for what is not asked for.
+//! The resource limits and devices of `HostConfig`. Docker writes 0 for a limit that is not set.
 
 use std::collections::BTreeMap;
 
@@ -8,9 +8,10 @@ use container_spec::notation;
 use serde::Deserialize;
 
 use crate::error::ApiError;
+use crate::model::given;
 
-/// Most graphics processors of a host.
-const GPUS: i64 = 64;
+/// The limit of `--gpus COUNT`.
+const MAX_GPUS: i64 = 64;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -44,7 +45,7 @@ pub(super) struct Resources {
     storage_opt: BTreeMap<String, String>,
     devices: Vec<Device>,
     device_cgroup_rules: Vec<String>,
-    device_requests: Vec<Request>,
+    device_requests: Vec<DeviceRequest>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -71,18 +72,18 @@ struct Device {
     cgroup_permissions: String,
 }
 
-/// Devices by what they can do, or by name.
+/// What `--gpus` and CDI devices become.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Request {
+struct DeviceRequest {
     driver: String,
     count: i64,
     #[serde(rename = "DeviceIDs")]
     device_ids: Vec<String>,
 }
 
-impl Request {
-    /// The names that CDI specifications have for them.
+impl DeviceRequest {
+    /// The CDI names of the requested devices.
     fn names(self) -> Result<Vec<String>, ApiError> {
         let class = match self.driver.as_str() {
             "cdi" => return Ok(self.device_ids),
@@ -97,24 +98,18 @@ impl Request {
         Ok(match self.count {
             -1 => vec![format!("{class}=all")],
             0 => self.device_ids.iter().map(|id| format!("{class}={id}")).collect(),
-            count => (0..count.clamp(0, GPUS)).map(|index| format!("{class}={index}")).collect(),
+            count => (0..count.clamp(0, MAX_GPUS)).map(|index| format!("{class}={index}")).collect(),
         })
     }
 }
 
-fn given<T: Default + PartialEq>(value: T) -> Option<T> {
-    (value != T::default()).then_some(value)
-}
-
 impl Resources {
     pub(super) fn fill(self, config: &mut ContainerConfig) -> Result<(), ApiError> {
-        let root_bytes = match self.storage_opt.into_iter().next() {
-            None => None,
-            Some((key, size)) if key == "size" => Some(
-                notation::size(&size).map_err(|rule| ApiError::BadRequest(format!("storage-opt: {rule}")))?,
-            ),
-            Some((key, _)) => return Err(ApiError::BadRequest(format!("unknown option {key} of storage"))),
-        };
+        if let Some(key) = self.storage_opt.keys().find(|key| *key != "size") {
+            return Err(ApiError::BadRequest(format!("unknown option {key} of storage")));
+        }
+        let root_bytes = self.storage_opt.get("size").map(|size| notation::size(size)).transpose();
+        let root_bytes = root_bytes.map_err(|rule| ApiError::BadRequest(format!("storage-opt: {rule}")))?;
         let rates = |list: Vec<Throttle>| -> Vec<DeviceValue> {
             list.into_iter().map(|one| DeviceValue { path: one.path, value: one.rate }).collect()
         };
@@ -155,7 +150,7 @@ impl Resources {
             container: device.path_in_container,
             access: device.cgroup_permissions,
         };
-        // A name of a CDI specification may stand where a path does.
+        // `PathOnHost` may be a CDI name instead of a path.
         let is_path = |device: &Device| device.path_on_host.starts_with('/');
         let (paths, names): (Vec<_>, Vec<_>) = self.devices.into_iter().partition(is_path);
         let mut names: Vec<String> = names.into_iter().map(|device| device.path_on_host).collect();

@@ -1,11 +1,11 @@
-//! Docker's own sentences for failures that clients recognise by their words. What the engine says follows after them.
+//! Docker's messages for the errors that clients recognise by their text. The engine's own message is appended to them.
 
 use agent_engine::EngineError;
 use agent_engine::image::PullError;
 use agent_engine::network::NetworkError;
 use agent_engine::volume::VolumeError;
 
-/// The sentence; `None` where no client is known to look for one.
+/// Docker's message; `None` if no client is known to match on one.
 pub(super) fn of(error: &EngineError) -> Option<String> {
     Some(match error {
         EngineError::NameTaken { name, id } => format!(
@@ -32,6 +32,8 @@ fn network(error: &NetworkError) -> Option<String> {
             format!("Bind for {ports} failed: port is already allocated")
         }
         NetworkError::Exists { name } => format!("network with name {name} already exists"),
+        // Tools that choose a subnet try the next one when they see this.
+        NetworkError::Overlap { .. } => "Pool overlaps with other one on this address space".to_owned(),
         NetworkError::InUse { name, .. } => {
             format!("error while removing network: network {name} has active endpoints")
         }

@@ -11,12 +11,12 @@ pub(super) fn of(image: &ImageSummary, containers: &[Arc<Container>]) -> Value {
     image.variants.iter().map(|variant| manifest(variant, containers)).collect()
 }
 
-/// Bytes that all of an image takes here.
+/// The disk usage of all variants of an image.
 pub(super) fn size(image: &ImageSummary) -> u64 {
     image.variants.iter().map(total).sum()
 }
 
-/// Bytes of a variant as it was transferred, and of its files.
+/// A variant's compressed size plus its unpacked size.
 fn total(variant: &VariantSummary) -> u64 {
     variant.bytes.saturating_add(variant.unpacked_bytes)
 }

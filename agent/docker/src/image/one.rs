@@ -1,62 +1,47 @@
-//! `/images/{name}/...`: one image. Names hold slashes, so what is asked of it is the last part of the path.
+//! `/images/{name}`: inspect, history, tag and remove.
 
 use agent_engine::Engine;
-use agent_engine::image::{Description, Platform};
+use agent_engine::image::Description;
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::http::StatusCode;
 use serde_json::{Value, json};
 
-use super::{manifests, names, removals};
+use super::manifests;
+use super::summary::{names, removals};
 use crate::error::ApiError;
-use crate::query::{Params, flag, text};
+use crate::query::{Params, flag, platform, reference, text};
+use crate::router::without_suffix;
 
-/// `GET /images/{name}/json`, `/history` and `/get`.
-pub(crate) async fn get(
+/// `GET /images/{name}/json`.
+pub(crate) async fn inspect(
     State(engine): State<Engine>,
     Path(path): Path<String>,
     params: Params,
-) -> Result<Response, ApiError> {
-    match path.rsplit_once('/') {
-        Some((name, "json")) => {
-            let found = engine.images().describe(name, platform(&params)?.as_ref()).await?;
-            let mut shown = inspected(&found);
-            shown["Descriptor"] = found.summary.descriptor.clone();
-            if flag(&params, "manifests") {
-                shown["Manifests"] = manifests::of(&found.summary, &engine.list());
-            }
-            Ok(Json(shown).into_response())
-        }
-        Some((name, "history")) => history(&engine, name, platform(&params)?.as_ref()).await,
-        Some((name, "get")) => super::archive::save(&engine, &[name.to_owned()], platform(&params)?).await,
-        _ => Err(ApiError::NoSuchPage),
+) -> Result<Json<Value>, ApiError> {
+    let image = engine.images().describe(without_suffix(&path), platform(&params)?.as_ref()).await?;
+    let mut detail = detail(&image);
+    detail["Descriptor"] = image.summary.descriptor.clone();
+    if flag(&params, "manifests") {
+        detail["Manifests"] = manifests::of(&image.summary, &engine.list());
     }
+    Ok(Json(detail))
 }
 
-/// `POST /images/{name}/tag` and `/push`.
-pub(crate) async fn post(
+/// `POST /images/{name}/tag`.
+pub(crate) async fn tag(
     State(engine): State<Engine>,
     Path(path): Path<String>,
     params: Params,
-    headers: HeaderMap,
-) -> Result<Response, ApiError> {
-    let name = match path.rsplit_once('/') {
-        Some((name, "tag")) => name,
-        Some((name, "push")) => return crate::transfer::push(engine, name, &params, &headers).await,
-        _ => return Err(ApiError::NoSuchPage),
-    };
+) -> Result<StatusCode, ApiError> {
     let repository = text(&params, "repo").unwrap_or_default();
     let tag = text(&params, "tag").filter(|tag| !tag.is_empty()).unwrap_or("latest");
-    let wanted = format!("{repository}:{tag}").parse();
-    let wanted =
-        wanted.map_err(|fault| ApiError::BadRequest(format!("invalid reference format: {fault}")))?;
-    engine.images().tag(name, &wanted).await?;
-    Ok(StatusCode::CREATED.into_response())
+    engine.images().tag(without_suffix(&path), &reference(&format!("{repository}:{tag}"))?).await?;
+    Ok(StatusCode::CREATED)
 }
 
 /// `DELETE /images/{name}`.
-pub(crate) async fn delete(
+pub(crate) async fn remove(
     State(engine): State<Engine>,
     Path(name): Path<String>,
     params: Params,
@@ -65,17 +50,7 @@ pub(crate) async fn delete(
     Ok(Json(removals(done)))
 }
 
-/// The parameter `platform`, which is JSON here, or text.
-pub(crate) fn platform(params: &Params) -> Result<Option<Platform>, ApiError> {
-    let Some(given) = text(params, "platform").filter(|text| !text.is_empty()) else { return Ok(None) };
-    let parsed = match given.starts_with('{') {
-        true => serde_json::from_str(given).map_err(|fault| fault.to_string()),
-        false => given.parse::<Platform>().map_err(|fault| fault.to_string()),
-    };
-    parsed.map(Some).map_err(|fault| ApiError::BadRequest(format!("invalid platform: {fault}")))
-}
-
-/// With the fields that Docker's API has even when they are empty; templates and scripts fail on a missing key.
+/// An image's `Config`, with the fields that Docker has even when they are empty: templates fail on a missing key.
 fn run_config(stored: Option<&Value>) -> Value {
     let mut fields = stored.and_then(Value::as_object).cloned().unwrap_or_default();
     for name in ["Cmd", "Entrypoint", "Env", "Labels", "OnBuild", "Volumes"] {
@@ -87,7 +62,7 @@ fn run_config(stored: Option<&Value>) -> Value {
     Value::Object(fields)
 }
 
-fn inspected(found: &Description) -> Value {
+fn detail(found: &Description) -> Value {
     let (tags, digests) = names(&found.summary);
     let config = &found.config;
     let platform = found.platform.clone().unwrap_or_default();
@@ -120,9 +95,16 @@ fn inspected(found: &Description) -> Value {
     })
 }
 
-async fn history(engine: &Engine, name: &str, platform: Option<&Platform>) -> Result<Response, ApiError> {
+/// `GET /images/{name}/history`.
+pub(crate) async fn history(
+    State(engine): State<Engine>,
+    Path(path): Path<String>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let name = without_suffix(&path);
+    let platform = platform(&params)?;
     let found = engine.images().find(name).await?;
-    let lines = engine.images().history(name, platform).await?;
+    let lines = engine.images().history(name, platform.as_ref()).await?;
     let row = |(index, line): (usize, agent_engine::image::HistoryLine)| {
         let created = line.created.parse::<jiff::Timestamp>().map_or(0, |moment| moment.as_second());
         json!({
@@ -134,5 +116,5 @@ async fn history(engine: &Engine, name: &str, platform: Option<&Platform>) -> Re
             "Comment": line.comment,
         })
     };
-    Ok(Json(lines.into_iter().enumerate().map(row).collect::<Value>()).into_response())
+    Ok(Json(lines.into_iter().enumerate().map(row).collect()))
 }

@@ -1,4 +1,4 @@
-//! What a new network is to be, as Docker's clients ask for it.
+//! The body of `POST /networks/create`.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -10,7 +10,7 @@ use crate::error::ApiError;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Asked {
+pub(super) struct CreateRequest {
     name: String,
     driver: String,
     scope: String,
@@ -52,8 +52,8 @@ struct Pool {
     auxiliary_addresses: BTreeMap<String, String>,
 }
 
-impl Asked {
-    /// As the engine takes it.
+impl CreateRequest {
+    /// The engine's specification of the network.
     pub(super) fn spec(self) -> Result<NetworkSpec, ApiError> {
         let wrong = |text: String| ApiError::BadRequest(text);
         let driver = match self.driver.as_str() {
@@ -80,7 +80,7 @@ impl Asked {
                 driver.name()
             )));
         }
-        // A family without a word about its addresses is as good as no entry.
+        // Clients send empty IPAM entries, which mean nothing.
         let pools = self.addresses.config.into_iter().filter(|pool| !pool.is_empty());
         Ok(NetworkSpec {
             name: self.name,
@@ -96,10 +96,10 @@ impl Asked {
     }
 }
 
-/// Takes out the options of a bridge that Docker ignores too, or that ask for what holds here anyway; answers the warning.
-pub(super) fn drop_idle_options(spec: &mut NetworkSpec) -> String {
+/// Removes the bridge options that Docker ignores too, or that ask for the default. Returns a warning that names them.
+pub(super) fn drop_ineffective_options(spec: &mut NetworkSpec) -> String {
     let is_bridge = spec.driver == Driver::Bridge;
-    let idle = spec.options.extract_if(.., |name, value| {
+    let dropped = spec.options.extract_if(.., |name, value| {
         let is_default = matches!(
             (name.trim_start_matches("com.docker.network."), value.as_str()),
             ("bridge.host_binding_ipv4", "0.0.0.0")
@@ -109,7 +109,7 @@ pub(super) fn drop_idle_options(spec: &mut NetworkSpec) -> String {
         );
         is_bridge && (is_default || is_foreign_option(name))
     });
-    idle.map(|(name, _)| format!("Option {name:?} has no effect")).collect::<Vec<_>>().join("; ")
+    dropped.map(|(name, _)| format!("Option {name:?} has no effect")).collect::<Vec<_>>().join("; ")
 }
 
 impl Pool {
@@ -145,7 +145,7 @@ mod tests {
     use crate::body;
 
     fn read(text: &str) -> Result<NetworkSpec, String> {
-        let asked: Asked = body::read(text.as_bytes()).map_err(|error| error.to_string())?;
+        let asked: CreateRequest = body::read(text.as_bytes()).map_err(|error| error.to_string())?;
         asked.spec().map_err(|error| error.to_string())
     }
 

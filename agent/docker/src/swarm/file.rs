@@ -4,62 +4,69 @@ use std::collections::BTreeMap;
 
 use axum::Json;
 use axum::body::Bytes;
-use axum::extract::{Extension, Path, State};
+use axum::extract::{FromRequestParts, Path, State};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proto::v1::{self, FileKind};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, call};
-use super::{Parts, admits, check_version, object, version};
+use super::lookup::{self, noun};
+use super::object::{admits, check_version, object, version};
 use crate::body;
+use crate::cluster::{Cluster, call};
 use crate::error::ApiError;
 use crate::query::{Filters, Params};
-use crate::server::Scope;
+use crate::state::{Scope, Settings};
 
-fn noun(kind: FileKind) -> &'static str {
-    match kind {
-        FileKind::Secret => "secret",
-        FileKind::Config => "config",
+/// Extracts from the path whether a request is about secrets or configs, which share their handlers.
+#[derive(Debug)]
+pub(crate) struct Kind(FileKind);
+
+impl<S: Sync> FromRequestParts<S> for Kind {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(request: &mut Parts, _state: &S) -> Result<Self, ApiError> {
+        match request.uri.path().split('/').nth(1) {
+            Some("secrets") => Ok(Self(FileKind::Secret)),
+            Some("configs") => Ok(Self(FileKind::Config)),
+            _ => Err(ApiError::NoSuchPage),
+        }
     }
 }
 
-async fn find(cluster: &Cluster, kind: FileKind, name: &str) -> Result<v1::KeptFile, ApiError> {
-    super::find(noun(kind), name, cluster.files(kind).await?, |file| (&file.id, &file.name))
-}
-
-fn shown(file: &v1::KeptFile) -> Value {
+fn to_json(file: &v1::KeptFile) -> Value {
     let mut spec = json!({ "Name": file.name, "Labels": file.labels });
     if file.is_template {
         spec["Templating"] = json!({ "Name": "golang" });
     }
-    object(&file.id, file.version, (file.created_at_ms, file.updated_at_ms), json!({ "Spec": spec }))
+    object(&file.id, file.version, file.created_at_ms, file.updated_at_ms, json!({ "Spec": spec }))
 }
 
 /// `GET /secrets` and `/configs`, without values.
-pub(super) async fn list(
+pub(crate) async fn list(
     State(cluster): State<Cluster>,
-    Extension(kind): Extension<FileKind>,
+    Kind(kind): Kind,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::of(&params, &["id", "label", "name", "names"], &[])?;
+    let filters = Filters::of(&params, &["id", "label", "name", "names"])?;
     let fits = |file: &&v1::KeptFile| {
         admits(&filters, &file.id, &file.name, &file.labels)
             && filters.admits("names", |name| name == file.name)
     };
-    Ok(Json(cluster.files(kind).await?.iter().filter(fits).map(shown).collect()))
+    Ok(Json(cluster.files(kind).await?.iter().filter(fits).map(to_json).collect()))
 }
 
 /// `GET /secrets/{name}` and `/configs/{name}`. A config has its value, except on a read-only socket and for viewers.
-pub(super) async fn inspect(
-    State(Parts { cluster, scope, .. }): State<Parts>,
-    Extension(kind): Extension<FileKind>,
+pub(crate) async fn inspect(
+    State(Settings { cluster, scope, .. }): State<Settings>,
+    Kind(kind): Kind,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    let file = find(&cluster, kind, &name).await?;
-    let mut answer = shown(&file);
+    let file = lookup::file(&cluster, kind, &name).await?;
+    let mut answer = to_json(&file);
     if kind == FileKind::Config && scope == Scope::All {
         let request = v1::GetFileRequest { kind: kind.into(), name: file.name, number: 0 };
         match call!(cluster, secrets.get_file(request)) {
@@ -74,7 +81,7 @@ pub(super) async fn inspect(
 /// It has no `Debug`: `data` is secret.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Asked {
+struct FileSpec {
     name: String,
     labels: BTreeMap<String, String>,
     data: Option<String>,
@@ -88,7 +95,7 @@ struct Driver {
     name: String,
 }
 
-impl Asked {
+impl FileSpec {
     fn read(bytes: &[u8]) -> Result<Self, ApiError> {
         let asked: Self = body::read(bytes)?;
         if !asked.driver.name.is_empty() {
@@ -108,12 +115,12 @@ impl Asked {
 }
 
 /// `POST /secrets/create` and `/configs/create`.
-pub(super) async fn create(
+pub(crate) async fn create(
     State(cluster): State<Cluster>,
-    Extension(kind): Extension<FileKind>,
+    Kind(kind): Kind,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
-    let asked = Asked::read(&bytes)?;
+    let asked = FileSpec::read(&bytes)?;
     let request = v1::CreateFileRequest {
         kind: kind.into(),
         value: asked.value()?,
@@ -126,15 +133,15 @@ pub(super) async fn create(
 }
 
 /// `POST /secrets/{name}/update` and `/configs/{name}/update`. Another value makes a new version, which Swarm refuses.
-pub(super) async fn update(
+pub(crate) async fn update(
     State(cluster): State<Cluster>,
-    Extension(kind): Extension<FileKind>,
+    Kind(kind): Kind,
     Path(name): Path<String>,
     params: Params,
     bytes: Bytes,
 ) -> Result<StatusCode, ApiError> {
-    let asked = Asked::read(&bytes)?;
-    let file = find(&cluster, kind, &name).await?;
+    let asked = FileSpec::read(&bytes)?;
+    let file = lookup::file(&cluster, kind, &name).await?;
     let object = format!("{} {}", noun(kind), file.name);
     check_version(&object, version(&params)?, file.version)?;
     let is_renamed = !asked.name.is_empty() && asked.name != file.name;
@@ -155,12 +162,13 @@ pub(super) async fn update(
 }
 
 /// `DELETE /secrets/{name}` and `/configs/{name}`.
-pub(super) async fn remove(
+pub(crate) async fn remove(
     State(cluster): State<Cluster>,
-    Extension(kind): Extension<FileKind>,
+    Kind(kind): Kind,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let request = v1::RemoveFileRequest { kind: kind.into(), name: find(&cluster, kind, &name).await?.name };
+    let request =
+        v1::RemoveFileRequest { kind: kind.into(), name: lookup::file(&cluster, kind, &name).await?.name };
     call!(cluster, secrets.remove_file(request))?;
     Ok(StatusCode::NO_CONTENT)
 }

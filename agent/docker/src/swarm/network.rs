@@ -7,31 +7,30 @@ use agent_engine::network::spec::{AddressPool, Driver, NetworkInfo, NetworkSpec}
 use proto::v1;
 use tokio::time::{Instant, sleep};
 
-use super::cluster::{Cluster, call};
-use super::sorted;
-use super::status::briefly;
+use super::object::sorted;
+use crate::cluster::{Cluster, call};
 use crate::error::ApiError;
 
 /// The network that every cluster has.
 pub(crate) const INGRESS: &str = "ingress";
 /// How long a removal waits for the tasks of removed services to stop.
-const STOPPING: Duration = Duration::from_secs(60);
+const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an answer waits for a change to get from this host to the cluster, or back.
-const SPREADING: Duration = Duration::from_secs(2);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// All networks of the cluster; `None` when it cannot be asked, and this host's copies have to do.
 pub(crate) async fn all(cluster: &Cluster) -> Option<Vec<NetworkInfo>> {
-    Some(briefly(cluster, cluster.networks()).await.ok()?.iter().map(info).collect())
+    Some(cluster.best_effort(cluster.networks()).await.ok()?.iter().map(info).collect())
 }
 
-/// One of them, by name, id or the beginning of an id.
+/// A network of the cluster, by name, id or id prefix.
 pub(crate) async fn one(cluster: &Cluster, name: &str) -> Option<NetworkInfo> {
     let request = v1::GetNetworkRequest { network: name.to_owned() };
-    let found = briefly(cluster, async { call!(cluster, control.get_network(request)) }).await;
+    let found = cluster.best_effort(async { call!(cluster, control.get_network(request)) }).await;
     found.ok()?.network.as_ref().map(info)
 }
 
-/// As the engine describes its own.
+/// A cluster network in the engine's type.
 pub(super) fn info(network: &v1::Network) -> NetworkInfo {
     let spec = network.spec.clone().unwrap_or_default();
     let pool = |pool: &v1::AddressPool| {
@@ -84,13 +83,14 @@ pub(crate) async fn create(
     });
     let made = call!(cluster, control.create_network(v1::CreateNetworkRequest { spec }))?;
     let id = made.network.unwrap_or_default().id;
-    until(|| engine.network(&id).is_ok()).await;
+    wait_until(|| engine.network(&id).is_ok()).await;
     Ok(id)
 }
 
-/// Removes one. `docker stack rm` asks for that right after it has removed the services, so their tasks are waited for.
+/// Removes an overlay network. `docker stack rm` does so right after removing the services, so this waits for their
+/// tasks.
 pub(crate) async fn remove(cluster: &Cluster, engine: &Engine, id: &str) -> Result<(), ApiError> {
-    let deadline = Instant::now() + STOPPING;
+    let deadline = Instant::now() + TASK_STOP_TIMEOUT;
     let is_leaving = |task: &v1::Task| {
         task.desired_state() == v1::TaskState::Remove
             && task.addresses.iter().any(|held| held.network_id == id)
@@ -104,18 +104,18 @@ pub(crate) async fn remove(cluster: &Cluster, engine: &Engine, id: &str) -> Resu
     match call!(cluster, control.remove_network(request.clone())) {
         // Nodes give back the addresses of removed containers a second later.
         Err(ApiError::Cluster(status)) if status.code() == tonic::Code::FailedPrecondition => {
-            sleep(SPREADING).await;
+            sleep(PROPAGATION_TIMEOUT).await;
             call!(cluster, control.remove_network(request))?
         }
         outcome => outcome?,
     };
-    until(|| engine.network(id).is_err()).await;
+    wait_until(|| engine.network(id).is_err()).await;
     Ok(())
 }
 
 /// Lets the client's next request, such as `docker run --network`, find the change on this host.
-async fn until(is_known: impl Fn() -> bool) {
-    let deadline = Instant::now() + SPREADING;
+async fn wait_until(is_known: impl Fn() -> bool) {
+    let deadline = Instant::now() + PROPAGATION_TIMEOUT;
     while !is_known() && Instant::now() < deadline {
         sleep(Duration::from_millis(10)).await;
     }

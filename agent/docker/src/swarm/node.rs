@@ -10,9 +10,10 @@ use proto::v1::{self, node::Availability};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, call};
-use super::{admits, check_version, object, sorted, spec, version};
+use super::object::{admits, check_version, generic_resources, node_address, object, sorted, version};
+use super::{lookup, spec};
 use crate::body;
+use crate::cluster::{Cluster, call};
 use crate::error::ApiError;
 use crate::query::{Filters, Params, flag};
 
@@ -21,8 +22,8 @@ const AVAILABILITIES: [(&str, Availability); 3] =
     [("active", Availability::Active), ("pause", Availability::Pause), ("drain", Availability::Drain)];
 
 /// `GET /nodes`.
-pub(super) async fn list(State(cluster): State<Cluster>, params: Params) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::of(&params, &FILTERS, &[])?;
+pub(crate) async fn list(State(cluster): State<Cluster>, params: Params) -> Result<Json<Value>, ApiError> {
+    let filters = Filters::of(&params, &FILTERS)?;
     let fits = |node: &&v1::Node| {
         admits(&filters, &node.id, &node.name, &node.agent_labels)
             && filters.admits("role", |role| role == "worker")
@@ -32,21 +33,12 @@ pub(super) async fn list(State(cluster): State<Cluster>, params: Params) -> Resu
     Ok(Json(cluster.nodes().await?.iter().filter(fits).map(shown).collect()))
 }
 
-pub(super) async fn find(cluster: &Cluster, name: &str) -> Result<v1::Node, ApiError> {
-    super::find("node", name, cluster.nodes().await?, |node| (&node.id, &node.name))
-}
-
 /// `GET /nodes/{name}`.
-pub(super) async fn inspect(
+pub(crate) async fn inspect(
     State(cluster): State<Cluster>,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    Ok(Json(shown(&find(&cluster, &name).await?)))
-}
-
-/// Its IP address.
-pub(super) fn address(node: &v1::Node) -> &str {
-    node.address.rsplit_once(':').map_or("", |(host, _)| host.trim_matches(['[', ']']))
+    Ok(Json(shown(&lookup::node(&cluster, &name).await?)))
 }
 
 /// The labels that people have set, without those of the agent's command line.
@@ -72,32 +64,19 @@ fn shown(node: &v1::Node) -> Value {
             "Resources": {
                 "NanoCPUs": capacity.nano_cpus,
                 "MemoryBytes": capacity.memory_bytes,
-                "GenericResources": generic(&node.generic_resources),
+                "GenericResources": generic_resources(&node.generic_resources),
             },
             "Engine": { "EngineVersion": node.agent_version, "Labels": node.agent_labels },
             "TLSInfo": {},
         },
-        "Status": { "State": state, "Message": node.status_message, "Addr": address(node) },
+        "Status": { "State": state, "Message": node.status_message, "Addr": node_address(node) },
     });
-    object(&node.id, node.version, (node.joined_at_ms, node.joined_at_ms), fields)
-}
-
-/// GPUs and their like, as Swarm lists them.
-pub(super) fn generic(resources: &[v1::GenericResource]) -> Vec<Value> {
-    let mut shown = Vec::new();
-    for v1::GenericResource { kind, count, names } in resources {
-        shown.extend(
-            (*count > 0).then(|| json!({ "DiscreteResourceSpec": { "Kind": kind, "Value": count } })),
-        );
-        shown
-            .extend(names.iter().map(|name| json!({ "NamedResourceSpec": { "Kind": kind, "Value": name } })));
-    }
-    shown
+    object(&node.id, node.version, node.joined_at_ms, node.joined_at_ms, fields)
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Asked {
+struct NodeSpec {
     name: String,
     labels: BTreeMap<String, String>,
     role: String,
@@ -105,14 +84,14 @@ struct Asked {
 }
 
 /// `POST /nodes/{name}/update`.
-pub(super) async fn update(
+pub(crate) async fn update(
     State(cluster): State<Cluster>,
     Path(name): Path<String>,
     params: Params,
     bytes: Bytes,
 ) -> Result<StatusCode, ApiError> {
-    let asked: Asked = body::read(&bytes)?;
-    let node = find(&cluster, &name).await?;
+    let asked: NodeSpec = body::read(&bytes)?;
+    let node = lookup::node(&cluster, &name).await?;
     check_version(&format!("node {}", node.name), version(&params)?, node.version)?;
     if !matches!(asked.role.as_str(), "" | "worker") {
         let why = "a node cannot be promoted: controllers are separate processes; add one with `ctl cluster token \
@@ -139,13 +118,15 @@ pub(super) async fn update(
 }
 
 /// `DELETE /nodes/{name}`.
-pub(super) async fn remove(
+pub(crate) async fn remove(
     State(cluster): State<Cluster>,
     Path(name): Path<String>,
     params: Params,
 ) -> Result<StatusCode, ApiError> {
-    let request =
-        v1::RemoveNodeRequest { node: find(&cluster, &name).await?.id, force: flag(&params, "force") };
+    let request = v1::RemoveNodeRequest {
+        node: lookup::node(&cluster, &name).await?.id,
+        force: flag(&params, "force"),
+    };
     call!(cluster, steer.remove_node(request))?;
     Ok(StatusCode::OK)
 }

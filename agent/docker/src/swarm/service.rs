@@ -8,13 +8,15 @@ use proto::v1::update_status::State as Update;
 use proto::v1::{self, service_spec::Mode};
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, call};
+use super::lookup;
+use super::object::{admits, check_version, object, version};
 use super::spec::{self, Names};
-use super::{Parts, admits, check_version, object, version};
-use crate::container::rfc3339;
+use crate::cluster::{Cluster, call};
 use crate::credentials;
 use crate::error::ApiError;
 use crate::query::{Filters, Params, flag, text};
+use crate::state::Shared;
+use crate::time::rfc3339;
 
 const MODES: [(&str, Mode); 4] = [
     ("replicated", Mode::Replicated),
@@ -24,9 +26,9 @@ const MODES: [(&str, Mode); 4] = [
 ];
 
 /// `GET /services`.
-pub(super) async fn list(State(parts): State<Parts>, params: Params) -> Result<Json<Value>, ApiError> {
-    let filters = Filters::of(&params, &["id", "label", "mode", "name", "runtime"], &[])?;
-    let mut services = parts.cluster.services().await?;
+pub(crate) async fn list(State(shared): State<Shared>, params: Params) -> Result<Json<Value>, ApiError> {
+    let filters = Filters::of(&params, &["id", "label", "mode", "name", "runtime"])?;
+    let mut services = shared.cluster().services().await?;
     services.retain(|service| {
         service.spec.as_ref().is_some_and(|spec| {
             admits(&filters, &service.id, &spec.name, &spec.labels)
@@ -34,7 +36,7 @@ pub(super) async fn list(State(parts): State<Parts>, params: Params) -> Result<J
                 && filters.admits("runtime", |runtime| runtime == "container")
         })
     });
-    let names = Names::of(&parts, &services).await?;
+    let names = Names::of(&shared, &services).await?;
     let row = |service: &v1::Service| {
         let mut row = shown(service, &names);
         if flag(&params, "status") {
@@ -52,23 +54,14 @@ pub(super) async fn list(State(parts): State<Parts>, params: Params) -> Result<J
     Ok(Json(services.iter().map(row).collect()))
 }
 
-/// A service by name, id or the beginning of an id.
-pub(super) async fn find(cluster: &Cluster, name: &str) -> Result<v1::Service, ApiError> {
-    let all = match call!(cluster, control.get_service(v1::GetServiceRequest { service: name.to_owned() })) {
-        Err(error) if error.is_missing() => cluster.services().await?,
-        found => Vec::from_iter(found?.service),
-    };
-    super::find("service", name, all, |one| (&one.id, one.spec.as_ref().map_or("", |spec| &spec.name)))
-}
-
 /// `GET /services/{name}`.
-pub(super) async fn inspect(
-    State(parts): State<Parts>,
+pub(crate) async fn inspect(
+    State(shared): State<Shared>,
     Path(name): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    let service = find(&parts.cluster, &name).await?;
+    let service = lookup::service(shared.cluster(), &name).await?;
     let request = v1::ListRevisionsRequest { service: service.id.clone() };
-    let revisions = call!(parts.cluster, steer.list_revisions(request))?.revisions;
+    let revisions = call!(shared.cluster(), steer.list_revisions(request))?.revisions;
     // The one that a rollback returns to.
     let previous = revisions.into_iter().find(|one| !one.is_current && !one.has_failed).map(|revision| {
         let v1::Revision { container, ports, networks, options, image_digest, .. } = revision;
@@ -82,7 +75,7 @@ pub(super) async fn inspect(
         v1::Service { spec: Some(spec), image_digest, ..v1::Service::default() }
     });
     let both: Vec<v1::Service> = previous.iter().chain([&service]).cloned().collect();
-    let names = Names::of(&parts, &both).await?;
+    let names = Names::of(&shared, &both).await?;
     let mut answer = shown(&service, &names);
     if let Some(v1::Service { spec: Some(spec), image_digest, .. }) = previous {
         answer["PreviousSpec"] = json!(spec::show(&spec, &image_digest, &names));
@@ -107,7 +100,7 @@ fn shown(service: &v1::Service, names: &Names) -> Value {
         "UpdateStatus": update_status(service).filter(|_| !spec::is_job(ours.mode())),
         "JobStatus": spec::is_job(ours.mode()).then_some(job),
     });
-    object(&service.id, service.version, (service.created_at_ms, service.updated_at_ms), fields)
+    object(&service.id, service.version, service.created_at_ms, service.updated_at_ms, fields)
 }
 
 fn update_status(service: &v1::Service) -> Option<Value> {
@@ -135,67 +128,67 @@ fn update_status(service: &v1::Service) -> Option<Value> {
 }
 
 /// What a client asks for, in the cluster's terms.
-struct Wanted {
+struct Requested {
     spec: v1::ServiceSpec,
     auth: Option<v1::RegistryAuth>,
     warnings: Vec<String>,
 }
 
-async fn wanted(
-    parts: &Parts,
+async fn requested(
+    shared: &Shared,
     headers: &HeaderMap,
     bytes: &[u8],
     before: Option<&v1::Service>,
-) -> Result<Wanted, ApiError> {
+) -> Result<Requested, ApiError> {
     let (asked, mut warnings) = spec::parse(bytes)?;
-    let names = Names::of(parts, before.map(std::slice::from_ref).unwrap_or_default()).await?;
+    let names = Names::of(shared, before.map(std::slice::from_ref).unwrap_or_default()).await?;
     let mut spec = spec::read(&asked, before, &names)?;
     if spec.ports.iter().any(|port| port.published == 0) {
-        spec::choose_ports(&mut spec, before, &parts.cluster.services().await?)?;
+        spec::choose_ports(&mut spec, before, &shared.cluster().services().await?)?;
     }
-    warnings.extend(spec::placement_warnings(&asked, &parts.cluster.nodes().await?));
+    warnings.extend(spec::placement_warnings(&asked, &shared.cluster().nodes().await?));
     let image = spec.container.as_ref().and_then(|container| container.image.parse().ok());
     let auth = image.and_then(|image| credentials::for_cluster(headers, &image));
-    Ok(Wanted { spec, auth, warnings })
+    Ok(Requested { spec, auth, warnings })
 }
 
 /// `POST /services/create`. As with Swarm, pinning the image to a digest is the client's job.
-pub(super) async fn create(
-    State(parts): State<Parts>,
+pub(crate) async fn create(
+    State(shared): State<Shared>,
     headers: HeaderMap,
     bytes: Bytes,
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
-    let Wanted { mut spec, auth, mut warnings } = wanted(&parts, &headers, &bytes, None).await?;
+    let Requested { mut spec, auth, mut warnings } = requested(&shared, &headers, &bytes, None).await?;
     if spec.name.is_empty() {
         spec.name = format!("service-{:x}", jiff::Timestamp::now().as_microsecond());
     }
     let request = v1::CreateServiceRequest { spec: Some(spec), auth, no_resolve_image: true };
-    let made = call!(parts.cluster, control.create_service(request))?;
+    let made = call!(shared.cluster(), control.create_service(request))?;
     warnings.extend(made.warnings);
     let answer = json!({ "ID": made.service.unwrap_or_default().id, "Warnings": warnings });
     Ok((StatusCode::CREATED, Json(answer)))
 }
 
 /// `POST /services/{name}/update`, which is also how a rollback is asked for.
-pub(super) async fn update(
-    State(parts): State<Parts>,
+pub(crate) async fn update(
+    State(shared): State<Shared>,
     Path(name): Path<String>,
     params: Params,
     headers: HeaderMap,
     bytes: Bytes,
 ) -> Result<Json<Value>, ApiError> {
-    let before = find(&parts.cluster, &name).await?;
+    let before = lookup::service(shared.cluster(), &name).await?;
     check_version(&format!("service {name}"), version(&params)?, before.version)?;
     match text(&params, "rollback").unwrap_or_default() {
         "" | "none" => {}
         "previous" => {
             let request = v1::RollBackServiceRequest { service: before.id, to: 0 };
-            call!(parts.cluster, steer.roll_back_service(request))?;
+            call!(shared.cluster(), steer.roll_back_service(request))?;
             return Ok(Json(json!({ "Warnings": null })));
         }
         other => return Err(ApiError::BadRequest(format!("invalid rollback {other:?}: expected previous"))),
     }
-    let Wanted { spec, auth, mut warnings } = wanted(&parts, &headers, &bytes, Some(&before)).await?;
+    let Requested { spec, auth, mut warnings } = requested(&shared, &headers, &bytes, Some(&before)).await?;
     let request = v1::UpdateServiceRequest {
         service: before.id,
         version: before.version,
@@ -204,16 +197,43 @@ pub(super) async fn update(
         resolve_image: false,
         no_resolve_image: true,
     };
-    warnings.extend(call!(parts.cluster, control.update_service(request))?.warnings);
+    warnings.extend(call!(shared.cluster(), control.update_service(request))?.warnings);
     Ok(Json(json!({ "Warnings": warnings })))
 }
 
 /// `DELETE /services/{name}`.
-pub(super) async fn remove(
+pub(crate) async fn remove(
     State(cluster): State<Cluster>,
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
-    let request = v1::RemoveServiceRequest { service: find(&cluster, &name).await?.id, unless_it_ran: false };
+    let request = v1::RemoveServiceRequest {
+        service: lookup::service(&cluster, &name).await?.id,
+        unless_it_ran: false,
+    };
     call!(cluster, control.remove_service(request))?;
     Ok(StatusCode::OK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_finished_update_is_shown_until_the_next_change() {
+        for (state, completed_at_ms, expected) in [
+            (Update::None, 0, None),
+            (Update::Updating, 0, Some("updating")),
+            (Update::Paused, 0, Some("paused")),
+            (Update::RollingBack, 0, Some("rollback_started")),
+            (Update::Completed, 2000, Some("completed")),
+            (Update::RolledBack, 2000, Some("rollback_completed")),
+            (Update::Completed, 500, None),
+        ] {
+            let status = v1::UpdateStatus { state: state.into(), completed_at_ms, ..Default::default() };
+            let service =
+                v1::Service { update_status: Some(status), updated_at_ms: 1000, ..Default::default() };
+            let shown = update_status(&service);
+            assert_eq!(shown.as_ref().and_then(|status| status["State"].as_str()), expected, "{state:?}");
+        }
+    }
 }

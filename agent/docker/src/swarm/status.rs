@@ -1,8 +1,6 @@
 //! `/swarm`, and what `/info` and `/_ping` say of the cluster. To Docker's clients a node with a grant is a manager, and a
 //! node without one is a worker.
 
-use std::time::Duration;
-
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Path, State};
@@ -10,25 +8,10 @@ use axum::http::Method;
 use proto::v1;
 use serde_json::{Value, json};
 
-use super::cluster::{Cluster, call};
-use super::{node, object};
+use super::object::{node_address, object};
+use crate::body::discard;
+use crate::cluster::{Cluster, call};
 use crate::error::ApiError;
-use crate::server::discard;
-
-/// How long a request that is mainly about this host waits for the cluster.
-const BRIEFLY: Duration = Duration::from_secs(2);
-
-/// Asks the cluster on behalf of a request that must also work without it.
-pub(super) async fn briefly<T>(
-    cluster: &Cluster,
-    question: impl Future<Output = Result<T, ApiError>>,
-) -> Result<T, ApiError> {
-    let silent = || tonic::Status::unavailable("this node cannot reach a controller at the moment").into();
-    if !cluster.member().is_some_and(|member| member.connected) {
-        return Err(silent());
-    }
-    tokio::time::timeout(BRIEFLY, question).await.unwrap_or_else(|_| Err(silent()))
-}
 
 /// The header `Swarm` of `/_ping`, from what is known without asking.
 pub(crate) fn header(cluster: &Cluster) -> &'static str {
@@ -52,10 +35,10 @@ pub(crate) async fn info(cluster: &Cluster) -> Option<Value> {
         "Error": "",
         "RemoteManagers": managers,
     });
-    match briefly(cluster, async { tokio::try_join!(describe(cluster), cluster.nodes()) }).await {
+    match cluster.best_effort(async { tokio::try_join!(describe(cluster), cluster.nodes()) }).await {
         Ok((described, nodes)) => {
             let own = nodes.iter().find(|node| node.id == member.node_id);
-            info["NodeAddr"] = own.map(node::address).unwrap_or_default().into();
+            info["NodeAddr"] = own.map(node_address).unwrap_or_default().into();
             info["ControlAvailable"] = true.into();
             info["Nodes"] = nodes.len().into();
             info["Managers"] = member.controllers.len().into();
@@ -82,18 +65,18 @@ async fn describe(cluster: &Cluster) -> Result<Value, ApiError> {
         },
         "TLSInfo": {},
     });
-    Ok(object(&known.id, known.applied_index, (0, 0), fields))
+    Ok(object(&known.id, known.applied_index, 0, 0, fields))
 }
 
 /// `GET /swarm`. A node is never given join tokens.
-pub(super) async fn inspect(State(cluster): State<Cluster>) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn inspect(State(cluster): State<Cluster>) -> Result<Json<Value>, ApiError> {
     let mut described = describe(&cluster).await?;
     described["JoinTokens"] = json!({ "Worker": "", "Manager": "" });
     Ok(Json(described))
 }
 
 /// `/swarm/init` and the other calls that manage the cluster itself.
-pub(super) async fn refuse(method: Method, Path(verb): Path<String>, body: Body) -> ApiError {
+pub(crate) async fn refuse(method: Method, Path(verb): Path<String>, body: Body) -> ApiError {
     discard(body.into_data_stream()).await;
     let instead = match verb.as_str() {
         "init" => "this node is already in a cluster; `controller init` creates a new one",

@@ -9,12 +9,13 @@ use proto::v1::service_spec::Mode;
 use proto::v1::{self, TaskState};
 use serde_json::{Value, json};
 
-use super::cluster::Cluster;
+use super::lookup;
+use super::object::{generic_resources, object, sorted};
 use super::spec::{self, Names};
-use super::{Parts, node, object, service, sorted};
-use crate::container::rfc3339;
 use crate::error::ApiError;
 use crate::query::{Filters, Params};
+use crate::state::Shared;
+use crate::time::rfc3339;
 
 const FILTERS: [&str; 8] =
     ["_up-to-date", "desired-state", "id", "label", "name", "node", "runtime", "service"];
@@ -23,16 +24,16 @@ const PAUSE: Duration = Duration::from_millis(100);
 const STACK: &str = "com.docker.stack.namespace=";
 
 /// `GET /tasks`.
-pub(super) async fn list(State(parts): State<Parts>, params: Params) -> Result<Json<Value>, ApiError> {
-    let cluster = &parts.cluster;
-    let filters = Filters::of(&params, &FILTERS, &[])?;
+pub(crate) async fn list(State(shared): State<Shared>, params: Params) -> Result<Json<Value>, ApiError> {
+    let cluster = shared.cluster();
+    let filters = Filters::of(&params, &FILTERS)?;
     let mut services = Vec::new();
     let mut nodes = Vec::new();
     for name in filters.values("service") {
-        services.push(service::find(cluster, name).await?);
+        services.push(lookup::service(cluster, name).await?);
     }
     for name in filters.values("node") {
-        nodes.push(node::find(cluster, name).await?.id);
+        nodes.push(lookup::node(cluster, name).await?.id);
     }
     let request = v1::ListTasksRequest {
         service: if let [only] = &services[..] { only.id.clone() } else { String::new() },
@@ -54,7 +55,7 @@ pub(super) async fn list(State(parts): State<Parts>, params: Params) -> Result<J
     if !filters.values("label").is_empty() && tasks.iter().any(|task| owner(task).is_none()) {
         tokio::time::sleep(PAUSE).await;
     }
-    let names = Names::of(&parts, &services).await?;
+    let names = Names::of(&shared, &services).await?;
     Ok(Json(tasks.iter().map(|task| shown(task, owner(task), &names)).collect()))
 }
 
@@ -82,26 +83,17 @@ fn admits(filters: &Filters, task: &v1::Task, service: Option<&v1::Service>) -> 
             .admits("desired-state", |wanted| wanted.eq_ignore_ascii_case(&desired(task, mode(service))))
 }
 
-/// A task by its id or the beginning of it.
-pub(super) async fn find(cluster: &Cluster, id: &str) -> Result<v1::Task, ApiError> {
-    let tasks = match cluster.tasks(v1::ListTasksRequest { id: id.to_owned(), ..Default::default() }).await {
-        Err(error) if error.is_missing() => cluster.tasks(v1::ListTasksRequest::default()).await?,
-        found => found?,
-    };
-    super::find("task", id, tasks, |task| (&task.id, &task.id))
-}
-
 /// `GET /tasks/{name}`.
-pub(super) async fn inspect(
-    State(parts): State<Parts>,
+pub(crate) async fn inspect(
+    State(shared): State<Shared>,
     Path(id): Path<String>,
 ) -> Result<Json<Value>, ApiError> {
-    let task = find(&parts.cluster, &id).await?;
-    let service = match service::find(&parts.cluster, &task.service_id).await {
+    let task = lookup::task(shared.cluster(), &id).await?;
+    let service = match lookup::service(shared.cluster(), &task.service_id).await {
         Err(error) if error.is_missing() => None,
         found => Some(found?),
     };
-    let names = Names::of(&parts, service.as_slice()).await?;
+    let names = Names::of(&shared, service.as_slice()).await?;
     Ok(Json(shown(&task, service.as_ref(), &names)))
 }
 
@@ -160,10 +152,10 @@ fn shown(task: &v1::Task, service: Option<&v1::Service>, names: &Names) -> Value
         "Status": status,
         "DesiredState": desired(task, mode),
         "NetworksAttachments": attachments(task, names),
-        "GenericResources": node::generic(&task.generic_resources),
+        "GenericResources": generic_resources(&task.generic_resources),
         "JobIteration": spec::is_job(mode).then(|| json!({ "Index": task.spec_version })),
     });
-    object(&task.id, task.version, (task.created_at_ms, task.state_since_ms), fields)
+    object(&task.id, task.version, task.created_at_ms, task.state_since_ms, fields)
 }
 
 fn attachments(task: &v1::Task, names: &Names) -> Vec<Value> {
@@ -181,4 +173,68 @@ fn attachments(task: &v1::Task, names: &Names) -> Vec<Value> {
             .then(|| json!({ "Network": { "ID": network.id, "Spec": spec }, "Addresses": addresses }))
     };
     names.networks.iter().filter_map(attachment).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::params;
+
+    fn task(state: TaskState) -> v1::Task {
+        v1::Task {
+            id: "t1".into(),
+            service_name: "shop_web".into(),
+            slot: 2,
+            state: state.into(),
+            desired_state: TaskState::Running.into(),
+            ..Default::default()
+        }
+    }
+
+    fn service(mode: Mode) -> v1::Service {
+        let labels = [("com.docker.stack.namespace".to_owned(), "shop".to_owned())].into();
+        v1::Service {
+            spec: Some(v1::ServiceSpec { labels, mode: mode.into(), ..Default::default() }),
+            ..Default::default()
+        }
+    }
+
+    fn is_listed(filters: &str, task: &v1::Task, service: Option<&v1::Service>) -> bool {
+        admits(&Filters::of(&params(&format!("filters={filters}")), &FILTERS).unwrap(), task, service)
+    }
+
+    #[test]
+    fn filters_use_swarm_s_names_and_states() {
+        for (filters, mode, expected) in [
+            (r#"{"name":{"shop_web.2":true}}"#, Mode::Replicated, true),
+            (r#"{"name":{"shop_web.1":true}}"#, Mode::Replicated, false),
+            (r#"{"name":{"shop_web.1":true}}"#, Mode::ReplicatedJob, true),
+            (r#"{"desired-state":{"Running":true},"_up-to-date":{"true":true}}"#, Mode::Global, true),
+            (r#"{"desired-state":{"running":true}}"#, Mode::GlobalJob, false),
+            (r#"{"desired-state":{"complete":true}}"#, Mode::GlobalJob, true),
+            (r#"{"label":{"com.docker.stack.namespace=blog":true}}"#, Mode::Replicated, false),
+        ] {
+            assert_eq!(
+                is_listed(filters, &task(TaskState::Running), Some(&service(mode))),
+                expected,
+                "{filters}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_removed_service_s_tasks_are_in_its_stack_until_they_end() {
+        let stack = |name| format!(r#"{{"label":["com.docker.stack.namespace={name}"]}}"#);
+        assert!(is_listed(&stack("shop"), &task(TaskState::Running), None));
+        assert!(!is_listed(&stack("sho"), &task(TaskState::Running), None));
+        assert!(!is_listed(&stack("shop"), &task(TaskState::Complete), None));
+    }
+
+    #[test]
+    fn a_pending_task_gives_its_reason_as_an_error() {
+        let task = v1::Task { message: "no suitable node".into(), ..task(TaskState::Pending) };
+        let shown = shown(&task, Some(&service(Mode::Global)), &Names::default());
+        assert_eq!(shown["Status"]["Err"], "no suitable node");
+        assert!(shown.get("Slot").is_none() && shown.get("NodeID").is_none());
+    }
 }

@@ -8,10 +8,10 @@ use axum::extract::State;
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
-use crate::query::{Filters, Params, moment_ms, text};
-use crate::{container, image};
+use crate::query::{Filters, Params, text};
+use crate::{container, image, time};
 
-/// `POST /build/prune`: steps of builds that are kept. A step that is needed by another one is no more than that here.
+/// `POST /build/prune`: removes entries of the build cache.
 pub(crate) async fn prune_builds(
     State(builder): State<agent_build::Builder>,
     params: Params,
@@ -19,10 +19,9 @@ pub(crate) async fn prune_builds(
     let filters = Filters::of(
         &params,
         &["until", "unused-for", "id", "parent", "type", "description", "inuse", "shared", "private"],
-        &[],
     )?;
     let mut until = filters.values("until").iter().chain(filters.values("unused-for"));
-    let until = until.next().map(|text| moment_ms(text));
+    let until = until.next().map(|text| time::parse_ms(text));
     let until = until.transpose().map_err(ApiError::BadRequest)?;
     let number = |name: &str| text(&params, name).and_then(|text| text.parse::<u64>().ok());
     let keep = ["reserved-space", "max-used-space", "keep-storage"].into_iter().filter_map(number).max();
@@ -40,7 +39,7 @@ fn id_of(key: &str) -> String {
     Digest::of(key.as_bytes()).hex().chars().take(25).collect()
 }
 
-fn step((key, step): &(String, CachedStep)) -> Value {
+fn cache_record(key: &str, step: &CachedStep) -> Value {
     let time = |ms: u64| i64::try_from(ms).ok().and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
     json!({
         "ID": id_of(key),
@@ -64,7 +63,7 @@ pub(crate) async fn df(State(engine): State<Engine>) -> Result<Json<Value>, ApiE
         .images
         .iter()
         .map(|one| {
-            let mut row = image::row(&one.image);
+            let mut row = image::summary::row(&one.image);
             row["Size"] = json!(one.bytes);
             row["VirtualSize"] = json!(one.bytes);
             row["SharedSize"] = json!(one.shared_bytes);
@@ -93,9 +92,9 @@ pub(crate) async fn df(State(engine): State<Engine>) -> Result<Json<Value>, ApiE
     Ok(Json(json!({
         "LayersSize": usage.images.bytes,
         "Images": images,
-        "Containers": container::with_sizes(&engine, &usage.containers).await,
+        "Containers": container::summary::with_sizes(&engine, &usage.containers).await,
         "Volumes": volumes,
-        "BuildCache": steps.iter().map(step).collect::<Vec<_>>(),
+        "BuildCache": steps.iter().map(|(key, step)| cache_record(key, step)).collect::<Vec<_>>(),
         "BuilderSize": steps.iter().filter_map(|(_, step)| step.layer.as_ref()).map(DraftLayer::size).sum::<u64>(),
     })))
 }

@@ -9,9 +9,11 @@ use container_spec::isolation::{self, Confinement, Isolation, Seccomp, Ulimit};
 use container_spec::task::{ALLOW_OVERLAP_LABEL, TaskOptions};
 use proto::v1::{self, FileKind};
 
-use super::{MILLISECOND, Names, SECOND, choice, invalid, model, mount, whole};
+use super::names::Names;
+use super::value::{MILLISECOND, SECOND, choice, invalid, whole};
+use super::{model, mount};
 use crate::error::ApiError;
-use crate::swarm::sorted;
+use crate::swarm::object::sorted;
 
 /// An image's name as Docker's client writes it, so that the client sends it back unchanged.
 pub(in crate::swarm) fn image(name: &str, digest: &str) -> String {

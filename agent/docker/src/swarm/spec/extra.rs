@@ -6,15 +6,15 @@
 use proto::v1;
 use serde_json::{Map, Value, json};
 
-use super::{Names, apply, model, mount, options_of};
-
-pub(super) const LABEL: &str = "roadstead.extra-options";
+use super::names::Names;
+use super::service::{EXTRA_LABEL, apply, options_of};
+use super::{model, mount};
 
 /// Adds the label to `shown`, which is `spec` in Swarm's terms, if there is anything to say.
 pub(in crate::swarm) fn add_label(shown: &mut model::Service, spec: &v1::ServiceSpec, names: &Names) {
     let expressed = apply(shown, v1::ServiceSpec::default(), names).unwrap_or_default();
     if let Some(extra) = difference(describe(spec), &describe(&expressed)) {
-        shown.labels.get_or_insert_default().insert(LABEL.to_owned(), extra.to_string());
+        shown.labels.get_or_insert_default().insert(EXTRA_LABEL.to_owned(), extra.to_string());
     }
 }
 

@@ -3,7 +3,9 @@
 use container_spec::mount::Mount;
 use proto::v1::{self, FileKind, MountKind};
 
-use super::{Names, choice, invalid, model, word};
+use super::model;
+use super::names::Names;
+use super::value::{choice, invalid, word};
 use crate::error::ApiError;
 
 const KINDS: [(&str, MountKind); 4] = [
@@ -12,7 +14,7 @@ const KINDS: [(&str, MountKind); 4] = [
     ("tmpfs", MountKind::Tmpfs),
     ("image", MountKind::Image),
 ];
-/// Of a secret or config that names none.
+/// The default mode of a secret or config.
 const FILE_MODE: u32 = 0o444;
 
 pub(super) fn show(mount: Mount) -> model::Mount {

@@ -7,7 +7,8 @@ use proto::v1::restart_policy::Condition;
 use proto::v1::service_spec::Mode;
 use proto::v1::update_policy::{FailureAction, Order};
 
-use super::{MILLISECOND, SECOND, choice, model, whole, word};
+use super::model;
+use super::value::{MILLISECOND, SECOND, choice, whole, word};
 use crate::error::ApiError;
 
 const ACTIONS: [(&str, FailureAction); 3] = [
@@ -20,7 +21,7 @@ const CONDITIONS: [(&str, Condition); 3] =
     [("any", Condition::Any), ("on-failure", Condition::OnFailure), ("none", Condition::Never)];
 /// Swarm's parallelism 0: as many as a service can have.
 const ALL_AT_ONCE: u32 = 10_000;
-/// What the cluster takes 0 for.
+/// The monitor period that the cluster uses when it is 0.
 const MONITOR_SECONDS: u32 = 5;
 const SPREAD: &str = "spread=";
 
@@ -126,7 +127,8 @@ pub(super) fn read_resources(asked: model::Resources, container: &mut v1::Contai
     let amounts = |&model::Amounts { nano_cpus, memory_bytes, pids, .. }: &model::Amounts| {
         Some(v1::Resources { nano_cpus, memory_bytes, pids })
     };
-    (container.limits, container.reservations) = (amounts(&asked.limits), amounts(&asked.reservations));
+    container.limits = amounts(&asked.limits);
+    container.reservations = amounts(&asked.reservations);
     let generic = asked.reservations.generic_resources.into_iter().map(|one| one.discrete_resource_spec);
     container.generic_resources = generic.map(|one| (one.kind, one.value)).collect();
 }

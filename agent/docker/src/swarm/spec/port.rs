@@ -6,7 +6,8 @@ use std::ops::RangeInclusive;
 use proto::v1::published_port::Mode;
 use proto::v1::{self, Protocol};
 
-use super::{choice, model, word};
+use super::model;
+use super::value::{choice, word};
 use crate::error::ApiError;
 
 const PROTOCOLS: [(&str, Protocol); 3] =

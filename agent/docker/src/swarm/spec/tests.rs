@@ -1,5 +1,10 @@
 //! Specifications survive the way to a client and back, and no input breaks the translation.
 
+use container_spec::isolation::NetworkMode;
+use proto::v1;
+use serde_json::{Value, json};
+
+use super::service::{EXTRA_LABEL, options_of};
 use super::*;
 
 const FULL: &str = r#"{"Name":"web","Labels":{"a":""},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1","Args":["x"],
@@ -19,7 +24,8 @@ fn scaling_changes_nothing_else() {
     spec.ports[0].count = 3;
     spec.schedule = Some(v1::Schedule { cron: "0 3 * * *".into(), time_zone: String::new() });
     let container = spec.container.as_mut().unwrap();
-    (container.image, container.files[0].version) = ("docker.io/library/nginx".into(), 4);
+    container.image = "docker.io/library/nginx".into();
+    container.files[0].version = 4;
     let isolation =
         v1::Isolation { extra_hosts: vec!["db=::1".into()], stop_seconds: Some(3), ..Default::default() };
     spec.options.as_mut().unwrap().isolation = Some(Box::new(isolation));
@@ -62,7 +68,7 @@ fn an_update_keeps_what_swarm_cannot_express_and_a_label_shows_it() {
     let names = Names::default();
     let mut asked = show(&spec, "", &names);
     add_label(&mut asked, &spec, &names);
-    let label: Value = serde_json::from_str(&asked.labels.as_ref().unwrap()[extra::LABEL]).unwrap();
+    let label: Value = serde_json::from_str(&asked.labels.as_ref().unwrap()[EXTRA_LABEL]).unwrap();
     let expected = json!({
         "isolation": { "confinement": { "privileged": true }, "namespaces": { "network": "none" } },
         "mounts": [{ "target": "/data", "volume": { "per_node": true, "external": true } }],
@@ -128,4 +134,91 @@ fn no_value_in_any_field_causes_a_panic() {
             show(&spec, "", &names);
         }
     }
+}
+
+/// Whether `shown` has every field of `sent`, with the same value.
+fn includes(shown: &Value, sent: &Value) -> bool {
+    match (shown, sent) {
+        (Value::Object(_), Value::Object(fields)) => {
+            fields.iter().all(|(name, value)| includes(&shown[name], value))
+        }
+        _ => shown == sent,
+    }
+}
+
+#[test]
+fn inspect_shows_what_service_create_sent() {
+    let containers = [
+        r#"{"Image":"registry.example:5000/app:1","Command":["/init"],"Args":["-v"],"Env":["A=1"],"Dir":"/app","User":"1:2"}"#,
+        r#"{"Hostname":"{{.Node.Hostname}}","Labels":{"a":"b"},"Groups":["audio"],"Init":true,"TTY":true,"ReadOnly":true}"#,
+        r#"{"StopSignal":"SIGINT","StopGracePeriod":30000000000,"OomScoreAdj":100,"Sysctls":{"net.core.somaxconn":"1"}}"#,
+        r#"{"StopGracePeriod":0,"Hosts":["10.0.0.1 db"],"DNSConfig":{"Nameservers":["10.0.0.2"],"Search":["corp"]}}"#,
+        r#"{"CapabilityAdd":["CAP_NET_ADMIN"],"CapabilityDrop":["ALL"],"Ulimits":[{"Name":"nofile","Soft":1,"Hard":2}]}"#,
+        r#"{"Privileges":{"NoNewPrivileges":true,"Seccomp":{"Mode":"custom","Profile":"e30="}}}"#,
+        r#"{"Healthcheck":{"Test":["CMD-SHELL","true"],"Interval":1500000000,"Retries":3,"StartPeriod":5000000000}}"#,
+        r#"{"Mounts":[{"Type":"bind","Source":"/a","Target":"/a","ReadOnly":true,"BindOptions":{"Propagation":"rslave"}},
+            {"Type":"volume","Source":"v","Target":"/v","VolumeOptions":{"NoCopy":true,"Subpath":"sub"}}]}"#,
+        r#"{"Configs":[{"File":{"Name":"/etc/a","UID":"0","GID":"7","Mode":288},"ConfigName":"a"}]}"#,
+    ];
+    let templates = [
+        r#"{"Resources":{"Limits":{"NanoCPUs":500000000,"Pids":9},"Reservations":{"MemoryBytes":1048576,
+            "GenericResources":[{"DiscreteResourceSpec":{"Kind":"gpu","Value":2}}]}}}"#,
+        r#"{"RestartPolicy":{"Condition":"on-failure","Delay":5000000000,"MaxAttempts":3,"Window":60000000000}}"#,
+        r#"{"Placement":{"Constraints":["node.labels.a==b"],"MaxReplicas":2,
+            "Preferences":[{"Spread":{"SpreadDescriptor":"node.labels.zone"}}]}}"#,
+        r#"{"Networks":[{"Target":"back","Aliases":["db"]}],"LogDriver":{"Name":"local"},"ForceUpdate":2}"#,
+    ];
+    let services = [
+        r#"{"Name":"web","Labels":{"a":"b"},"Mode":{"Replicated":{"Replicas":0}}}"#,
+        r#"{"Mode":{"Global":{}}}"#,
+        r#"{"Mode":{"GlobalJob":{}}}"#,
+        r#"{"Mode":{"ReplicatedJob":{"MaxConcurrent":2,"TotalCompletions":5}}}"#,
+        r#"{"UpdateConfig":{"Parallelism":0,"Delay":10000000000,"FailureAction":"rollback","Monitor":20000000000,
+            "MaxFailureRatio":0.1,"Order":"start-first"},"RollbackConfig":{"Parallelism":2,"FailureAction":"continue"}}"#,
+        r#"{"EndpointSpec":{"Mode":"dnsrr","Ports":[{"Protocol":"udp","TargetPort":53,"PublishedPort":53,"PublishMode":"host"}]}}"#,
+    ];
+    let containers = containers.map(|text| format!(r#"{{"TaskTemplate":{{"ContainerSpec":{text}}}}}"#));
+    let templates = templates.map(|text| format!(r#"{{"TaskTemplate":{text}}}"#));
+    for sent in containers.iter().chain(&templates).map(String::as_str).chain(services) {
+        assert_eq!(parse(sent.as_bytes()).unwrap().1, [""; 0], "{sent}");
+        let shown = json!(show(&created(sent), "", &Names::default()));
+        assert!(includes(&shown, &serde_json::from_str(sent).unwrap()), "sent {sent}\nshown {shown}");
+    }
+}
+
+#[test]
+fn a_specification_that_cannot_be_honoured_names_the_reason() {
+    for (sent, reason) in [
+        (r#"{"Mode":{"Global":{},"Replicated":{}}}"#, "only one mode"),
+        (r#"{"UpdateConfig":{"Order":"random"}}"#, "expected one of stop-first, start-first"),
+        (r#"{"UpdateConfig":{"MaxFailureRatio":1.5}}"#, "from 0 to 1"),
+        (r#"{"UpdateConfig":{"Delay":18446744073709551615}}"#, "Delay is too long"),
+        (r#"{"TaskTemplate":{"Runtime":"plugin"}}"#, "runtime \"plugin\" is not supported"),
+        (r#"{"TaskTemplate":{"Networks":[{"Target":"host"},{"Target":"back"}]}}"#, "cannot be combined"),
+        (r#"{"TaskTemplate":{"ContainerSpec":{"Hosts":["db"]}}}"#, "invalid host"),
+        (r#"{"TaskTemplate":{"ContainerSpec":{"Mounts":[{"Type":"cluster"}]}}}"#, "invalid mount type"),
+        (
+            r#"{"TaskTemplate":{"ContainerSpec":{"Configs":[{"ConfigName":"a","Runtime":{}}]}}}"#,
+            "other than as a file",
+        ),
+    ] {
+        let message =
+            read(&parse(sent.as_bytes()).unwrap().0, None, &Names::default()).unwrap_err().message();
+        assert!(message.contains(reason), "{sent}: {message}");
+    }
+}
+
+#[test]
+fn an_automatic_port_is_free_and_survives_an_update() {
+    let sent = r#"{"EndpointSpec":{"Ports":[{"TargetPort":80},{"TargetPort":81,"PublishedPort":30001}]}}"#;
+    let service = |spec| v1::Service { spec: Some(spec), ..Default::default() };
+    let other = service(created(r#"{"EndpointSpec":{"Ports":[{"TargetPort":80,"PublishedPort":30000}]}}"#));
+    let mut spec = created(sent);
+    choose_ports(&mut spec, None, &[other]).unwrap();
+    assert_eq!(spec.ports[0].published, 30_002);
+
+    let before = service(spec);
+    let mut spec = created(sent);
+    choose_ports(&mut spec, Some(&before), std::slice::from_ref(&before)).unwrap();
+    assert_eq!(spec.ports[0].published, 30_002);
 }

@@ -16,15 +16,17 @@ use tonic::{Code, Response, Status};
 
 use crate::error::ApiError;
 
-/// The time for one call, including an election.
+/// For one call, including an election.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// The largest answer: all tasks of a large cluster.
+/// For a request that is mainly about this host, such as `/info`.
+const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Enough for all tasks of a large cluster.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
 /// This node's place in its cluster.
 #[derive(Debug, Clone)]
 pub struct Member {
-    /// Its id.
+    /// The node's id.
     pub node_id: String,
     /// Whether it has a session with a controller now.
     pub connected: bool,
@@ -53,18 +55,18 @@ struct Shared {
 }
 
 /// Clients of the controller's services, on one connection.
-pub(super) struct Clients(Channel);
+pub(crate) struct Clients(Channel);
 
 impl Clients {
-    pub(super) fn control(self) -> ControlClient<Channel> {
+    pub(crate) fn control(self) -> ControlClient<Channel> {
         ControlClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(super) fn secrets(self) -> SecretsClient<Channel> {
+    pub(crate) fn secrets(self) -> SecretsClient<Channel> {
         SecretsClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 
-    pub(super) fn steer(self) -> SteerClient<Channel> {
+    pub(crate) fn steer(self) -> SteerClient<Channel> {
         SteerClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
     }
 }
@@ -79,32 +81,35 @@ macro_rules! call {
             .await
     };
 }
-pub(super) use call;
+pub(crate) use call;
 
 type Call<Q, A> = fn(Clients, Q) -> BoxFuture<'static, Result<Response<A>, Status>>;
 
 impl Cluster {
     /// Connects when the first request needs it.
     pub fn new(controllers: impl Controllers + 'static) -> Self {
-        let (channel, lacks_grant) = Default::default();
-        Self(Arc::new(Shared { controllers: Box::new(controllers), channel, lacks_grant }))
+        Self(Arc::new(Shared {
+            controllers: Box::new(controllers),
+            channel: Mutex::default(),
+            lacks_grant: AtomicBool::default(),
+        }))
     }
 
     pub(crate) fn member(&self) -> Option<Member> {
         self.0.controllers.member()
     }
 
-    pub(super) fn lacks_grant(&self) -> bool {
+    pub(crate) fn lacks_grant(&self) -> bool {
         self.0.lacks_grant.load(Ordering::Relaxed)
     }
 
     /// Makes a call. If an old connection turns out to be unusable, the call is repeated once on a new one.
-    pub(super) async fn call<Q: Clone, A>(&self, request: Q, call: Call<Q, A>) -> Result<A, ApiError> {
+    pub(crate) async fn call<Q: Clone, A>(&self, request: Q, call: Call<Q, A>) -> Result<A, ApiError> {
         let attempts = async {
             let known = self.channel().clone();
             if let Some(channel) = known {
                 match call(Clients(channel), request.clone()).await {
-                    // Both promise that nothing was done. A connection can outlive its certificate.
+                    // Both codes mean that nothing was done. A connection can outlive its certificate.
                     Err(status) if matches!(status.code(), Code::Unavailable | Code::Unauthenticated) => {}
                     outcome => return outcome,
                 }
@@ -132,27 +137,39 @@ impl Cluster {
         }
     }
 
+    /// Awaits calls for a request that must also work without the cluster, and so must not wait long for it.
+    pub(crate) async fn best_effort<T>(
+        &self,
+        calls: impl Future<Output = Result<T, ApiError>>,
+    ) -> Result<T, ApiError> {
+        let unreachable = || Status::unavailable("this node cannot reach a controller at the moment").into();
+        if !self.member().is_some_and(|member| member.connected) {
+            return Err(unreachable());
+        }
+        tokio::time::timeout(BEST_EFFORT_TIMEOUT, calls).await.unwrap_or_else(|_| Err(unreachable()))
+    }
+
     fn channel(&self) -> MutexGuard<'_, Option<Channel>> {
         self.0.channel.lock()
     }
 
-    pub(super) async fn nodes(&self) -> Result<Vec<v1::Node>, ApiError> {
+    pub(crate) async fn nodes(&self) -> Result<Vec<v1::Node>, ApiError> {
         Ok(call!(self, control.list_nodes(v1::ListNodesRequest {}))?.nodes)
     }
 
-    pub(super) async fn services(&self) -> Result<Vec<v1::Service>, ApiError> {
+    pub(crate) async fn services(&self) -> Result<Vec<v1::Service>, ApiError> {
         Ok(call!(self, control.list_services(v1::ListServicesRequest {}))?.services)
     }
 
-    pub(super) async fn tasks(&self, request: v1::ListTasksRequest) -> Result<Vec<v1::Task>, ApiError> {
+    pub(crate) async fn tasks(&self, request: v1::ListTasksRequest) -> Result<Vec<v1::Task>, ApiError> {
         Ok(call!(self, control.list_tasks(request))?.tasks)
     }
 
-    pub(super) async fn networks(&self) -> Result<Vec<v1::Network>, ApiError> {
+    pub(crate) async fn networks(&self) -> Result<Vec<v1::Network>, ApiError> {
         Ok(call!(self, control.list_networks(v1::ListNetworksRequest::default()))?.networks)
     }
 
-    pub(super) async fn files(&self, kind: v1::FileKind) -> Result<Vec<v1::KeptFile>, ApiError> {
+    pub(crate) async fn files(&self, kind: v1::FileKind) -> Result<Vec<v1::KeptFile>, ApiError> {
         Ok(call!(self, secrets.list_files(v1::ListFilesRequest { kind: kind.into() }))?.files)
     }
 }
