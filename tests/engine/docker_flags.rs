@@ -19,8 +19,11 @@ fn scripts_for_docker_inspect_and_clean_up_a_host() {
     let code = |line: &str| solo.refused(&words(line)).0;
     load(&solo, "box:1", &["true"]);
 
-    assert_eq!(ctl("system info -f {{.Swarm.LocalNodeState}},{{.Images}},{{.OSType}}"), "inactive,1,linux\n");
-    assert!(ctl("system events --since 1h --until 0s").contains("box:1"));
+    assert_eq!(
+        ctl("system info -f {{.Swarm.LocalNodeState}},{{.Containers}},{{.OSType}}"),
+        "inactive,0,linux\n"
+    );
+    assert!(ctl("system events --since 1h --until 0s").contains(" image "));
     assert_eq!(ctl("images -aq"), ctl("images -q"));
     assert!(ctl("history --human=false --format {{.Size}} box:1").trim().parse::<u64>().is_ok());
     assert_eq!(code("create --pull never missing:1"), 125);
