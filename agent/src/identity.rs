@@ -6,7 +6,6 @@
 
 pub mod again;
 pub mod join;
-pub mod pin;
 pub mod renew;
 pub mod store;
 #[cfg(test)]

@@ -28,6 +28,7 @@ const OURS: &[&str] = &[
     "disk",
     "dockerignore",
     "hello",
+    "pinned-root",
     "proto",
     "registry-credentials",
     "telemetry",
@@ -57,7 +58,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "controller",
-        ours: &["container-spec", "controller-core", "disk", "proto", "telemetry", "template"],
+        ours: &["container-spec", "controller-core", "disk", "pinned-root", "proto", "telemetry", "template"],
         others: Others::Never(&["sled", "nix"]),
     },
     Boundary {
@@ -105,6 +106,11 @@ const BOUNDARIES: &[Boundary] = &[
         ],
         others: Others::Never(&["tonic", "prost", "tonic-prost", "raft", "sled", "rtnetlink"]),
     },
+    Boundary {
+        manifest: "lib/pinned-root",
+        ours: &[],
+        others: Others::Only(&["rustls", "sha2", "thiserror"]),
+    },
     // Pure, like the core.
     Boundary { manifest: "lib/spec", ours: &[], others: Others::Only(&["serde", "thiserror"]) },
     Boundary { manifest: "agent/task", ours: &["proto"], others: Others::Only(&["thiserror"]) },
@@ -128,6 +134,7 @@ const BOUNDARIES: &[Boundary] = &[
             "agent-task",
             "container-spec",
             "disk",
+            "pinned-root",
             "proto",
             "telemetry",
             "template",

@@ -9,7 +9,6 @@ use rustls::ClientConfig;
 use rustls::pki_types::CertificateDer;
 use tonic::Code;
 
-use super::pin::PinnedRoot;
 use super::{Identity, IdentityError, JoinToken, key_and_request};
 use crate::tls::{self, DialError};
 
@@ -61,12 +60,7 @@ pub async fn join(address: &str, token: &JoinToken, name: &str) -> Result<Identi
 }
 
 fn pinning(token: &JoinToken) -> Result<Arc<ClientConfig>, IdentityError> {
-    let provider = tls::provider();
-    let mut config = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_protocol_versions(&[&rustls::version::TLS13])?
-        .dangerous()
-        .with_custom_certificate_verifier(Arc::new(PinnedRoot::new(token.root_hash, provider)))
-        .with_no_client_auth();
+    let mut config = pinned_root::client(token.root_hash)?.with_no_client_auth();
     config.alpn_protocols = vec![b"h2".to_vec()];
     Ok(Arc::new(config))
 }

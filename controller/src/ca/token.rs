@@ -18,7 +18,7 @@ const SECRET_BYTES: usize = 16;
 /// A join token in clear, as it is shown once to the person who asked for it.
 #[derive(Clone, PartialEq, Eq)]
 pub struct JoinToken {
-    root_sha256: String,
+    root_sha256: [u8; 32],
     secret: String,
 }
 
@@ -44,7 +44,7 @@ impl JoinToken {
     pub fn make(root_der: &[u8], random: &dyn SecureRandom) -> Result<Self, CaError> {
         let mut secret = [0; SECRET_BYTES];
         random.fill(&mut secret).map_err(|_| CaError::Random)?;
-        Ok(Self { root_sha256: hex::encode(Sha256::digest(root_der)), secret: hex::encode(secret) })
+        Ok(Self { root_sha256: Sha256::digest(root_der).into(), secret: hex::encode(secret) })
     }
 
     /// Parses what a person pasted; spaces around it are forgiven.
@@ -58,19 +58,26 @@ impl JoinToken {
         else {
             return Err(TokenError::Form);
         };
-        if !is_hex(root, 64) {
+        let mut root_sha256 = [0; 32];
+        if !is_hex(root, 64) || hex::decode_to_slice(root, &mut root_sha256).is_err() {
             return Err(TokenError::Root);
         }
         if !is_hex(secret, SECRET_BYTES * 2) {
             return Err(TokenError::Secret);
         }
-        Ok(Self { root_sha256: root.to_owned(), secret: secret.to_owned() })
+        Ok(Self { root_sha256, secret: secret.to_owned() })
     }
 
     /// Whether the token is for the cluster of this root.
     #[must_use]
     pub fn pins(&self, root_der: &[u8]) -> bool {
-        self.root_sha256 == hex::encode(Sha256::digest(root_der))
+        Sha256::digest(root_der).as_slice() == self.root_sha256
+    }
+
+    /// The SHA-256 of the cluster's root certificate.
+    #[must_use]
+    pub fn root_hash(&self) -> [u8; 32] {
+        self.root_sha256
     }
 
     /// What the agent sends once it has verified the root.
@@ -98,14 +105,14 @@ fn is_hex(text: &str, digits: usize) -> bool {
 
 impl fmt::Display for JoinToken {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{PREFIX}-{}-{}", self.root_sha256, self.secret)
+        write!(out, "{PREFIX}-{}-{}", hex::encode(self.root_sha256), self.secret)
     }
 }
 
 /// Without the secret, so that it can't reach a log.
 impl fmt::Debug for JoinToken {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "JoinToken({PREFIX}-{}-...)", self.root_sha256)
+        write!(out, "JoinToken({PREFIX}-{}-...)", hex::encode(self.root_sha256))
     }
 }
 
