@@ -13,11 +13,10 @@
 //! A container that does not run is given a process of its own for the copy: the keeper makes everything up to, not
 //! including, the execution of a program (`view.rs`).
 //!
-//! Archives are read by the strict parser of `image/unpack` and written by the `tar` crate (`archive.rs`).
+//! Archives are read by the strict parser of `image/unpack` and written by the `pax` crate.
 
 use serde::{Deserialize, Serialize};
 
-pub(crate) mod archive;
 pub(crate) mod changes;
 mod compose;
 mod copier;
@@ -26,7 +25,6 @@ pub(crate) mod layer;
 mod pack;
 mod place;
 mod root;
-mod runs;
 pub(crate) mod session;
 pub(crate) mod stubs;
 mod tree;

@@ -7,7 +7,7 @@ use std::os::fd::AsFd as _;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rustix::fs::{FileType, fstat};
+use rustix::fs::{FileType, Timespec, fstat};
 use tokio::sync::mpsc;
 
 use super::pack::{Change, Owners, PackError, Packer};
@@ -30,7 +30,7 @@ pub struct LayerWriter<'s> {
     over: Option<Tree>,
     /// Directories that the layer has.
     made: BTreeSet<Vec<u8>>,
-    now: (i64, u32),
+    now: Timespec,
 }
 
 impl std::fmt::Debug for LayerWriter<'_> {
@@ -44,7 +44,7 @@ impl<'s> LayerWriter<'s> {
     pub fn new(sink: &'s mut dyn Write, over: Option<Tree>, change: Change, now: i64) -> Self {
         let mut packer = Packer::new(sink, Owners::AsSeen);
         packer.change = change;
-        Self { packer, over, made: BTreeSet::new(), now: (now, 0) }
+        Self { packer, over, made: BTreeSet::new(), now: Timespec { tv_sec: now, tv_nsec: 0 } }
     }
 
     /// What becomes of things from now on.
@@ -66,14 +66,14 @@ impl<'s> LayerWriter<'s> {
             let below = self.over.as_ref().map(|over| over.look(part, false)).transpose()?.flatten();
             match below {
                 Some(found) if found.info.kind == FileKind::Directory => {
-                    let mode = found.info.mode;
-                    let owner = (found.uid, found.gid);
-                    self.packer.directory(part, mode, owner, found.info.mtime)?;
+                    let (seconds, nanoseconds) = found.info.mtime;
+                    let mtime = Timespec { tv_sec: seconds, tv_nsec: nanoseconds.into() };
+                    self.packer.directory(part, found.info.mode, found.uid, found.gid, mtime)?;
                 }
                 Some(_) => {
                     return Err(FilesError::refused(part, "it exists and is not a directory").into());
                 }
-                None => self.packer.directory(part, mode, owner, self.now)?,
+                None => self.packer.directory(part, mode, owner.0, owner.1, self.now)?,
             }
         }
         Ok(())

@@ -7,13 +7,14 @@ use std::fs::File;
 use std::io::{self, Write};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
-use rustix::fs::{Dir, FileType, Mode, OFlags, Stat, fstat, getxattr, listxattr, major, minor, openat};
+use pax::{Entry, EntryType, Writer};
+use rustix::fs::{
+    Dir, FileType, Mode, OFlags, Stat, Timespec, fstat, getxattr, listxattr, major, minor, openat,
+};
 use rustix::io::Errno;
-use tar::EntryType;
 
-use super::archive::{Entry, Writer};
-use super::root::{child, is_unreal, link_text, mtime, place, reopen};
-use super::{Copied, FilesError, printable, runs};
+use super::root::{child, is_unreal, link_text, place, reopen};
+use super::{Copied, FilesError, printable};
 use crate::image::attribute;
 use crate::snapshot::IdRange;
 
@@ -25,10 +26,6 @@ const DEPTH: usize = 900;
 
 /// The longest extended attribute, and list of them; the kernel's own limit.
 const MAX_XATTR: usize = 65_536;
-
-/// Bytes of holes that one archive has as zeros, which everybody reads: fewer than what readers of layers take for a bomb.
-/// Docker runs images with sparse entries, but cannot push them on.
-const ZEROS: u64 = 256 << 20;
 
 /// What the kernel says instead of an id that has no place in a namespace.
 const OVERFLOW: u32 = 65_534;
@@ -87,11 +84,11 @@ impl Change {
             let bits = change(&self.mode_text, entry.mode & 0o7777, kind == FileType::Directory);
             entry.mode = entry.mode & !0o7777 | bits & 0o7777;
         }
-        if let Some(latest) = self.latest.filter(|latest| entry.mtime.0 >= *latest) {
-            entry.mtime = (latest, 0);
+        if let Some(latest) = self.latest.filter(|latest| entry.mtime.tv_sec >= *latest) {
+            entry.mtime = Timespec { tv_sec: latest, tv_nsec: 0 };
         }
         if let Some(time) = self.time {
-            entry.mtime = (time, 0);
+            entry.mtime = Timespec { tv_sec: time, tv_nsec: 0 };
         }
     }
 }
@@ -104,8 +101,6 @@ pub(crate) struct Packer<W: Write> {
     pub(crate) change: Change,
     links: HashMap<(u64, u64), Vec<u8>>,
     remembered: usize,
-    /// Bytes of holes that may still be written as zeros.
-    zeros: u64,
     pub(crate) copied: Copied,
 }
 
@@ -124,12 +119,12 @@ impl<W: Write> Packer<W> {
         let links = HashMap::new();
         let change = Change::default();
         let copied = Copied::default();
-        Packer { writer, owners, change, links, remembered: 0, zeros: ZEROS, copied }
+        Packer { writer, owners, change, links, remembered: 0, copied }
     }
 
     /// For a reader that knows no sparse files: all holes are written as zeros.
     pub(crate) fn without_holes(self) -> Self {
-        Packer { zeros: u64::MAX, ..self }
+        Packer { writer: self.writer.without_sparse_entries(), ..self }
     }
 
     /// Ends the archive.
@@ -209,7 +204,10 @@ impl<W: Write> Packer<W> {
             mode: stat.st_mode,
             uid: self.owners.id(stat.st_uid),
             gid: self.owners.id(stat.st_gid),
-            mtime: mtime(stat),
+            mtime: Timespec {
+                tv_sec: stat.st_mtime,
+                tv_nsec: i64::try_from(stat.st_mtime_nsec).unwrap_or(0),
+            },
             ..Entry::default()
         };
         self.change.apply(&mut entry);
@@ -261,15 +259,7 @@ impl<W: Write> Packer<W> {
             Err(fault) => return Err(FilesError::system("open", entry.path, fault).into()),
         };
         entry.size = u64::try_from(stat.st_size).unwrap_or(0);
-        let data = runs::of(&file, stat);
-        let holes = entry.size.saturating_sub(data.iter().map(|(_, length)| length).sum());
-        let is_whole = if holes > self.zeros {
-            self.writer.sparse(&entry, &data, runs::Reader::data(&file, &data))?
-        } else {
-            self.zeros -= holes;
-            let reader = runs::Reader::whole(&file, &data, entry.size);
-            self.writer.entry(EntryType::Regular, &entry, reader)?
-        };
+        let is_whole = self.writer.file(&entry, &file, u64::try_from(stat.st_blocks).unwrap_or(0))?;
         if !is_whole {
             self.copied.note(format!("{} became shorter while it was copied", printable(entry.path)));
         }
@@ -283,25 +273,20 @@ impl<W: Write> Packer<W> {
         &mut self,
         path: &[u8],
         mode: u32,
-        owner: (u32, u32),
-        mtime: (i64, u32),
+        uid: u32,
+        gid: u32,
+        mtime: Timespec,
     ) -> io::Result<()> {
         let path = [path, b"/"].concat();
-        let mut entry = Entry { path: &path, mode, uid: owner.0, gid: owner.1, mtime, ..Entry::default() };
-        entry.mtime = self.change.time.map_or(mtime, |time| (time, 0));
+        let mut entry = Entry { path: &path, mode, uid, gid, mtime, ..Entry::default() };
+        entry.mtime = self.change.time.map_or(mtime, |time| Timespec { tv_sec: time, tv_nsec: 0 });
         self.writer.entry(EntryType::Directory, &entry, io::empty())?;
         self.copied.entries += 1;
         Ok(())
     }
 
     /// Writes a file of these bytes.
-    pub(crate) fn text(
-        &mut self,
-        path: &[u8],
-        mode: u32,
-        mtime: (i64, u32),
-        content: &[u8],
-    ) -> io::Result<()> {
+    pub(crate) fn text(&mut self, path: &[u8], mode: u32, mtime: Timespec, content: &[u8]) -> io::Result<()> {
         let size = content.len() as u64;
         let mut entry = Entry { path, mode: 0o100_000 | mode, mtime, size, ..Entry::default() };
         self.change.apply(&mut entry);
@@ -312,7 +297,7 @@ impl<W: Write> Packer<W> {
     }
 
     /// Writes a symbolic link.
-    pub(crate) fn symlink(&mut self, path: &[u8], link: &[u8], mtime: (i64, u32)) -> io::Result<()> {
+    pub(crate) fn symlink(&mut self, path: &[u8], link: &[u8], mtime: Timespec) -> io::Result<()> {
         let mut entry = Entry { path, link, mode: 0o120_777, mtime, ..Entry::default() };
         self.change.apply(&mut entry);
         self.writer.entry(EntryType::Symlink, &entry, io::empty()).map(drop)
@@ -375,3 +360,6 @@ fn xattrs(marked: BorrowedFd<'_>, owners: Owners) -> rustix::io::Result<Vec<(Vec
     }
     Ok(found)
 }
+
+#[cfg(test)]
+mod tests;

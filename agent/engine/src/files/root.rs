@@ -83,7 +83,7 @@ pub(super) fn link_text(marked: BorrowedFd<'_>) -> rustix::io::Result<Vec<u8>> {
     Ok(readlinkat(marked, "", Vec::new())?.into_bytes())
 }
 
-pub(super) fn mtime(stat: &Stat) -> (i64, u32) {
+fn mtime(stat: &Stat) -> (i64, u32) {
     (stat.st_mtime, u32::try_from(stat.st_mtime_nsec).unwrap_or(0))
 }
 
