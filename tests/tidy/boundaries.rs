@@ -116,7 +116,11 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary { manifest: "lib/pax", ours: &[], others: Others::Only(&["rustix", "tar"]) },
     // Pure, like the core.
     Boundary { manifest: "lib/spec", ours: &[], others: Others::Only(&["serde", "thiserror"]) },
-    Boundary { manifest: "agent/task", ours: &["proto"], others: Others::Only(&["thiserror"]) },
+    Boundary {
+        manifest: "agent/task",
+        ours: &["container-spec", "proto"],
+        others: Others::Only(&["thiserror"]),
+    },
     Boundary {
         manifest: "agent/docker",
         ours: &["agent-build", "agent-engine", "buildkit", "container-spec", "proto"],

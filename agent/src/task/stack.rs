@@ -6,8 +6,9 @@ use std::sync::Arc;
 use agent_engine::isolation::{Isolation, NetworkMode};
 use agent_engine::volume::Slot;
 use agent_engine::{Container, ContainerConfig};
-use agent_task::overlap::{STACK_LABEL, stack_name};
+use agent_task::overlap::stack_name;
 use container_spec::isolation::capability_name;
+use container_spec::task::STACK_LABEL;
 use proto::v1::TaskAssignment;
 
 /// Applies the task's stack rules, if it has any.

@@ -6,10 +6,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use container_spec::task::STACK_LABEL;
 use proto::v1::TaskAssignment;
-
-/// The label that names the stack of a container or volume.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// Something that a container writes and that outlives it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -19,14 +19,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 
+pub use container_spec::task::STACK_LABEL;
 use proto::v1::{FileKind, StackSpec};
 
 use crate::Project;
 use crate::error::{Error, Position, printable, short_list};
 use keys::{Keys, Report};
-
-/// The label that names the stack on everything it owns.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// The label of an anonymous volume that has got a name because `volumes_from` shares it.
 pub const SHARED_VOLUME_LABEL: &str = "roadstead.volumes-from";

@@ -13,6 +13,9 @@ use crate::{Invalid, placeholder};
 /// The most bytes that the archives of one stack have together, compressed. The controllers' log carries them.
 pub const MAX_ARCHIVE_BYTES: usize = 8 << 20;
 
+/// The label that names the stack of a service, container, volume, network, secret or config, as in Docker.
+pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+
 /// The container label that stands for [`TaskOptions::allow_overlap`] in Swarm's API, with the value `true`.
 pub const ALLOW_OVERLAP_LABEL: &str = "roadstead.allow-overlap";
 

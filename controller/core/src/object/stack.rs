@@ -8,6 +8,7 @@ use std::{
     sync::Arc,
 };
 
+pub use container_spec::task::STACK_LABEL;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -16,9 +17,6 @@ use crate::{
     spec::{NetworkSpec, ServiceSpec},
     time::Timestamp,
 };
-
-/// The label that names the stack of a service, container, network, secret or config.
-pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 
 /// A stack of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
