@@ -1,86 +1,87 @@
-//! Health over plain HTTP, for whoever starts this program and watches it: a kubelet, a load balancer, a person with curl.
+//! Health checks over plain HTTP, for a kubelet, a load balancer or curl.
 //!
 //! | path | 200 means |
 //! |---|---|
-//! | `/livez` | the program's event loop turns. Nothing about other controllers: whoever restarts what is not alive would turn a broken network into an outage |
+//! | `/livez` | the event loop runs. Other controllers do not count: a restart would turn a network fault into an outage |
 //! | `/startupz` | the log is read and the state rebuilt |
-//! | `/readyz` | this controller knows who leads, so calls to it get answers |
+//! | `/readyz` | this controller knows the leader, so it can serve calls |
 //!
-//! Anything else is 503 with the reason in a line, or 404. There is nothing secret in it and nothing can be changed by it.
-//! Deliberately absent: TLS (kubelets hold no certificate of ours), and connections that stay open.
+//! A failing check is 503 with a one-line reason. The checks reveal no secret and change nothing. There is no TLS, because
+//! kubelets have no certificate of the cluster, and no keep-alive.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpListener, TcpStream};
+use axum::Router;
+use axum::extract::State;
+use axum::routing::get;
+use http::StatusCode;
+use hyper::server::conn::http1;
+use hyper_util::rt::TokioIo;
+use hyper_util::service::TowerToHyperService;
+use tokio::net::TcpListener;
 use tokio::sync::{Semaphore, watch};
 
 use crate::store::Store;
 
-/// Questions at a time; more wait.
-const AT_ONCE: usize = 16;
-/// For one question and its answer.
-const LIMIT: Duration = Duration::from_secs(5);
-/// The longest request that is looked at, in bytes.
-const MAX_REQUEST_BYTES: usize = 4096;
+/// Further connections wait to be accepted.
+const MAX_CONNECTIONS: usize = 16;
+/// For a whole connection: one request and its response.
+const TIMEOUT: Duration = Duration::from_secs(5);
+/// The smallest limit that hyper accepts.
+const MAX_REQUEST_BYTES: usize = 8192;
 
-/// Answers until it is dropped. `store` is `None` until the state is there.
-pub async fn serve(listener: TcpListener, store: watch::Receiver<Option<Store>>) {
-    let places = Arc::new(Semaphore::new(AT_ONCE));
-    loop {
-        // The semaphore is never closed.
-        let Ok(place) = Arc::clone(&places).acquire_owned().await else { return };
+/// `None` until the log is read.
+type Opened = watch::Receiver<Option<Store>>;
+type Check = Result<&'static str, (StatusCode, &'static str)>;
+
+const OK: &str = "ok\n";
+const STARTING: (StatusCode, &str) = (StatusCode::SERVICE_UNAVAILABLE, "the log is being read\n");
+
+/// Serves the checks until it is dropped. `store` is `None` until the log is read.
+pub async fn serve(listener: TcpListener, store: Opened) {
+    let router = Router::new()
+        .route("/livez", get(OK))
+        .route("/startupz", get(started))
+        .route("/readyz", get(ready))
+        .fallback((StatusCode::NOT_FOUND, "not found; use /livez, /startupz or /readyz\n"))
+        .with_state(store);
+    // Not `axum::serve`, which limits neither the number of connections nor their time.
+    let mut http = http1::Builder::new();
+    http.keep_alive(false).half_close(true).header_read_timeout(None).max_buf_size(MAX_REQUEST_BYTES);
+    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
+    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
         let Ok((stream, _)) = listener.accept().await else {
-            // No descriptors, most likely: they come back, and until then this must not spin.
+            // Most likely the process is out of descriptors; do not spin until some are closed.
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let store = store.clone();
+        let connection =
+            http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router.clone()));
         tokio::spawn(async move {
-            // Who asks too slowly, or goes away, gets no answer.
-            let _ = tokio::time::timeout(LIMIT, answer(stream, &store)).await;
-            drop(place);
+            // A client that is too slow or hangs up gets no response.
+            let _ = tokio::time::timeout(TIMEOUT, connection).await;
+            drop(permit);
         });
     }
 }
 
-async fn answer(mut stream: TcpStream, store: &watch::Receiver<Option<Store>>) -> std::io::Result<()> {
-    let mut request = Vec::new();
-    while !request.windows(4).any(|end| end == b"\r\n\r\n") {
-        if request.len() > MAX_REQUEST_BYTES || stream.read_buf(&mut request).await? == 0 {
-            return Ok(());
-        }
-    }
-    let line = String::from_utf8_lossy(&request);
-    let (status, words) = judge(line.lines().next().unwrap_or_default(), store.borrow().as_ref());
-    let head = "Content-Type: text/plain\r\nConnection: close\r\nContent-Length";
-    stream
-        .write_all(format!("HTTP/1.1 {status}\r\n{head}: {}\r\n\r\n{words}\n", words.len() + 1).as_bytes())
-        .await?;
-    stream.shutdown().await
+async fn started(State(store): State<Opened>) -> Check {
+    store.borrow().as_ref().map(|_| OK).ok_or(STARTING)
 }
 
-/// What the first line of a request gets.
-fn judge(line: &str, store: Option<&Store>) -> (&'static str, &'static str) {
-    const FINE: (&str, &str) = ("200 OK", "ok");
-    let unfit = |why| ("503 Service Unavailable", why);
-    let mut words = line.split(' ');
-    if words.next() != Some("GET") {
-        return ("405 Method Not Allowed", "only GET");
-    }
-    match (words.next(), store) {
-        (Some("/livez"), _) | (Some("/startupz"), Some(_)) => FINE,
-        (Some("/startupz" | "/readyz"), None) => unfit("the log is being read"),
-        (Some("/readyz"), Some(store)) if store.status().leader.is_some() => FINE,
-        (Some("/readyz"), Some(_)) => unfit("no leader is known; most controllers cannot be reached"),
-        _ => ("404 Not Found", "not found; use /livez, /startupz or /readyz"),
-    }
+async fn ready(State(store): State<Opened>) -> Check {
+    let leader = store.borrow().as_ref().ok_or(STARTING)?.status().leader;
+    let no_leader =
+        (StatusCode::SERVICE_UNAVAILABLE, "no leader is known; most controllers cannot be reached\n");
+    leader.map(|_| OK).ok_or(no_leader)
 }
 
 #[cfg(test)]
 mod tests {
     use controller_core::State;
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::TcpStream;
 
     use super::*;
     use crate::store::{self, RaftStatus};
@@ -94,7 +95,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn each_question_is_about_something_else() {
+    async fn the_checks_pass_one_after_another_during_a_start() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let (set, seen) = watch::channel(None);
@@ -112,7 +113,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_says_nothing_keeps_nobody_waiting() {
+    async fn silent_and_endless_requests_block_no_other() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         tokio::spawn(serve(listener, watch::channel(None).1));
@@ -122,6 +123,7 @@ mod tests {
         let _ = endless.write_all(&[b'x'; 3 * MAX_REQUEST_BYTES]).await;
         let mut rest = Vec::new();
         let _ = endless.read_to_end(&mut rest).await;
-        assert!(rest.is_empty(), "a request without end is not answered");
+        // The reset of the connection may overtake the refusal.
+        assert!(rest.is_empty() || rest.starts_with(b"HTTP/1.1 4"), "{}", rest.escape_ascii());
     }
 }

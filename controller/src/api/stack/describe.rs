@@ -159,8 +159,10 @@ fn listed(
 
 /// Services that go, and what happens to networks, secrets and configs.
 pub(super) fn rest(
-    (live, before): (&State, &StackContent),
-    (planned, wanted): (&State, &StackContent),
+    live: &State,
+    before: &StackContent,
+    planned: &State,
+    wanted: &StackContent,
     stack: &str,
     is_removal: bool,
 ) -> Vec<Difference> {

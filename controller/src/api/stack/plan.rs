@@ -76,7 +76,9 @@ pub(super) fn about<E: Into<ApiError>>(kind: &str, name: &str) -> impl Fn(E) -> 
     move |error| {
         let status = Status::from(error.into());
         let message = status.message();
-        Status::new(status.code(), format!("{object}: {}", message.strip_prefix("spec.").unwrap_or(message)))
+        let message = format!("{object}: {}", message.strip_prefix("spec.").unwrap_or(message));
+        // Clients decide by the reason in the metadata.
+        Status::with_metadata(status.code(), message, status.metadata().clone())
     }
 }
 
@@ -133,8 +135,9 @@ pub(super) async fn plan(
     let data = find_data(&mut trial, &state, &wanted).await?;
     let pending = differences.iter().map(|difference| difference.name.clone()).collect();
     let is_removal = revision.state == StackState::Removing;
-    differences.extend(describe::rest((&state, &before), (&trial.state, &wanted), &name, is_removal));
-    (revision.differences, revision.content) = (differences.into(), Arc::new(wanted));
+    differences.extend(describe::rest(&state, &before, &trial.state, &wanted, &name, is_removal));
+    revision.differences = differences.into();
+    revision.content = Arc::new(wanted);
     let Trial { warnings, setup, .. } = trial;
     let version = stack.map_or(0, |stack| stack.version);
     Ok(Plan { stack: name, version, revision, warnings, data, before, pending, setup })
