@@ -110,11 +110,11 @@ impl Sink {
         let mut events = stream.clone();
         events["logEvents"] = lines.iter().map(event).collect();
         match self.call("PutLogEvents", &events).await {
-            Err(error) if self.target.create_stream && is_missing(&error) => {}
+            Err(Error::NotFound(_)) if self.target.create_stream => {}
             outcome => return outcome,
         }
         match self.call("CreateLogStream", &stream).await {
-            Err(error) if self.target.create_group && is_missing(&error) => {
+            Err(Error::NotFound(_)) if self.target.create_group => {
                 self.call("CreateLogGroup", &json!({ "logGroupName": self.target.group })).await?;
                 self.call("CreateLogStream", &stream).await?;
             }
@@ -130,10 +130,16 @@ impl Sink {
             .header("x-amz-target", format!("Logs_20140328.{action}"))
             .header("x-amz-content-sha256", hex::encode(digest(&SHA256, body.as_bytes())))
             .body(body);
-        check(signing::send(&self.client, &self.signer, request).await?, "InvalidParameterException").await
+        check(signing::send(&self.client, &self.signer, request).await?, classify).await
     }
 }
 
-fn is_missing(error: &Error) -> bool {
-    error.to_string().contains("ResourceNotFoundException")
+/// The error's name may have a namespace and `#` before it, and `:` and a URL after it.
+fn classify(body: &Value, message: String) -> Error {
+    let name = body["__type"].as_str().and_then(|name| name.split(':').next()?.rsplit('#').next());
+    match name {
+        Some("InvalidParameterException") => Error::Rejected(message),
+        Some("ResourceNotFoundException") => Error::NotFound(message),
+        _ => Error::Unavailable(message),
+    }
 }

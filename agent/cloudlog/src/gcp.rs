@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use reqsign_core::{Context, Signer};
 use reqsign_google::{Credential, DefaultCredentialProvider, RequestSigner};
 use reqwest::Client;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{Error, Line, Options, Source, Wrong, check, signing, unavailable};
 
@@ -99,7 +99,7 @@ impl Sink {
             json!({ "logName": self.log, "resource": resource, "entries": entries, "partialSuccess": true });
         let request =
             http::Request::post(&self.url).header("content-type", "application/json").body(body.to_string());
-        check(signing::send(&self.client, &self.signer, request).await?, "INVALID_ARGUMENT").await
+        check(signing::send(&self.client, &self.signer, request).await?, classify).await
     }
 }
 
@@ -109,4 +109,11 @@ async fn project_of_instance(context: &Context) -> Option<String> {
     let request = request.header("metadata-flavor", "Google").body(bytes::Bytes::new()).ok()?;
     let response = context.http_send(request).await.ok().filter(|response| response.status().is_success())?;
     String::from_utf8(response.into_body().into()).ok()
+}
+
+fn classify(body: &Value, message: String) -> Error {
+    match body["error"]["status"].as_str() {
+        Some("INVALID_ARGUMENT") => Error::Rejected(message),
+        _ => Error::Unavailable(message),
+    }
 }

@@ -14,7 +14,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use reqwest::{Client, ClientBuilder, Response, StatusCode, Url};
+use serde_json::Value;
 
+/// The most that is read of an error's body. Google's lists every line that it refused.
+const MAX_ERROR_BYTES: usize = 1 << 20;
+/// The most of it that is shown.
+const MAX_SHOWN_BYTES: usize = 1024;
 /// The time for one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes of text in one request. Escaped and with what each record adds, that is below the limits of all three services.
@@ -68,6 +73,9 @@ pub enum Error {
     /// The service will never take these lines.
     #[error("{0}")]
     Rejected(String),
+    /// The log group or stream does not exist. A retry works once it does.
+    #[error("{0}")]
+    NotFound(String),
 }
 
 /// Where lines go.
@@ -175,21 +183,23 @@ fn unavailable(error: impl std::error::Error) -> Error {
     Error::Unavailable(causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}")))
 }
 
-/// Judges an answer. `bad_data` is what the service says when the lines themselves are at fault.
-async fn check(mut response: Response, bad_data: &str) -> Result<(), Error> {
+/// Turns a response into an outcome. `classify` gets the JSON body and the message of a 400, and decides by the service's
+/// error code.
+async fn check(mut response: Response, classify: fn(&Value, String) -> Error) -> Result<(), Error> {
     let status = response.status();
     let mut body = Vec::new();
-    while body.len() < 1024
+    while body.len() < MAX_ERROR_BYTES
         && let Ok(Some(piece)) = response.chunk().await
     {
-        body.extend(piece.iter().take(1024));
+        body.extend(piece.iter().take(MAX_ERROR_BYTES));
     }
-    let said = format!("{status}: {}", String::from_utf8_lossy(&body).escape_debug());
+    let shown = String::from_utf8_lossy(body.get(..MAX_SHOWN_BYTES).unwrap_or(&body));
+    let message = format!("{status}: {}", shown.escape_debug());
     match status {
         status if status.is_success() => Ok(()),
-        StatusCode::PAYLOAD_TOO_LARGE => Err(Error::Rejected(said)),
-        StatusCode::BAD_REQUEST if said.contains(bad_data) => Err(Error::Rejected(said)),
-        _ => Err(Error::Unavailable(said)),
+        StatusCode::PAYLOAD_TOO_LARGE => Err(Error::Rejected(message)),
+        StatusCode::BAD_REQUEST => Err(classify(&serde_json::from_slice(&body).unwrap_or_default(), message)),
+        _ => Err(Error::Unavailable(message)),
     }
 }
 

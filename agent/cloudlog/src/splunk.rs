@@ -114,7 +114,15 @@ impl Sink {
         let body: String = lines.iter().map(|line| self.target.record(source, line).to_string()).collect();
         let request =
             self.client.post(self.target.url.clone()).header(AUTHORIZATION, &self.target.authorization);
-        check(request.body(body).send().await.map_err(unavailable)?, "Invalid data format").await
+        check(request.body(body).send().await.map_err(unavailable)?, classify).await
+    }
+}
+
+fn classify(body: &Value, message: String) -> Error {
+    const INVALID_DATA_FORMAT: u64 = 6;
+    match body["code"].as_u64() {
+        Some(INVALID_DATA_FORMAT) => Error::Rejected(message),
+        _ => Error::Unavailable(message),
     }
 }
 

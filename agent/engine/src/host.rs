@@ -294,7 +294,7 @@ fn modules(facts: &Facts) -> Vec<Feature> {
             "the process that unpacks layers can neither read nor run what it writes; containers are not given any",
             "it needs Linux 5.19 and lsm=landlock; layers are unpacked without it, in the remaining sandbox",
         ),
-        module("BPF security module", "bpf", "nothing is asked of it"),
+        module("BPF security module", "bpf", "Roadstead does not use it"),
     ]
 }
 

@@ -22,7 +22,7 @@ pub(crate) fn parse(text: &str, start: &Position, session: &Session) -> Result<V
     while let Some(error) = Parser::new_from_str(&text).find_map(Result::err) {
         let invalid = || at(error.marker().line()).error(format!("invalid YAML: {}", error.info()));
         session.spend(text.len(), start).map_err(|_| invalid())?;
-        text = lenient::repair(&text, &error).ok_or_else(invalid)?.into();
+        text = lenient::repair(&text, error.marker()).ok_or_else(invalid)?.into();
     }
     let mut events = Vec::new();
     for (event, span) in Parser::new_from_str(&text).map_while(Result::ok) {

@@ -4,7 +4,7 @@
 //! (307, 308). `Authorization` goes along only while scheme, host and port stay the registry's; storage services that a
 //! registry redirects to get a bare request.
 
-use std::error::Error as _;
+use std::error::Error;
 use std::io::Read as _;
 use std::time::Duration;
 
@@ -188,20 +188,18 @@ impl Transport {
             return self.stalled(request);
         }
         // The innermost cause says what happened; the outer ones only where in the library.
-        let mut reason = fault.to_string();
-        let mut source = fault.source();
-        while let Some(cause) = source {
-            reason = cause.to_string();
-            source = cause.source();
-        }
+        let reason = causes(fault).last().map(ToString::to_string).unwrap_or_default();
         let registry = request.origin.name.clone();
-        if reason.contains("invalid peer certificate") {
-            return Failure::Final(PullError::Untrusted { registry, reason });
+        match causes(fault).find_map(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(_)) => {
+                Failure::Final(PullError::Untrusted { registry, reason })
+            }
+            // The server answered the handshake with something else than TLS.
+            Some(rustls::Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType)) => {
+                Failure::Final(PullError::NoTls { registry })
+            }
+            _ => Failure::Passing(PullError::Unreachable { registry, reason }),
         }
-        if reason.contains("InvalidContentType") {
-            return Failure::Final(PullError::NoTls { registry });
-        }
-        Failure::Passing(PullError::Unreachable { registry, reason })
     }
 
     pub(super) fn stalled(&self, request: &Request<'_>) -> Failure {
@@ -213,6 +211,14 @@ impl Transport {
         let what = request.what.to_owned();
         Failure::Passing(PullError::Stalled { registry, what, waited })
     }
+}
+
+/// An error and its causes, outermost first, including those inside of an `io::Error`, which its `source` skips.
+fn causes<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {
+    std::iter::successors(Some(error), |&error| match error.downcast_ref::<std::io::Error>() {
+        Some(io) => io.get_ref().map(|inner| inner as &(dyn Error + 'static)),
+        None => error.source(),
+    })
 }
 
 /// A success, or what the answer says instead. `at_home`: it came from the registry itself, whose challenges count.
