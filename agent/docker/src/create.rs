@@ -172,7 +172,7 @@ pub(crate) fn config(
     host.fill(&mut config, log_driver)?;
     // Published ports are exposed anyway, and a range may have thousands.
     let ContainerConfig { ports, isolation, .. } = &mut config;
-    isolation.expose.retain(|exposed| !ports.iter().any(|row| row.serves(*exposed)));
+    isolation.expose.retain(|&(port, protocol)| !ports.iter().any(|row| row.serves(port, protocol)));
     Ok((config, warnings))
 }
 

@@ -52,8 +52,10 @@ impl Attestor {
     /// `spec`, whose first process is `first`.
     pub(crate) fn check_exec(
         &self,
-        (spec, exec): (&ContainerSpec, &ExecSpec),
-        (pid, first): (i32, i32),
+        spec: &ContainerSpec,
+        exec: &ExecSpec,
+        pid: i32,
+        first: i32,
         keeper: i32,
     ) -> Result<(), AttestError> {
         let result = self.host(keeper).and_then(|host| attest_exec(spec, exec, pid, first, &host));

@@ -52,7 +52,7 @@ pub(super) async fn commit(
     let worker = Arc::clone(inner);
     let lease = inner.leases.begin();
     let built = tokio::task::spawn_blocking(move || {
-        let record = build(&worker, &new, edit, write, (&lease, &caller));
+        let record = build(&worker, &new, edit, write, &lease, &caller);
         (record, lease)
     });
     let (record, _lease) = built.await?;
@@ -64,7 +64,8 @@ fn build(
     new: &NewImage,
     edit: impl FnOnce(&mut Map<String, Value>),
     write: impl FnOnce(&mut dyn Write) -> Result<(), PullError>,
-    (lease, caller): (&Lease, &Caller),
+    lease: &Lease,
+    caller: &Caller,
 ) -> Result<ImageRecord, PullError> {
     let name = new.name.as_ref().map_or_else(|| "the image".to_owned(), ToString::to_string);
     let refuse = |reason: String| PullError::Import { image: name.clone(), reason };

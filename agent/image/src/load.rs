@@ -63,7 +63,7 @@ impl Images {
         let worker = Arc::clone(&self.inner);
         let held = Arc::clone(&lease);
         let taking = tokio::task::spawn_blocking(move || {
-            take_in(&worker, Received::new(archive), platform.as_ref(), &progress, (&held, &caller))
+            take_in(&worker, Received::new(archive), platform.as_ref(), &progress, &held, &caller)
         });
         let outcome = match taking.await.map_err(PullError::from).flatten() {
             Ok(records) => self.record(records).await,
@@ -105,7 +105,8 @@ fn take_in(
     source: Received,
     platform: Option<&Platform>,
     progress: &dyn Fn(PullProgress),
-    (lease, caller): (&Lease, &Caller),
+    lease: &Lease,
+    caller: &Caller,
 ) -> Result<Vec<(ImageRecord, BTreeSet<Reference>)>, PullError> {
     let files = Files::take_in(inner, source, lease)?;
     let roots = match layout::roots(inner, &files)? {

@@ -152,8 +152,7 @@ impl Filter {
             return Ok(());
         }
         let mut rules = 0u32;
-        let table = (self.sees, self.table.as_str());
-        let list = |sequence| batch::list_rules(table, Some(base::NEVER_EMPTY), sequence);
+        let list = |sequence| batch::list_rules(self.sees, &self.table, Some(base::NEVER_EMPTY), sequence);
         let listed = self.socket.request(list, |_| rules += 1);
         let restored = match listed {
             Ok(()) if rules > 0 => Ok(()),
@@ -205,7 +204,7 @@ impl Filter {
 
     /// Makes `wanted` of all that `old` names, in one transaction of what differs.
     fn replace(&mut self, old: Vec<Key>, wanted: State) -> io::Result<()> {
-        let change = self.state.change(self.state.reach(old), wanted);
+        let change = self.state.change(old, wanted);
         if change.is_empty() {
             return Ok(());
         }
@@ -306,11 +305,10 @@ impl Filter {
     }
 
     fn read_back(&mut self) -> io::Result<()> {
-        let table = (self.sees, self.table.as_str());
         let state = &mut self.state;
         let mut is_there = false;
         self.socket.request(
-            |sequence| batch::list_rules(table, None, sequence),
+            |sequence| batch::list_rules(self.sees, &self.table, None, sequence),
             |rule| {
                 is_there = true;
                 let chain = attribute::find(rule, RULE_CHAIN).and_then(attribute::text);
@@ -320,7 +318,7 @@ impl Filter {
             },
         )?;
         for set in Set::ALL.iter().filter(|set| is_there && set.of() == self.sees) {
-            let list = |sequence| batch::list_elements(table, *set, sequence);
+            let list = |sequence| batch::list_elements(self.sees, &self.table, *set, sequence);
             let listed = self.socket.request(list, |message| {
                 let elements = attribute::find(message, ELEMENTS).unwrap_or_default();
                 let decoded =

@@ -27,12 +27,6 @@ pub(crate) struct StepError {
     pub source: io::Error,
 }
 
-impl StepError {
-    pub(crate) fn new((step, object): (String, String), source: io::Error) -> StepError {
-        StepError { step, object, source }
-    }
-}
-
 /// How long steps took, summed by name.
 #[derive(Debug, Default)]
 pub(crate) struct Timings(Vec<(String, u64)>);

@@ -97,7 +97,13 @@ fn bound(filters: &Filters, key: &str, containers: &[Arc<Container>]) -> Result<
     found.map(|container| Some((container.created_at_ms, container.id.clone()))).ok_or_else(missing)
 }
 
-type Ports = (u16, u16, Option<Protocol>);
+/// The value of a `publish` filter: a range of host ports.
+#[derive(Clone, Copy)]
+struct Ports {
+    first: u16,
+    last: u16,
+    protocol: Option<Protocol>,
+}
 
 fn ports_of(text: &str) -> Option<Ports> {
     let (numbers, protocol) = match text.split_once('/') {
@@ -108,10 +114,11 @@ fn ports_of(text: &str) -> Option<Ports> {
         Some(_) => return None,
     };
     let (first, last) = numbers.split_once('-').unwrap_or((numbers, numbers));
-    Some((first.parse().ok()?, last.parse().ok()?, protocol))
+    Some(Ports { first: first.parse().ok()?, last: last.parse().ok()?, protocol })
 }
 
-fn publishes(container: &Container, (first, last, protocol): Ports) -> bool {
+fn publishes(container: &Container, wanted: Ports) -> bool {
+    let Ports { first, last, protocol } = wanted;
     container.config.ports.iter().any(|port| {
         let ports = port.host_ports();
         (first <= ports.last() && ports.first <= last)

@@ -76,7 +76,7 @@ impl PortMapping {
     }
 
     /// Whether this port of the container is one of them.
-    pub fn serves(&self, (port, protocol): (u16, Protocol)) -> bool {
+    pub fn serves(&self, port: u16, protocol: Protocol) -> bool {
         let place = port.checked_sub(self.target);
         self.protocol == protocol && place.is_some_and(|place| place < self.count)
     }

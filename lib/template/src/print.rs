@@ -35,7 +35,7 @@ impl<'f> Filling<'f> {
     }
 
     /// Refuses a path that leads nowhere.
-    fn check(&self, found: &Value, (origin, keys): (&Origin, &[String])) -> Result<(), String> {
+    fn check(&self, found: &Value, origin: &Origin, keys: &[String]) -> Result<(), String> {
         if found.is_null() {
             let start = if let Origin::Variable(name) = origin { format!("${name}") } else { String::new() };
             return Err(format!("there is no {start}.{}", keys.join(".")));
@@ -184,7 +184,7 @@ fn operand(operand: &Operand, scope: &Scope<'_>) -> Result<Value, String> {
                 return Err(format!("there is no .{key}; there are {}", known.join(", ")));
             }
             let found = descend(start, keys);
-            scope.filling.map_or(Ok(()), |filling| filling.check(&found, (origin, keys)))?;
+            scope.filling.map_or(Ok(()), |filling| filling.check(&found, origin, keys))?;
             Ok(found)
         }
     }

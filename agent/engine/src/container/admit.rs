@@ -79,7 +79,7 @@ fn send_in(
     }
     // Not before: the container may have been restarted since it was asked for.
     let first = entry.live().record.life.pid.unwrap_or_default();
-    if let Err(error) = attestor.check_exec((container, spec), (pid, first), client.pid()) {
+    if let Err(error) = attestor.check_exec(container, spec, pid, first, client.pid()) {
         // It would end with this connection as well.
         let _ = client.kill(&spec.id, SIGKILL);
         return Err(Failed::Attestation(error));

@@ -150,7 +150,7 @@ impl Ports {
         if config.isolation.publish_all {
             let mut wanted: BTreeSet<_> = config.isolation.expose.iter().copied().collect();
             wanted.extend(image.config.exposed_ports.iter().filter_map(|text| exposed(text)));
-            wanted.retain(|exposed| !config.ports.iter().any(|port| port.serves(*exposed)));
+            wanted.retain(|&(port, protocol)| !config.ports.iter().any(|row| row.serves(port, protocol)));
             let chosen = |(target, protocol)| PortMapping {
                 address: self.config.publish_address,
                 ..PortMapping::new(protocol, 0, target)

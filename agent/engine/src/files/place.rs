@@ -11,8 +11,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 
 use rustix::fs::{
-    AtFlags, CWD, FileType, Gid, Mode, OFlags, Stat, Timespec, Timestamps, Uid, XattrFlags, chmodat, chownat,
-    fchmod, fchown, fsetxattr, fstat, ftruncate, futimens, linkat, makedev, mkdirat, mknodat, openat, statat,
+    AtFlags, CWD, FileType, Gid, Mode, OFlags, Stat, Timestamps, Uid, XattrFlags, chmodat, chownat, fchmod,
+    fchown, fsetxattr, fstat, ftruncate, futimens, linkat, makedev, mkdirat, mknodat, openat, statat,
     symlinkat, unlinkat, utimensat,
 };
 use rustix::io::Errno;
@@ -42,7 +42,7 @@ pub(super) struct Placer<'r> {
     limits: Limits,
     /// The directory of the previous entry.
     parent: Option<(Vec<u8>, OwnedFd)>,
-    times: Vec<(Vec<u8>, (i64, u32))>,
+    times: Vec<(Vec<u8>, Timestamps)>,
     pub(super) copied: Copied,
 }
 
@@ -89,10 +89,10 @@ impl<'r> Placer<'r> {
             self.copied.entries += 1;
             self.copied.bytes += entry.size;
         }
-        for (path, mtime) in std::mem::take(&mut self.times).into_iter().rev() {
+        for (path, times) in std::mem::take(&mut self.times).into_iter().rev() {
             // What is there by now may be something else, or nothing: then it has no time to set.
             if let Ok(directory) = self.root.directory(&path) {
-                let _ = futimens(&directory, &times(mtime));
+                let _ = futimens(&directory, &times);
             }
         }
         Ok(())
@@ -194,7 +194,7 @@ impl<'r> Placer<'r> {
             .map_err(|fault| system("open", entry, fault))?;
         self.finish_open(made.as_fd(), entry)?;
         if self.times.len() < TIMES {
-            self.times.push(([&self.base[..], name.as_bytes()].concat(), entry.mtime));
+            self.times.push(([&self.base[..], name.as_bytes()].concat(), entry.timestamps()));
         }
         Ok(())
     }
@@ -214,7 +214,7 @@ impl<'r> Placer<'r> {
         })?;
         ftruncate(file, entry.size).map_err(failed)?;
         self.finish_open(file, entry)?;
-        futimens(file, &times(entry.mtime)).map_err(|fault| system("set the time of", entry, fault))?;
+        futimens(file, &entry.timestamps()).map_err(|fault| system("set the time of", entry, fault))?;
         whole.finish().map_err(|fault| system("create", entry, fault))
     }
 
@@ -304,7 +304,7 @@ impl<'r> Placer<'r> {
             chmodat(CWD, place(marked.as_fd()), Mode::from_raw_mode(entry.mode), AtFlags::empty())
                 .map_err(|fault| system("set the mode of", entry, fault))?;
         }
-        utimensat(parent, name, &times(entry.mtime), AtFlags::SYMLINK_NOFOLLOW)
+        utimensat(parent, name, &entry.timestamps(), AtFlags::SYMLINK_NOFOLLOW)
             .map_err(|fault| system("set the time of", entry, fault))
     }
 
@@ -348,11 +348,6 @@ pub(super) fn replace<T>(
 fn is_directory(parent: BorrowedFd<'_>, name: &[u8]) -> rustix::io::Result<bool> {
     let stat = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
     Ok(FileType::from_raw_mode(stat.st_mode) == FileType::Directory)
-}
-
-fn times((seconds, nanoseconds): (i64, u32)) -> Timestamps {
-    let time = Timespec { tv_sec: seconds, tv_nsec: i64::from(nanoseconds) };
-    Timestamps { last_access: time, last_modification: time }
 }
 
 /// Why writing a file's data stopped: the archive's fault or the kernel's.

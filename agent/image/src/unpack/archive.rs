@@ -322,11 +322,10 @@ impl Pending {
             Some(size) => size,
             None => header.size,
         };
-        let device = (header.major, header.minor);
         if header.kind == 0 && path.ends_with(b"/") != is_called_directory {
             return Err("only one of its names ends with a slash".into());
         }
-        let kind = kind(header.kind, &path, device)?;
+        let kind = kind(header.kind, &path, header.major, header.minor)?;
         if path.is_empty() {
             return Err("it has no name".into());
         }
@@ -394,7 +393,7 @@ fn id(value: u64, what: &str) -> Result<u32, String> {
         .ok_or_else(|| format!("the {what} id {value} is out of range"))
 }
 
-fn kind(flag: u8, path: &[u8], (major, minor): (u32, u32)) -> Result<Kind, String> {
+fn kind(flag: u8, path: &[u8], major: u32, minor: u32) -> Result<Kind, String> {
     let slash = path.ends_with(b"/") || path.ends_with(b"/.") || path == b".";
     match flag {
         // Before ustar a directory was a file whose name ends in a slash.

@@ -12,7 +12,7 @@ use rustix::fs::{
     AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, XattrFlags, fchmod, fchown, fsetxattr, ftruncate,
     linkat, makedev, mkdirat, mknodat, openat, openat2, statat, symlinkat, unlinkat,
 };
-use rustix::fs::{Gid, Uid};
+use rustix::fs::{Gid, Timestamps, Uid};
 use rustix::io::Errno;
 
 use super::archive::{Archive, Entry, Kind};
@@ -39,7 +39,7 @@ pub(super) struct Extractor<'a> {
     /// The directory of the previous entry.
     parent: Option<(Vec<u8>, OwnedFd)>,
     /// Times to set at the end, by path; the last entry of a path wins.
-    times: BTreeMap<Vec<u8>, (i64, u32)>,
+    times: BTreeMap<Vec<u8>, Timestamps>,
     /// Directories that hide what is below them.
     opaque: BTreeSet<Vec<u8>>,
     /// Directories that hold whiteouts.
@@ -100,9 +100,9 @@ impl<'a> Extractor<'a> {
             Ok(()) | Err(Errno::NOENT) => {}
             Err(fault) => return Err(UnpackError::write("remove", LINKED, fault)),
         }
-        for (path, mtime) in std::mem::take(&mut self.times) {
+        for (path, times) in std::mem::take(&mut self.times) {
             match self.open_beneath(&path) {
-                Ok(dir) => metadata::apply_times(dir.as_fd(), &path, mtime)?,
+                Ok(dir) => metadata::apply_times(dir.as_fd(), &path, &times)?,
                 // A later entry put something else in its place.
                 Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => {}
                 Err(fault) => return Err(UnpackError::write("open", &path, fault)),
@@ -117,7 +117,7 @@ impl<'a> Extractor<'a> {
             return Err(UnpackError::refused(&entry.path, "the root of a layer is a directory"));
         }
         metadata::apply(self.root, entry)?;
-        self.remember(&[], entry.mtime)
+        self.remember(&[], entry.timestamps())
     }
 
     fn file<R: BufRead>(
@@ -135,7 +135,7 @@ impl<'a> Extractor<'a> {
             ftruncate(&fd, entry.size).map_err(failed)?;
         }
         metadata::apply(fd.as_fd(), entry)?;
-        metadata::apply_times(fd.as_fd(), &entry.path, entry.mtime)
+        metadata::apply_times(fd.as_fd(), &entry.path, &entry.timestamps())
     }
 
     fn directory(&mut self, entry: &Entry, name: &Name) -> Result<(), UnpackError> {
@@ -162,7 +162,7 @@ impl<'a> Extractor<'a> {
         if opaque {
             self.hides(name.as_bytes())?;
         }
-        self.remember(name.as_bytes(), entry.mtime)
+        self.remember(name.as_bytes(), entry.timestamps())
     }
 
     fn symlink(&mut self, entry: &Entry, name: &Name) -> Result<(), UnpackError> {
@@ -372,8 +372,8 @@ impl<'a> Extractor<'a> {
         open_beneath(self.root, path)
     }
 
-    fn remember(&mut self, path: &[u8], mtime: (i64, u32)) -> Result<(), UnpackError> {
-        if self.times.insert(path.to_vec(), mtime).is_none() {
+    fn remember(&mut self, path: &[u8], times: Timestamps) -> Result<(), UnpackError> {
+        if self.times.insert(path.to_vec(), times).is_none() {
             self.keep(path)?;
         }
         Ok(())

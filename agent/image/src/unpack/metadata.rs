@@ -50,16 +50,20 @@ pub(super) fn apply_to_link(parent: BorrowedFd<'_>, name: &[u8], entry: &Entry) 
     let gid = Gid::from_raw(entry.gid);
     chownat(parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)
         .map_err(|fault| UnpackError::write("set the owner of", &entry.path, fault))?;
-    utimensat(parent, name, &times(entry.mtime), AtFlags::SYMLINK_NOFOLLOW)
+    utimensat(parent, name, &entry.timestamps(), AtFlags::SYMLINK_NOFOLLOW)
         .map_err(|fault| UnpackError::write("set the time of", &entry.path, fault))
 }
 
 /// Sets the times of something that is open.
-pub(super) fn apply_times(fd: BorrowedFd<'_>, path: &[u8], mtime: (i64, u32)) -> Result<(), UnpackError> {
-    futimens(fd, &times(mtime)).map_err(|fault| UnpackError::write("set the time of", path, fault))
+pub(super) fn apply_times(fd: BorrowedFd<'_>, path: &[u8], times: &Timestamps) -> Result<(), UnpackError> {
+    futimens(fd, times).map_err(|fault| UnpackError::write("set the time of", path, fault))
 }
 
-fn times((seconds, nanoseconds): (i64, u32)) -> Timestamps {
-    let time = Timespec { tv_sec: seconds, tv_nsec: i64::from(nanoseconds) };
-    Timestamps { last_access: time, last_modification: time }
+impl Entry {
+    /// Its modification time, which is also given to it as its access time.
+    pub fn timestamps(&self) -> Timestamps {
+        let (seconds, nanoseconds) = self.mtime;
+        let time = Timespec { tv_sec: seconds, tv_nsec: i64::from(nanoseconds) };
+        Timestamps { last_access: time, last_modification: time }
+    }
 }

@@ -146,15 +146,15 @@ async fn first_answer(order: &[SocketAddr], packet: &[u8], asked: &Forwarded) ->
             break;
         }
         under_way.push(async move { (place, ask(order[place], packet, asked).await) });
-        if let Ok(Some(answered)) = timeout(TIMEOUT, under_way.next()).await {
-            match judge(order, answered) {
+        if let Ok(Some((place, answer))) = timeout(TIMEOUT, under_way.next()).await {
+            match judge(order, place, answer) {
                 Some((place, answer)) if !answer.is_failure => return Some((place, answer)),
                 other => failed = failed.or(other),
             }
         }
     }
-    while let Some(answered) = under_way.next().await {
-        match judge(order, answered) {
+    while let Some((place, answer)) = under_way.next().await {
+        match judge(order, place, answer) {
             Some((place, answer)) if !answer.is_failure => return Some((place, answer)),
             other => failed = failed.or(other),
         }
@@ -162,7 +162,7 @@ async fn first_answer(order: &[SocketAddr], packet: &[u8], asked: &Forwarded) ->
     failed
 }
 
-fn judge(order: &[SocketAddr], (place, answer): (usize, io::Result<Answer>)) -> Option<(usize, Answer)> {
+fn judge(order: &[SocketAddr], place: usize, answer: io::Result<Answer>) -> Option<(usize, Answer)> {
     let note = |error: &io::Error| tracing::debug!(server = %order[place], %error, "an upstream DNS server does not answer");
     answer.inspect_err(note).ok().map(|answer| (place, answer))
 }

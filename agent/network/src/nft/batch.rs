@@ -205,7 +205,7 @@ impl Batch {
 }
 
 /// A request for the rules of a table, or of one chain of it.
-pub(super) fn list_rules((sees, table): (Sees, &str), chain: Option<&str>, sequence: u32) -> Vec<u8> {
+pub(super) fn list_rules(sees: Sees, table: &str, chain: Option<&str>, sequence: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut attributes = Attributes::default().text(1, table);
     if let Some(chain) = chain {
@@ -226,7 +226,7 @@ pub(super) fn list_chains(sees: Sees, sequence: u32) -> Vec<u8> {
 }
 
 /// A request for the elements of a set.
-pub(super) fn list_elements((sees, table): (Sees, &str), set: Set, sequence: u32) -> Vec<u8> {
+pub(super) fn list_elements(sees: Sees, table: &str, set: Set, sequence: u32) -> Vec<u8> {
     let mut bytes = Vec::new();
     let attributes = Attributes::default().text(1, table).text(2, set.name());
     let kind = (SUBSYSTEM << 8) | Message::GetSetElement as u16;

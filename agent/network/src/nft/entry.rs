@@ -125,7 +125,7 @@ pub(super) fn port(address: Option<IpAddr>, protocol: Protocol, port: u16) -> Ve
 }
 
 /// Address and port of a target.
-pub(super) fn target((address, port): (IpAddr, u16)) -> Vec<u8> {
+pub(super) fn target(address: IpAddr, port: u16) -> Vec<u8> {
     let mut bytes = octets(address);
     let [high, low] = port.to_be_bytes();
     bytes.extend_from_slice(&[high, low, 0, 0]);

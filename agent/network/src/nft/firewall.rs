@@ -111,13 +111,13 @@ pub(super) fn pass(socket: &mut Socket, ours: &Ours<'_>) -> io::Result<()> {
         for (name, table) in tables(socket, sees, ours)? {
             let mut places = Vec::new();
             for base in &table.bases {
-                let mut rules = |chain: &str| rules(socket, (sees, &name), chain, ours);
+                let mut rules = |chain: &str| rules(socket, sees, &name, chain, ours);
                 if let Some(place) = place::find(&base.name, base.drops, &mut rules)? {
                     places.push((base.hook, place));
                 }
             }
             if !is_settled(&table, &places, ours, sees) {
-                match settle(socket, (sees, &name), &table, &places, ours) {
+                match settle(socket, sees, &name, &table, &places, ours) {
                     // It is being changed at this moment, and that will be told.
                     Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                     result => result?,
@@ -133,7 +133,7 @@ pub(super) fn leave(socket: &mut Socket, ours: &Ours<'_>) -> io::Result<()> {
     for sees in FAMILIES {
         for (name, table) in tables(socket, sees, ours)? {
             if !table.ours.is_empty() {
-                settle(socket, (sees, &name), &table, &[], ours)?;
+                settle(socket, sees, &name, &table, &[], ours)?;
             }
         }
     }
@@ -145,7 +145,7 @@ pub(super) fn remove_predecessor(socket: &mut Socket, comment: &str) -> io::Resu
     const DOCKER: (&str, &str) = ("filter", "DOCKER-USER");
     for sees in [Sees::Ipv4, Sees::Ipv6] {
         let mut theirs = Vec::new();
-        let list = |sequence| list_rules((sees, DOCKER.0), Some(DOCKER.1), sequence);
+        let list = |sequence| list_rules(sees, DOCKER.0, Some(DOCKER.1), sequence);
         let listed = socket.request(list, |rule| {
             if find(rule, super::RULE_USER_DATA).and_then(decode_comment) == Some(comment) {
                 theirs.extend(find(rule, HANDLE).map(<[u8]>::to_vec));
@@ -189,9 +189,15 @@ fn tables(socket: &mut Socket, sees: Sees, ours: &Ours<'_>) -> io::Result<BTreeM
     listed.map(|()| tables)
 }
 
-fn rules(socket: &mut Socket, table: (Sees, &str), chain: &str, ours: &Ours<'_>) -> io::Result<Vec<Rule>> {
+fn rules(
+    socket: &mut Socket,
+    sees: Sees,
+    table: &str,
+    chain: &str,
+    ours: &Ours<'_>,
+) -> io::Result<Vec<Rule>> {
     let mut rules = Vec::new();
-    let list = |sequence| list_rules(table, Some(chain), sequence);
+    let list = |sequence| list_rules(sees, table, Some(chain), sequence);
     match socket.request(list, |rule| rules.push(Rule::read(rule, |chain| ours.is_chain(chain)))) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         result => result.map(|()| rules),
@@ -216,14 +222,15 @@ fn is_settled(table: &Table, places: &[(u32, Place)], ours: &Ours<'_>, sees: See
 /// Makes our chains in a table anew, in one transaction, with a rule that leads there at each of these places.
 fn settle(
     socket: &mut Socket,
-    (sees, name): (Sees, &str),
+    sees: Sees,
+    name: &str,
     table: &Table,
     places: &[(u32, Place)],
     ours: &Ours<'_>,
 ) -> io::Result<()> {
     let mut before = Vec::new();
     if !table.ours.is_empty() {
-        let list = |sequence| list_rules((sees, name), None, sequence);
+        let list = |sequence| list_rules(sees, name, None, sequence);
         socket.request(list, |bytes| {
             let rule = Rule::read(bytes, |chain| ours.is_chain(chain));
             let chain = find(bytes, super::RULE_CHAIN).and_then(text);

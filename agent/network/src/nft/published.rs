@@ -66,7 +66,7 @@ impl State {
                     None => of(family, Set::Ports4, Set::Ports6),
                     Some(_) => of(family, Set::Addressed4, Set::Addressed6),
                 };
-                wanted.entries.insert(Key::new(set, key.clone()), Value::Data(target((address, port))));
+                wanted.entries.insert(Key::new(set, key.clone()), Value::Data(target(address, port)));
             }
         }
         Ok(())

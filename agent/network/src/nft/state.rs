@@ -37,7 +37,7 @@ impl State {
     }
 
     /// These keys with the chains and targets they lead to.
-    pub(super) fn reach(&self, keys: Vec<Key>) -> (Vec<Key>, Vec<u16>) {
+    fn reach(&self, keys: Vec<Key>) -> (Vec<Key>, Vec<u16>) {
         let chain = |key: &Key| match self.entries.get(key) {
             Some(Value::Chain(name)) => turns::number(name),
             _ => None,
@@ -48,10 +48,10 @@ impl State {
         (keys.into_iter().chain(members).collect(), chains)
     }
 
-    /// What makes `wanted` of all that `old` names; the rest stays.
-    pub(super) fn change(&self, old: (Vec<Key>, Vec<u16>), wanted: State) -> Change {
+    /// What makes `wanted` of the keys `old` and all that they lead to; the rest stays.
+    pub(super) fn change(&self, old: Vec<Key>, wanted: State) -> Change {
         let mut change = Change::default();
-        let (keys, chains) = old;
+        let (keys, chains) = self.reach(old);
         let is_gone = |key: &Key| self.entries.contains_key(key) && !wanted.entries.contains_key(key);
         change.removed = keys.into_iter().filter(is_gone).collect();
         let gone = chains.into_iter().filter(|chain| !wanted.turns.contains_key(chain));
@@ -73,7 +73,7 @@ impl State {
 
     /// What makes all of it from nothing.
     pub(super) fn whole(&self) -> Change {
-        Self::default().change(Default::default(), self.clone())
+        Self::default().change(Vec::new(), self.clone())
     }
 
     /// The kernel has made the change.
@@ -131,10 +131,10 @@ mod tests {
     fn only_what_differs_changes() {
         let mut before = state(&[(1, 1), (2, 2), (3, 3)]);
         let after = state(&[(2, 2), (3, 4), (5, 5)]);
-        let change = before.change((before.keys(&[Set::Ports4]), Vec::new()), after.clone());
+        let change = before.change(before.keys(&[Set::Ports4]), after.clone());
         assert_eq!((change.removed.len(), change.added.len()), (2, 2));
         before.apply(change);
         assert_eq!(before, after);
-        assert!(before.change((before.keys(&[Set::Ports4]), Vec::new()), after).is_empty());
+        assert!(before.change(before.keys(&[Set::Ports4]), after).is_empty());
     }
 }

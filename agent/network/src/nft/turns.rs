@@ -127,9 +127,9 @@ impl State {
         let chain = known.or_else(|| self.free_chain(wanted)).ok_or_else(|| full("services and ports"))?;
         let mut counts = [0; 2];
         for (family, count) in FAMILIES.into_iter().zip(&mut counts) {
-            let encode = |target_of: &(IpAddr, u16)| match kind {
-                Kind::Ports => target(*target_of),
-                Kind::Addresses => octets(target_of.0),
+            let encode = |&(address, port): &(IpAddr, u16)| match kind {
+                Kind::Ports => target(address, port),
+                Kind::Addresses => octets(address),
             };
             let now: BTreeSet<_> =
                 targets.iter().filter(|(address, _)| Family::of(*address) == family).map(encode).collect();
@@ -190,7 +190,7 @@ mod tests {
         State::default().take_turns(&mut state, key(), Kind::Ports, &targets(&[1, 2, 3, 4, 5])).unwrap();
         let mut fewer = State::default();
         state.take_turns(&mut fewer, key(), Kind::Ports, &targets(&[1, 3, 4, 5])).unwrap();
-        let change = state.change(state.reach(vec![key()]), fewer);
+        let change = state.change(vec![key()], fewer);
         assert_eq!((change.removed.len(), change.added.len(), change.turns.len()), (2, 1, 1));
     }
 

@@ -59,7 +59,10 @@ impl<'a> Host<'a> {
     pub(crate) fn run(&mut self, steps: &[HostStep], timings: &mut Timings) -> Result<(), StepError> {
         for step in steps {
             let since = Instant::now();
-            self.step(step).map_err(|source| StepError::new(step.name_and_object(), source))?;
+            self.step(step).map_err(|source| {
+                let (step, object) = step.name_and_object();
+                StepError { step, object, source }
+            })?;
             timings.add(&step.name_and_object().0, since);
         }
         Ok(())

@@ -109,8 +109,9 @@ pub(crate) fn send_in(
             match enter(&plan, inside, &init_end) {
                 Ok(root) => prepared.go(Init::new(host, root, init_end), Timings::default()),
                 Err(error) => {
-                    let words = ("join-namespaces".to_owned(), "the container".to_owned());
-                    init::give_up(&init_end, &init::failed(&StepError::new(words, error)))
+                    let step = "join-namespaces".to_owned();
+                    let object = "the container".to_owned();
+                    init::give_up(&init_end, &init::failed(&StepError { step, object, source: error }))
                 }
             }
         })

@@ -291,3 +291,21 @@ fn try_services(
     }
     Ok(differences)
 }
+
+#[cfg(test)]
+mod tests {
+    use controller_core::UserRole;
+
+    use super::*;
+
+    #[test]
+    fn an_error_that_is_given_its_object_keeps_its_code_and_reason() {
+        let method = "UpdateService".to_owned();
+        let user = "dora".to_owned();
+        let error = ApiError::RoleTooLow { method, user, needed: UserRole::Operator, role: UserRole::Viewer };
+        let status = about("service", "web")(error);
+        assert!(status.message().starts_with("service web: "), "{status}");
+        assert_eq!(status.code(), tonic::Code::PermissionDenied);
+        assert_eq!(status.metadata().get("roadstead-reason").unwrap(), "ERROR_REASON_ROLE_TOO_LOW");
+    }
+}

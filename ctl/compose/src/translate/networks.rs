@@ -61,14 +61,14 @@ pub(super) fn network(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<NetworkSpec>
         options: keys
             .pairs::<Vec<_>>("driver_opts")
             .into_iter()
-            .filter(|option| applies(option, keys))
+            .filter(|(name, value)| applies(name, value, keys))
             .collect(),
     })
 }
 
 /// Options of a bridge mean nothing to an overlay.
-fn applies((name, value): &(String, String), keys: &Keys<'_>) -> bool {
-    match (name.strip_prefix("com.docker.network.bridge."), value.as_str()) {
+fn applies(name: &str, value: &str, keys: &Keys<'_>) -> bool {
+    match (name.strip_prefix("com.docker.network.bridge."), value) {
         (None, _) => return true,
         (Some("enable_icc" | "enable_ip_masquerade"), "false" | "0") | (Some("host_binding_ipv4"), _) => keys.error(
             "driver_opts",

@@ -67,17 +67,23 @@ struct Condition {
     min_kernel: Option<String>,
 }
 
+#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct KernelVersion {
+    major: u32,
+    minor: u32,
+}
+
 /// Reads a profile for a container with these capabilities.
 pub(super) fn resolve(text: &str, capabilities: &HashSet<Capability>) -> Result<LinuxSeccomp, EngineError> {
     let release = rustix::system::uname().release().to_string_lossy().into_owned();
-    resolve_for(text, capabilities, kernel(&release).unwrap_or((0, 0)))
+    resolve_for(text, capabilities, kernel(&release).unwrap_or_default())
         .map_err(|reason| EngineError::invalid("seccomp", reason))
 }
 
 fn resolve_for(
     text: &str,
     capabilities: &HashSet<Capability>,
-    here: (u32, u32),
+    here: KernelVersion,
 ) -> Result<LinuxSeccomp, String> {
     if text.len() > MAX_PROFILE_BYTES {
         return Err(format!("the profile has {} bytes, the limit is {MAX_PROFILE_BYTES}", text.len()));
@@ -136,7 +142,7 @@ fn resolve_for(
 
 impl Condition {
     /// Whether all that is required is there.
-    fn holds(&self, capabilities: &HashSet<Capability>, here: (u32, u32)) -> Result<bool, String> {
+    fn holds(&self, capabilities: &HashSet<Capability>, here: KernelVersion) -> Result<bool, String> {
         let arches = self.arches.iter().flatten();
         let arch = self.arches.as_ref().is_none_or(Vec::is_empty)
             || arches.into_iter().any(|arch| arch == container_spec::architecture::host());
@@ -146,13 +152,13 @@ impl Condition {
     }
 
     /// Whether any of what rules it out is there.
-    fn touches(&self, capabilities: &HashSet<Capability>, here: (u32, u32)) -> Result<bool, String> {
+    fn touches(&self, capabilities: &HashSet<Capability>, here: KernelVersion) -> Result<bool, String> {
         Ok(self.arches.iter().flatten().any(|arch| arch == container_spec::architecture::host())
             || self.caps.iter().flatten().any(|name| has(capabilities, name))
             || self.new_enough(here)?.unwrap_or(false))
     }
 
-    fn new_enough(&self, here: (u32, u32)) -> Result<Option<bool>, String> {
+    fn new_enough(&self, here: KernelVersion) -> Result<Option<bool>, String> {
         let Some(text) = self.min_kernel.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
         let least = kernel(text).ok_or_else(|| format!("{text:?} is not a kernel version"))?;
         Ok(Some(here >= least))
@@ -165,19 +171,21 @@ fn has(capabilities: &HashSet<Capability>, name: &str) -> bool {
 }
 
 /// `6.18.44-x` is 6.18.
-fn kernel(text: &str) -> Option<(u32, u32)> {
+fn kernel(text: &str) -> Option<KernelVersion> {
     let mut numbers = text.split(['.', '-']).map(|part| part.parse().ok());
-    Some((numbers.next()??, numbers.next()??))
+    Some(KernelVersion { major: numbers.next()??, minor: numbers.next()?? })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
+    const LINUX_6_1: KernelVersion = KernelVersion { major: 6, minor: 1 };
+
     fn names(
         profile: &Value,
         capabilities: &[Capability],
-        kernel: (u32, u32),
+        kernel: KernelVersion,
     ) -> Result<Vec<String>, String> {
         let set = capabilities.iter().copied().collect();
         let resolved = resolve_for(&profile.to_string(), &set, kernel)?;
@@ -203,16 +211,18 @@ mod tests {
 
     #[test]
     fn conditions_of_rules_are_decided() {
-        let plain = names(&docker(), &[], (6, 1)).expect("it resolves");
+        let plain = names(&docker(), &[], LINUX_6_1).expect("it resolves");
         assert_eq!(plain, ["read", "ptrace", "clone3", "arch_prctl", "old_style"]);
-        let admin = names(&docker(), &[Capability::SysAdmin], (4, 7)).expect("it resolves");
+        let admin = names(&docker(), &[Capability::SysAdmin], KernelVersion { major: 4, minor: 7 })
+            .expect("it resolves");
         assert_eq!(admin, ["read", "mount", "arch_prctl", "old_style"]);
     }
 
     #[test]
     fn programs_of_32_bits_run_where_the_profile_has_them() {
         let listed = |profile: &Value| {
-            let resolved = resolve_for(&profile.to_string(), &HashSet::new(), (6, 1)).expect("it resolves");
+            let resolved =
+                resolve_for(&profile.to_string(), &HashSet::new(), LINUX_6_1).expect("it resolves");
             resolved.architectures().as_ref().map_or(0, Vec::len)
         };
         let mut without = docker();
@@ -235,7 +245,7 @@ mod tests {
                 "version",
             ),
         ] {
-            let error = names(&profile, &[], (6, 1)).unwrap_err();
+            let error = names(&profile, &[], LINUX_6_1).unwrap_err();
             assert!(error.contains(word), "{profile}: {error}");
         }
         assert!(
@@ -246,8 +256,8 @@ mod tests {
 
     #[test]
     fn versions_are_their_first_two_numbers() {
-        assert_eq!(kernel("6.18.44-fc-v669"), Some((6, 18)));
-        assert_eq!(kernel("5.4"), Some((5, 4)));
+        assert_eq!(kernel("6.18.44-fc-v669"), Some(KernelVersion { major: 6, minor: 18 }));
+        assert_eq!(kernel("5.4"), Some(KernelVersion { major: 5, minor: 4 }));
         assert_eq!(kernel("x"), None);
     }
 }
