@@ -13,6 +13,7 @@ mod map;
 mod mutants;
 mod sizes;
 mod tree;
+mod tuples;
 mod words;
 
 use tree::{File, Violation};
@@ -58,6 +59,11 @@ fn words_stay_in_their_folders() {
 #[test]
 fn files_fit() {
     check("too large", &tree::sources(), sizes::judge);
+}
+
+#[test]
+fn values_are_not_packed_into_tuples() {
+    check("values are packed into a tuple", &tree::sources(), tuples::judge);
 }
 
 #[test]
