@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde_json::{Map, Value, json};
 
-use crate::helper::{Helper, Interaction};
+use crate::keychain::{Helper, Interaction};
 use crate::{Error, Login, auths, registry_host};
 
 const MAX_FILE_BYTES: u64 = 16 << 20;

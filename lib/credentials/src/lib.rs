@@ -8,14 +8,14 @@
 
 mod auths;
 mod config;
-mod helper;
+mod keychain;
 
 use std::fmt;
 use std::path::PathBuf;
 
 pub use self::auths::{from_environment, registry_host};
 pub use self::config::{DockerConfig, Storage, default_path};
-pub use self::helper::{HelperError, Interaction};
+pub use self::keychain::{HelperError, Interaction};
 
 /// A user name with a password, or an identity token.
 #[derive(Clone, Default, PartialEq, Eq)]

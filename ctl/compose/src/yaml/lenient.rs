@@ -1,7 +1,7 @@
 //! Compose accepts some text that YAML 1.2 forbids, and real files rely on that. Where the parser refuses such text,
 //! this edits it into YAML of the same meaning, on the same lines.
 
-use saphyr_parser::{Event, Marker, Parser, ScalarStyle};
+use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Span};
 
 use crate::error::Position;
 
@@ -42,16 +42,23 @@ fn flow_column(text: &str) -> Option<usize> {
     let mut open = Vec::new();
     for (event, span) in Parser::new_from_str(text).map_while(Result::ok) {
         match event {
-            Event::SequenceStart(..) | Event::MappingStart(..) => open.push(span.start),
+            Event::SequenceStart(..) | Event::MappingStart(..) => open.push(span),
             Event::SequenceEnd | Event::MappingEnd => _ = open.pop(),
             _ => {}
         }
     }
-    let is_bracket = |at: &Marker| offset(text, at).is_some_and(|at| text[at..].starts_with(['[', '{']));
     // The innermost may be a pair without braces, as in `[a: b`.
-    let bracket = open.iter().rev().take(2).position(is_bracket)?;
-    // Blocks begin at or left of what is in them, and a line must be right of their keys and dashes.
-    open.iter().rev().skip(bracket + 1).map(|start| start.col() + 2).max()
+    let flow = open.iter().rev().take(2).position(|start| has_bracket(text, start) == Some(true))?;
+    // The start of a block ends in the column of its keys or dashes, and a line must be right of those.
+    open.iter().rev().skip(flow + 1).map(|start| start.end.col() + 2).max()
+}
+
+/// Whether the start of a collection has `[` or `{` among its anchor, tag and comments.
+fn has_bracket(text: &str, start: &Span) -> Option<bool> {
+    let written = text.get(offset(text, &start.start)?..offset(text, &start.end)?)?;
+    let mut words =
+        written.lines().flat_map(|line| line.split_whitespace().take_while(|word| !word.starts_with('#')));
+    Some(words.any(|word| word.starts_with(['[', '{'])))
 }
 
 /// Indents the further lines of the quoted string at the start of `text`, if one begins left of its quote in `column`.
@@ -123,6 +130,7 @@ mod tests {
             ("a: \"é\"# comment\nb: [x]#\nc: [#\nx,#\ny]", "a|é|b|x|c|x|y"),
             ("a:\n  b: 'it''s\nlong\n\n'\n", "a|b|it's long\n"),
             ("a:\n  b: [\n\"x \\\"\ny\"]\n", "a|b|x \" y"),
+            ("a: &n # [\n        b: !t [ # c\n      x\n]\n", "a|b|x"),
             (&deep, "a|b|x"),
         ] {
             assert_eq!(scalars(text).map(|all| all.join("|")).as_deref(), Ok(expected), "{text:?}");
