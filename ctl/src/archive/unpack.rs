@@ -130,7 +130,7 @@ impl Unpacker {
         match entry.header().entry_type() {
             EntryType::Directory => return self.directory(parent, path, last, entry, &times),
             EntryType::Regular | EntryType::Continuous | EntryType::GNUSparse => {
-                return self.file((parent, last), entry, &times, real_size);
+                return self.file(parent, last, entry, &times, real_size);
             }
             EntryType::Symlink => {
                 let text = entry.link_name_bytes().unwrap_or_default().into_owned();
@@ -191,7 +191,8 @@ impl Unpacker {
 
     fn file(
         &mut self,
-        (parent, last): (BorrowedFd<'_>, &[u8]),
+        parent: BorrowedFd<'_>,
+        last: &[u8],
         entry: &mut Entry<'_, impl Read>,
         times: &Timestamps,
         real_size: Option<u64>,

@@ -6,7 +6,7 @@ use serde_json::{Map, Value};
 /// Docker's own labels of a stack's objects, which a deploy sets again.
 const STACK_LABELS: [&str; 2] = [NAMESPACE, "com.docker.stack.image"];
 /// The label that names an object's stack.
-pub(super) const NAMESPACE: &str = "com.docker.stack.namespace";
+pub(super) const NAMESPACE: &str = container_spec::task::STACK_LABEL;
 
 /// How a value is written in Compose.
 #[derive(Debug, Clone, Copy)]
