@@ -123,7 +123,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "agent/docker",
-        ours: &["agent-build", "agent-engine", "buildkit", "container-spec", "proto"],
+        ours: &["agent-build", "agent-engine", "buildkit", "container-spec", "proto", "registry-credentials"],
         others: Others::Never(&["raft", "sled", "nix", "libc", "rustix"]),
     },
     Boundary {

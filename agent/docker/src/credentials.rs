@@ -8,6 +8,7 @@ use axum::http::{HeaderMap, HeaderName};
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 use proto::v1::RegistryAuth;
+use registry_credentials::registry_host;
 use serde::{Deserialize, Deserializer};
 
 use crate::error::ApiError;
@@ -68,7 +69,7 @@ fn sent(headers: &HeaderMap, image: &Reference) -> Option<Sent> {
         return None;
     };
     let sent = sent?;
-    let is_meant = sent.serveraddress.is_empty() || host(&sent.serveraddress) == image.domain();
+    let is_meant = sent.serveraddress.is_empty() || registry_host(&sent.serveraddress) == image.domain();
     is_meant.then_some(sent)
 }
 
@@ -77,7 +78,9 @@ pub(crate) fn of_builds(headers: &HeaderMap) -> BTreeMap<String, Credentials> {
     let text = headers.get(BUILDS).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let bytes = URL_SAFE.decode(text).or_else(|_| STANDARD.decode(text)).unwrap_or_default();
     let sent: BTreeMap<String, Sent> = serde_json::from_slice(&bytes).unwrap_or_default();
-    sent.into_iter().filter_map(|(name, sent)| Some((host(&name).to_owned(), sent.credentials()?))).collect()
+    sent.into_iter()
+        .filter_map(|(name, sent)| Some((registry_host(&name).to_owned(), sent.credentials()?)))
+        .collect()
 }
 
 /// The registry and the credentials of a login.
@@ -85,7 +88,8 @@ pub(crate) fn of_login(body: &[u8]) -> Result<(String, Credentials), ApiError> {
     // The parser's message is left out: it may quote a secret.
     let sent: Sent = serde_json::from_slice(body)
         .map_err(|_| ApiError::BadRequest("the body is not a valid login request".to_owned()))?;
-    let registry = if sent.serveraddress.is_empty() { "docker.io" } else { host(&sent.serveraddress) };
+    let registry =
+        if sent.serveraddress.is_empty() { "docker.io" } else { registry_host(&sent.serveraddress) };
     let named = format!("{registry}/x").parse::<Reference>();
     if !named.is_ok_and(|named| named.domain() == registry) {
         return Err(ApiError::BadRequest(format!("{registry:?} is not a registry")));
@@ -112,16 +116,6 @@ impl Sent {
         }
         let plain = String::from_utf8(STANDARD.decode(&self.auth).ok()?).ok()?;
         plain.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
-    }
-}
-
-/// The host of a server address, which may be a URL. Docker Hub is always `docker.io`.
-fn host(address: &str) -> &str {
-    let address =
-        address.strip_prefix("https://").or_else(|| address.strip_prefix("http://")).unwrap_or(address);
-    match address.split('/').next().unwrap_or_default() {
-        "index.docker.io" | "registry-1.docker.io" => "docker.io",
-        host => host,
     }
 }
 

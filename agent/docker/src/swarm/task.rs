@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use axum::Json;
 use axum::extract::{Path, State};
+use container_spec::task::STACK_LABEL;
 use proto::v1::service_spec::Mode;
 use proto::v1::{self, TaskState};
 use serde_json::{Value, json};
@@ -21,7 +22,6 @@ const FILTERS: [&str; 8] =
     ["_up-to-date", "desired-state", "id", "label", "name", "node", "runtime", "service"];
 /// `docker stack rm --detach=false` lists a stack's tasks in a loop without a pause. This is its pause.
 const PAUSE: Duration = Duration::from_millis(100);
-const STACK: &str = "com.docker.stack.namespace=";
 
 /// `GET /tasks`.
 pub(crate) async fn list(State(shared): State<Shared>, params: Params) -> Result<Json<Value>, ApiError> {
@@ -65,7 +65,8 @@ fn admits(filters: &Filters, task: &v1::Task, service: Option<&v1::Service>) -> 
         // The labels went with the service, so its name says which stack the task is of. Tasks that have ended are left
         // out: `docker stack rm` counts them wrongly, and would never return.
         None => filters.values("label").iter().all(|label| {
-            let rest = label.strip_prefix(STACK).and_then(|stack| task.service_name.strip_prefix(stack));
+            let stack = label.strip_prefix(STACK_LABEL).and_then(|rest| rest.strip_prefix('='));
+            let rest = stack.and_then(|stack| task.service_name.strip_prefix(stack));
             rest.is_some_and(|rest| rest.starts_with('_')) && task.state() <= TaskState::Running
         }),
     };
