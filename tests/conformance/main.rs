@@ -9,6 +9,7 @@
 
 mod beside;
 mod build;
+mod build_errors;
 mod clients;
 mod containers;
 mod engines;

@@ -30,7 +30,7 @@ impl Builder {
 
     /// Takes a connection as a client's session, until it closes.
     pub fn open_session(&self, id: String, shared_key: String, connection: Box<dyn Connection>) {
-        self.0.sessions.open(id, shared_key, |ours| async {
+        self.0.worker.sessions.open(id, shared_key, |ours| async {
             let (mut requests, mut to_us) = tokio::io::split(ours);
             let (mut replies, mut to_client) = tokio::io::split(connection);
             tokio::select! {

@@ -1,9 +1,7 @@
 //! The builder of a host, and the life of one build in it: frontend, export, record.
 
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 
 use agent_engine::content::Digest;
 use agent_engine::image::{CacheFilter, CachedStep};
@@ -13,23 +11,20 @@ use buildkit::control::{
 };
 use buildkit::{Replies, gateway, rpc};
 use futures::FutureExt as _;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tonic::Status;
 
+use crate::client::Client;
 use crate::error::{Error, Result};
-use crate::export::{Exports, Response, provenance};
+use crate::export::provenance::Provenance;
+use crate::export::{Exports, Response};
 use crate::frontend::Bridge;
 use crate::history::{Entry, History};
 use crate::options::Options;
 use crate::progress::{Progress, now};
-use crate::session::{ARRIVAL_TIMEOUT, Sessions};
-use crate::solve::source::local::Copies;
-use crate::solve::{Build, Client};
-
-/// Commands that run at once on each core. Many of them wait for the network.
-const STEPS_PER_CORE: usize = 8;
-/// Builds that end within this time share one garbage collection.
-const TRIM_DELAY: Duration = Duration::from_secs(20);
+use crate::session::ARRIVAL_TIMEOUT;
+use crate::solve::Build;
+use crate::worker::Worker;
 
 /// Builds images on one engine. Clones share everything.
 #[derive(Debug, Clone)]
@@ -37,62 +32,46 @@ pub struct Builder(pub(crate) Arc<Shared>);
 
 #[derive(Debug)]
 pub(crate) struct Shared {
-    pub(crate) engine: Engine,
-    pub(crate) sessions: Sessions,
-    pub(crate) copies: Copies,
+    pub(crate) worker: Arc<Worker>,
     pub(crate) history: History,
-    pub(crate) slots: Semaphore,
-    is_trim_due: AtomicBool,
-    /// By the client's id. A job stays for a moment after its end, for calls that come late.
+    /// Builds by the ID that their client chose. A finished one stays for a moment, for calls that come late.
     pub(crate) jobs: watch::Sender<HashMap<String, Job>>,
 }
 
-/// How other calls find a build.
+/// A running build, as the status and gateway calls of its client see it.
 #[derive(Debug, Clone)]
 pub(crate) struct Job {
     pub(crate) bridge: Weak<Bridge>,
     pub(crate) progress: Progress,
-    /// While it runs, unless the client keeps it out of the history.
+    /// The history record of a running build; `None` once it ends, or if the client wants no record.
     pub(crate) record: Option<BuildHistoryRecord>,
     pub(crate) error: Option<Error>,
 }
 
 impl Builder {
-    /// One per engine.
+    /// Creates the builder. An engine must have only one.
     #[must_use]
     pub fn new(engine: Engine) -> Self {
         let history = History(engine.config().data_dir.join("build-history"));
-        let slots =
-            Semaphore::new(STEPS_PER_CORE * std::thread::available_parallelism().map_or(1, usize::from));
-        let (sessions, copies, jobs, is_trim_due) = Default::default();
-        Self(Arc::new(Shared { engine, sessions, copies, history, slots, is_trim_due, jobs }))
+        Self(Arc::new(Shared {
+            worker: Arc::new(Worker::new(engine)),
+            history,
+            jobs: watch::Sender::default(),
+        }))
     }
 
-    /// Removes steps from the build cache, and answers which. Without a filter, copies of contexts go too.
+    /// Removes steps from the build cache, and returns them. Without a filter, cached contexts are removed too.
     ///
     /// # Errors
     /// When the records cannot be written.
     pub async fn prune(&self, filter: CacheFilter) -> Result<Vec<(String, CachedStep)>, EngineError> {
         if filter == CacheFilter::default() {
-            self.0.copies.clear();
+            self.0.worker.contexts.clear();
         }
-        self.0.engine.prune_builds(filter).await
+        self.0.worker.engine.prune_builds(filter).await
     }
 
-    pub(crate) fn trim_soon(&self) {
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        if self.0.is_trim_due.swap(true, Ordering::SeqCst) {
-            return;
-        }
-        let shared = Arc::downgrade(&self.0);
-        runtime.spawn(async move {
-            tokio::time::sleep(TRIM_DELAY).await;
-            let Some(shared) = shared.upgrade() else { return };
-            shared.is_trim_due.store(false, Ordering::SeqCst);
-            shared.engine.trim_builds().await;
-        });
-    }
-
+    /// Finds a build. Clients call this at the same time as they start it, so it waits for the build to appear.
     pub(crate) async fn job(&self, id: &str) -> Result<Job, Status> {
         let mut news = self.0.jobs.subscribe();
         drop(tokio::time::timeout(2 * ARRIVAL_TIMEOUT, news.wait_for(|jobs| jobs.contains_key(id))).await);
@@ -116,7 +95,7 @@ impl Builder {
         }
     }
 
-    /// Runs a build, and answers its metadata. Dropping the future cancels it.
+    /// Runs a build, and returns its metadata. Dropping the future cancels it.
     pub fn build(&self, mut request: SolveRequest) -> futures::future::BoxFuture<'_, Result<Response>> {
         if request.exporters.is_empty() && !request.exporter_deprecated.is_empty() {
             request.exporters.push(Exporter {
@@ -137,9 +116,9 @@ impl Builder {
         let started = jiff::Timestamp::now();
         let client = match request.session.as_str() {
             "" => Client::Classic { context: None, logins: Default::default() },
-            id => Client::Session(self.0.sessions.wait_for(id).await?),
+            id => Client::Session(self.0.worker.sessions.wait_for(id).await?),
         };
-        let build = Build::new(self, request, client, running.progress.clone())?;
+        let build = Build::new(&self.0.worker, request, client, running.progress.clone())?;
         let exports = Exports::of(&build)?;
         let bridge = Arc::new(Bridge::new(Arc::clone(&build)));
         let request = &build.request;
@@ -161,12 +140,8 @@ impl Builder {
                 .await?
         };
         let response = exports.run(&bridge, result, started).boxed().await?;
-        running.attach(&provenance::statement(
-            &build,
-            &Options::from_list("mode=max"),
-            &Default::default(),
-            started,
-        ));
+        let options = Options::from_list("mode=max");
+        running.attach(&Provenance::of(&build, started).statement(&options, &Default::default()));
         Ok(response)
     }
 }
@@ -177,7 +152,7 @@ struct Running<'a> {
     progress: Progress,
     entry: Entry,
     is_internal: bool,
-    /// None: cancelled.
+    /// Stays `None` if the build is cancelled.
     outcome: Option<Result<Response>>,
 }
 
@@ -199,6 +174,7 @@ impl<'a> Running<'a> {
         Self { builder, progress: Progress::default(), entry, is_internal: request.internal, outcome: None }
     }
 
+    /// Publishes the current state of the build in the list of jobs.
     fn announce(&self, bridge: Weak<Bridge>) {
         let record = &self.entry.record;
         let is_listed = !self.is_internal && record.completed_at.is_none();
@@ -208,6 +184,7 @@ impl<'a> Running<'a> {
         self.builder.0.jobs.send_modify(|jobs| drop(jobs.insert(record.r#ref.clone(), job)));
     }
 
+    /// Attaches the provenance to the history record, for `buildx history inspect`.
     fn attach(&mut self, statement: &serde_json::Value) {
         self.entry.provenance = statement["predicate"].to_string().into();
         let descriptor = Descriptor {
@@ -231,8 +208,7 @@ impl Drop for Running<'_> {
         let shared = &self.builder.0;
         let record = &mut self.entry.record;
         let events = self.progress.events();
-        match self.outcome.clone().map_or(Err(Status::cancelled("context canceled")), |outcome| Ok(outcome?))
-        {
+        match self.outcome.clone().unwrap_or(Err(Error::Cancelled)).map_err(Status::from) {
             Ok(response) => record.exporter_response = response,
             Err(status) => {
                 record.error = Some(rpc::Status {

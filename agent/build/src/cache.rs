@@ -1,7 +1,10 @@
-//! The build cache as one build sees it: the host's, then what `--cache-from` names.
+//! The format of exported caches, and the entries that one build has imported and used.
 //!
-//! A cache that travels is a list of [`Record`]s in a configuration, beside the layers of a manifest. That is an image
-//! itself (`type=inline`) or a manifest of its own. A layer is downloaded when a step turns out to need it.
+//! An exported cache is a list of [`Record`]s in the configuration of a manifest whose layers are the steps' results. The
+//! manifest is the image itself (`type=inline`) or one of its own (`type=registry`, `type=local`).
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -9,16 +12,16 @@ use agent_engine::content::Digest;
 use agent_engine::image::{Draft, DraftLayer};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
-use crate::error::{Error, Result};
+use crate::error::{Invalid, Result};
 use crate::options::{Options, parse};
-use crate::solve::{Build, source};
 use crate::store::Store;
 
-/// The member of a configuration that has the records.
+/// The field of an image configuration that holds the cache records.
 pub(crate) const RECORDS: &str = "roadstead.cache.v1";
 
-/// The result of a step. `solve::step` says what keys and recipes are.
+/// The result of a step. `solve::key` says what keys and recipes are.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Entry<L = DraftLayer> {
     pub(crate) key: String,
@@ -28,125 +31,81 @@ pub(crate) struct Entry<L = DraftLayer> {
     pub(crate) created_ms: u64,
 }
 
-/// Names its layer by diff id, which compression does not change.
-pub(crate) type Record = Entry<Digest>;
+/// An entry as it is exported. It names its layer by diff ID, which compression does not change.
+type Record = Entry<Digest>;
 
 impl<L> Entry<L> {
-    pub(crate) fn with<T>(&self, layer: T) -> Entry<T> {
+    fn with<T>(&self, layer: T) -> Entry<T> {
         Entry { key: self.key.clone(), recipe: self.recipe.clone(), layer, created_ms: self.created_ms }
     }
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Cache {
-    sources: Mutex<HashSet<String>>,
-    imported: Mutex<HashMap<String, (Entry, Store)>>,
-    recipes: Mutex<HashMap<String, String>>,
-    /// The steps of this build so far, by key.
-    pub(crate) used: Mutex<BTreeMap<String, Entry>>,
-}
-
-/// Where a cache of this type is. `directory` is the option that names a local one.
-pub(crate) fn store(kind: &str, options: &Options, directory: &str) -> Result<Store> {
+/// The store that `--cache-from` or `--cache-to` names. `directory` is the option with a local path: `src` or `dest`.
+pub(crate) fn store(kind: &str, options: &Options, directory: &'static str) -> Result<Store> {
     let need =
-        |key| options.get(key).ok_or_else(|| Error::invalid(format!("a cache of type {kind} needs {key}=")));
+        |key| options.get(key).ok_or_else(|| Invalid::MissingCacheOption { kind: kind.to_owned(), key });
     match kind {
         "registry" => Ok(Store::Registry(parse("cache reference", need("ref")?)?)),
         "local" => Ok(Store::Client(format!("local:{}", need(directory)?))),
-        _ => Err(Error::invalid(format!("unsupported cache type {kind:?}: use registry, local or inline"))),
+        _ => Err(Invalid::UnsupportedCache(kind.to_owned()).into()),
     }
 }
 
-impl Build {
-    /// Reads the caches that the build names, and those that a frontend adds; each of them once.
-    pub(crate) async fn import_caches(&self, more: &[buildkit::gateway::CacheOptionsEntry]) {
-        let own =
-            self.request.cache.iter().flat_map(|cache| &cache.imports).map(|one| (&one.r#type, &one.attrs));
-        let entries = own.chain(more.iter().map(|one| (&one.r#type, &one.attrs)));
-        let mut all: Vec<_> =
-            entries.map(|(kind, attributes)| (kind.as_str(), Options::new(attributes))).collect();
-        all.extend(
-            self.options
-                .list("cache-from")
-                .map(|name| ("registry", Options::from_list(&format!("ref={name}")))),
-        );
-        for (kind, options) in all {
-            self.import_cache(kind, &options).await;
-        }
+/// The configuration field that exports these entries. With `SOURCE_DATE_EPOCH` it does not depend on when they were built.
+pub(crate) fn records(entries: &[Entry], epoch_ms: Option<u64>) -> (String, Value) {
+    let record = |entry: &Entry| {
+        json!(Entry { created_ms: epoch_ms.unwrap_or(entry.created_ms), ..entry.with(&entry.layer.diff_id) })
+    };
+    (RECORDS.to_owned(), entries.iter().map(record).collect())
+}
+
+/// What one build knows beside the host's own cache.
+#[derive(Debug, Default)]
+pub(crate) struct Cache {
+    sources: Mutex<HashSet<String>>,
+    /// Imported entries by key, each with the store that has its layer.
+    imported: Mutex<HashMap<String, (Entry, Store)>>,
+    /// Keys of imported entries by recipe.
+    recipes: Mutex<HashMap<String, String>>,
+    /// The steps of this build so far, by key.
+    used: Mutex<BTreeMap<String, Entry>>,
+}
+
+impl Cache {
+    /// Returns whether the source is new. A client and its frontend often both name the same one.
+    pub(crate) fn add_source(&self, name: &str, digest: Option<&str>) -> bool {
+        self.sources.lock().insert(format!("{name} {digest:?}"))
     }
 
-    /// A cache that cannot be read is shown as a failed step, and the build goes on: before the first build there is none.
-    async fn import_cache(&self, kind: &str, options: &Options) {
-        let name = options.get("ref").or(options.get("src")).unwrap_or(kind);
-        if !self.cache.sources.lock().insert(format!("{name} {:?}", options.get("digest"))) {
-            return;
-        }
-        let vertex = self.progress.task(&format!("importing cache manifest from {name}"));
-        let importing = async {
-            let store = store(kind, options, "src")?;
-            for platform in self.options.platforms()? {
-                let here = source::image::find(self, name, &platform).await.ok().flatten();
-                here.iter().for_each(|(_, draft)| self.add_records(draft, &store));
-                // To the classic builder, --cache-from names images of the host.
-                if self.session().is_ok() {
-                    match store.image(self, options.parse("digest")?.as_ref(), &platform).await {
-                        Err(_) if here.is_some() => {}
-                        found => self.add_records(&found?, &store),
-                    }
-                }
-            }
-            Ok(())
-        };
-        drop(vertex.end(Box::pin(importing).await));
-    }
-
-    fn add_records(&self, draft: &Draft, store: &Store) {
-        let layers: HashMap<_, _> = draft.layers.iter().map(|layer| (&layer.diff_id, layer)).collect();
-        let records = draft.config.get(RECORDS).and_then(|records| Vec::<Record>::deserialize(records).ok());
+    /// Adds the records of a manifest, except those whose layer it lacks. The first source of a key wins.
+    pub(crate) fn import(&self, manifest: &Draft, store: &Store) {
+        let layers: HashMap<_, _> = manifest.layers.iter().map(|layer| (&layer.diff_id, layer)).collect();
+        let records =
+            manifest.config.get(RECORDS).and_then(|records| Vec::<Record>::deserialize(records).ok());
         for record in records.unwrap_or_default() {
             let Some(&layer) = layers.get(&record.layer) else { continue };
-            self.cache
-                .recipes
-                .lock()
-                .extend(record.recipe.clone().map(|recipe| (recipe, record.key.clone())));
-            self.cache
-                .imported
-                .lock()
-                .entry(record.key.clone())
-                .or_insert_with(|| (record.with(layer.clone()), store.clone()));
+            self.recipes.lock().extend(record.recipe.clone().map(|recipe| (recipe, record.key.clone())));
+            let entry = record.with(layer.clone());
+            self.imported.lock().entry(record.key).or_insert_with(|| (entry, store.clone()));
         }
     }
 
-    /// The key that a recipe came to last time.
-    pub(crate) async fn key_of(&self, recipe: &str) -> Result<Option<String>> {
-        Ok(self.staging().alias(recipe).await?.or_else(|| self.cache.recipes.lock().get(recipe).cloned()))
+    pub(crate) fn imported(&self, key: &str) -> Option<(Entry, Store)> {
+        self.imported.lock().get(key).cloned()
     }
 
-    /// The result of a step, with its layer on this host. `name` is for people.
-    pub(crate) async fn cached(&self, key: &str, name: &str) -> Result<Option<Entry>> {
-        if let Some(step) = self.staging().cached(key).await? {
-            return Ok(step.layer.map(|layer| Entry {
-                key: key.to_owned(),
-                recipe: None,
-                layer,
-                created_ms: step.created_ms,
-            }));
-        }
-        let Some((entry, store)) = self.cache.imported.lock().get(key).cloned() else { return Ok(None) };
-        let vertex =
-            self.progress.task(&format!("[internal] load cached layer {:.12}", entry.layer.diff_id.hex()));
-        if vertex.end(store.fetch_layer(self, &entry.layer).await).is_err() {
-            return Ok(None);
-        }
-        self.staging().remember(key, name, entry.layer.clone(), entry.created_ms).await?;
-        Ok(Some(entry))
+    /// The key that a recipe had in the build that exported it.
+    pub(crate) fn key_of(&self, recipe: &str) -> Option<String> {
+        self.recipes.lock().get(recipe).cloned()
     }
 
-    pub(crate) async fn note_use(&self, entry: Entry) -> Result<()> {
-        if let Some(recipe) = &entry.recipe {
-            self.staging().set_alias(recipe, &entry.key).await?;
-        }
-        self.cache.used.lock().insert(entry.key.clone(), entry);
-        Ok(())
+    pub(crate) fn note_use(&self, entry: Entry) {
+        self.used.lock().insert(entry.key.clone(), entry);
+    }
+
+    /// The used entries, sorted by key: those that produced one of `layers` (`mode=min`), or all of them (`mode=max`).
+    pub(crate) fn used(&self, layers: Option<&HashSet<&Digest>>) -> Vec<Entry> {
+        let is_wanted = |entry: &&Entry| layers.is_none_or(|layers| layers.contains(&entry.layer.diff_id));
+        self.used.lock().values().filter(is_wanted).cloned().collect()
     }
 }

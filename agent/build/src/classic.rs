@@ -12,13 +12,15 @@ use buildkit::{Replies, gateway};
 use futures::future::{BoxFuture, FutureExt as _};
 
 use crate::builder::Builder;
+use crate::client::Client;
 use crate::error::Result;
 use crate::export::{Exports, Response};
 use crate::frontend::context::{Contexts, Project};
-use crate::frontend::{Bridge, CONFIG, dockerfile};
+use crate::frontend::{Bridge, CONFIG, planning};
 use crate::graph::Graph;
 use crate::progress::Progress;
-use crate::solve::{Build, Client, Files};
+use crate::snapshot::Files;
+use crate::solve::Build;
 
 /// A build whose Dockerfile has been found.
 #[derive(Debug)]
@@ -38,7 +40,7 @@ impl Classic {
         Box::pin(async move {
             let context = context.map(|(id, owner)| Arc::new(Files::new(id, owner)));
             let client = Client::Classic { context: context.clone(), logins };
-            let bridge = Bridge::new(Build::new(builder, request, client, Progress::default())?);
+            let bridge = Bridge::new(Build::new(&builder.0.worker, request, client, Progress::default())?);
             let project = contexts(&bridge).project().await?;
             // Clients send these two even if .dockerignore names them.
             if let (Some(files), Ok(ignored)) = (context, dockerignore::Patterns::new(&project.ignored)) {
@@ -58,7 +60,7 @@ impl Classic {
         self.bridge.build.progress.follow()
     }
 
-    /// Runs the build, and answers its metadata. Dropping the future cancels it.
+    /// Runs the build, and returns its metadata. Dropping the future cancels it.
     pub fn run(self) -> BoxFuture<'static, Result<Response>> {
         Box::pin(async move {
             let outcome = self.steps().await;
@@ -73,7 +75,7 @@ impl Classic {
         let exports = Exports::of(build)?;
         build.import_caches(&[]).boxed().await;
         let (_, plan) =
-            dockerfile::plans(contexts(&self.bridge), &self.project).await?.pop().unwrap_or_default();
+            planning::plans(contexts(&self.bridge), &self.project).await?.pop().unwrap_or_default();
         let graph = Graph::load(&plan.definition)?;
         let log = build.progress.task("steps");
         let mut seen = HashSet::new();

@@ -3,6 +3,7 @@
 mod cache;
 mod config;
 mod image;
+mod output;
 pub(crate) mod provenance;
 mod sbom;
 
@@ -20,13 +21,16 @@ use serde_json::Value;
 use tokio_stream::wrappers::ReceiverStream;
 
 use self::image::Format;
-use crate::error::{Error, Result};
+use self::output::{Output, Target};
+use self::provenance::Provenance;
+use crate::error::{Error, Failure, Result};
 use crate::frontend::{Bridge, CONFIG};
 use crate::graph::{Llb, State};
 use crate::options::{Options, parse};
 use crate::plan::Config;
 use crate::progress::Vertex;
-use crate::solve::{Build, Layer, Snapshot};
+use crate::snapshot::{Layer, Snapshot};
+use crate::solve::Build;
 use crate::store::{Blob, Store};
 
 /// What clients write into `--metadata-file`.
@@ -39,31 +43,18 @@ struct Variant {
     state: State,
     layers: Vec<Layer>,
     attestations: Vec<Attestation>,
+    /// The configuration field with the cache records, for `--cache-to type=inline`.
+    inline_cache: Option<(String, Value)>,
 }
 
+/// An SBOM or a provenance.
 struct Attestation {
     /// Its name among exported files.
     file: String,
     /// An in-toto statement, without its subject.
     statement: Value,
-    /// Nobody asked for it but buildx, by default. It would give every build of the same image another id.
+    /// The provenance that buildx asks for by default. In a local image it would give every rebuild a new ID.
     only_if_pushed: bool,
-}
-
-/// Where one `--output` goes.
-struct Output {
-    target: Target,
-    title: &'static str,
-    names: Vec<Reference>,
-    options: Options,
-}
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Target {
-    Image,
-    ImageArchive,
-    Directory,
-    Tar,
 }
 
 /// The outputs of a build. They are checked before it begins.
@@ -72,30 +63,10 @@ pub(crate) struct Exports(Vec<Output>);
 impl Exports {
     pub(crate) fn of(build: &Build) -> Result<Self> {
         cache::check(build)?;
-        let one = |exporter: &buildkit::control::Exporter| {
-            let options = Options::new(&exporter.attrs);
-            let (target, title) = match exporter.r#type.as_str() {
-                "moby" | "image" => (Target::Image, "exporting to image"),
-                "oci" => (Target::ImageArchive, "exporting to oci image format"),
-                "docker" => (Target::ImageArchive, "exporting to docker image format"),
-                "local" => (Target::Directory, "exporting to client directory"),
-                "tar" => (Target::Tar, "exporting to client tarball"),
-                other => {
-                    return Err(Error::invalid(format!(
-                        "unknown output type {other:?}: use image, registry, oci, docker, local or tar"
-                    )));
-                }
-            };
-            let names = options.list("name").map(|name| parse("tag", name)).collect::<Result<Vec<_>>>()?;
-            if options.is_on("push") && names.is_empty() {
-                return Err(Error::invalid("an image needs a name to be pushed: add --tag"));
-            }
-            image::codec(&options)?;
-            Ok(Output { target, title, names, options })
-        };
-        build.request.exporters.iter().map(one).collect::<Result<_>>().map(Self)
+        build.request.exporters.iter().map(Output::parse).collect::<Result<_>>().map(Self)
     }
 
+    /// Solves a frontend's result and writes it to every output, then exports the caches.
     pub(crate) async fn run(
         &self,
         bridge: &Bridge,
@@ -123,10 +94,13 @@ impl Exports {
         }
         refs.sort_by(|one, other| one.0.cmp(&other.0));
         let is_map = !refs[0].0.is_empty();
-        let variants = try_join_all(
+        let mut variants = try_join_all(
             refs.into_iter().map(|(platform, one)| variant(bridge, metadata, platform, one, started).boxed()),
         )
         .await?;
+        for variant in &mut variants {
+            variant.inline_cache = cache::inline(build, variant);
+        }
         for (number, output) in self.0.iter().enumerate() {
             let vertex = build.progress.task(output.title);
             let done = match output.target {
@@ -144,6 +118,7 @@ impl Exports {
     }
 }
 
+/// Solves the result for one platform and makes its attestations.
 async fn variant(
     bridge: &Bridge,
     metadata: &HashMap<String, Vec<u8>>,
@@ -159,8 +134,14 @@ async fn variant(
         config.set_platform(&platform.parse().unwrap_or_else(|_| agent_engine::image::Platform::host()));
     }
     let layers = build.layers(&state).await?;
-    let mut variant =
-        Variant { config, definition: one.def.unwrap_or_default(), state, layers, attestations: Vec::new() };
+    let mut variant = Variant {
+        config,
+        definition: one.def.unwrap_or_default(),
+        state,
+        layers,
+        attestations: Vec::new(),
+        inline_cache: None,
+    };
     let asked = |kind: &str| {
         let options = build.options.0.get(&format!("attest:{kind}")).map(|text| Options::from_list(text));
         options.filter(|options| !options.is_on("disabled"))
@@ -169,7 +150,7 @@ async fn variant(
         variant.attestations = sbom::scan(build, &options, &variant.definition).await?;
     }
     if let Some(options) = asked("provenance") {
-        let statement = provenance::statement(build, &options, &variant.definition, started);
+        let statement = Provenance::of(build, started).statement(&options, &variant.definition);
         variant.attestations.push(Attestation {
             file: "provenance.json".to_owned(),
             statement,
@@ -180,6 +161,7 @@ async fn variant(
 }
 
 impl Output {
+    /// Writes the image, then stores, sends or pushes it. `number` tells the client which of its outputs this is.
     async fn image(
         &self,
         build: &Build,
@@ -210,11 +192,11 @@ impl Output {
                 names.iter().for_each(|name| vertex.done(format!("naming to {}", name.full()), 0));
             }
             _ if options.flag("tar") == Some(false) => {
-                Store::Client("export".to_owned()).upload(build, &root).await?;
+                Store::Client("export".to_owned()).upload(build.access(), &root).await?;
             }
             _ => {
                 let chunks = ReceiverStream::new(staging.save(&root.digest, names.clone()).await?);
-                build.session()?.send_archive(number, chunks.err_into().boxed()).await?;
+                build.client.session()?.send_archive(number, chunks.err_into().boxed()).await?;
             }
         }
         for name in names.iter().filter(|_| is_pushed) {
@@ -224,7 +206,7 @@ impl Output {
                 name.clone()
             };
             Store::Registry(name.clone())
-                .upload(build, &root)
+                .upload(build.access(), &root)
                 .await
                 .map_err(|error| error.context(format!("failed to push {name}")))?;
             vertex.done(format!("pushing {name}"), 0);
@@ -241,7 +223,7 @@ impl Output {
             .collect())
     }
 
-    /// Several platforms get a directory each.
+    /// Sends the files of the result. Several platforms get a directory each.
     async fn files(
         &self,
         build: &Arc<Build>,
@@ -269,11 +251,10 @@ impl Output {
             _ => build.mount(&[build.pack(trees).await?.diff_id]).await?,
         };
         if self.target == Target::Directory {
-            return build.session()?.send_directory(number, tree).await;
+            return build.client.session()?.send_directory(number, tree).await;
         }
         let chunks = ReceiverStream::new(archive(tree, Vec::new(), Vec::new(), |_| true));
-        let chunks =
-            chunks.map(|chunk| chunk.ok_or_else(|| Error::failed("a file of the result cannot be read")));
-        build.session()?.send_archive(number, chunks.boxed()).await
+        let chunks = chunks.map(|chunk| chunk.ok_or_else(|| Error::from(Failure::ResultUnreadable)));
+        build.client.session()?.send_archive(number, chunks.boxed()).await
     }
 }

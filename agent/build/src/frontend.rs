@@ -3,8 +3,9 @@
 
 mod call;
 pub(crate) mod context;
-pub(crate) mod dockerfile;
+mod dockerfile;
 mod image;
+pub(crate) mod planning;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
-use crate::error::{Error, Result};
+use crate::error::{Invalid, Result};
 use crate::graph::{Graph, State};
 use crate::options::Options;
 use crate::solve::Build;
@@ -60,7 +61,7 @@ impl Bridge {
 
     pub(crate) fn state(&self, id: &str) -> Result<State> {
         let found = if id.is_empty() { Some(None) } else { self.refs.lock().get(id).cloned() };
-        found.ok_or_else(|| Error::invalid(format!("no such ref: {id}")))
+        found.ok_or_else(|| Invalid::NoSuchRef(id.to_owned()).into())
     }
 
     pub(crate) fn solve(&self, request: SolveRequest) -> BoxFuture<'_, Result<gateway::Result>> {
@@ -82,9 +83,7 @@ impl Bridge {
                 ("dockerfile.v0" | "gateway.v0", _) => {
                     dockerfile::run(self, &options, request.frontend_inputs).boxed().await
                 }
-                (other, _) => Err(Error::invalid(format!(
-                    "unknown frontend {other:?}: use dockerfile.v0 or gateway.v0"
-                ))),
+                (other, _) => Err(Invalid::UnsupportedFrontend(other.to_owned()).into()),
             }
         })
     }
@@ -94,6 +93,6 @@ impl Bridge {
 pub(crate) fn refuse_policies(policies: &[buildkit::control::sourcepolicy::Policy]) -> Result<()> {
     match policies.iter().all(|policy| policy.rules.is_empty()) {
         true => Ok(()),
-        false => Err(Error::invalid("source policies in JSON are not supported; use Dockerfile.rego")),
+        false => Err(Invalid::UnsupportedPolicy.into()),
     }
 }

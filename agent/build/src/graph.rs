@@ -3,7 +3,10 @@
 
 mod llb;
 mod load;
+#[cfg(test)]
+pub(crate) mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_engine::image::Platform;
@@ -11,11 +14,12 @@ use buildkit::pb;
 
 pub(crate) use self::llb::{Edge, Inputs, Llb, platform_from, platform_to};
 pub(crate) use self::load::{Graph, owner};
-use crate::error::Location;
+use crate::location::Location;
 
 /// A file system that can be solved; `None` is the empty one.
 pub(crate) type State = Option<Output>;
 
+/// One of the file systems that a node produces.
 #[derive(Debug, Clone)]
 pub(crate) struct Output {
     pub(crate) node: Arc<Node>,
@@ -29,6 +33,7 @@ impl Output {
     }
 }
 
+/// A vertex of the build graph: a source, a step, a merge or a diff.
 #[derive(Debug)]
 pub(crate) struct Node {
     /// A digest that is the same for the same work within one build.
@@ -40,6 +45,7 @@ pub(crate) struct Node {
     pub(crate) ignores_cache: bool,
     /// This node or one that it depends on ignores the cache.
     pub(crate) is_volatile: bool,
+    /// The length of the longest chain of nodes below this one.
     depth: usize,
     pub(crate) kind: Kind,
 }
@@ -78,6 +84,7 @@ pub(crate) struct Read {
     pub(crate) selection: Selection,
 }
 
+/// Files that a `COPY` or a mount names.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Hash)]
 pub(crate) struct Selection {
     pub(crate) path: String,
@@ -96,6 +103,7 @@ impl Selection {
 }
 
 impl Kind {
+    /// The states that a node depends on. For a step: its base, then its reads in order.
     pub(crate) fn inputs(&self) -> Vec<&State> {
         match self {
             Self::Source(_) => Vec::new(),
@@ -106,6 +114,18 @@ impl Kind {
             Self::Diff(lower, upper) => vec![lower, upper],
         }
     }
+}
+
+/// Every node that these states depend on, their own included, each once.
+pub(crate) fn reachable<'a>(roots: impl IntoIterator<Item = &'a State>) -> Vec<&'a Arc<Node>> {
+    let mut pending: Vec<&Output> = roots.into_iter().flatten().collect();
+    let mut nodes = BTreeMap::new();
+    while let Some(Output { node, .. }) = pending.pop() {
+        if nodes.insert(&node.id, node).is_none() {
+            pending.extend(node.kind.inputs().into_iter().flatten());
+        }
+    }
+    nodes.into_values().collect()
 }
 
 /// Whether what a command leaves in this mount is a result of its own, beside the root file system.

@@ -1,7 +1,7 @@
 //! From a Dockerfile to LLB and an image configuration, pure.
 //!
 //! What an instruction means depends on the base image: its variables, its user, its ONBUILD triggers. The planner fetches
-//! nothing. It answers which images and contexts it needs, and is called again when those are known.
+//! nothing. It reports which images and contexts it needs, and is called again when those are known.
 
 mod config;
 mod copy;
@@ -20,18 +20,18 @@ use serde_json::json;
 
 pub(crate) use self::config::Config;
 use self::stage::Stage;
-use crate::error::SourceFile;
 use crate::graph::{Edge, Inputs, Llb, clean};
-use crate::language::Fault;
+use crate::language::ParseError;
 use crate::language::checks::{self, Warning};
 use crate::language::lines::Dockerfile;
 use crate::language::stages::{Stages, group};
+use crate::location::SourceFile;
 use crate::options::Options;
 
 /// Stages that are based on or copy from each other in a chain.
 const MAX_NESTING: usize = 100;
 
-/// What a name that is no stage stands for.
+/// The build context, or what a name after FROM or `--from` resolves to if it is not a stage.
 #[derive(Debug, Clone)]
 pub(crate) enum Origin {
     /// A client's directory, of which only the paths in use are transferred.
@@ -40,7 +40,11 @@ pub(crate) enum Origin {
 }
 
 /// The name of an image or a named context, and the platform it is wanted for.
-pub(crate) type Wanted = (String, Platform);
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Wanted {
+    pub(crate) name: String,
+    pub(crate) platform: Platform,
+}
 
 #[derive(Debug)]
 pub(crate) struct Input<'a> {
@@ -55,7 +59,7 @@ pub(crate) struct Input<'a> {
 
 #[derive(Debug)]
 pub(crate) enum Planned {
-    /// With the line that first uses each.
+    /// These must be resolved first. Each has the line that first uses it.
     Needs(BTreeMap<Wanted, usize>),
     Ready(Box<Plan>),
 }
@@ -77,7 +81,8 @@ pub(crate) struct Plan {
 /// The paths that are read of each of the client's directories.
 type Paths = BTreeMap<String, BTreeSet<String>>;
 
-pub(crate) fn plan(input: &Input<'_>) -> Result<Planned, Fault> {
+/// Plans the target stage and those that it depends on.
+pub(crate) fn plan(input: &Input<'_>) -> Result<Planned, ParseError> {
     let stages = group(input.file, &|name| input.given(name))?;
     let target = stages.target(input.options.get("target").unwrap_or_default())?;
     // A directory's source operation lists the paths in use, and these are known only after a first pass.
@@ -137,21 +142,30 @@ struct Planner<'a> {
 
 impl<'a> Planner<'a> {
     fn new(input: &'a Input<'a>, stages: &'a Stages, paths: Paths) -> Self {
-        let (locals, missing, open, done, plan) = Default::default();
-        Self { input, stages, llb: Llb::of(input.source), paths, locals, missing, open, done, plan }
+        Self {
+            input,
+            stages,
+            llb: Llb::of(input.source),
+            paths,
+            locals: BTreeMap::new(),
+            missing: BTreeMap::new(),
+            open: Vec::new(),
+            done: BTreeMap::new(),
+            plan: Plan::default(),
+        }
     }
 
-    /// A stage that `line` refers to.
-    fn stage(&mut self, number: usize, line: usize) -> Result<Stage, Fault> {
+    /// Plans a stage, once. `line` is where it is referred to, for errors.
+    fn stage(&mut self, number: usize, line: usize) -> Result<Stage, ParseError> {
         if let Some(done) = self.done.get(&number) {
             return Ok(done.clone());
         }
         if self.open.contains(&number) {
             let name = self.stages.stages[number].name.clone().unwrap_or_else(|| number.to_string());
-            return Err(Fault::new(line, format!("circular dependency detected on stage: {name}")));
+            return Err(ParseError::new(line, format!("circular dependency detected on stage: {name}")));
         }
         if self.open.len() >= MAX_NESTING {
-            return Err(Fault::new(
+            return Err(ParseError::new(
                 line,
                 format!("more than {MAX_NESTING} stages depend on each other in a chain"),
             ));
@@ -164,19 +178,20 @@ impl<'a> Planner<'a> {
     }
 
     /// The file system from which `path` is read: a stage, an image, a named context or the build context.
-    fn files_of(&mut self, stage: &Stage, from: Option<&str>, path: &str) -> Result<Edge, Fault> {
+    fn files_of(&mut self, stage: &Stage, from: Option<&str>, path: &str) -> Result<Edge, ParseError> {
         Ok(match from.filter(|from| !from.is_empty()) {
             None => self.enter(self.input.context, path).0,
             Some("scratch") => None,
             Some(name) => match self.stages.find(name) {
                 Some(number) => self.stage(number, stage.line)?.edge,
-                None => self.origin((name.to_owned(), self.input.platform.clone()), path, stage.line).0,
+                None => self.origin(name, self.input.platform, path, stage.line).0,
             },
         })
     }
 
     /// An image or named context; an empty one while it is not known.
-    fn origin(&mut self, wanted: Wanted, path: &str, line: usize) -> (Edge, Config) {
+    fn origin(&mut self, name: &str, platform: &Platform, path: &str, line: usize) -> (Edge, Config) {
+        let wanted = Wanted { name: name.to_owned(), platform: platform.clone() };
         if let Some(origin) = self.input.origins.get(&wanted) {
             return self.enter(origin, path);
         }
@@ -184,6 +199,7 @@ impl<'a> Planner<'a> {
         (None, Config::default())
     }
 
+    /// Adds an origin to the graph. For a client directory, notes that `path` must be transferred.
     fn enter(&mut self, origin: &Origin, path: &str) -> (Edge, Config) {
         let source = match origin {
             Origin::Graph(definition, config) => return (self.llb.import(definition), config.clone()),

@@ -8,14 +8,14 @@ use buildkit::{Replies, Timestamp};
 use futures::stream;
 use tokio::sync::watch;
 
-use crate::error::Result;
+use crate::error::{Error, Result};
 
 /// Bytes of steps' output that are kept. The oldest go first: the last lines explain a failure.
 const MAX_OUTPUT: usize = 8 << 20;
-/// What a piece of output costs beside its bytes.
+/// The memory that an event takes in addition to its output.
 const OVERHEAD: usize = 256;
 
-/// Clones are the same log.
+/// The event log of one build. Clones share it.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Progress(watch::Sender<Log>);
 
@@ -40,7 +40,8 @@ impl Progress {
         self.0.send_modify(|log| {
             log.events.insert(log.count, event);
             log.output.extend((size > 0).then_some((log.count, size)));
-            (log.count, log.output_size) = (log.count + 1, log.output_size + size);
+            log.count += 1;
+            log.output_size += size;
             while log.output_size > MAX_OUTPUT
                 && let Some((number, size)) = log.output.pop_front()
             {
@@ -85,8 +86,8 @@ impl Progress {
         };
         let mut vertex = Vertex { progress: self.clone(), state };
         vertex.report();
-        // Clients show CANCELED for these words.
-        "context canceled".clone_into(&mut vertex.state.error);
+        // Reported if the vertex is dropped before it ends. Clients then show CANCELED.
+        vertex.state.error = Error::Cancelled.to_string();
         vertex
     }
 
@@ -146,7 +147,8 @@ impl Vertex {
     }
 
     pub(crate) fn end_cached(mut self) {
-        (self.state.cached, self.state.error) = (true, String::new());
+        self.state.cached = true;
+        self.state.error.clear();
     }
 }
 

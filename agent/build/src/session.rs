@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint};
 
-use crate::error::{Error, Result};
+use crate::error::{Error, Failure, Result};
 
 /// Clients open a session and start a build at the same time; each waits this long for the other.
 pub(crate) const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -64,7 +64,7 @@ impl Sessions {
     pub(crate) async fn wait_for(&self, id: &str) -> Result<Session> {
         let mut news = self.0.subscribe();
         drop(tokio::time::timeout(ARRIVAL_TIMEOUT, news.wait_for(|open| open.contains_key(id))).await);
-        self.get(id).ok_or_else(|| Error::failed(format!("the client has not opened the session {id:.100}")))
+        self.get(id).ok_or_else(|| Failure::SessionNotOpened(id.to_owned()).into())
     }
 }
 

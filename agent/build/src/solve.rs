@@ -2,21 +2,22 @@
 //!
 //! `source` fetches what a graph begins with. `step` asks the cache, and has `exec` or `files` make the layer if it must.
 
+mod cache;
 pub(crate) mod container;
 mod diff;
 mod exec;
 pub(crate) mod files;
+mod key;
 mod memo;
-pub(crate) mod select;
 pub(crate) mod source;
 mod step;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_engine::content::Digest;
 use agent_engine::files::{LayerWriter, Rewrite, Tree};
-use agent_engine::image::{Credentials, DraftLayer, Platform, Reference, Staging};
+use agent_engine::image::{DraftLayer, Platform, Staging};
 use agent_engine::{Building, Engine};
 use buildkit::control::SolveRequest;
 use buildkit::pb::Definition;
@@ -24,26 +25,29 @@ use futures::future::{BoxFuture, try_join_all};
 use parking_lot::Mutex;
 
 use self::memo::Memo;
-use crate::builder::Builder;
 use crate::cache::Cache;
-use crate::error::{Error, Result};
+use crate::client::Client;
+use crate::error::{Failure, Invalid, Result};
 use crate::graph::{Graph, Kind, Node, Selection, State};
 use crate::options::Options;
 use crate::progress::Progress;
-use crate::session::Session;
+use crate::select;
+use crate::snapshot::{Layer, Snapshot};
+use crate::store::Access;
+use crate::worker::Worker;
 
 /// Each merge can double the layers, and overlayfs stacks no more than this.
 const MAX_MERGED: usize = 500;
 
-/// One build. All that it has made or found stays on the host as long as it lives.
+/// One build. The layers and images that it uses are safe from garbage collection until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Build {
-    pub(crate) builder: Builder,
+    pub(crate) worker: Arc<Worker>,
     pub(crate) building: Building,
     pub(crate) progress: Progress,
     pub(crate) request: SolveRequest,
     pub(crate) options: Options,
-    /// `SOURCE_DATE_EPOCH`: no file is younger.
+    /// `SOURCE_DATE_EPOCH` in seconds: later file timestamps are clamped to it.
     pub(crate) epoch: Option<i64>,
     pub(crate) client: Client,
     pub(crate) cache: Cache,
@@ -54,65 +58,11 @@ pub(crate) struct Build {
     images: Memo<(String, Platform), Arc<source::image::Resolved>>,
 }
 
-#[derive(Debug)]
-pub(crate) enum Client {
-    Session(Session),
-    /// One that has sent everything with its request.
-    Classic {
-        context: Option<Arc<Files>>,
-        logins: BTreeMap<String, Credentials>,
-    },
-}
-
-#[derive(Debug, Clone)]
-pub(crate) struct Layer {
-    pub(crate) stored: DraftLayer,
-    /// What cache keys know it by: its diff id or, for copied files, a digest that ignores their times.
-    pub(crate) identity: String,
-    pub(crate) created_ms: u64,
-}
-
-/// A directory that is no layer: a context, a checkout, a download.
-#[derive(Debug)]
-pub(crate) struct Files {
-    pub(crate) id: Digest,
-    /// Removes the directory when it is dropped.
-    pub(crate) owner: Building,
-    digests: Mutex<HashMap<Selection, String>>,
-}
-
-/// A solved file system.
-#[derive(Debug, Clone)]
-pub(crate) enum Snapshot {
-    Layers(Vec<Layer>),
-    Files(Arc<Files>),
-}
-
+/// The result of a node: one snapshot for each of its outputs.
 #[derive(Debug, Clone)]
 pub(crate) struct Solved {
     outputs: Arc<[Snapshot]>,
     pub(crate) is_cached: bool,
-}
-
-impl Files {
-    /// Unpacks an archive, compressed or not.
-    pub(crate) async fn unpack(
-        engine: &Engine,
-        archive: tokio::sync::mpsc::Receiver<Option<bytes::Bytes>>,
-    ) -> Result<Self> {
-        let owner = engine.building();
-        Ok(Self::new(owner.take_in(archive).await?, owner))
-    }
-
-    pub(crate) fn new(id: Digest, owner: Building) -> Self {
-        Self { id, owner, digests: Mutex::default() }
-    }
-}
-
-impl Layer {
-    fn new(stored: DraftLayer, created_ms: u64) -> Self {
-        Self { identity: stored.diff_id.to_string(), stored, created_ms }
-    }
 }
 
 pub(crate) fn now_ms() -> u64 {
@@ -121,67 +71,54 @@ pub(crate) fn now_ms() -> u64 {
 
 impl Drop for Build {
     fn drop(&mut self) {
-        self.builder.trim_soon();
+        self.worker.trim_soon();
     }
 }
 
 impl Build {
     pub(crate) fn new(
-        builder: &Builder,
+        worker: &Arc<Worker>,
         request: SolveRequest,
         client: Client,
         progress: Progress,
     ) -> Result<Arc<Self>> {
         let options = Options::new(&request.frontend_attrs);
         let epoch = options.parse::<u32>("build-arg:SOURCE_DATE_EPOCH")?.map(i64::from);
-        let (cache, materials, solved, recipes, images) = Default::default();
-        let building = builder.0.engine.building();
-        let builder = builder.clone();
         Ok(Arc::new(Self {
-            builder,
-            building,
+            worker: Arc::clone(worker),
+            building: worker.engine.building(),
             progress,
             request,
             options,
             epoch,
             client,
-            cache,
-            materials,
-            solved,
-            recipes,
-            images,
+            cache: Cache::default(),
+            materials: Mutex::default(),
+            solved: Memo::default(),
+            recipes: Memo::default(),
+            images: Memo::default(),
         }))
     }
 
     pub(crate) fn engine(&self) -> &Engine {
-        &self.builder.0.engine
+        &self.worker.engine
     }
 
     pub(crate) fn staging(&self) -> &Staging {
         self.building.staging()
     }
 
-    pub(crate) fn session(&self) -> Result<&Session> {
-        match &self.client {
-            Client::Session(session) => Ok(session),
-            Client::Classic { .. } => {
-                Err(Error::invalid("this needs a BuildKit client: use 'ctl build' or 'docker buildx build'"))
-            }
-        }
+    /// What this build needs to read from and write to registries and OCI layouts.
+    pub(crate) fn access(&self) -> Access<'_> {
+        Access { staging: self.staging(), client: &self.client, build_id: &self.request.r#ref }
     }
 
-    pub(crate) async fn login(&self, image: &Reference) -> Option<Credentials> {
-        match &self.client {
-            Client::Session(session) => session.login(image.domain()).await,
-            Client::Classic { logins, .. } => logins.get(image.domain()).cloned(),
-        }
+    /// `SOURCE_DATE_EPOCH` in milliseconds.
+    pub(crate) fn epoch_ms(&self) -> Option<u64> {
+        self.epoch.map(|seconds| seconds.unsigned_abs() * 1000)
     }
 
-    async fn secret(&self, id: &str) -> Result<Option<Vec<u8>>> {
-        let Ok(session) = self.session() else { return Ok(None) };
-        session.secret(id).await
-    }
-
+    /// Solves a node, once however many steps depend on it.
     pub(crate) fn node(self: &Arc<Self>, node: &Arc<Node>) -> BoxFuture<'static, Result<Solved>> {
         let build = Arc::clone(self);
         let node = Arc::clone(node);
@@ -197,7 +134,7 @@ impl Build {
             Kind::Merge(all) => {
                 let stacks = try_join_all(all.iter().map(|state| self.layers(state))).await?;
                 if stacks.iter().map(Vec::len).sum::<usize>() > MAX_MERGED {
-                    return Err(Error::invalid(format!("a merge has at most {MAX_MERGED} layers")));
+                    return Err(Invalid::TooManyMergedLayers(MAX_MERGED).into());
                 }
                 Snapshot::Layers(stacks.concat())
             }
@@ -209,10 +146,11 @@ impl Build {
         Ok(Solved { outputs: [snapshot].into(), is_cached: false })
     }
 
+    /// Solves one output of a node, and all that it depends on.
     pub(crate) async fn solve(self: &Arc<Self>, state: &State) -> Result<Snapshot> {
         let Some(output) = state else { return Ok(Snapshot::Layers(Vec::new())) };
         let found = self.node(&output.node).await?.outputs.get(output.index).cloned();
-        found.ok_or_else(|| Error::invalid(format!("there is no output {}", output.id())))
+        found.ok_or_else(|| Invalid::NoSuchOutput(output.id()).into())
     }
 
     /// Solves a state that is built upon or exported: a directory becomes a layer.
@@ -221,7 +159,7 @@ impl Build {
             match self.solve(state).await? {
                 Snapshot::Layers(layers) => Ok(layers),
                 files @ Snapshot::Files(_) => {
-                    let identity = select::digest(self, &files, &Selection::default()).await?;
+                    let identity = self.digest(&files, &Selection::default()).await?;
                     let stored = self.pack(vec![(String::new(), self.tree(&files).await?)]).await?;
                     Ok(vec![Layer { stored, identity, created_ms: self.now().unsigned_abs() * 1000 }])
                 }
@@ -229,7 +167,28 @@ impl Build {
         })
     }
 
-    /// One layer of whole trees, each at a path.
+    /// The content digest of the selected files, for a cache key.
+    async fn digest(&self, snapshot: &Snapshot, selection: &Selection) -> Result<String> {
+        let known = match snapshot {
+            Snapshot::Layers(none) if none.is_empty() => return Ok(String::new()),
+            Snapshot::Layers(_) => None,
+            Snapshot::Files(files) => Some(&files.digests),
+        };
+        if let Some(digest) = known.and_then(|known| known.lock().get(selection).cloned()) {
+            return Ok(digest);
+        }
+        let tree = self.tree(snapshot).await?;
+        let wanted = selection.clone();
+        // Files of a context are copied as root's, so their owner on the client's machine does not count.
+        let owner = known.map(|_| (0, 0));
+        let digest = tokio::task::spawn_blocking(move || select::digest(&tree, &wanted, owner)).await??;
+        if let Some(known) = known {
+            known.lock().insert(selection.clone(), digest.clone());
+        }
+        Ok(digest)
+    }
+
+    /// Packs whole trees into one layer, each at its path.
     pub(crate) async fn pack(&self, trees: Vec<(String, Tree)>) -> Result<DraftLayer> {
         let rewrite = self.rewrite();
         let now = self.now();
@@ -259,12 +218,14 @@ impl Build {
         })
     }
 
+    /// Opens a snapshot for reading.
     pub(crate) fn tree<'a>(&'a self, snapshot: &'a Snapshot) -> BoxFuture<'a, Result<Tree>> {
         Box::pin(async move { self.mount(&self.directories(snapshot).await?).await })
     }
 
+    /// Stacks unpacked layers, base first, and opens them for reading.
     pub(crate) async fn mount(&self, directories: &[Digest]) -> Result<Tree> {
-        self.building.tree(directories).await?.ok_or_else(|| Error::failed("there are no layers to mount"))
+        self.building.tree(directories).await?.ok_or_else(|| Failure::NoLayers.into())
     }
 
     /// Solves a graph to read its files.

@@ -1,7 +1,7 @@
 //! Other places that hold blobs: a repository of a registry, or an OCI layout on the client's machine.
 
 use agent_engine::content::Digest;
-use agent_engine::image::{Draft, DraftLayer, Platform, Reference};
+use agent_engine::image::{Draft, DraftLayer, Platform, Reference, Staging};
 use buildkit::content::content_client::ContentClient;
 use buildkit::content::{InfoRequest, ReadRequest, WriteAction, WriteRequest};
 use buildkit::header::STORE;
@@ -13,19 +13,29 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
-use crate::error::{Error, Result};
+use crate::client::Client;
+use crate::error::{Error, Failure, Result};
 use crate::session::request;
-use crate::solve::Build;
 
 /// Bytes of a manifest or a configuration.
 const MAX_DOCUMENT: u64 = 4 << 20;
 /// Indexes within indexes.
 const MAX_NESTING: usize = 4;
 
+/// The parts of a build that a store works with.
+#[derive(Clone, Copy)]
+pub(crate) struct Access<'a> {
+    /// Where blobs are kept on this host.
+    pub(crate) staging: &'a Staging,
+    pub(crate) client: &'a Client,
+    pub(crate) build_id: &'a str,
+}
+
+/// A remote content store.
 #[derive(Debug, Clone)]
 pub(crate) enum Store {
     Registry(Reference),
-    /// By the id that the client knows it by.
+    /// An OCI layout on the client's machine, by the client's ID for it.
     Client(String),
 }
 
@@ -52,37 +62,33 @@ impl Blob {
     }
 }
 
-fn client(build: &Build) -> Result<ContentClient<Channel>> {
-    Ok(ContentClient::new(build.session()?.channel.clone()))
+fn client(access: Access<'_>) -> Result<ContentClient<Channel>> {
+    Ok(ContentClient::new(access.client.session()?.channel.clone()))
 }
 
 impl Store {
     /// The configuration and the list of layers for a platform. A registry needs no `digest`: it has a tag.
     pub(crate) async fn image(
         &self,
-        build: &Build,
+        access: Access<'_>,
         digest: Option<&Digest>,
         platform: &Platform,
     ) -> Result<Draft> {
         let mut digest = digest.cloned();
         for _ in 0..MAX_NESTING {
-            let document: Document = serde_json::from_slice(&self.manifest(build, digest).await?)?;
+            let document: Document = serde_json::from_slice(&self.manifest(access, digest).await?)?;
             let Some(config) = document.config else {
                 let fits = |one: &Blob| one.platform.as_ref().is_none_or(|offered| platform.admits(offered));
                 let chosen = document.manifests.into_iter().find(fits);
-                digest = Some(
-                    chosen
-                        .ok_or_else(|| Error::failed(format!("there is no manifest for {platform}")))?
-                        .digest,
-                );
+                digest = Some(chosen.ok_or_else(|| Failure::NoManifest(platform.clone()))?.digest);
                 continue;
             };
-            let mut config: Map<String, Value> = serde_json::from_slice(&self.read(build, &config).await?)?;
+            let mut config: Map<String, Value> = serde_json::from_slice(&self.read(access, &config).await?)?;
             let diff_ids =
                 Vec::<Digest>::deserialize(&config.remove("rootfs").unwrap_or_default()["diff_ids"])
                     .unwrap_or_default();
             if diff_ids.len() != document.layers.len() {
-                return Err(Error::failed("it is neither an image nor a cache that Roadstead wrote"));
+                return Err(Failure::ForeignManifest.into());
             }
             let layers = diff_ids
                 .into_iter()
@@ -90,59 +96,59 @@ impl Store {
                 .map(|(diff_id, descriptor)| DraftLayer { diff_id, descriptor });
             return Ok(Draft { config, layers: layers.collect() });
         }
-        Err(Error::failed(format!("its indexes are nested more than {MAX_NESTING} deep")))
+        Err(Failure::IndexTooDeep(MAX_NESTING).into())
     }
 
-    async fn manifest(&self, build: &Build, digest: Option<Digest>) -> Result<Vec<u8>> {
+    async fn manifest(&self, access: Access<'_>, digest: Option<Digest>) -> Result<Vec<u8>> {
         match (self, digest) {
             (Self::Registry(name), digest) => {
                 let name = digest.map_or_else(|| name.clone(), |digest| name.pinned(&digest));
-                Ok(build.staging().fetch_manifest(&name, build.login(&name).await.as_ref()).await?)
+                Ok(access.staging.fetch_manifest(&name, access.client.login(&name).await.as_ref()).await?)
             }
             (Self::Client(id), Some(digest)) => {
-                let info = client(build)?
+                let info = client(access)?
                     .info(request(InfoRequest { digest: digest.to_string() }, STORE, id))
                     .await?;
                 self.read(
-                    build,
+                    access,
                     &Blob { digest, size: info.into_inner().info.unwrap_or_default().size, platform: None },
                 )
                 .await
             }
-            (Self::Client(_), None) => Err(Error::failed("the directory has no index.json with this tag")),
+            (Self::Client(_), None) => Err(Failure::TagNotInLayout.into()),
         }
     }
 
-    async fn read(&self, build: &Build, blob: &Blob) -> Result<Vec<u8>> {
+    async fn read(&self, access: Access<'_>, blob: &Blob) -> Result<Vec<u8>> {
         if blob.size > MAX_DOCUMENT {
-            return Err(Error::failed(format!("{} is larger than {MAX_DOCUMENT} bytes", blob.digest)));
+            return Err(Failure::DocumentTooLarge { digest: blob.digest.clone(), limit: MAX_DOCUMENT }.into());
         }
-        self.fetch(build, blob).boxed().await?;
-        Ok(build.staging().document(&blob.digest)?)
+        self.fetch(access, blob).boxed().await?;
+        Ok(access.staging.document(&blob.digest)?)
     }
 
     /// Downloads and unpacks a layer, unless it is here.
-    pub(crate) async fn fetch_layer(&self, build: &Build, layer: &DraftLayer) -> Result<()> {
-        if !build.staging().has_layer(layer)? {
-            self.fetch(build, &Blob::of(&layer.descriptor)?).boxed().await?;
-            build.staging().unpack(layer).await?;
+    pub(crate) async fn fetch_layer(&self, access: Access<'_>, layer: &DraftLayer) -> Result<()> {
+        if !access.staging.has_layer(layer)? {
+            self.fetch(access, &Blob::of(&layer.descriptor)?).boxed().await?;
+            access.staging.unpack(layer).await?;
         }
         Ok(())
     }
 
-    async fn fetch(&self, build: &Build, Blob { digest, size, .. }: &Blob) -> Result<()> {
+    async fn fetch(&self, access: Access<'_>, Blob { digest, size, .. }: &Blob) -> Result<()> {
         let id = match self {
-            _ if build.staging().has(digest)? => return Ok(()),
+            _ if access.staging.has(digest)? => return Ok(()),
             Self::Registry(name) => {
-                return Ok(build
-                    .staging()
-                    .fetch(name, build.login(name).await.as_ref(), digest, *size)
+                return Ok(access
+                    .staging
+                    .fetch(name, access.client.login(name).await.as_ref(), digest, *size)
                     .await?);
             }
             Self::Client(id) => id,
         };
         let wanted = ReadRequest { digest: digest.to_string(), ..ReadRequest::default() };
-        let mut replies = client(build)?.read(request(wanted, STORE, id)).await?.into_inner();
+        let mut replies = client(access)?.read(request(wanted, STORE, id)).await?.into_inner();
         let (sender, chunks) = mpsc::channel(8);
         let relay = async move {
             while let Some(reply) = replies.message().await?
@@ -150,42 +156,45 @@ impl Store {
             {}
             Ok::<_, Error>(())
         };
-        let (relayed, stored) = tokio::join!(relay, build.staging().receive(digest, *size, chunks));
+        let (relayed, stored) = tokio::join!(relay, access.staging.receive(digest, *size, chunks));
         relayed?;
         Ok(stored?)
     }
 
     /// Uploads a manifest or an index that was written here, after all that it refers to.
-    pub(crate) fn upload<'a>(&'a self, build: &'a Build, root: &'a Blob) -> BoxFuture<'a, Result<()>> {
+    pub(crate) fn upload<'a>(&'a self, access: Access<'a>, root: &'a Blob) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move {
             let id = match self {
                 Self::Registry(name) => {
-                    return Ok(build.staging().push(&root.digest, name, build.login(name).await).await?);
+                    return Ok(access
+                        .staging
+                        .push(&root.digest, name, access.client.login(name).await)
+                        .await?);
                 }
                 Self::Client(id) => id,
             };
-            let document: Document = serde_json::from_slice(&build.staging().document(&root.digest)?)?;
+            let document: Document = serde_json::from_slice(&access.staging.document(&root.digest)?)?;
             for child in &document.manifests {
-                self.upload(build, child).await?;
+                self.upload(access, child).await?;
             }
             let layers = document.layers.iter().map(Blob::of).collect::<Result<Vec<_>>>()?;
             for blob in layers.iter().chain(&document.config).chain([root]) {
-                write(build, id, blob).await?;
+                write(access, id, blob).await?;
             }
             Ok(())
         })
     }
 }
 
-async fn write(build: &Build, store: &str, blob: &Blob) -> Result<()> {
-    let mut client = client(build)?;
+async fn write(access: Access<'_>, store: &str, blob: &Blob) -> Result<()> {
+    let mut client = client(access)?;
     let digest = blob.digest.to_string();
     if client.info(request(InfoRequest { digest: digest.clone() }, STORE, store)).await.is_ok() {
         return Ok(());
     }
-    let mut chunks = build.staging().chunks(&blob.digest)?;
+    let mut chunks = access.staging.chunks(&blob.digest)?;
     let (messages, stream) = mpsc::channel(4);
-    let r#ref = format!("{}-{digest}", build.request.r#ref);
+    let r#ref = format!("{}-{digest}", access.build_id);
     let mut next = WriteRequest {
         action: WriteAction::Write.into(),
         r#ref,

@@ -22,7 +22,7 @@ use futures::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use prost::Message as _;
 use serde_json::{Value, json};
 use tokio_util::task::AbortOnDropHandle;
-use tonic::{Code, Status};
+use tonic::Status;
 
 use crate::body::{discard, upload};
 use crate::credentials;
@@ -52,11 +52,11 @@ pub(crate) async fn build(
     if has_session {
         return Ok(with_session(builder, request?, quiet));
     }
-    let refusal = |error| match (Status::from(error), text(&params, "dockerfile").unwrap_or("Dockerfile")) {
-        (status, file) if status.code() == Code::NotFound => {
-            ApiError::BadRequest(format!("Cannot locate specified Dockerfile: {file}"))
+    let refusal = |error: Error| match error.root() {
+        Error::DockerfileNotFound { name } => {
+            ApiError::BadRequest(format!("Cannot locate specified Dockerfile: {name}"))
         }
-        (status, _) => ApiError::BadRequest(status.message().to_owned()),
+        _ => ApiError::BadRequest(Status::from(error).message().to_owned()),
     };
     let classic =
         Classic::new(&builder, request?, context, credentials::of_builds(&headers)).await.map_err(refusal)?;
@@ -121,12 +121,14 @@ fn summary(outcome: Result<Metadata, Error>, quiet: bool) -> Vec<Value> {
         Ok(mut metadata) => {
             ["containerimage.digest", "image.name"].map(|key| metadata.remove(key).unwrap_or_default())
         }
-        Err(Error { exit: Some((command, code)), .. }) => {
+        Err(error) => {
+            let Error::StepFailed { command, code } = error.root() else {
+                return vec![failure(Status::from(error).message())];
+            };
             let mut last = failure(&format!("The command '{command}' returned a non-zero code: {code}"));
             last["errorDetail"]["code"] = json!(code);
             return vec![last];
         }
-        Err(error) => return vec![failure(Status::from(error).message())],
     };
     if quiet {
         return vec![line(&id)];

@@ -27,7 +27,7 @@ impl Control for Builder {
         &self,
         _: Request<ListWorkersRequest>,
     ) -> Result<Response<ListWorkersResponse>, Status> {
-        Ok(ListWorkersResponse { record: vec![worker(&self.0.engine)] }.into())
+        Ok(ListWorkersResponse { record: vec![worker(&self.0.worker.engine)] }.into())
     }
 
     async fn solve(&self, request: Request<SolveRequest>) -> Result<Response<SolveResponse>, Status> {
@@ -41,8 +41,8 @@ impl Control for Builder {
     }
 
     async fn disk_usage(&self, _: Request<DiskUsageRequest>) -> Result<Response<DiskUsageResponse>, Status> {
-        let steps = self.0.engine.images().cached_steps().await.map_err(Error::from)?;
-        Ok(DiskUsageResponse { record: steps.iter().map(usage).collect() }.into())
+        let steps = self.0.worker.engine.images().cached_steps().await.map_err(Error::from)?;
+        Ok(DiskUsageResponse { record: steps.iter().map(|(key, step)| usage(key, step)).collect() }.into())
     }
 
     type PruneStream = Replies<UsageRecord>;
@@ -60,7 +60,7 @@ impl Control for Builder {
         let age = u64::try_from(request.keep_duration / 1_000_000).unwrap_or_default();
         let unused_since_ms = (age > 0).then(|| crate::solve::now_ms().saturating_sub(age));
         let gone = self.prune(CacheFilter { unused_since_ms, keep_bytes }).await.map_err(Error::from)?;
-        Ok(stream::iter(gone).map(|step| Ok(usage(&step))).boxed().into())
+        Ok(stream::iter(gone).map(|(key, step)| Ok(usage(&key, &step))).boxed().into())
     }
 
     type SessionStream = Replies<BytesMessage>;
@@ -72,7 +72,7 @@ impl Control for Builder {
         let [id, shared_key] = [header::SESSION, header::SHARED_KEY]
             .map(|name| buildkit::text(request.metadata(), name).to_owned());
         let mut replies = stream::empty().boxed();
-        self.0.sessions.open(id, shared_key, |ours| {
+        self.0.worker.sessions.open(id, shared_key, |ours| {
             let (reader, writer) = tokio::io::split(ours);
             replies = buildkit::outgoing(reader).map(|data| Ok(BytesMessage { data })).boxed();
             buildkit::incoming(request.into_inner(), |message| message.data, writer)
@@ -107,7 +107,8 @@ impl Control for Builder {
     }
 }
 
-fn usage((key, step): &(String, CachedStep)) -> UsageRecord {
+/// A cached step as `buildx du` and `builder prune` show it.
+fn usage(key: &str, step: &CachedStep) -> UsageRecord {
     let time = |ms: u64| {
         let seconds = ms / 1000;
         let rest = ms % 1000 * 1_000_000;

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use agent_engine::image::Draft;
 use futures::future::try_join_all;
-use serde_json::{Map, Value, json};
+use serde_json::{Map, Value};
 
 use super::image::Format;
 use super::{Response, Variant};
-use crate::cache::{Entry, RECORDS, store};
+use crate::cache::{Entry, records, store};
 use crate::error::Result;
+use crate::graph;
 use crate::options::Options;
 use crate::solve::Build;
 use crate::store::Blob;
@@ -28,6 +29,7 @@ fn targets(build: &Build) -> Vec<(&str, Options)> {
         .collect()
 }
 
+/// Refuses an invalid `--cache-to` before the build begins.
 pub(super) fn check(build: &Build) -> Result<()> {
     let mut needed = targets(build)
         .into_iter()
@@ -40,26 +42,17 @@ fn entries(build: &Build, of: Option<&[Variant]>) -> Vec<Entry> {
     let layers: Option<HashSet<_>> = of.map(|all| {
         all.iter().flat_map(|variant| &variant.layers).map(|layer| &layer.stored.diff_id).collect()
     });
-    let is_wanted =
-        |entry: &&Entry| layers.as_ref().is_none_or(|layers| layers.contains(&entry.layer.diff_id));
-    build.cache.used.lock().values().filter(is_wanted).cloned().collect()
-}
-
-fn records(build: &Build, entries: &[Entry]) -> (String, Value) {
-    let record = |entry: &Entry| {
-        let created_ms = build.epoch.map_or(entry.created_ms, |seconds| seconds.unsigned_abs() * 1000);
-        json!(Entry { created_ms, ..entry.with(&entry.layer.diff_id) })
-    };
-    (RECORDS.to_owned(), entries.iter().map(record).collect())
+    build.cache.used(layers.as_ref())
 }
 
 /// The member for an image's configuration, if the build asks for an inline cache.
 pub(super) fn inline(build: &Build, variant: &Variant) -> Option<(String, Value)> {
     let is_wanted = build.options.is_on("build-arg:BUILDKIT_INLINE_CACHE")
         || targets(build).iter().any(|(kind, _)| *kind == "inline");
-    is_wanted.then(|| records(build, &entries(build, Some(std::slice::from_ref(variant)))))
+    is_wanted.then(|| records(&entries(build, Some(std::slice::from_ref(variant))), build.epoch_ms()))
 }
 
+/// Writes each cache that is not inline to its registry or directory.
 pub(super) async fn export(build: &Arc<Build>, variants: &[Variant]) -> Result<Response> {
     let mut response = Response::new();
     for (kind, options) in targets(build) {
@@ -89,15 +82,8 @@ async fn write(build: &Arc<Build>, kind: &str, options: &Options, variants: &[Va
     let is_max = options.get("mode") == Some("max");
     if is_max {
         // Stages that this build could skip must stay in the cache for the next one.
-        let mut waiting: Vec<_> = variants.iter().flat_map(|variant| &variant.state).collect();
-        let mut nodes = BTreeMap::new();
-        while let Some(output) = waiting.pop() {
-            nodes.entry(&output.node.id).or_insert_with(|| {
-                waiting.extend(output.node.kind.inputs().into_iter().flatten());
-                build.node(&output.node)
-            });
-        }
-        try_join_all(Vec::from_iter(nodes.into_values())).await?;
+        let nodes = graph::reachable(variants.iter().map(|variant| &variant.state));
+        try_join_all(nodes.into_iter().map(|node| build.node(node)).collect::<Vec<_>>()).await?;
     }
     let entries = entries(build, (!is_max).then_some(variants));
     let layers: BTreeMap<_, _> =
@@ -105,8 +91,12 @@ async fn write(build: &Arc<Build>, kind: &str, options: &Options, variants: &[Va
     let format = Format { build, options, names: &[], is_pushed: false, leaves_host: true };
     let layers = format.compress(&Vec::from_iter(layers.into_values())).await?;
     let descriptor = format
-        .manifest(&Draft { config: Map::from_iter([records(build, &entries)]), layers }, CONFIG, Map::new())
+        .manifest(
+            &Draft { config: Map::from_iter([records(&entries, build.epoch_ms())]), layers },
+            CONFIG,
+            Map::new(),
+        )
         .await?;
-    store.upload(build, &Blob::of(&descriptor)?).await?;
+    store.upload(build.access(), &Blob::of(&descriptor)?).await?;
     Ok(descriptor)
 }

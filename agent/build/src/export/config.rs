@@ -12,9 +12,9 @@ pub(super) fn complete_history(config: &mut Map<String, Value>, layers: &[u64], 
     let mut lines: Vec<Map<String, Value>> =
         config.remove("history").and_then(|all| serde_json::from_value(all).ok()).unwrap_or_default();
     let has_layer = |line: &Map<String, Value>| line.get("empty_layer") != Some(&json!(true));
-    // Layers that no line tells of are taken to be the lowest: those of a base without a history.
-    let untold = layers.len().saturating_sub(lines.iter().filter(|line| has_layer(line)).count());
-    lines.splice(..0, vec![Map::new(); untold]);
+    // Layers without a history entry are assumed to be the lowest: those of a base image that has no history.
+    let unlisted = layers.len().saturating_sub(lines.iter().filter(|line| has_layer(line)).count());
+    lines.splice(..0, vec![Map::new(); unlisted]);
     let first = config.get("created").filter(|created| created.is_string()).cloned();
     let mut last = first.unwrap_or_else(|| time(layers.first().copied().unwrap_or_default()));
     let mut layers = layers.iter();
@@ -53,5 +53,32 @@ mod tests {
         assert_eq!(years(&[0, 1_700_000_000_000], None), "2020 2020 2023 2023 2023");
         assert_eq!(years(&[0, 1_700_000_000_000], Some(0)), "2020 1970 1970 1970 1970");
         assert_eq!(years(&[0, 0, 1_700_000_000_000], None), "1970 2020 2020 2023 2023 2023");
+    }
+
+    fn completed(config: Value, layers: &[u64]) -> Value {
+        let mut config = serde_json::from_value(config).unwrap();
+        complete_history(&mut config, layers, None);
+        Value::Object(config)
+    }
+
+    /// Docker refuses an image whose history has more entries with a layer than the image has layers.
+    #[test]
+    fn there_are_as_many_entries_with_a_layer_as_layers() {
+        for history in
+            [json!(null), json!("malformed"), json!([{}]), json!([{}, {"empty_layer": true}, {}, {}])]
+        {
+            let config = completed(json!({"history": history}), &[1000, 2000]);
+            let entries = config["history"].as_array().unwrap();
+            assert_eq!(entries.iter().filter(|entry| entry["empty_layer"] != true).count(), 2, "{config}");
+        }
+    }
+
+    #[test]
+    fn an_image_without_new_layers_is_as_old_as_its_base() {
+        let created = "2020-01-01T00:00:00Z";
+        let base = json!({"created": created, "history": [{"created": created}, {"empty_layer": true}]});
+        let config = completed(base, &[0]);
+        assert_eq!(config["created"], created);
+        assert_eq!(config["history"][1]["created"], created);
     }
 }

@@ -9,7 +9,7 @@ use buildkit::pb::{self, Definition};
 use serde_json::Value;
 
 use super::Attestation;
-use crate::error::{Error, Result};
+use crate::error::{Failure, Result};
 use crate::graph::{Inputs, Llb};
 use crate::options::Options;
 use crate::solve::Build;
@@ -67,10 +67,12 @@ pub(super) async fn scan(
     let tree = build.open(&llb.finish(edge.map(|edge| pb::Input { index: 1, ..edge }))).await?;
     let files = tree.names(b"")?;
     if !(1..=MAX_STATEMENTS).contains(&files.len()) {
-        return Err(Error::failed(format!(
-            "the scanner {name} wrote {} files, not 1 to {MAX_STATEMENTS}",
-            files.len()
-        )));
+        return Err(Failure::SbomFileCount {
+            scanner: name.to_owned(),
+            count: files.len(),
+            limit: MAX_STATEMENTS,
+        }
+        .into());
     }
     let read = |path: &Vec<u8>| {
         let file = String::from_utf8_lossy(path).into_owned();
@@ -79,7 +81,7 @@ pub(super) async fn scan(
             Ok(statement) if statement["predicateType"].is_string() => {
                 Ok(Attestation { file, statement, only_if_pushed: false })
             }
-            _ => Err(Error::failed(format!("{file} of the scanner {name} is not an in-toto statement"))),
+            _ => Err(Failure::SbomNotAStatement { scanner: name.to_owned(), file }.into()),
         }
     };
     files.iter().map(read).collect()

@@ -1,5 +1,8 @@
 //! `--call` and `--check`: questions about a Dockerfile, answered without building it, as JSON and as text.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -8,10 +11,11 @@ use buildkit::gateway;
 use serde_json::{Value, json};
 
 use super::context::{Contexts, Project};
-use super::dockerfile::{plans, warnings};
-use crate::error::{Error, Location, Result, SourceFile};
+use super::planning::{plans, warnings};
+use crate::error::{Error, Invalid, Result};
 use crate::language::checks::Warning;
-use crate::language::lines::{Keyword, parse};
+use crate::language::lines::{Instruction, Keyword, parse};
+use crate::location::{Location, SourceFile};
 use crate::plan::Plan;
 
 pub(super) async fn answer(
@@ -31,9 +35,7 @@ pub(super) async fn answer(
         "frontend.outline" => outline(file, &plans(contexts, project).await?.pop().unwrap_or_default().1),
         "frontend.targets" => targets(file)?,
         _ => {
-            return Err(Error::invalid(format!(
-                "unsupported request {request}: use check, outline or targets"
-            )));
+            return Err(Invalid::UnsupportedCall(request.to_owned()).into());
         }
     };
     let metadata =
@@ -88,10 +90,10 @@ fn outline(file: &SourceFile, plan: &Plan) -> (Value, String) {
 }
 
 fn targets(file: &Arc<SourceFile>) -> Result<(Value, String)> {
-    let mut stages = parse(&file.text).map_err(|fault| fault.in_file(file))?.instructions;
+    let mut stages = parse(&file.text).map_err(|error| Error::in_dockerfile(error, file))?.instructions;
     let descriptions = descriptions(file);
     stages.retain(|one| one.keyword == Keyword::From);
-    let one = |(number, from): (usize, &crate::language::lines::Instruction)| {
+    let one = |number: usize, from: &Instruction| {
         let mut words = from.text.split_whitespace();
         let base = words.next();
         let name = words.nth(1).unwrap_or_default();
@@ -101,6 +103,7 @@ fn targets(file: &Arc<SourceFile>) -> Result<(Value, String)> {
         let text = format!("{shown}{}  {description}\n", if is_default { " (default)" } else { "" });
         (json!({"name": name, "base": base, "default": is_default, "description": description}), text)
     };
-    let (list, text): (Vec<Value>, String) = stages.iter().enumerate().map(one).unzip();
+    let (list, text): (Vec<Value>, String) =
+        stages.iter().enumerate().map(|(number, from)| one(number, from)).unzip();
     Ok((json!({"targets": list}), text))
 }

@@ -11,9 +11,10 @@ use buildkit::pb::{Definition, FileActionCopy, SourceOp};
 use serde_json::json;
 
 use super::{CONFIG, Inputs};
-use crate::error::{Error, Result, SourceFile};
+use crate::error::{Error, Invalid, Result};
 use crate::graph::Llb;
 use crate::language::lines::MAX_DOCKERFILE_BYTES;
+use crate::location::SourceFile;
 use crate::options::Options;
 use crate::plan::source::{self, source};
 use crate::plan::{Config, Origin};
@@ -62,11 +63,7 @@ impl Contexts<'_> {
                 (self.peek(key.unwrap_or("dockerfile"), &[name, &lower, &own_ignore], &title).await?, name)
             }
         };
-        let missing = || {
-            tonic::Status::not_found(format!(
-                "failed to read dockerfile: open {name}: no such file or directory"
-            ))
-        };
+        let missing = || Error::DockerfileNotFound { name: name.to_owned() };
         let text = read(&tree, path)?
             .map_or_else(|| read(&tree, &lower), |text| Ok(Some(text)))?
             .ok_or_else(missing)?;
@@ -108,17 +105,14 @@ impl Contexts<'_> {
 
     /// The result of another target of `bake`.
     fn input(self, name: &str) -> Result<Origin> {
-        let graph = self
-            .inputs
-            .get(name)
-            .ok_or_else(|| Error::invalid(format!("the build has no input {name:?}")))?;
+        let graph = self.inputs.get(name).ok_or_else(|| Invalid::NoSuchInput(name.to_owned()))?;
         let metadata: HashMap<String, String> =
             serde_json::from_str(self.options.get(&format!("input-metadata:{name}")).unwrap_or("{}"))?;
         let config = metadata
             .get(CONFIG)
             .map(|text| BASE64_STANDARD.decode(text))
             .transpose()
-            .map_err(Error::invalid)?;
+            .map_err(Invalid::Base64)?;
         Ok(Origin::Graph(graph.clone(), Config(serde_json::from_slice(config.as_deref().unwrap_or(b"{}"))?)))
     }
 
@@ -137,9 +131,7 @@ impl Contexts<'_> {
             return Ok((Llb::source(git, None, &title), false));
         }
         if !source::is_web(address) {
-            return Err(Error::invalid(format!(
-                "unsupported context {address:?}: it is neither a repository nor a URL"
-            )));
+            return Err(Invalid::UnsupportedContext(address.to_owned()).into());
         }
         let download = Llb::source(source(full, &[("http.filename", DOWNLOAD)]), None, &title);
         match is_archive(&self.build.open(&download).await?, DOWNLOAD.as_bytes()).await {

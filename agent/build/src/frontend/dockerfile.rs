@@ -1,24 +1,22 @@
 //! The Dockerfile frontend: reads the file, fetches what the planner asks for, and has the plan solved.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use agent_engine::image::{Platform, Reference};
 use buildkit::control::VertexWarning;
 use buildkit::gateway::{self, RefMap, result};
-use dockerignore::Patterns;
 use futures::future::{FutureExt as _, try_join_all};
 use serde_json::json;
 
-use super::context::{Contexts, Project};
+use super::context::Contexts;
+use super::planning::{plans, warnings};
 use super::{Bridge, CONFIG, Inputs, PLATFORMS, call, image};
-use crate::error::{Error, Location, Result, SourceFile};
-use crate::language::checks::{Policy, Warning};
-use crate::language::lines::{directive, parse};
+use crate::error::{Error, Invalid, Result};
+use crate::language::checks::Warning;
+use crate::language::lines::directive;
+use crate::location::{Location, SourceFile};
 use crate::options::Options;
-use crate::plan::{self, Input, Plan, Planned};
-
-const MAX_WARNINGS: usize = 100;
+use crate::plan::Plan;
 
 /// Whether a frontend image is Docker's own, in any version and from any mirror.
 pub(super) fn is_ours(image: &str) -> bool {
@@ -27,6 +25,7 @@ pub(super) fn is_ours(image: &str) -> bool {
     })
 }
 
+/// Builds a Dockerfile, or hands it to the frontend image that its `# syntax=` names.
 pub(super) async fn run(bridge: &Bridge, options: &Options, inputs: Inputs) -> Result<gateway::Result> {
     let contexts = Contexts { build: &bridge.build, options, inputs: &inputs };
     let project = contexts.project().boxed().await?;
@@ -77,52 +76,7 @@ pub(super) async fn run(bridge: &Bridge, options: &Options, inputs: Inputs) -> R
     Ok(solved)
 }
 
-/// One plan for each platform.
-pub(crate) async fn plans(contexts: Contexts<'_>, project: &Project) -> Result<Vec<(Platform, Plan)>> {
-    let source = &project.dockerfile;
-    let options = contexts.options;
-    let file = &parse(&source.text).map_err(|fault| fault.in_file(source))?;
-    let ignored =
-        &Patterns::new(&project.ignored).map_err(|reason| Error::invalid(reason).context(".dockerignore"))?;
-    let fetch = move |(wanted, line): (plan::Wanted, usize)| async move {
-        match contexts.origin(&wanted.0, &wanted.1).boxed().await {
-            Ok(origin) => Ok((wanted, origin)),
-            Err(error) => Err(error.at(Some(Location { file: Arc::clone(source), line, column: 1 }))),
-        }
-    };
-    let one = move |platform: Platform| async move {
-        let mut input = Input {
-            source,
-            file,
-            options,
-            platform: &platform,
-            context: &project.context,
-            ignored,
-            origins: BTreeMap::new(),
-        };
-        loop {
-            match plan::plan(&input).map_err(|fault| fault.in_file(source))? {
-                Planned::Ready(plan) => return Ok((platform, *plan)),
-                Planned::Needs(all) => input.origins.extend(try_join_all(all.into_iter().map(fetch)).await?),
-            }
-        }
-    };
-    try_join_all(options.platforms()?.into_iter().map(one)).await
-}
-
-/// The warnings that are not skipped, and whether they fail the build.
-pub(super) fn warnings<'p>(
-    options: &Options,
-    file: &SourceFile,
-    plans: &'p [(Platform, Plan)],
-) -> Result<(Vec<&'p Warning>, bool)> {
-    let text = options.get("build-arg:BUILDKIT_DOCKERFILE_CHECK").or(directive(&file.text, "check"));
-    let policy = Policy::parse(text.unwrap_or_default()).map_err(Error::invalid)?;
-    let all: BTreeSet<_> =
-        plans.iter().flat_map(|(_, plan)| &plan.warnings).filter(|one| policy.applies(one.rule)).collect();
-    Ok((all.into_iter().take(MAX_WARNINGS).collect(), policy.is_strict))
-}
-
+/// Sends the warnings to the client, and fails under `# check=error=true`.
 fn report(contexts: Contexts<'_>, file: &Arc<SourceFile>, plans: &[(Platform, Plan)]) -> Result<()> {
     let (all, is_strict) = warnings(contexts.options, file, plans)?;
     let progress = &contexts.build.progress;
@@ -140,13 +94,29 @@ fn report(contexts: Contexts<'_>, file: &Arc<SourceFile>, plans: &[(Platform, Pl
             ..Default::default()
         });
     }
-    let refusal = Error::invalid(format!(
-        "{}: {}; with check=error=true a warning fails the build",
-        first.rule, first.detail
-    ));
+    let refusal = Error::from(Invalid::CheckFailed { rule: first.rule, detail: first.detail.clone() });
     vertex.end(if is_strict {
         Err(refusal.at(Some(Location { file: Arc::clone(file), line: first.line, column: 1 })))
     } else {
         Ok(())
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_ours;
+
+    #[test]
+    fn dockers_frontend_is_recognized_in_every_version_and_mirror() {
+        for name in [
+            "docker/dockerfile:1",
+            "docker.io/docker/dockerfile-upstream:master-labs",
+            "example.com/hub/docker/dockerfile:1.7",
+        ] {
+            assert!(is_ours(name), "{name}");
+        }
+        for name in ["dockerfile", "mydocker/dockerfile:1", "docker/dockerfile-plus", "not a name"] {
+            assert!(!is_ours(name), "{name}");
+        }
+    }
 }

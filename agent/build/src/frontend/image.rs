@@ -12,7 +12,7 @@ use tokio::sync::SetOnce;
 
 use super::{Bridge, Inputs};
 use crate::api::Gateway;
-use crate::error::{Error, Result};
+use crate::error::{Failure, Invalid, Result};
 use crate::options::Options;
 use crate::solve::container::{Container, read_frame};
 
@@ -28,7 +28,7 @@ pub(super) async fn run(
     inputs: Inputs,
 ) -> Result<gateway::Result> {
     if parent.depth == MAX_DEPTH {
-        return Err(Error::invalid(format!("frontends are nested more than {MAX_DEPTH} deep")));
+        return Err(Invalid::TooManyFrontends(MAX_DEPTH).into());
     }
     let build = &parent.build;
     let engine = parent.build.engine();
@@ -47,7 +47,7 @@ pub(super) async fn run(
     let command = image.config.command();
     let working_dir = image.config.text("WorkingDir");
     if command.is_empty() {
-        return Err(Error::invalid(format!("{name} is not a frontend: it has no entrypoint")));
+        return Err(Invalid::NotAFrontend(name.to_owned()).into());
     }
     let mut config =
         ContainerConfig { command, env, working_dir, open_stdin: true, ..ContainerConfig::default() };
@@ -86,8 +86,8 @@ pub(super) async fn run(
         returned = bridge.returned.wait() => returned.clone(),
         (stderr, ()) = running => {
             let code = engine.wait(&container.id).await?.code;
-            let said = String::from_utf8_lossy(&stderr);
-            Err(Error::failed(format!("the frontend {name} exited with code {code} and without a result\n{}", said.trim())))
+            let stderr = String::from_utf8_lossy(&stderr).trim().to_owned();
+            Err(Failure::FrontendExited { name: name.to_owned(), code, stderr }.into())
         }
     }
 }

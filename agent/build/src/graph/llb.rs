@@ -7,7 +7,7 @@ use buildkit::pb::op::Op;
 use buildkit::pb::{self, Definition};
 use prost::Message as _;
 
-use crate::error::SourceFile;
+use crate::location::SourceFile;
 
 /// The key of an operation's name in its description.
 pub(super) const NAME: &str = "llb.customname";
@@ -104,7 +104,7 @@ impl Llb {
         self.files(&None, vec![(Action::Mkfile(file), None)], "[internal] preparing inline document")
     }
 
-    /// Takes over another graph, and answers its result.
+    /// Takes over another graph, and returns its result.
     pub(crate) fn import(&mut self, other: &Definition) -> Edge {
         let (terminal, ops) = other.def.split_last()?;
         for op in ops {

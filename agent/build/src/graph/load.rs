@@ -12,7 +12,8 @@ use prost::Message as _;
 
 use super::llb::{Edge, NAME, platform_from};
 use super::{Kind, Node, Output, Read, Selection, State, Step, Work, has_wildcards, is_output};
-use crate::error::{Error, Location, Result, SourceFile};
+use crate::error::{Error, Invalid, Result};
+use crate::location::{Location, SourceFile};
 
 const MAX_OPERATIONS: usize = 50_000;
 /// The longest chain of steps. Nodes are freed recursively.
@@ -29,7 +30,7 @@ pub(crate) struct Graph {
 impl Graph {
     pub(crate) fn load(definition: &Definition) -> Result<Self> {
         if definition.def.len() > MAX_OPERATIONS {
-            return Err(Error::invalid(format!("a build has at most {MAX_OPERATIONS} operations")));
+            return Err(Invalid::TooManyOperations(MAX_OPERATIONS).into());
         }
         let infos = definition.source.iter().flat_map(|source| &source.infos);
         let file = |info: &pb::SourceInfo| SourceFile {
@@ -67,7 +68,7 @@ impl Graph {
 }
 
 fn malformed(reason: impl std::fmt::Display) -> Error {
-    Error::invalid(reason).context("invalid LLB")
+    Invalid::Llb(reason.to_string()).into()
 }
 
 fn location(definition: &Definition, files: &[Arc<SourceFile>], id: &str) -> Option<Location> {
@@ -97,9 +98,7 @@ impl Operation<'_> {
         let inputs: Vec<&Node> = kind.inputs().into_iter().flatten().map(|output| &*output.node).collect();
         let depth = inputs.iter().map(|node| node.depth + 1).max().unwrap_or_default();
         if depth > MAX_DEPTH {
-            return Err(Error::invalid(format!(
-                "a build has at most {MAX_DEPTH} steps that depend on each other"
-            )));
+            return Err(Invalid::TooManySteps(MAX_DEPTH).into());
         }
         let ignores_cache = self.metadata.is_some_and(|metadata| metadata.ignore_cache);
         let name =
@@ -131,7 +130,7 @@ impl Operation<'_> {
                 ("diff".to_owned(), Kind::Diff(self.input(lower)?, self.input(upper)?))
             }
             Op::Build(_) | Op::Passthrough(_) => {
-                return Err(Error::invalid("LLB's build and passthrough operations are not supported"));
+                return Err(Invalid::UnsupportedOperation.into());
             }
         };
         Ok([(0, Some(Output { node: self.node(self.id.to_owned(), &name, kind)?, index: 0 }))].into())
@@ -140,8 +139,7 @@ impl Operation<'_> {
     fn exec(&self, exec: &pb::ExecOp) -> Result<Outputs> {
         let command =
             exec.meta.as_ref().map(|meta| meta.args.join(" ")).filter(|command| !command.is_empty());
-        let command =
-            command.ok_or_else(|| Error::invalid("a step has no command").at(self.location.clone()))?;
+        let command = command.ok_or_else(|| Error::from(Invalid::NoCommand).at(self.location.clone()))?;
         let root = exec
             .mounts
             .iter()

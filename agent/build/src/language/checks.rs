@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use super::command::{self, Command, words};
 use super::lines::{Dockerfile, Instruction, Keyword};
-use super::stages::group;
+use super::stages::{group, is_predefined};
 
 /// A rule that a line breaks.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -31,7 +31,7 @@ impl Policy {
                 Some(("skip", rules)) => {
                     policy.skipped.extend(rules.split(',').map(|rule| rule.trim().to_owned()));
                 }
-                Some(("error", value)) => policy.is_strict = command::truth("error", value)?,
+                Some(("error", value)) => policy.is_strict = super::words::boolean("error", value)?,
                 Some(("experimental", _)) => {}
                 _ => return Err(format!("invalid check option {part:?}: write skip=RULES or error=true")),
             }
@@ -186,7 +186,7 @@ fn arguments(one: &Instruction, escape: char, has_shell: bool, warn: Warn<'_>) {
 /// A build without any `--build-arg` should name valid base images.
 fn defaults(file: &Dockerfile) -> Option<Warning> {
     let line = match group(file, &|name| is_predefined(name).then(|| "any".to_owned())) {
-        Err(fault) => fault.line,
+        Err(error) => error.line,
         Ok(all) => all.stages.iter().find_map(|stage| match &stage.base {
             super::stages::Base::Image(name) if name.parse::<agent_engine::image::Reference>().is_err() => {
                 Some(stage.instructions[0].line)
@@ -197,11 +197,6 @@ fn defaults(file: &Dockerfile) -> Option<Warning> {
     let is_variable = file.instructions.iter().any(|one| one.line == line && one.text.contains('$'));
     let detail = "without --build-arg this is not a valid image name; give the ARG a default".to_owned();
     is_variable.then_some(Warning { line, rule: "InvalidDefaultArgInFrom", detail })
-}
-
-fn is_predefined(name: &str) -> bool {
-    let rest = name.strip_prefix("TARGET").or_else(|| name.strip_prefix("BUILD"));
-    matches!(rest, Some("PLATFORM" | "OS" | "ARCH" | "VARIANT" | "STAGE"))
 }
 
 /// The names that an ARG or ENV sets.

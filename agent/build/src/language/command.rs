@@ -1,15 +1,18 @@
-//! What an instruction asks for, its variables filled in.
+//! Parses the flags and arguments of each instruction, and expands their variables.
+
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::Fault;
+use super::ParseError;
 use super::lines::{Heredoc, Instruction, Keyword, end_of_word, with_heredocs};
 use super::mounts::{Mount, mount};
-use super::words::{Values, expand, expand_words};
+use super::words::{Values, boolean, expand, expand_words};
 
-/// A program with its arguments, or a line for the shell.
+/// The exec form or the shell form of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Line {
     Words(Vec<String>),
@@ -39,7 +42,7 @@ pub(crate) enum Command {
 /// COPY or ADD.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Copy {
-    /// Takes addresses, and unpacks archives.
+    /// It is an ADD, which also downloads URLs and unpacks archives.
     pub(crate) adds: bool,
     pub(crate) sources: Vec<String>,
     pub(crate) target: String,
@@ -47,14 +50,14 @@ pub(crate) struct Copy {
     pub(crate) from: Option<String>,
     pub(crate) chown: Option<String>,
     pub(crate) chmod: Option<String>,
-    /// Whatever links the image has, directories are made anew.
+    /// `--link`: the layer is independent of those below it, so symbolic links in the destination are not followed.
     pub(crate) link: bool,
     /// Keeps the directories of the sources.
     pub(crate) parents: bool,
     pub(crate) exclude: Vec<String>,
     pub(crate) checksum: Option<String>,
     pub(crate) unpack: Option<bool>,
-    /// With the directory `.git` of repositories.
+    /// `--keep-git-dir`.
     pub(crate) keep_git: bool,
     pub(crate) heredocs: Vec<Heredoc>,
 }
@@ -64,30 +67,34 @@ pub(crate) struct Run {
     pub(crate) line: Line,
     pub(crate) mounts: Vec<Mount>,
     pub(crate) network: Option<String>,
-    /// Without the usual confinement.
+    /// `--security=insecure`: runs privileged.
     pub(crate) insecure: bool,
     /// CDI devices, and whether the step fails without them.
     pub(crate) devices: Vec<(String, bool)>,
     pub(crate) heredocs: Vec<Heredoc>,
 }
 
-/// Reads an instruction that is no FROM.
+/// Parses any instruction but FROM.
 ///
 /// # Errors
-/// With its line, when it makes no sense.
-pub(crate) fn read(instruction: &Instruction, escape: char, values: Values<'_>) -> Result<Command, Fault> {
-    let fault = |reason: String| Fault::new(instruction.line, reason);
+/// An unknown flag, a malformed argument or a failed substitution.
+pub(crate) fn read(
+    instruction: &Instruction,
+    escape: char,
+    values: Values<'_>,
+) -> Result<Command, ParseError> {
+    let error = |reason: String| ParseError::new(instruction.line, reason);
     check_flags(instruction)?;
     let text = instruction.text.as_str();
-    let word = |text: &str| expand(text, escape, values).map_err(fault);
-    let pairs = || pairs(text, escape, values).map_err(fault);
+    let word = |text: &str| expand(text, escape, values).map_err(error);
+    let pairs = || pairs(text, escape, values).map_err(error);
     let list = || match words(text) {
         Some(words) => words.iter().map(|text| word(text)).collect::<Result<Vec<_>, _>>(),
-        None => expand_words(text, escape, values).map_err(fault),
+        None => expand_words(text, escape, values).map_err(error),
     };
     Ok(match instruction.keyword {
-        Keyword::From => return Err(fault("FROM is not allowed in the middle of a stage".to_owned())),
-        Keyword::Arg => Command::Arg(arguments(text, escape, values).map_err(fault)?),
+        Keyword::From => return Err(error("FROM is not allowed in the middle of a stage".to_owned())),
+        Keyword::Arg => Command::Arg(arguments(text, escape, values).map_err(error)?),
         Keyword::Cmd => Command::Cmd(line(text)),
         Keyword::Entrypoint => Command::Entrypoint(line(text)),
         Keyword::Env => Command::Env(pairs()?),
@@ -98,32 +105,32 @@ pub(crate) fn read(instruction: &Instruction, escape: char, values: Values<'_>) 
         Keyword::Stopsignal => Command::Stopsignal(word(text)?),
         Keyword::Volume => Command::Volume(list()?),
         Keyword::Expose => {
-            let ports = expand_words(text, escape, values).map_err(fault)?;
+            let ports = expand_words(text, escape, values).map_err(error)?;
             Command::Expose(
                 ports
                     .iter()
                     .map(|port| ports_of(port))
                     .collect::<Result<Vec<_>, _>>()
-                    .map_err(fault)?
+                    .map_err(error)?
                     .concat(),
             )
         }
         Keyword::Shell => Command::Shell(words(text).filter(|words| !words.is_empty()).ok_or_else(|| {
-            fault("SHELL requires the arguments to be in JSON form: [\"/bin/bash\", \"-c\"]".to_owned())
+            error("SHELL requires the arguments to be in JSON form: [\"/bin/bash\", \"-c\"]".to_owned())
         })?),
         Keyword::Onbuild => {
             let trigger = text.split_whitespace().next().unwrap_or_default().to_ascii_uppercase();
             match trigger.as_str() {
                 "ONBUILD" => {
-                    return Err(fault("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed".to_owned()));
+                    return Err(error("Chaining ONBUILD via `ONBUILD ONBUILD` isn't allowed".to_owned()));
                 }
                 "FROM" | "MAINTAINER" => {
-                    return Err(fault(format!("{trigger} isn't allowed as an ONBUILD trigger")));
+                    return Err(error(format!("{trigger} isn't allowed as an ONBUILD trigger")));
                 }
                 _ => Command::Onbuild(with_heredocs(text, &instruction.heredocs)),
             }
         }
-        Keyword::Healthcheck => Command::Healthcheck(health(instruction).map_err(fault)?),
+        Keyword::Healthcheck => Command::Healthcheck(health(instruction).map_err(error)?),
         Keyword::Run => Command::Run(run(instruction, &|text| word(text))?),
         Keyword::Add | Keyword::Copy => {
             let mut copy = copy(instruction, &|text| word(text))?;
@@ -135,7 +142,7 @@ pub(crate) fn read(instruction: &Instruction, escape: char, values: Values<'_>) 
                 .collect();
             if copy.sources.is_empty() && copy.heredocs.is_empty() {
                 let name = instruction.keyword.name();
-                return Err(fault(format!(
+                return Err(error(format!(
                     "{name} requires at least two arguments, but only one was provided. Destination could not be determined"
                 )));
             }
@@ -144,11 +151,12 @@ pub(crate) fn read(instruction: &Instruction, escape: char, values: Values<'_>) 
     })
 }
 
+/// Whether a source of COPY is the `<<NAME` of this heredoc, and so no path.
 fn is_marker(word: &str, doc: &Heredoc) -> bool {
     word.strip_prefix("<<").is_some_and(|name| name.strip_prefix('-').unwrap_or(name) == doc.name)
 }
 
-/// The exec form, if it is one.
+/// The words of the exec form; `None` unless the text is a JSON array of strings.
 pub(super) fn words(text: &str) -> Option<Vec<String>> {
     text.starts_with('[').then(|| serde_json::from_str(text).ok()).flatten()
 }
@@ -157,7 +165,7 @@ fn line(text: &str) -> Line {
     words(text).map_or_else(|| Line::Shell(text.to_owned()), Line::Words)
 }
 
-fn check_flags(instruction: &Instruction) -> Result<(), Fault> {
+fn check_flags(instruction: &Instruction) -> Result<(), ParseError> {
     let known: &[&str] = match instruction.keyword {
         Keyword::Add => &["chown", "chmod", "link", "exclude", "checksum", "keep-git-dir", "unpack"],
         Keyword::Copy => &["from", "chown", "chmod", "link", "parents", "exclude"],
@@ -172,43 +180,35 @@ fn check_flags(instruction: &Instruction) -> Result<(), Fault> {
         [] => format!("{} takes no flags", instruction.keyword.name()),
         _ => format!("valid flags: --{}", known.join(", --")),
     };
-    Err(Fault::new(instruction.line, format!("unknown flag: {name}; {hint}")).near(format!("--{name}")))
+    Err(ParseError::new(instruction.line, format!("unknown flag: {name}; {hint}")).near(format!("--{name}")))
 }
 
-pub(super) fn truth(name: &str, value: &str) -> Result<bool, String> {
-    match value {
-        "true" | "1" => Ok(true),
-        "false" | "0" => Ok(false),
-        _ => Err(format!("expecting boolean value for flag {name}, not: {value}")),
-    }
-}
+type Word<'a> = &'a dyn Fn(&str) -> Result<String, ParseError>;
 
-type Word<'a> = &'a dyn Fn(&str) -> Result<String, Fault>;
-
-fn copy(instruction: &Instruction, word: Word<'_>) -> Result<Copy, Fault> {
+fn copy(instruction: &Instruction, word: Word<'_>) -> Result<Copy, ParseError> {
     let mut copy = Copy {
         adds: instruction.keyword == Keyword::Add,
         heredocs: instruction.heredocs.clone(),
         ..Copy::default()
     };
     for (name, value) in &instruction.flags {
-        let truth = || truth(name, value).map_err(|reason| Fault::new(instruction.line, reason));
+        let is_on = || boolean(name, value).map_err(|reason| ParseError::new(instruction.line, reason));
         match name.as_str() {
             "from" => copy.from = Some(word(value)?),
             "chown" => copy.chown = Some(word(value)?).filter(|owner| !owner.is_empty()),
             "chmod" => copy.chmod = Some(word(value)?).filter(|mode| !mode.is_empty()),
             "exclude" => copy.exclude.push(word(value)?),
             "checksum" => copy.checksum = Some(word(value)?),
-            "link" => copy.link = truth()?,
-            "parents" => copy.parents = truth()?,
-            "unpack" => copy.unpack = Some(truth()?),
-            _ => copy.keep_git = truth()?,
+            "link" => copy.link = is_on()?,
+            "parents" => copy.parents = is_on()?,
+            "unpack" => copy.unpack = Some(is_on()?),
+            _ => copy.keep_git = is_on()?,
         }
     }
     Ok(copy)
 }
 
-fn run(instruction: &Instruction, word: Word<'_>) -> Result<Run, Fault> {
+fn run(instruction: &Instruction, word: Word<'_>) -> Result<Run, ParseError> {
     let mut run = Run {
         line: line(&instruction.text),
         mounts: Vec::new(),
@@ -218,17 +218,18 @@ fn run(instruction: &Instruction, word: Word<'_>) -> Result<Run, Fault> {
         heredocs: instruction.heredocs.clone(),
     };
     for (name, value) in &instruction.flags {
-        let fault = |reason: String| Fault::new(instruction.line, reason).near(format!("--{name}={value}"));
+        let error =
+            |reason: String| ParseError::new(instruction.line, reason).near(format!("--{name}={value}"));
         match (name.as_str(), value.as_str()) {
-            ("mount", value) => run.mounts.push(mount(&word(value)?).map_err(fault)?),
+            ("mount", value) => run.mounts.push(mount(&word(value)?).map_err(error)?),
             ("network", "default" | "none" | "host") => run.network = Some(value.clone()),
             ("network", other) => {
-                return Err(fault(format!("invalid network mode {other:?}: use default, none or host")));
+                return Err(error(format!("invalid network mode {other:?}: use default, none or host")));
             }
             ("security", "sandbox") => run.insecure = false,
             ("security", "insecure") => run.insecure = true,
             ("security", other) => {
-                return Err(fault(format!("security {other:?} is not valid: use sandbox or insecure")));
+                return Err(error(format!("security {other:?} is not valid: use sandbox or insecure")));
             }
             (_, device) => {
                 let (name, option) = device.split_once(',').unwrap_or((device, ""));
@@ -236,7 +237,7 @@ fn run(instruction: &Instruction, word: Word<'_>) -> Result<Run, Fault> {
                     "" | "required=false" => false,
                     "required" | "required=true" => true,
                     _ => {
-                        return Err(fault(format!("invalid device {device:?}: write NAME or NAME,required")));
+                        return Err(error(format!("invalid device {device:?}: write NAME or NAME,required")));
                     }
                 };
                 run.devices.push((name.strip_prefix("name=").unwrap_or(name).to_owned(), required));
@@ -298,7 +299,7 @@ pub(crate) fn arguments(
     Ok(arguments)
 }
 
-/// `80`, `53/udp` or `8000-8010`, as configurations have them.
+/// Turns `80`, `53/udp` or `8000-8010` into keys of `ExposedPorts`.
 fn ports_of(text: &str) -> Result<Vec<String>, String> {
     let (ports, protocol) = text.split_once('/').unwrap_or((text, "tcp"));
     // Docker ignores a host address and port in front.
@@ -314,12 +315,13 @@ fn ports_of(text: &str) -> Result<Vec<String>, String> {
     }
 }
 
+/// The `Healthcheck` of an image configuration. Durations are nanoseconds, and zero means the default.
 fn health(instruction: &Instruction) -> Result<Value, String> {
     let (kind, rest) = instruction.text.split_once(char::is_whitespace).unwrap_or((&instruction.text, ""));
     let test = match (kind.to_ascii_uppercase().as_str(), line(rest.trim())) {
         ("NONE", _) if rest.trim().is_empty() => return Ok(json!({"Test": ["NONE"]})),
         ("NONE", _) => return Err("HEALTHCHECK NONE takes no arguments".to_owned()),
-        ("CMD", Line::Words(words)) => [vec!["CMD".to_owned()], words].concat(),
+        ("CMD", Line::Words(words)) if !words.is_empty() => [vec!["CMD".to_owned()], words].concat(),
         ("CMD", Line::Shell(text)) if !text.is_empty() => vec!["CMD-SHELL".to_owned(), text],
         ("CMD", _) => return Err("Missing command after HEALTHCHECK CMD".to_owned()),
         _ => return Err(format!("Unknown type {kind:?} in HEALTHCHECK (try CMD)")),
@@ -347,76 +349,4 @@ fn health(instruction: &Instruction) -> Result<Value, String> {
         }
     }
     Ok(json!(health))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::language::lines::parse;
-
-    fn one(text: &str) -> Result<Command, String> {
-        let values = |name: &str| (name == "v").then(|| "1.2".to_owned());
-        let instruction = parse(text).map_err(|fault| fault.reason)?.instructions.remove(0);
-        read(&instruction, '\\', &values).map_err(|fault| fault.reason)
-    }
-
-    fn pairs_of(text: &str) -> Vec<(String, String)> {
-        match one(text).unwrap() {
-            Command::Env(pairs) | Command::Label(pairs) => pairs,
-            other => panic!("{other:?}"),
-        }
-    }
-
-    #[test]
-    fn variables_have_an_old_and_a_new_form() {
-        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        assert_eq!(
-            pairs_of("ENV A=$v B=\"two $v\" C=a\\ b"),
-            [pair("A", "1.2"), pair("B", "two 1.2"), pair("C", "a b")]
-        );
-        assert_eq!(pairs_of("ENV OLD the  rest '$v'"), [pair("OLD", "the  rest $v")]);
-        assert_eq!(pairs_of("LABEL \"com.x\"=\"a\" b="), [pair("com.x", "a"), pair("b", "")]);
-        assert!(one("ENV A").unwrap_err().contains("two arguments"));
-        assert!(one("ENV A=1 B").unwrap_err().contains("can't find ="));
-    }
-
-    #[test]
-    fn the_exec_form_is_told_from_the_shell_form() {
-        assert_eq!(one(r#"CMD ["a", "b c"]"#), Ok(Command::Cmd(Line::Words(vec!["a".into(), "b c".into()]))));
-        assert_eq!(one("CMD [ -f x ]"), Ok(Command::Cmd(Line::Shell("[ -f x ]".into()))));
-        assert!(one("SHELL bash -c").is_err());
-    }
-
-    #[test]
-    fn copies_know_their_flags() {
-        let text = "COPY --from=b --chown=a:b --chmod=755 --exclude=*.o --link --parents a-$v [b] /t/";
-        let Ok(Command::Copy(copy)) = one(text) else { panic!("{:?}", one(text)) };
-        assert_eq!((copy.sources.join(" "), copy.target.as_str()), ("a-1.2 [b]".to_owned(), "/t/"));
-        assert_eq!((copy.from.as_deref(), copy.chmod.as_deref(), copy.link), (Some("b"), Some("755"), true));
-        let Ok(Command::Copy(copy)) = one("COPY <<a.txt /x/\nhi\na.txt\n") else { panic!() };
-        assert_eq!((copy.sources.len(), copy.heredocs.len(), copy.target.as_str()), (0, 1, "/x/"));
-        assert!(one("COPY a").unwrap_err().contains("Destination"));
-        assert!(one("COPY --form=a a b").unwrap_err().contains("unknown flag: form"));
-    }
-
-    #[test]
-    fn health_checks_have_nanoseconds() {
-        let read = one("HEALTHCHECK --interval=1m30.5s --retries=3 CMD curl localhost").unwrap();
-        let expected =
-            json!({"Test": ["CMD-SHELL", "curl localhost"], "Interval": 90_500_000_000_u64, "Retries": 3});
-        assert_eq!(read, Command::Healthcheck(expected));
-        assert_eq!(one("HEALTHCHECK none"), Ok(Command::Healthcheck(json!({"Test": ["NONE"]}))));
-        assert!(one("HEALTHCHECK --interval=soon CMD x").unwrap_err().contains("30s"));
-    }
-
-    #[test]
-    fn ports_are_numbers_with_a_protocol() {
-        assert_eq!(
-            one("EXPOSE 80 53/UDP 5-6"),
-            Ok(Command::Expose(["80/tcp", "53/udp", "5/tcp", "6/tcp"].map(str::to_owned).into()))
-        );
-        for bad in ["0", "a", "9-8", "80/x", "70000"] {
-            assert!(one(&format!("EXPOSE {bad}")).is_err(), "{bad}");
-        }
-    }
 }

@@ -1,4 +1,4 @@
-//! Dockerfiles with something wrong in them, whatever it is, are read to an end.
+//! Fuzzing: a randomly damaged Dockerfile is planned or refused with a location, and never causes a panic.
 
 use crate::plan::tests::planned;
 
@@ -65,7 +65,7 @@ fn damage(letters: &mut Vec<char>, dice: &mut Dice) {
 }
 
 #[test]
-fn damaged_dockerfiles_are_read_to_an_end() {
+fn damaged_dockerfiles_are_planned_or_refused_with_a_location() {
     let count = std::env::var("ROADSTEAD_FUZZ").ok().and_then(|text| text.parse().ok()).unwrap_or(3_000);
     let mut dice = Dice(1);
     for _ in 0..count {
@@ -74,9 +74,8 @@ fn damaged_dockerfiles_are_read_to_an_end() {
             damage(&mut letters, &mut dice);
         }
         let text: String = letters.iter().collect();
-        let began = std::time::Instant::now();
-        // It may well be refused.
-        let _ = planned(&text, "");
-        assert!(began.elapsed() < std::time::Duration::from_secs(5), "{text}");
+        if let Err(message) = planned(&text, "") {
+            assert!(message.contains("\nDockerfile:"), "no location in {message:?} for {text}");
+        }
     }
 }

@@ -1,11 +1,11 @@
 //! Text to instructions: directives, comments, continued lines, flags and heredocs.
 
-use super::Fault;
+use super::ParseError;
 
 /// Longest Dockerfile, in bytes.
 pub(crate) const MAX_DOCKERFILE_BYTES: usize = 4 << 20;
 
-/// What an instruction is called.
+/// The name of an instruction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Keyword {
     Add,
@@ -55,12 +55,12 @@ impl Keyword {
     }
 }
 
-/// Text that follows an instruction up to a word on a line of its own.
+/// A here-document: the lines after an instruction, up to a line that has only the delimiter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Heredoc {
-    /// The word.
+    /// The delimiter, without quotes.
     pub(crate) name: String,
-    /// Whether variables in it are filled in: the word had no quotes.
+    /// Whether variables are expanded, which they are unless the delimiter is quoted.
     pub(crate) expand: bool,
     pub(crate) content: String,
 }
@@ -76,21 +76,21 @@ pub(crate) struct Instruction {
     pub(crate) keyword: Keyword,
     /// `--name=value`, in order; without a value, `true`.
     pub(crate) flags: Vec<(String, String)>,
-    /// What follows them.
+    /// The arguments after the flags.
     pub(crate) text: String,
     pub(crate) heredocs: Vec<Heredoc>,
     /// The line it begins on, from 1.
     pub(crate) line: usize,
     /// The line it ends on, without its heredocs.
     pub(crate) last_line: usize,
-    /// As it stands in the file, on one line.
+    /// The whole instruction with its continuation lines joined, for the progress display and the history.
     pub(crate) original: String,
 }
 
-/// A whole file.
+/// A parsed Dockerfile.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Dockerfile {
-    /// What continues lines and takes the meaning from the next character.
+    /// The escape character: a backslash, or a backtick after ``# escape=` ``.
     pub(crate) escape: char,
     pub(crate) instructions: Vec<Instruction>,
 }
@@ -98,10 +98,10 @@ pub(crate) struct Dockerfile {
 /// Reads a Dockerfile.
 ///
 /// # Errors
-/// With the line of the first thing that makes no sense.
-pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
+/// The first syntax error.
+pub(crate) fn parse(text: &str) -> Result<Dockerfile, ParseError> {
     if text.len() > MAX_DOCKERFILE_BYTES {
-        return Err(Fault::new(
+        return Err(ParseError::new(
             1,
             format!("the file has {} bytes, the limit is {MAX_DOCKERFILE_BYTES}", text.len()),
         ));
@@ -117,7 +117,7 @@ pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
         if matches!(instruction.keyword, Keyword::Add | Keyword::Copy | Keyword::Run | Keyword::Onbuild) {
             for (name, expand, chomp) in heredoc_words(&instruction.text, escape) {
                 let content = reader.heredoc(&name, chomp).ok_or_else(|| {
-                    Fault::new(line, format!("unterminated heredoc: a line with {name} alone ends it"))
+                    ParseError::new(line, format!("unterminated heredoc: a line with {name} alone ends it"))
                 })?;
                 instruction.heredocs.push(Heredoc { name, expand, content });
             }
@@ -125,12 +125,12 @@ pub(crate) fn parse(text: &str) -> Result<Dockerfile, Fault> {
         instructions.push(instruction);
     }
     match instructions.is_empty() {
-        true => Err(Fault::new(1, "file with no instructions")),
+        true => Err(ParseError::new(1, "file with no instructions")),
         false => Ok(Dockerfile { escape, instructions }),
     }
 }
 
-/// `# name=value` in the first lines. The first line that is none ends them.
+/// The parser directives (`# name=value`) at the top of the file. The first other line ends them.
 fn directives(text: &str) -> impl Iterator<Item = (&'static str, &str)> {
     let lines = text.trim_start_matches('\u{feff}').lines().skip_while(|line| line.starts_with("#!"));
     lines.map_while(|line| {
@@ -147,14 +147,15 @@ pub(crate) fn directive<'t>(text: &'t str, name: &str) -> Option<&'t str> {
     directives(text).find(|(known, _)| *known == name).map(|(_, value)| value)
 }
 
-fn escape(text: &str) -> Result<char, Fault> {
+/// The escape character that the `escape` directive selects.
+fn escape(text: &str) -> Result<char, ParseError> {
     let mut all = (1..).zip(directives(text)).filter(|(_, (name, _))| *name == "escape").fuse();
     match (all.next(), all.next()) {
-        (_, Some((line, _))) => Err(Fault::new(line, "only one escape parser directive can be used")),
+        (_, Some((line, _))) => Err(ParseError::new(line, "only one escape parser directive can be used")),
         (None | Some((_, (_, "\\"))), _) => Ok('\\'),
         (Some((_, (_, "`"))), _) => Ok('`'),
         (Some((line, (_, value))), _) => {
-            Err(Fault::new(line, format!("invalid escape token '{value}' does not match ` or \\"))
+            Err(ParseError::new(line, format!("invalid escape token '{value}' does not match ` or \\"))
                 .near(value))
         }
     }
@@ -173,7 +174,7 @@ impl Lines<'_> {
         Some(line)
     }
 
-    /// The next line with all that it goes on with, and its number.
+    /// The next instruction with its continuation lines joined, and the number of its first line.
     fn logical(&mut self) -> Option<(usize, String)> {
         let escape = self.escape;
         let is_nothing = |line: &str| {
@@ -201,7 +202,7 @@ impl Lines<'_> {
         }
     }
 
-    /// Everything up to the line that is `name`; `None` when there is none.
+    /// Reads up to the delimiter `name`; `None` if it never comes. `chomp` strips leading tabs, for `<<-`.
     fn heredoc(&mut self, name: &str, chomp: bool) -> Option<String> {
         let mut content = String::new();
         loop {
@@ -216,7 +217,7 @@ impl Lines<'_> {
     }
 }
 
-/// A line without the mark that it goes on, and whether it does. Two marks are none.
+/// A line without its trailing escape character, and whether it had one. A doubled one continues nothing.
 fn continued(line: &str, escape: char) -> (String, bool) {
     match line.trim_end_matches([' ', '\t']).strip_suffix(escape) {
         Some(rest) if !rest.ends_with(escape) => (rest.to_owned(), true),
@@ -224,7 +225,8 @@ fn continued(line: &str, escape: char) -> (String, bool) {
     }
 }
 
-fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, Fault> {
+/// Parses one joined line, without its heredocs.
+fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, ParseError> {
     let logical = logical.trim();
     let (word, rest) = logical.split_once(char::is_whitespace).unwrap_or((logical, ""));
     let upper = word.to_ascii_uppercase();
@@ -232,19 +234,21 @@ fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, 
         let near = KEYWORDS.iter().map(|(name, _)| (distance(name, &upper), *name)).min();
         let hint =
             near.filter(|(distance, _)| *distance <= 2).map(|(_, name)| format!(" (did you mean {name}?)"));
-        return Err(
-            Fault::new(line, format!("unknown instruction: {word}{}", hint.unwrap_or_default())).near(word)
-        );
+        return Err(ParseError::new(
+            line,
+            format!("unknown instruction: {word}{}", hint.unwrap_or_default()),
+        )
+        .near(word));
     };
     let (flags, text) = flags(rest.trim(), escape);
     if text.is_empty() && !matches!(keyword, Keyword::Cmd | Keyword::Entrypoint) {
-        let fault = match keyword {
+        let error = match keyword {
             Keyword::From | Keyword::Maintainer | Keyword::Workdir | Keyword::User | Keyword::Stopsignal => {
                 format!("{upper} requires exactly one argument")
             }
             _ => format!("{upper} requires at least one argument"),
         };
-        return Err(Fault::new(line, fault));
+        return Err(ParseError::new(line, error));
     }
     let original = format!("{upper} {}", rest.trim());
     Ok(Instruction {
@@ -258,7 +262,7 @@ fn instruction(logical: &str, line: usize, escape: char) -> Result<Instruction, 
     })
 }
 
-/// The flags in front, and what follows them.
+/// Splits leading `--flags` from the arguments. `--` ends the flags.
 fn flags(text: &str, escape: char) -> (Vec<(String, String)>, String) {
     let mut flags = Vec::new();
     let mut rest = text;
@@ -295,6 +299,7 @@ pub(crate) fn end_of_word(text: &str, escape: char) -> usize {
     text.len()
 }
 
+/// Removes quotes and escape characters, without expanding variables.
 fn unquoted(word: &str, escape: char) -> String {
     let mut plain = String::new();
     let mut quote = None;
@@ -310,7 +315,7 @@ fn unquoted(word: &str, escape: char) -> String {
     plain
 }
 
-/// The words `<<NAME` of a line: name, whether variables are filled in, and whether tabs in front of lines go.
+/// Each `<<NAME` of a line: its delimiter, whether variables are expanded, and whether leading tabs are stripped.
 fn heredoc_words(text: &str, escape: char) -> Vec<(String, bool, bool)> {
     let mut found = Vec::new();
     let mut rest = text;
@@ -328,7 +333,7 @@ fn heredoc_words(text: &str, escape: char) -> Vec<(String, bool, bool)> {
     found
 }
 
-/// Letters to change, add or take away.
+/// The Levenshtein distance, for suggestions.
 fn distance(one: &str, other: &str) -> usize {
     let other: Vec<char> = other.chars().take(20).collect();
     let mut row: Vec<usize> = (0..=other.len()).collect();
@@ -391,8 +396,8 @@ mod tests {
 
     #[test]
     fn errors_name_the_line_and_what_was_meant() {
-        let fault = parse("FROM a\n\nRUNN b\n").unwrap_err();
-        assert_eq!((fault.line, fault.reason.as_str()), (3, "unknown instruction: RUNN (did you mean RUN?)"));
+        let error = parse("FROM a\n\nRUNN b\n").unwrap_err();
+        assert_eq!((error.line, error.reason.as_str()), (3, "unknown instruction: RUNN (did you mean RUN?)"));
         assert!(parse("FROM\n").unwrap_err().reason.contains("exactly one argument"));
         assert!(parse("# nothing\n").is_err());
     }
@@ -412,5 +417,30 @@ mod tests {
             }
             let _ = parse(&text);
         }
+    }
+
+    #[test]
+    fn a_hash_begins_a_comment_only_at_the_start_of_a_line() {
+        assert_eq!(one("  # comment \\\nRUN echo # argument").text, "echo # argument");
+    }
+
+    #[test]
+    fn an_unknown_directive_or_an_empty_line_ends_the_directives() {
+        assert_eq!(directive("# unknown=1\n# syntax=a\nFROM b", "syntax"), None);
+        assert_eq!(directive("\n# syntax=a\nFROM b", "syntax"), None);
+        assert_eq!(directive("#!/usr/bin/env builder\n#syntax=a\nFROM b", "syntax"), Some("a"));
+        assert_eq!(parse("# escape=`\n# escape=`\nFROM a").unwrap_err().line, 2);
+    }
+
+    #[test]
+    fn a_heredoc_keeps_comments_blank_lines_and_continuations() {
+        let script = "# comment\n\n  a \\\n EOF\nFROM b\n";
+        assert_eq!(one(&format!("RUN <<EOF\n{script}EOF")).heredocs[0].content, script);
+    }
+
+    #[test]
+    fn only_run_copy_add_and_onbuild_have_heredocs() {
+        assert!(one("CMD cat <<EOF").heredocs.is_empty());
+        assert!(one("RUN [\"cat\", \"<<EOF\"]").heredocs.is_empty());
     }
 }

@@ -1,71 +1,67 @@
-//! Permissions as `--chmod` has them: `755`, or `u=rwX,go=rX` as chmod takes it.
+//! The value of `--chmod`: octal like `755`, or symbolic like `u=rwX,go=rX` as POSIX defines it for chmod.
 
-/// Whether the text is one.
+const OPERATORS: [char; 3] = ['+', '-', '='];
+
+/// Whether the text is a valid mode.
 pub(crate) fn is_mode(text: &str) -> bool {
-    number(text).is_some()
-        || (!text.is_empty() && text.split(',').all(|clause| change(clause, 0, false).is_some()))
+    evaluate(text, 0, false).is_some()
 }
 
-/// The permissions of something that had `mode`.
+/// The new permissions of a file that had `mode`. Invalid text changes nothing.
 pub(crate) fn apply(text: &str, mode: u32, is_directory: bool) -> u32 {
-    let clauses =
-        || text.split(',').fold(mode, |mode, clause| change(clause, mode, is_directory).unwrap_or(mode));
-    number(text).unwrap_or_else(clauses)
+    evaluate(text, mode, is_directory).unwrap_or(mode)
 }
 
-fn number(text: &str) -> Option<u32> {
-    let is_octal = (3..=5).contains(&text.len()) && text.bytes().all(|byte| matches!(byte, b'0'..=b'7'));
-    is_octal.then(|| u32::from_str_radix(text, 8).ok()).flatten().filter(|mode| *mode <= 0o7777)
+fn evaluate(text: &str, mode: u32, is_directory: bool) -> Option<u32> {
+    if text.starts_with(|first: char| first.is_ascii_digit()) {
+        return u32::from_str_radix(text, 8).ok().filter(|mode| *mode <= 0o7777);
+    }
+    text.split(',').try_fold(mode, |mode, clause| apply_clause(clause, mode, is_directory))
 }
 
-/// One clause: `go-w`.
-fn change(clause: &str, mode: u32, is_directory: bool) -> Option<u32> {
-    let operator = clause.find(['+', '-', '='])?;
-    let (who, rest) = clause.split_at(operator);
-    let mut shifts = Vec::new();
-    for letter in who.chars() {
-        match letter {
-            'u' => shifts.push(6),
-            'g' => shifts.push(3),
-            'o' => shifts.push(0),
-            'a' => shifts.extend([6, 3, 0]),
+/// One clause, such as `go=u-w`: the classes of users, then one or more operators with their permissions.
+fn apply_clause(clause: &str, mut mode: u32, is_directory: bool) -> Option<u32> {
+    let (classes, actions) = clause.split_at(clause.find(OPERATORS)?);
+    // The bits that the clause may change. Each class has one special bit: setuid, setgid, sticky.
+    let mut mask = if classes.is_empty() { 0o7777 } else { 0 };
+    for class in classes.chars() {
+        mask |= match class {
+            'u' => 0o4700,
+            'g' => 0o2070,
+            'o' => 0o1007,
+            'a' => 0o7777,
             _ => return None,
-        }
+        };
     }
-    if shifts.is_empty() {
-        shifts.extend([6, 3, 0]);
+    for (operator, permissions) in actions.matches(OPERATORS).zip(actions.split(OPERATORS).skip(1)) {
+        let bits = permission_bits(permissions, mode, is_directory)? & mask;
+        mode = match operator {
+            "+" => mode | bits,
+            "-" => mode & !bits,
+            _ => mode & !mask | bits,
+        };
     }
-    let mut bits = 0;
-    let mut special = 0;
-    let mut letters = rest.chars();
-    let operator = letters.next()?;
-    for letter in letters {
-        match letter {
-            'r' => bits |= 4,
-            'w' => bits |= 2,
-            'x' => bits |= 1,
-            'X' if is_directory || mode & 0o111 != 0 => bits |= 1,
-            'X' => {}
-            's' => {
-                special |= shifts
-                    .iter()
-                    .map(|shift| match shift {
-                        6 => 0o4000,
-                        3 => 0o2000,
-                        _ => 0,
-                    })
-                    .sum::<u32>();
-            }
-            't' => special |= 0o1000,
-            _ => return None,
-        }
+    Some(mode)
+}
+
+/// The bits that letters like `rwX` stand for, in all classes. `u`, `g` or `o` copies that class's current permissions.
+fn permission_bits(permissions: &str, mode: u32, is_directory: bool) -> Option<u32> {
+    let copy = |shift: u32| Some(((mode >> shift) & 7) * 0o111);
+    match permissions {
+        "u" => copy(6),
+        "g" => copy(3),
+        "o" => copy(0),
+        letters => letters.chars().try_fold(0, |bits, letter| match letter {
+            'r' => Some(bits | 0o444),
+            'w' => Some(bits | 0o222),
+            'x' => Some(bits | 0o111),
+            'X' if is_directory || mode & 0o111 != 0 => Some(bits | 0o111),
+            'X' => Some(bits),
+            's' => Some(bits | 0o6000),
+            't' => Some(bits | 0o1000),
+            _ => None,
+        }),
     }
-    let spread = |bits: u32| shifts.iter().fold(0, |all, shift| all | bits << shift);
-    Some(match operator {
-        '+' => mode | spread(bits) | special,
-        '-' => mode & !(spread(bits) | special),
-        _ => mode & !spread(7) | spread(bits) | special,
-    })
 }
 
 #[cfg(test)]
@@ -81,6 +77,34 @@ mod tests {
         assert_eq!(apply("u+s", 0o755, false), 0o4755);
         for bad in ["", "9", "888", "rw", "u=q", "b+x", "77777"] {
             assert!(!is_mode(bad), "{bad}");
+        }
+    }
+
+    #[test]
+    fn an_octal_mode_may_be_short() {
+        assert_eq!(
+            ["0", "44", "000644"].map(|text| (is_mode(text), apply(text, 0o777, false))),
+            [(true, 0), (true, 0o44), (true, 0o644)]
+        );
+    }
+
+    #[test]
+    fn symbolic_modes_are_those_of_chmod() {
+        for (text, before, after) in [
+            ("+x", 0o644, 0o755),
+            ("go=", 0o755, 0o700),
+            ("a+X", 0o644, 0o644),
+            ("a+X", 0o744, 0o755),
+            ("g=u", 0o640, 0o660),
+            ("u=rwX,go=u-w", 0o700, 0o755),
+            ("u-w+x", 0o644, 0o544),
+            ("u=rwx", 0o6755, 0o2755),
+            ("au+s", 0o755, 0o6755),
+            ("+t", 0o777, 0o1777),
+            ("u+t", 0o777, 0o777),
+        ] {
+            assert!(is_mode(text), "{text}");
+            assert_eq!(format!("{:o}", apply(text, before, false)), format!("{after:o}"), "{text}");
         }
     }
 }

@@ -1,6 +1,6 @@
-//! What a `RUN` has beside the image's files, while it runs: `--mount`.
+//! Parses `RUN --mount`.
 
-use super::command::truth;
+use super::words::boolean;
 
 /// `RUN --mount`
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub(crate) struct Mount {
     pub(crate) required: bool,
     /// One step at a time may use this cache.
     pub(crate) exclusive: bool,
-    /// The variable that a secret is in.
+    /// The environment variable that receives a secret.
     pub(crate) env: Option<String>,
 }
 
@@ -32,7 +32,7 @@ pub(crate) enum MountKind {
     Ssh,
 }
 
-/// Reads what stands behind `--mount=`.
+/// Parses the value of one `--mount`.
 pub(super) fn mount(text: &str) -> Result<Mount, String> {
     let mut mount = Mount::default();
     let number = |name: &str, value: &str| {
@@ -40,7 +40,7 @@ pub(super) fn mount(text: &str) -> Result<Mount, String> {
     };
     for field in text.split(',') {
         let (name, value) = field.split_once('=').unwrap_or((field, ""));
-        let flag = || if value.is_empty() { Ok(true) } else { truth(name, value) };
+        let flag = || if value.is_empty() { Ok(true) } else { boolean(name, value) };
         match name.to_ascii_lowercase().as_str() {
             "type" => {
                 mount.kind = match value {
@@ -74,6 +74,9 @@ pub(super) fn mount(text: &str) -> Result<Mount, String> {
             "sharing" if matches!(value, "shared" | "private" | "locked") => {
                 mount.exclusive = value != "shared";
             }
+            "sharing" => {
+                return Err(format!("unsupported sharing value {value:?}: use shared, private or locked"));
+            }
             _ => return Err(format!("unexpected key '{name}' in '{field}'")),
         }
     }
@@ -94,5 +97,43 @@ mod tests {
         for bad in ["type=odd,target=/a", "type=cache", "target=/a,colour=red", "target=/a,mode=9"] {
             assert!(mount(bad).is_err(), "{bad}");
         }
+    }
+
+    #[test]
+    fn the_default_is_a_bind_mount_and_keys_have_aliases() {
+        let expected =
+            Mount { source: "a".into(), target: "/b".into(), read_only: Some(false), ..Mount::default() };
+        for text in [
+            "type=bind,source=a,target=/b,readwrite",
+            "src=a,dst=/b,rw=true",
+            "SRC=a,destination=/b,ro=false",
+        ] {
+            assert_eq!(mount(text).unwrap(), expected, "{text}");
+        }
+    }
+
+    #[test]
+    fn a_secret_needs_no_target_and_its_mode_is_octal() {
+        let secret = mount("type=secret,id=key,required,mode=0440,uid=1000,gid=50").unwrap();
+        assert_eq!((secret.required, secret.mode, secret.uid, secret.gid), (true, Some(0o440), 1000, 50));
+    }
+
+    #[test]
+    fn a_tmpfs_size_is_written_as_for_docker_run() {
+        let size =
+            |text| mount(&format!("type=tmpfs,target=/t,size={text}")).map(|mount| mount.size.unwrap());
+        assert_eq!(["4096", "64MB", "1.5g"].map(size), [Ok(4096), Ok(64 << 20), Ok(3 << 29)]);
+        assert!(size("big").is_err());
+    }
+
+    #[test]
+    fn only_a_shared_cache_is_used_by_several_steps_at_once() {
+        let exclusive =
+            |sharing| mount(&format!("type=cache,target=/c,sharing={sharing}")).map(|mount| mount.exclusive);
+        assert_eq!(["shared", "private", "locked"].map(exclusive), [Ok(false), Ok(true), Ok(true)]);
+        assert_eq!(
+            exclusive("lock").unwrap_err(),
+            "unsupported sharing value \"lock\": use shared, private or locked"
+        );
     }
 }

@@ -1,11 +1,11 @@
 //! Instructions to stages: where each begins, what it is called and what it is based on.
 
-use super::Fault;
+use super::ParseError;
 use super::command::arguments;
 use super::lines::{Dockerfile, Instruction, Keyword};
 use super::words::{Values, expand};
 
-/// What a stage begins with.
+/// What follows FROM.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Base {
     Scratch,
@@ -19,7 +19,7 @@ pub(crate) struct Stage {
     pub(crate) name: Option<String>,
     pub(crate) base: Base,
     pub(crate) platform: Option<String>,
-    /// FROM itself first.
+    /// The first one is the FROM.
     pub(crate) instructions: Vec<Instruction>,
 }
 
@@ -30,47 +30,37 @@ pub(crate) struct Stages {
     pub(crate) arguments: Vec<(String, Option<String>)>,
 }
 
-/// Groups instructions. `given` are the values of arguments that somebody gave, or that every build has.
+/// Groups instructions into stages. `given` looks up `--build-arg` values and predefined arguments.
 ///
 /// # Errors
-/// With the line of the instruction that does not fit.
-pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, Fault> {
+/// A malformed FROM, or an instruction other than ARG before the first one.
+pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, ParseError> {
     let mut stages: Vec<Stage> = Vec::new();
     let mut declared: Vec<(String, Option<String>)> = Vec::new();
     for instruction in &file.instructions {
-        let fault = |reason: String| Fault::new(instruction.line, reason);
+        let error = |reason: String| ParseError::new(instruction.line, reason);
         match (instruction.keyword, stages.last_mut()) {
             (Keyword::From, _) => {
-                let known = |name: &str| {
-                    let declared = declared.iter().rfind(|(known, _)| known == name);
-                    declared
-                        .and_then(|(_, value)| given(name).or_else(|| value.clone()))
-                        .or_else(|| platform(name, given))
-                };
+                let known = |name: &str| global(name, &declared, given);
                 let stage = begin(instruction, &stages, file.escape, &known)?;
                 stages.push(stage);
             }
             (_, Some(stage)) => stage.instructions.push(instruction.clone()),
             (Keyword::Arg, None) => {
-                let known = |name: &str| {
-                    let earlier = declared.iter().rfind(|(known, _)| known == name);
-                    earlier
-                        .and_then(|(_, value)| given(name).or_else(|| value.clone()))
-                        .or_else(|| platform(name, given))
-                };
-                let more = arguments(&instruction.text, file.escape, &known).map_err(fault)?;
+                let known = |name: &str| global(name, &declared, given);
+                let more = arguments(&instruction.text, file.escape, &known).map_err(error)?;
                 declared.extend(more);
             }
             (_, None) => {
                 let name = instruction.keyword.name();
-                return Err(fault(format!(
+                return Err(error(format!(
                     "no build stage in current context: {name} comes before the first FROM"
                 )));
             }
         }
     }
     if stages.is_empty() {
-        return Err(Fault::new(1, "no build stage in current context: there is no FROM"));
+        return Err(ParseError::new(1, "no build stage in current context: there is no FROM"));
     }
     let arguments = declared.into_iter().map(|(name, value)| {
         let value = given(&name).or(value);
@@ -79,20 +69,35 @@ pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, Faul
     Ok(Stages { arguments: arguments.collect(), stages })
 }
 
-/// `TARGETARCH` and its like are known without being declared, before the first FROM.
-fn platform(name: &str, given: Values<'_>) -> Option<String> {
-    (name.starts_with("TARGET") || name.starts_with("BUILD")).then(|| given(name)).flatten()
+/// Whether an argument, such as `TARGETARCH`, is known before the first FROM without a declaration.
+pub(super) fn is_predefined(name: &str) -> bool {
+    let rest = name.strip_prefix("TARGET").or_else(|| name.strip_prefix("BUILD"));
+    matches!(rest, Some("PLATFORM" | "OS" | "ARCH" | "VARIANT" | "STAGE"))
 }
 
-fn begin(from: &Instruction, earlier: &[Stage], escape: char, values: Values<'_>) -> Result<Stage, Fault> {
-    let fault = |reason: String| Fault::new(from.line, reason);
+/// The value of an argument outside any stage. A `--build-arg` counts only if the name is declared or predefined.
+fn global(name: &str, declared: &[(String, Option<String>)], given: Values<'_>) -> Option<String> {
+    match declared.iter().rfind(|(known, _)| known == name) {
+        Some((_, default)) => given(name).or_else(|| default.clone()),
+        None => given(name).filter(|_| is_predefined(name)),
+    }
+}
+
+/// Parses a FROM. Its base may be one of the `earlier` stages.
+fn begin(
+    from: &Instruction,
+    earlier: &[Stage],
+    escape: char,
+    values: Values<'_>,
+) -> Result<Stage, ParseError> {
+    let error = |reason: String| ParseError::new(from.line, reason);
     let words: Vec<&str> = from.text.split_whitespace().collect();
     let (base, name) = match words[..] {
         [base] => (base, None),
         [base, keyword, name] if keyword.eq_ignore_ascii_case("as") => {
             (base, Some(name.to_ascii_lowercase()))
         }
-        _ => return Err(fault("FROM requires either one or three arguments".to_owned())),
+        _ => return Err(error("FROM requires either one or three arguments".to_owned())),
     };
     if let Some(name) = &name {
         let is_name = name.starts_with(|letter: char| letter.is_ascii_lowercase())
@@ -100,7 +105,7 @@ fn begin(from: &Instruction, earlier: &[Stage], escape: char, values: Values<'_>
                 letter.is_ascii_lowercase() || letter.is_ascii_digit() || "-_.".contains(letter)
             });
         if !is_name {
-            return Err(fault(format!(
+            return Err(error(format!(
                 "invalid name for build stage: {name:?}, name can't start with a number or contain symbols"
             )));
         }
@@ -108,13 +113,13 @@ fn begin(from: &Instruction, earlier: &[Stage], escape: char, values: Values<'_>
     let mut platform = None;
     for (flag, value) in &from.flags {
         if flag != "platform" {
-            return Err(fault(format!("unknown flag: {flag}; the only valid flag is --platform")));
+            return Err(error(format!("unknown flag: {flag}; the only valid flag is --platform")));
         }
-        platform = Some(expand(value, escape, values).map_err(fault)?).filter(|value| !value.is_empty());
+        platform = Some(expand(value, escape, values).map_err(error)?).filter(|value| !value.is_empty());
     }
-    let image = expand(base, escape, values).map_err(fault)?;
+    let image = expand(base, escape, values).map_err(error)?;
     if image.is_empty() {
-        return Err(fault(format!("base name ({base}) should not be blank: give the argument a value")));
+        return Err(error(format!("base name ({base}) should not be blank: give the argument a value")));
     }
     let base = match number_of(&image, earlier) {
         _ if image == "scratch" => Base::Scratch,
@@ -138,7 +143,7 @@ impl Stages {
     }
 
     /// The stage that is wanted, by name or number; the last one when none is named.
-    pub(crate) fn target(&self, wanted: &str) -> Result<usize, Fault> {
+    pub(crate) fn target(&self, wanted: &str) -> Result<usize, ParseError> {
         let last = self.stages.len() - 1;
         if wanted.is_empty() {
             return Ok(last);
@@ -150,7 +155,7 @@ impl Stages {
             } else {
                 format!("available stages: {}", names.join(", "))
             };
-            Fault::new(1, format!("target stage {wanted:?} could not be found; {known}"))
+            ParseError::new(1, format!("target stage {wanted:?} could not be found; {known}"))
         })
     }
 }
@@ -166,7 +171,7 @@ mod tests {
             "TARGETARCH" => Some("amd64".to_owned()),
             _ => None,
         };
-        group(&parse(text).unwrap(), &given).map_err(|fault| fault.to_string())
+        group(&parse(text).unwrap(), &given).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -192,8 +197,25 @@ mod tests {
             ("ARG a\n", "no FROM"),
             ("FROM $X\n", "should not be blank"),
         ] {
-            let fault = read(text).unwrap_err();
-            assert!(fault.contains(reason), "{text}: {fault}");
+            let error = read(text).unwrap_err();
+            assert!(error.contains(reason), "{text}: {error}");
         }
+    }
+
+    #[test]
+    fn from_sees_a_build_argument_only_if_it_is_declared_or_predefined() {
+        let given = |name: &str| Some(name.to_lowercase());
+        let base = |text| group(&parse(text).unwrap(), &given).unwrap().stages.remove(0).base;
+        assert_eq!(base("FROM os:${TAG:-default}"), Base::Image("os:default".into()));
+        assert_eq!(base("FROM os:${BUILD_TAG:-default}"), Base::Image("os:default".into()));
+        assert_eq!(base("ARG BUILD_TAG\nFROM os:$BUILD_TAG"), Base::Image("os:build_tag".into()));
+        assert_eq!(base("FROM os:$BUILDARCH"), Base::Image("os:buildarch".into()));
+    }
+
+    #[test]
+    fn from_does_not_see_later_stages_or_arguments_of_a_stage() {
+        let read = read("FROM later\nARG W=1\nFROM os:${W:-default} AS later").unwrap();
+        assert_eq!(read.stages[0].base, Base::Image("later".into()));
+        assert_eq!(read.stages[1].base, Base::Image("os:default".into()));
     }
 }

@@ -2,15 +2,15 @@
 
 use dockerignore::fits;
 
-/// Variables in variables, as in `${a:-${b:-c}}`.
-const DEPTH: usize = 30;
-/// Bytes that one word may become.
+/// How deep substitutions may nest, as in `${a:-${b:-c}}`.
+const MAX_DEPTH: usize = 30;
+/// The longest result of expanding one word.
 const MAX_WORD_BYTES: usize = 1 << 20;
 
-/// Who knows the values.
+/// Looks up a variable; `None` if it is unset.
 pub(crate) type Values<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// One word: its variables filled in, its quotes taken off.
+/// Expands the variables of one word and removes its quotes.
 ///
 /// # Errors
 /// When a quote or a brace is open at the end, or a variable has to be set and is not.
@@ -20,7 +20,7 @@ pub(crate) fn expand(word: &str, escape: char, values: Values<'_>) -> Result<Str
     Ok(text)
 }
 
-/// The text of a heredoc: its variables filled in, its quotes left as they are.
+/// Expands the variables of a heredoc. Quotes have no meaning in it.
 ///
 /// # Errors
 /// As [`expand`].
@@ -42,7 +42,7 @@ pub(crate) fn expand_text(text: &str, escape: char, values: Values<'_>) -> Resul
     Ok(text)
 }
 
-/// Text as words: split at white space outside of quotes, that of variables' values included.
+/// Expands text into words. As in a shell, the value of an unquoted variable is split too.
 ///
 /// # Errors
 /// As [`expand`].
@@ -63,6 +63,15 @@ pub(crate) fn expand_words(text: &str, escape: char, values: Values<'_>) -> Resu
     Ok(words)
 }
 
+/// The value of a boolean flag such as `--link=false`.
+pub(super) fn boolean(name: &str, value: &str) -> Result<bool, String> {
+    match value.to_ascii_lowercase().as_str() {
+        "true" | "1" => Ok(true),
+        "false" | "0" => Ok(false),
+        _ => Err(format!("expecting boolean value for flag {name}, not: {value}")),
+    }
+}
+
 struct Reader<'a> {
     letters: Vec<char>,
     at: usize,
@@ -81,10 +90,10 @@ impl Reader<'_> {
         self.letters.get(self.at).copied()
     }
 
-    /// Up to `stop`, or to the end; answers the text, and as a pattern, in which what was quoted stands for itself.
+    /// Expands up to `stop` or the end. Returns the text, and the same as a glob in which quoted parts are escaped.
     fn read(&mut self, stop: Option<char>, depth: usize) -> Result<(String, String), String> {
-        if depth > DEPTH {
-            return Err(format!("variables are nested more than {DEPTH} deep"));
+        if depth > MAX_DEPTH {
+            return Err(format!("variables are nested more than {MAX_DEPTH} deep"));
         }
         let mut text = String::new();
         let mut pattern = String::new();
@@ -127,6 +136,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads to the closing single quote; nothing inside is special.
     fn single(&mut self) -> Result<String, String> {
         let mut text = String::new();
         while let Some(letter) = self.next() {
@@ -138,6 +148,7 @@ impl Reader<'_> {
         Err("unexpected end of statement while looking for matching single-quote".to_owned())
     }
 
+    /// Reads to the closing double quote, expanding variables.
     fn double(&mut self, depth: usize) -> Result<String, String> {
         let mut text = String::new();
         while let Some(letter) = self.next() {
@@ -155,7 +166,7 @@ impl Reader<'_> {
         Err("unexpected end of statement while looking for matching double-quote".to_owned())
     }
 
-    /// What follows a dollar.
+    /// Expands the substitution after a `$`.
     fn variable(&mut self, depth: usize) -> Result<String, String> {
         if self.peek() != Some('{') {
             let name = self.name();
@@ -226,42 +237,44 @@ impl Reader<'_> {
     }
 }
 
+/// Escapes text so that a glob matches it literally.
 fn literal(text: &str) -> String {
     text.chars().flat_map(|letter| ['\\', letter]).collect()
 }
 
+/// `${a-x}`, `${a+x}` and `${a?x}`. With a colon the caller passes an empty value as unset.
 fn choose(
     name: &str,
     value: Option<String>,
     operator: Option<char>,
     word: String,
-    may_be_empty: bool,
+    has_colon: bool,
 ) -> Result<String, String> {
     match (operator, value) {
         (Some('-'), value) => Ok(value.unwrap_or(word)),
         (Some('+'), value) => Ok(value.map(|_| word).unwrap_or_default()),
         (Some('?'), Some(value)) => Ok(value),
         (Some('?'), None) if !word.is_empty() => Err(format!("{name}: {word}")),
-        (Some('?'), None) if may_be_empty => Err(format!("{name}: not allowed to be unset or empty")),
+        (Some('?'), None) if has_colon => Err(format!("{name}: not allowed to be unset or empty")),
         (Some('?'), None) => Err(format!("{name}: not allowed to be unset")),
         (other, _) => Err(format!("unsupported modifier ({}) in substitution", other.unwrap_or(' '))),
     }
 }
 
-/// Every place between two characters.
-fn places(text: &str) -> Vec<usize> {
+/// The offsets of all character boundaries, the end included.
+fn boundaries(text: &str) -> Vec<usize> {
     text.char_indices().map(|(at, _)| at).chain([text.len()]).collect()
 }
 
-/// Without its longest or shortest beginning or end that fits. A star stands for slashes, too, as in shells.
+/// `${a#x}`, `${a##x}`, `${a%x}` and `${a%%x}`: removes the shortest or longest matching prefix or suffix.
 fn trim(value: &str, pattern: &str, at_start: bool, is_greedy: bool) -> String {
-    let mut cuts = places(value);
+    let mut cuts = boundaries(value);
     if at_start == is_greedy {
         cuts.reverse();
     }
     let cut = cuts.into_iter().find(|cut| {
         let (first, last) = value.split_at(*cut);
-        fits_in_shell(pattern, if at_start { first } else { last })
+        matches_glob(pattern, if at_start { first } else { last })
     });
     match cut.map(|cut| value.split_at(cut)) {
         Some((first, last)) => (if at_start { last } else { first }).to_owned(),
@@ -269,14 +282,17 @@ fn trim(value: &str, pattern: &str, at_start: bool, is_greedy: bool) -> String {
     }
 }
 
+/// `${a/x/y}` and `${a//x/y}`: replaces the first match or all, each as long as possible.
 fn replace(value: &str, pattern: &str, with: &str, everywhere: bool) -> String {
     let mut done = String::new();
     let mut rest = value;
     'parts: while !rest.is_empty() {
-        for start in places(rest) {
+        for start in boundaries(rest) {
             let tail = rest.get(start..).unwrap_or_default();
-            let end =
-                places(tail).into_iter().rev().find(|end| *end > 0 && fits_in_shell(pattern, &tail[..*end]));
+            let end = boundaries(tail)
+                .into_iter()
+                .rev()
+                .find(|end| *end > 0 && matches_glob(pattern, &tail[..*end]));
             if let Some(end) = end {
                 done.push_str(&rest[..start]);
                 done.push_str(with);
@@ -292,8 +308,8 @@ fn replace(value: &str, pattern: &str, with: &str, everywhere: bool) -> String {
     done + rest
 }
 
-fn fits_in_shell(pattern: &str, text: &str) -> bool {
-    // No name ends at a slash there.
+fn matches_glob(pattern: &str, text: &str) -> bool {
+    // In a shell pattern `*` matches slashes too, so they are hidden from the path matcher.
     let plain = |text: &str| text.replace('/', "\u{0}");
     fits(&plain(pattern), &plain(text))
 }
@@ -344,8 +360,8 @@ mod tests {
             ("${empty:?}", "empty: not allowed"),
             ("${a!b}", "modifier"),
         ] {
-            let fault = expand(word, '\\', &value).unwrap_err();
-            assert!(fault.contains(reason), "{word}: {fault}");
+            let error = expand(word, '\\', &value).unwrap_err();
+            assert!(error.contains(reason), "{word}: {error}");
         }
         assert!(expand(&"${a:+".repeat(100), '\\', &value).is_err());
     }
@@ -355,5 +371,22 @@ mod tests {
         let words = |text| expand_words(text, '\\', &value).unwrap();
         assert_eq!(words(" $two \"$two\" a\\ b "), ["x", "y", "x y", "a b"]);
         assert!(words("$unset").is_empty());
+    }
+
+    #[test]
+    fn a_value_is_not_expanded_or_unquoted_again() {
+        let values = |_: &str| Some("'$b' \\n".to_owned());
+        assert_eq!(expand("$a", '\\', &values).unwrap(), "'$b' \\n");
+    }
+
+    #[test]
+    fn a_quoted_pattern_matches_literally() {
+        assert_eq!(expand("${path#'*'/}", '\\', &value).unwrap(), "/usr/lib/x.tar.gz");
+    }
+
+    #[test]
+    fn a_heredoc_keeps_its_quotes_and_backslashes() {
+        let text = "say \"$a\" '${a}' \\$a \\n\n";
+        assert_eq!(expand_text(text, '\\', &value).unwrap(), "say \"one\" 'one' $a \\n\n");
     }
 }

@@ -23,6 +23,7 @@ impl Config {
         member(self.0.entry("config").or_insert(Value::Null), name)
     }
 
+    /// A string field of the container configuration, such as `User`; empty if it is unset.
     pub(crate) fn text(&self, name: &str) -> String {
         self.get(name).as_str().unwrap_or_default().to_owned()
     }
@@ -31,6 +32,7 @@ impl Config {
         self.get(name).as_array().into_iter().flatten().filter_map(Value::as_str)
     }
 
+    /// A list field of the container configuration, such as `Env`.
     pub(crate) fn list(&self, name: &str) -> Vec<String> {
         self.items(name).map(str::to_owned).collect()
     }
@@ -113,5 +115,33 @@ impl Config {
             Value::Array(lines) => lines.push(line),
             other => *other = json!([line]),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn config(document: Value) -> Config {
+        Config(serde_json::from_value(document).unwrap())
+    }
+
+    #[test]
+    fn a_variable_is_replaced_in_place_and_found_by_its_whole_name() {
+        let mut config = config(json!({"config": {"Env": ["PATH_INFO=a", "PATH=b", "LAST=c=d"]}}));
+        config.set_variable("PATH", "new");
+        assert_eq!(config.list("Env"), ["PATH_INFO=a", "PATH=new", "LAST=c=d"]);
+        assert_eq!(["LAST", "PAT"].map(|name| config.variable(name)), [Some("c=d".into()), None]);
+    }
+
+    #[test]
+    fn malformed_fields_of_a_base_image_are_replaced_and_unknown_ones_kept() {
+        let mut config =
+            config(json!({"config": {"Env": 1, "Labels": [], "Custom": true}, "history": "none"}));
+        config.set_variable("A", "1");
+        config.put("Labels", "b", json!("2"));
+        config.record("RUN make", true);
+        assert_eq!(config.0["config"], json!({"Env": ["A=1"], "Labels": {"b": "2"}, "Custom": true}));
+        assert_eq!(config.0["history"][0]["created_by"], "RUN make");
     }
 }

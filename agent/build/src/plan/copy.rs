@@ -11,13 +11,13 @@ use super::{Planner, source};
 use crate::graph::{Edge, Inputs, clean, has_wildcards};
 use crate::language::command::Copy;
 use crate::language::words::expand_text;
-use crate::language::{Fault, mode};
+use crate::language::{ParseError, mode};
 
 impl Planner<'_> {
-    pub(super) fn copy(&mut self, stage: &mut Stage, copy: &Copy, written: &str) -> Result<(), Fault> {
+    pub(super) fn copy(&mut self, stage: &mut Stage, copy: &Copy, written: &str) -> Result<(), ParseError> {
         if let Some(text) = copy.chmod.as_deref().filter(|text| !mode::is_mode(text)) {
             let reason = format!("invalid chmod parameter: {text:?}; write it as 755 or u=rwX,go=rX");
-            return Err(Fault::new(stage.line, reason).near("--chmod"));
+            return Err(ParseError::new(stage.line, reason).near("--chmod"));
         }
         // Names of users are looked up in the image, so such a layer depends on it.
         let is_linked =
@@ -50,7 +50,7 @@ impl Planner<'_> {
             };
             let from = self.llb.inline_file(
                 &doc.name,
-                text.map_err(|reason| Fault::new(stage.line, reason))?,
+                text.map_err(|reason| ParseError::new(stage.line, reason))?,
                 0o644,
             );
             actions.push((Action::Copy(FileActionCopy { src: doc.name.clone(), ..common.clone() }), from));
@@ -67,14 +67,14 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Completes `action` for one source, and answers what it copies from.
+    /// Completes `action` for one source, and returns what it copies from.
     fn source(
         &mut self,
         stage: &Stage,
         copy: &Copy,
         path: &str,
         action: &mut FileActionCopy,
-    ) -> Result<Edge, Fault> {
+    ) -> Result<Edge, ParseError> {
         let checksum = copy.checksum.as_deref().unwrap_or_default();
         let download = || {
             action.src = source::file_name(path).to_owned();
@@ -83,7 +83,7 @@ impl Planner<'_> {
         };
         match source::git(path, copy.keep_git, checksum).or_else(|| source::is_web(path).then(download)) {
             Some(_) if !copy.adds => {
-                return Err(Fault::new(stage.line, "source can't be a URL for COPY; use ADD").near(path));
+                return Err(ParseError::new(stage.line, "source can't be a URL for COPY; use ADD").near(path));
             }
             Some(remote) => {
                 let edge = self.llb.add(Op::Source(remote), Inputs::default(), None, &stage.title);
@@ -91,7 +91,9 @@ impl Planner<'_> {
                 return Ok(edge);
             }
             None if !checksum.is_empty() => {
-                return Err(Fault::new(stage.line, "--checksum needs a URL as the source").near("--checksum"));
+                return Err(
+                    ParseError::new(stage.line, "--checksum needs a URL as the source").near("--checksum")
+                );
             }
             None => {}
         }
@@ -105,16 +107,19 @@ impl Planner<'_> {
             self.warn(stage.line, "CopyIgnoredFile", format!("{path:?} is excluded by .dockerignore"));
         }
         action.src = format!("/{relative}");
-        (action.allow_wildcard, action.allow_empty_wildcard) = (true, true);
+        action.allow_wildcard = true;
+        action.allow_empty_wildcard = true;
         action.attempt_unpack_docker_compatibility = copy.adds && copy.unpack != Some(false);
         if copy.parents {
             let (pivot, kept) = path.split_once("/./").unwrap_or(("", path));
             action.required_paths.extend((!has_wildcards(path)).then(|| action.src.clone()));
-            (action.src, action.include_patterns) = (format!("/{}", clean(pivot)), vec![clean(kept)]);
+            action.src = format!("/{}", clean(pivot));
+            action.include_patterns = vec![clean(kept)];
         }
         self.files_of(stage, copy.from.as_deref(), path)
     }
 
+    /// Adds a step that creates a directory and its parents.
     pub(super) fn directory(
         &mut self,
         base: &Edge,

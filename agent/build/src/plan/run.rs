@@ -6,7 +6,7 @@ use buildkit::pb::{self, CacheSharingOpt, ExecOp, MountType, NetMode, SecurityMo
 use super::Planner;
 use super::stage::Stage;
 use crate::graph::Inputs;
-use crate::language::Fault;
+use crate::language::ParseError;
 use crate::language::command::{Line, Run};
 use crate::language::lines::with_heredocs;
 use crate::language::mounts::{Mount, MountKind};
@@ -33,7 +33,7 @@ fn tmpfs(dest: &str, size: Option<u64>) -> pb::Mount {
 }
 
 impl Planner<'_> {
-    pub(super) fn run(&mut self, stage: &mut Stage, run: &Run) -> Result<(), Fault> {
+    pub(super) fn run(&mut self, stage: &mut Stage, run: &Run) -> Result<(), ParseError> {
         let options = self.input.options;
         let mut inputs = Inputs::default();
         let mut exec = ExecOp {
@@ -65,7 +65,11 @@ impl Planner<'_> {
         for one in &run.mounts {
             self.mount(stage, one, &mut exec, &mut inputs)?;
         }
-        exec.mounts.extend(options.get("shm-size").map(|size| tmpfs("/dev/shm", size.parse().ok())));
+        if let Some(text) = options.get("shm-size") {
+            let size = container_spec::notation::size(text)
+                .map_err(|rule| ParseError::new(stage.line, format!("invalid --shm-size: {rule}")))?;
+            exec.mounts.push(tmpfs("/dev/shm", Some(size)));
+        }
         let args = self.command(stage, run, &mut exec, &mut inputs);
         let declared: Vec<String> = stage
             .arguments
@@ -81,9 +85,9 @@ impl Planner<'_> {
             .iter()
             .find(|one| one.ssh_opt.is_some())
             .map(|one| format!("SSH_AUTH_SOCK={}", one.dest));
-        // Of two values the later one counts.
+        // Of two variables with the same name the later one wins.
         let env = agent.into_iter().chain(stage.config.list("Env")).chain(declared).collect();
-        let common = settings(options).map_err(|reason| Fault::new(stage.line, reason))?;
+        let common = settings(options).map_err(|reason| ParseError::new(stage.line, reason))?;
         exec.meta = Some(pb::Meta {
             args,
             env,
@@ -120,13 +124,12 @@ impl Planner<'_> {
         wanted: &Mount,
         exec: &mut ExecOp,
         inputs: &mut Inputs,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ParseError> {
         let target = (!wanted.target.is_empty()).then(|| stage.config.absolute(&wanted.target));
         let dest = target.as_deref().unwrap_or_default();
         if dest == "/" {
-            return Err(
-                Fault::new(stage.line, "invalid mount target \"/\": mount below the root").near("--mount")
-            );
+            return Err(ParseError::new(stage.line, "invalid mount target \"/\": mount below the root")
+                .near("--mount"));
         }
         let first = |ids: &[&str]| {
             ids.iter().find(|id| !id.is_empty()).map(|id| (*id).to_owned()).unwrap_or_default()
@@ -151,7 +154,7 @@ impl Planner<'_> {
                 let id = first(&[&wanted.id, &selector, dest.rsplit('/').next().unwrap_or_default()]);
                 if id.is_empty() {
                     return Err(
-                        Fault::new(stage.line, "a secret mount needs an id or a target").near("--mount")
+                        ParseError::new(stage.line, "a secret mount needs an id or a target").near("--mount")
                     );
                 }
                 *self.plan.secrets.entry(id.clone()).or_default() |= wanted.required;
@@ -183,13 +186,14 @@ impl Planner<'_> {
         Ok(())
     }
 
+    /// A cache mount starts as a copy of `from=`, or as an empty directory with the given owner and mode.
     fn cache_mount(
         &mut self,
         stage: &Stage,
         wanted: &Mount,
         dest: &str,
         inputs: &mut Inputs,
-    ) -> Result<pb::Mount, Fault> {
+    ) -> Result<pb::Mount, ParseError> {
         let (seed, selector) = match (&wanted.from, wanted.uid, wanted.gid, wanted.mode) {
             (Some(from), ..) => (self.files_of(stage, Some(from), &wanted.source)?, wanted.source.as_str()),
             (None, 0, 0, None) => (None, ""),
@@ -220,7 +224,7 @@ impl Planner<'_> {
     }
 }
 
-/// What the options of a build say about all its commands.
+/// The settings that the flags of a build give every RUN: proxies, hosts, ulimits, hostname and cgroup.
 fn settings(options: &Options) -> Result<pb::Meta, String> {
     let proxy = |name: &str| {
         options.argument(name).or_else(|| options.argument(&name.to_lowercase())).unwrap_or_default()

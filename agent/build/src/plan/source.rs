@@ -94,4 +94,20 @@ mod tests {
             ["c.txt", "download", "download"]
         );
     }
+
+    #[test]
+    fn credentials_are_removed_from_web_urls_only() {
+        assert_eq!(redacted("https://me:p@ss@example.com/a@1"), "https://example.com/a@1");
+        assert_eq!(redacted("ssh://git@example.com/a.git"), "ssh://git@example.com/a.git");
+    }
+
+    #[test]
+    fn a_named_context_matches_every_spelling_of_an_image() {
+        let options = Options::from_list("context:os=any,context:os::linux/arm64=arm,context:team/db:1=db");
+        let find = |name, platform: &str| named(&options, name, &platform.parse().unwrap());
+        assert_eq!(find("docker.io/library/os:latest", "linux/amd64"), Some("any"));
+        assert_eq!(find("os", "linux/arm64"), Some("arm"));
+        assert_eq!(find("docker.io/team/db:1", "linux/amd64"), Some("db"));
+        assert_eq!(find("os:2", "linux/amd64"), None);
+    }
 }

@@ -11,7 +11,7 @@ use crate::graph::Edge;
 use crate::language::command::{self, Command, Line};
 use crate::language::lines::{Instruction, Keyword, parse};
 use crate::language::stages::Base;
-use crate::language::{Fault, checks};
+use crate::language::{ParseError, checks};
 
 const DEFAULT_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -37,14 +37,15 @@ impl Stage {
 }
 
 impl Planner<'_> {
-    pub(super) fn instructions(&mut self, number: usize) -> Result<Stage, Fault> {
+    /// Plans the base and all instructions of a stage. A named context with the name of the stage replaces it.
+    pub(super) fn instructions(&mut self, number: usize) -> Result<Stage, ParseError> {
         let written = &self.stages.stages[number];
         let options = self.input.options;
         let from = &written.instructions[0];
         let platform: Platform = match &written.platform {
-            Some(text) => {
-                text.parse().map_err(|error| Fault::new(from.line, format!("{error}")).near("--platform"))?
-            }
+            Some(text) => text
+                .parse()
+                .map_err(|error| ParseError::new(from.line, format!("{error}")).near("--platform"))?,
             None => self.input.platform.clone(),
         };
         if let Some(name) =
@@ -77,7 +78,8 @@ impl Planner<'_> {
         let mut steps = vec![(from.original.clone(), stage.edge.clone())];
         for (index, one) in all.iter().enumerate() {
             place += usize::from(is_shown(one));
-            (stage.title, stage.line) = (format!("[{prefix}{place}/{count}] {}", one.original), one.line);
+            stage.title = format!("[{prefix}{place}/{count}] {}", one.original);
+            stage.line = one.line;
             self.apply(&mut stage, one, if index < inherited { '\\' } else { self.input.file.escape })?;
             steps.push((one.original.clone(), stage.edge.clone()));
         }
@@ -85,11 +87,12 @@ impl Planner<'_> {
         Ok(stage)
     }
 
-    fn base(&mut self, base: &Base, platform: &Platform, line: usize) -> Result<Stage, Fault> {
+    /// The state of a stage right after its FROM.
+    fn base(&mut self, base: &Base, platform: &Platform, line: usize) -> Result<Stage, ParseError> {
         let (edge, mut config) = match base {
             Base::Stage(number) => return Ok(Stage { has_command: false, ..self.stage(*number, line)? }),
             Base::Scratch => (None, Config::default()),
-            Base::Image(name) => self.origin((name.clone(), platform.clone()), "", line),
+            Base::Image(name) => self.origin(name, platform, "", line),
         };
         if config.0.is_empty() {
             config.set("WorkingDir", json!("/"));
@@ -103,7 +106,12 @@ impl Planner<'_> {
         Ok(Stage { edge, config, ..Stage::default() })
     }
 
-    fn apply(&mut self, stage: &mut Stage, instruction: &Instruction, escape: char) -> Result<(), Fault> {
+    fn apply(
+        &mut self,
+        stage: &mut Stage,
+        instruction: &Instruction,
+        escape: char,
+    ) -> Result<(), ParseError> {
         match self.expand(stage, instruction, escape)? {
             Command::Run(run) => self.run(stage, &run)?,
             Command::Copy(copy) => self.copy(stage, &copy, &instruction.original)?,
@@ -118,8 +126,13 @@ impl Planner<'_> {
         Ok(())
     }
 
-    /// Fills in variables. A few lines can double a value again and again, so the total is limited.
-    fn expand(&mut self, stage: &Stage, instruction: &Instruction, escape: char) -> Result<Command, Fault> {
+    /// Parses an instruction and expands its variables. A few lines can double a value many times, so the total is limited.
+    fn expand(
+        &mut self,
+        stage: &Stage,
+        instruction: &Instruction,
+        escape: char,
+    ) -> Result<Command, ParseError> {
         let unset = RefCell::new(BTreeSet::new());
         let size = Cell::new(self.llb.size);
         let values = |name: &str| {
@@ -133,7 +146,10 @@ impl Planner<'_> {
         let command = command::read(instruction, escape, &values);
         self.llb.size = size.get();
         if self.llb.size > buildkit::MAX_MESSAGE {
-            return Err(Fault::new(stage.line, "after variable expansion, the build is larger than 16 MiB"));
+            return Err(ParseError::new(
+                stage.line,
+                "after variable expansion, the build is larger than 16 MiB",
+            ));
         }
         for name in checks::variables(&instruction.original).filter(|name| unset.borrow().contains(*name)) {
             self.warn(
@@ -155,6 +171,7 @@ impl Planner<'_> {
         stage.config.record(created_by, true);
     }
 
+    /// ARG. A value comes from `--build-arg`, the default, a global ARG or a predefined argument, in this order.
     fn declare(&mut self, stage: &mut Stage, arguments: Vec<(String, Option<String>)>) {
         let mut line = "ARG".to_owned();
         for (name, default) in arguments {
@@ -171,11 +188,11 @@ impl Planner<'_> {
 }
 
 /// Takes the ONBUILD triggers out of a base image.
-fn triggers(config: &mut Config, line: usize) -> Result<Vec<Instruction>, Fault> {
+fn triggers(config: &mut Config, line: usize) -> Result<Vec<Instruction>, ParseError> {
     let mut all = Vec::new();
     for text in config.list("OnBuild") {
-        let file =
-            parse(&text).map_err(|fault| Fault::new(line, format!("ONBUILD {text}: {}", fault.reason)))?;
+        let file = parse(&text)
+            .map_err(|error| ParseError::new(line, format!("ONBUILD {text}: {}", error.reason)))?;
         let inherit =
             |one: Instruction| Instruction { line, original: format!("ONBUILD {}", one.original), ..one };
         all.extend(file.instructions.into_iter().map(inherit));
@@ -184,7 +201,7 @@ fn triggers(config: &mut Config, line: usize) -> Result<Vec<Instruction>, Fault>
     Ok(all)
 }
 
-/// Applies an instruction that changes no files. Answers its arguments for the history, unless they stay as written.
+/// Applies an instruction that changes no files. Returns its arguments for the history, unless they stay as written.
 fn configure(stage: &mut Stage, command: Command) -> Option<String> {
     let config = &mut stage.config;
     let joined = |pairs: &[(String, String)]| {

@@ -1,17 +1,22 @@
 //! Rules of the Dockerfile reference, each under its name. Rules about files are in `tests/conformance/build/cases.txt`.
 
+mod config;
+mod snapshots;
+
 use std::sync::Arc;
 
 use prost::Message as _;
 use serde_json::Value;
 
 use super::*;
+use crate::error::Error;
 use crate::language::lines::parse;
 
 /// Plans with `options` such as `target=a,build-arg:B=c`. Every image exists and has a CMD and a variable.
 pub(crate) fn planned(text: &str, options: &str) -> Result<Box<Plan>, String> {
     let file = Arc::new(SourceFile { name: "Dockerfile".into(), text: text.into() });
-    let explain = |fault: Fault| tonic::Status::from(fault.in_file(&file)).message().to_owned();
+    let explain =
+        |error: ParseError| tonic::Status::from(Error::in_dockerfile(error, &file)).message().to_owned();
     let mut input = Input {
         source: &file,
         file: &parse(text).map_err(explain)?,
@@ -26,7 +31,7 @@ pub(crate) fn planned(text: &str, options: &str) -> Result<Box<Plan>, String> {
             Planned::Ready(plan) => return Ok(plan),
             Planned::Needs(all) => input.origins.extend(all.into_keys().map(|wanted| {
                 let image =
-                    Llb::source(source::source(format!("docker-image://{}", wanted.0), &[]), None, "");
+                    Llb::source(source::source(format!("docker-image://{}", wanted.name), &[]), None, "");
                 let config = serde_json::from_value(json!({"config": {"Cmd": ["sh"], "Env": ["PATH=/bin"]}}));
                 (wanted, Origin::Graph(image, Config(config.unwrap())))
             })),
@@ -99,6 +104,8 @@ rules! {
     onbuild_is_not_inherited_by_grandchildren: "FROM a AS b\nONBUILD ENV A=x$A\nFROM b AS c\nFROM c", "" => "A=x]";
     onbuild_may_copy_from_a_stage: "FROM other AS b\nFROM a AS c\nONBUILD COPY --from=b / /\nFROM c", "" => "docker-image://other";
     onbuild_may_have_a_heredoc: "FROM a AS b\nONBUILD RUN <<E\nscript\nE\nFROM b", "" => "args: [/bin/sh, -c, script";
+    shm_size_is_a_size: "FROM a\nRUN b", "shm-size=64m" => "size: 67108864";
+    a_malformed_shm_size_is_refused: "FROM a\nRUN b", "shm-size=big" => "invalid --shm-size";
     an_error_names_line_and_column: "FROM a\nCOPY --link \\\n  --chwon=1 b /", "" => "Dockerfile:3:3";
     variables_cannot_grow_without_bound: &format!("FROM a\nENV A=x\n{}{}", "ENV A=$A$A\n".repeat(19), "ENV B=$A\n".repeat(40)), "" => "16 MiB";
     stages_cannot_nest_without_bound: &format!("FROM a AS b\n{}", "FROM b AS b\n".repeat(MAX_NESTING)), "" => "more than 100 stages";

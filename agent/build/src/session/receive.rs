@@ -14,7 +14,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Streaming};
 
 use super::Session;
-use crate::error::{Error, Result};
+use crate::error::{Failure, Invalid, Result};
 
 /// Files and bytes that are requested ahead. They arrive in any order, and wait in memory for their turn.
 const FILES_AHEAD: usize = 256;
@@ -29,10 +29,6 @@ pub(crate) struct Transfer {
     pending: HashMap<u32, (u64, VecDeque<Vec<u8>>)>,
 }
 
-fn broken() -> Error {
-    Error::failed("the transfer of the client's files was interrupted")
-}
-
 impl Session {
     /// Directories come before their content.
     pub(crate) async fn list(&self, filter: &Filter) -> Result<(Vec<Stat>, Transfer)> {
@@ -44,9 +40,7 @@ impl Session {
         let mut transfer = Transfer { packets, requests, pending: HashMap::new() };
         while let Some(stat) = transfer.expect(PacketType::PacketStat).await?.stat {
             if files.len() == MAX_FILES {
-                return Err(Error::invalid(format!(
-                    "a context has at most {MAX_FILES} files; leave some out with .dockerignore"
-                )));
+                return Err(Invalid::TooManyFiles(MAX_FILES).into());
             }
             files.push(stat);
         }
@@ -56,9 +50,9 @@ impl Session {
 
 impl Transfer {
     async fn expect(&mut self, kind: PacketType) -> Result<Packet> {
-        match self.packets.message().await?.ok_or_else(broken)? {
+        match self.packets.message().await?.ok_or(Failure::TransferInterrupted)? {
             packet if packet.r#type() == kind => Ok(packet),
-            other => Err(Error::failed(String::from_utf8_lossy(&other.data))),
+            other => Err(Failure::TransferRefused(String::from_utf8_lossy(&other.data).into_owned()).into()),
         }
     }
 
@@ -77,12 +71,17 @@ impl Transfer {
                     || self.pending.len() < FILES_AHEAD && ahead + size(stat) <= BYTES_AHEAD)
             {
                 if size(stat) > 0 {
-                    self.requests.send(packet(PacketType::PacketReq, next)).await.map_err(|_| broken())?;
+                    self.requests
+                        .send(packet(PacketType::PacketReq, next))
+                        .await
+                        .map_err(|_| Failure::TransferInterrupted)?;
                     self.pending.insert(next, (size(stat), VecDeque::new()));
                 }
-                (requested, ahead) = (requested + 1, ahead + size(stat));
+                requested += 1;
+                ahead += size(stat);
             }
-            header(stat, &mut buffer).map_err(|error| Error::invalid(error).context(&stat.path))?;
+            header(stat, &mut buffer)
+                .map_err(|error| Invalid::ContextEntry { path: stat.path.clone(), source: error.into() })?;
             while let Some(chunk) = self.chunk(id, &stat.path).await? {
                 buffer.extend_from_slice(&chunk);
                 if buffer.len() >= buildkit::CHUNK
@@ -95,7 +94,7 @@ impl Transfer {
             ahead -= size(stat);
         }
         buffer.extend([0; 1024]);
-        // All has arrived: what remains is courtesy to both sides.
+        // Every file has arrived, so a failure to close either stream does not fail the build.
         let _ = archive.send(Some(buffer.into())).await;
         let _ = self.requests.send(packet(PacketType::PacketFin, 0)).await;
         let _ = self.packets.message().await;
@@ -107,12 +106,12 @@ impl Transfer {
             match chunks.pop_front() {
                 Some(chunk) if !chunk.is_empty() => return Ok(Some(chunk)),
                 Some(_) if *expected > 0 => {
-                    return Err(Error::failed(format!("{path} is unreadable, or shrank while it was sent")));
+                    return Err(Failure::FileTruncated(path.to_owned()).into());
                 }
                 Some(_) => drop(self.pending.remove(&id)),
                 None => {
                     let Packet { id, mut data, .. } = self.expect(PacketType::PacketData).await?;
-                    let (expected, chunks) = self.pending.get_mut(&id).ok_or_else(broken)?;
+                    let (expected, chunks) = self.pending.get_mut(&id).ok_or(Failure::TransferInterrupted)?;
                     // Of a file that has grown, such as a log, the listed part is taken.
                     if data.is_empty() || *expected > 0 {
                         data.truncate(usize::try_from(*expected).unwrap_or(usize::MAX));
@@ -160,4 +159,57 @@ fn header(stat: &Stat, buffer: &mut Vec<u8>) -> std::io::Result<()> {
     }
     // The builder ends the archive with two blocks.
     builder.into_inner().map(|buffer| buffer.truncate(buffer.len() - 1024))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stat(path: &str, unix_mode: u32, linkname: &str) -> Stat {
+        let mode = mode::to_wire(unix_mode);
+        Stat { path: path.into(), mode, linkname: linkname.into(), uid: 1000, gid: 1000, ..Stat::default() }
+    }
+
+    #[test]
+    fn context_files_keep_type_mode_and_long_names_but_belong_to_root() {
+        let long = "d/".repeat(100) + "file";
+        let mut archive = Vec::new();
+        for stat in [
+            stat("d", mode::DIRECTORY | 0o750, ""),
+            stat(&long, mode::FILE | 0o4755, ""),
+            stat("soft", mode::SYMLINK | 0o777, "/etc/hosts"),
+            stat("hard", mode::FILE | 0o644, "other"),
+        ] {
+            header(&stat, &mut archive).unwrap();
+        }
+        let mut entries = Vec::new();
+        for entry in tar::Archive::new(archive.as_slice()).entries().unwrap().map(Result::unwrap) {
+            let header = entry.header();
+            assert_eq!((header.uid().unwrap(), header.gid().unwrap()), (0, 0));
+            entries.push(format!(
+                "{} {:?} {:o}",
+                entry.path().unwrap().display(),
+                header.entry_type(),
+                header.mode().unwrap()
+            ));
+        }
+        assert_eq!(
+            entries,
+            ["d Directory 750", &format!("{long} Regular 4755"), "soft Symlink 777", "hard Link 644"]
+        );
+    }
+
+    #[test]
+    fn a_path_outside_the_context_is_refused() {
+        assert!(header(&stat("a/../../b", mode::FILE, ""), &mut Vec::new()).is_err());
+    }
+
+    #[test]
+    fn only_regular_files_have_content_to_request() {
+        let sized = |stat, bytes| size(&Stat { size: bytes, ..stat });
+        assert_eq!(sized(stat("a", mode::FILE, ""), 5), 5);
+        assert_eq!(sized(stat("a", mode::FILE, ""), -5), 0);
+        assert_eq!(sized(stat("a", mode::FILE, "hard link target"), 5), 0);
+        assert_eq!(sized(stat("a", mode::DIRECTORY, ""), 4096), 0);
+    }
 }

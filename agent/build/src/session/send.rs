@@ -13,7 +13,7 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use super::{Session, request};
 use crate::error::{Error, Result};
-use crate::solve::select::walk;
+use crate::select::walk;
 
 /// Messages that wait for the client.
 const QUEUE: usize = 32;

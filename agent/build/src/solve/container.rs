@@ -8,9 +8,10 @@ use agent_engine::image::{Draft, Platform};
 use agent_engine::{Engine, Logging};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
-use super::{Build, Layer};
+use super::Build;
 use crate::error::Result;
 use crate::plan::Config;
+use crate::snapshot::Layer;
 
 pub(crate) struct Container {
     engine: Engine,

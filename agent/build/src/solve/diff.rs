@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use agent_engine::files::{FileKind, LayerWriter, Tree};
 
-use super::select::{hash, split, walk};
-use super::{Build, Layer, Snapshot, now_ms};
+use super::{Build, now_ms};
 use crate::error::Result;
+use crate::select::{hash, split, walk};
+use crate::snapshot::{Layer, Snapshot};
 
+/// If `upper` is built on `lower`, its additional layers; otherwise one new layer with the changed files.
 pub(super) async fn between(build: &Build, lower: Vec<Layer>, mut upper: Vec<Layer>) -> Result<Vec<Layer>> {
     if lower.len() <= upper.len()
         && lower.iter().zip(&upper).all(|(one, other)| one.identity == other.identity)
@@ -52,26 +54,25 @@ fn changed(lower: &Tree, upper: &Tree) -> Result<Vec<Vec<u8>>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::select::tests::directory;
+
+    /// The entries of the layer that turns one directory into another; each is made by a shell script.
+    fn diff(lower: &str, upper: &str) -> Vec<String> {
+        let (_lower, lower) = directory(lower);
+        let (_upper, upper) = directory(upper);
+        changed(&lower, &upper).unwrap().into_iter().map(|path| String::from_utf8(path).unwrap()).collect()
+    }
 
     #[test]
-    fn content_counts_and_times_do_not() {
-        let folders = [
-            "echo 1 > same; echo 1 > other; mkdir -p gone/deep",
-            "echo 1 > same; touch -d @9 same; echo 2 > other; > new",
-        ]
-        .map(|script| {
-            let folder = tempfile::tempdir().unwrap();
-            assert!(
-                std::process::Command::new("sh")
-                    .args(["-ec", script])
-                    .current_dir(&folder)
-                    .status()
-                    .unwrap()
-                    .success()
-            );
-            folder
-        });
-        let [lower, upper] = folders.each_ref().map(|folder| Tree::open(folder.path()).unwrap());
-        assert_eq!(changed(&lower, &upper).unwrap(), ["new", "other", "gone"].map(Vec::from));
+    fn content_and_modes_count_and_timestamps_do_not() {
+        let upper = "echo 1 > a; touch -d @9 a; echo 2 > b; echo 1 > c; chmod +x c; touch new";
+        assert_eq!(diff("echo 1 | tee a b > c", upper), ["b", "c", "new"]);
+    }
+
+    #[test]
+    fn a_removed_or_replaced_directory_is_one_entry() {
+        assert_eq!(diff("mkdir -p gone/deep; touch gone/deep/file", ":"), ["gone"]);
+        assert_eq!(diff("mkdir a; touch a/file", "touch a"), ["a"]);
+        assert_eq!(diff("mkdir a; touch a/file", "mkdir a"), ["a/file"]);
     }
 }

@@ -6,11 +6,12 @@ use buildkit::pb::file_action::Action;
 use buildkit::pb::user_opt::User;
 use buildkit::pb::{ChownOpt, FileActionCopy, UserOpt};
 
-use super::select::{Match, matches, split};
-use super::{Build, Layer, Snapshot};
-use crate::error::{Error, Result};
+use super::Build;
+use crate::error::{Failure, Result};
 use crate::graph::{self, Read, Selection};
 use crate::language::mode;
+use crate::select::{Match, matches, split};
+use crate::snapshot::{Layer, Snapshot};
 
 /// Something to write at a path of the layer.
 enum Item {
@@ -29,6 +30,7 @@ struct Items<'a> {
     all: Vec<(Vec<u8>, Item, Rewrite)>,
 }
 
+/// Writes the layer of a COPY, ADD or WORKDIR. `sources` are the solved `reads`.
 pub(super) async fn apply(
     build: &Build,
     actions: &[Action],
@@ -46,19 +48,20 @@ pub(super) async fn apply(
         items.add(action, &read.selection, source).await?;
     }
     let Items { base, all, .. } = items;
-    let owner = owner.unwrap_or_default();
+    let (uid, gid) = owner.unwrap_or_default();
     let now = build.now();
     let written = build.staging().layer(move |sink| {
         let mut writer = LayerWriter::new(sink, Some(base), Rewrite::default(), now);
         for (path, item, rewrite) in all {
             writer.rewrite(rewrite);
-            item.write(&mut writer, &path, owner)?;
+            item.write(&mut writer, &path, uid, gid)?;
         }
         Ok(writer.finish()?)
     });
     Ok(written.await?)
 }
 
+/// Resolves `--chown` to IDs with the `/etc/passwd` and `/etc/group` of `accounts`.
 async fn look_up(build: &Build, owner: &ChownOpt, accounts: &Snapshot) -> Result<(u32, u32)> {
     let text = |who: &Option<UserOpt>| match who.as_ref()?.user.as_ref()? {
         User::ByName(named) => Some(named.name.clone()),
@@ -70,7 +73,9 @@ async fn look_up(build: &Build, owner: &ChownOpt, accounts: &Snapshot) -> Result
 }
 
 impl Item {
-    fn write(&self, writer: &mut LayerWriter<'_>, path: &[u8], owner: (u32, u32)) -> Result<(), PackFault> {
+    /// Writes the item and its missing parent directories, which get this owner.
+    fn write(&self, writer: &mut LayerWriter<'_>, path: &[u8], uid: u32, gid: u32) -> Result<(), PackFault> {
+        let owner = (uid, gid);
         writer.directory(
             split(path).0,
             owner,
@@ -91,10 +96,6 @@ impl Item {
     }
 }
 
-fn not_found(path: &str) -> Error {
-    Error::failed(format!("{path:?}: not found"))
-}
-
 impl Items<'_> {
     fn is_directory(&self, path: &[u8]) -> Result<bool> {
         Ok(self.base.look(path, false)?.is_some_and(|found| found.info.kind == FileKind::Directory))
@@ -104,7 +105,7 @@ impl Items<'_> {
         let resolved = self.base.resolve(path.as_bytes())?;
         match makes_parents || self.is_directory(split(&resolved).0)? {
             true => Ok(resolved),
-            false => Err(Error::failed(format!("cannot create {path:?}: its directory does not exist"))),
+            false => Err(Failure::NoParentDirectory(path.to_owned()).into()),
         }
     }
 
@@ -140,7 +141,7 @@ impl Items<'_> {
                     },
                 )?;
                 if all.is_empty() && !rm.allow_not_found && !rm.allow_wildcard {
-                    return Err(not_found(&rm.path));
+                    return Err(Failure::PathNotFound(rm.path.clone()).into());
                 }
                 self.all
                     .extend(all.into_iter().map(|found| (found.path, Item::Whiteout, Rewrite::default())));
@@ -159,17 +160,14 @@ impl Items<'_> {
         let searched = tree.clone();
         let wanted = selection.clone();
         let all = tokio::task::spawn_blocking(move || matches(&searched, &wanted)).await??;
-        let is_lacking = all.is_empty() && !(selection.has_wildcards && copy.allow_empty_wildcard);
+        let is_missing = all.is_empty() && !(selection.has_wildcards && copy.allow_empty_wildcard);
         let required =
             copy.required_paths.iter().find(|path| !matches!(tree.look(path.as_bytes(), false), Ok(Some(_))));
-        match required.or(is_lacking.then_some(&copy.src)) {
+        match required.or(is_missing.then_some(&copy.src)) {
             Some(path) if is_context => {
-                return Err(Error::failed(format!(
-                    "{} in the build context, or excluded by .dockerignore",
-                    not_found(path)
-                )));
+                return Err(Failure::NotInContext(path.clone()).into());
             }
-            Some(path) => return Err(not_found(path)),
+            Some(path) => return Err(Failure::PathNotFound(path.clone()).into()),
             None => {}
         }
         let mut rewrite = self.rewrite(copy.timestamp);
@@ -180,11 +178,11 @@ impl Items<'_> {
         };
         rewrite.mode = mode::is_mode(&rewrite.mode_text).then_some(mode::apply);
         let dest = self.resolve(&copy.dest, copy.create_dest_path)?;
-        let is_made = |(path, item, _): &(Vec<u8>, Item, _)| {
+        // An earlier source of the same instruction may have made the destination a directory.
+        let is_made = self.all.iter().any(|(path, item, _)| {
             *path == dest && matches!(item, Item::Copy(_, found, _) if found.is_directory)
-        };
-        let mut into_directory =
-            copy.dest.ends_with('/') || self.is_directory(&dest)? || self.all.iter().any(is_made);
+        });
+        let mut into_directory = copy.dest.ends_with('/') || self.is_directory(&dest)? || is_made;
         for found in all {
             if copy.attempt_unpack_docker_compatibility
                 && let Some(unpacked) = self.unpack(&tree, &found).await?
@@ -208,6 +206,7 @@ impl Items<'_> {
         Ok(())
     }
 
+    /// For ADD: the content of a source if it is an archive.
     async fn unpack(&self, tree: &Tree, found: &Match) -> Result<Option<Tree>> {
         if !is_archive(tree, &found.path).await {
             return Ok(None);

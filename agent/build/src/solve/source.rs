@@ -1,21 +1,23 @@
-//! What a graph begins with, by the scheme of its identifier.
+//! Sources, the leaves of a graph: images, client directories, Git repositories and downloads.
 
 mod git;
 mod http;
 pub(crate) mod image;
-pub(crate) mod local;
+mod local;
 mod policy;
+mod resolve;
 
 use std::sync::Arc;
 
 use buildkit::pb::SourceOp;
 use futures::FutureExt as _;
 
-use super::{Build, Snapshot};
-use crate::error::{Error, Result};
+use super::Build;
+use crate::error::{Invalid, Result};
 use crate::graph::Node;
 use crate::options::Options;
 use crate::progress::Vertex;
+use crate::snapshot::Snapshot;
 
 pub(super) async fn fetch(build: &Arc<Build>, node: &Node, source: &SourceOp) -> Result<Snapshot> {
     let vertex = build.progress.vertex(&node.id, &node.name);
@@ -35,6 +37,6 @@ async fn by_scheme(build: &Build, node: &Node, source: &SourceOp, vertex: &Verte
         ("http" | "https", _) => {
             Snapshot::Files(http::download(build, &source.identifier, &options).boxed().await?.into())
         }
-        _ => return Err(Error::invalid(format!("unsupported source {:?}", source.identifier))),
+        _ => return Err(Invalid::UnsupportedSource(source.identifier).into()),
     })
 }

@@ -1,73 +1,46 @@
-//! Steps and their cache keys.
-//!
-//! A step's **key** is made of the layers below it, its operation, and the content of what it reads. To know that content
-//! another stage may have to be built first. So such a step also has a **recipe**: a digest of all operations and sources
-//! that lead to it, which takes no step to compute. The cache knows which key a recipe came to last time, and a stage that
-//! is only copied from need then not be there at all.
+//! Solves one step: computes its cache key, looks it up, and runs the step on a miss.
 
 use std::sync::Arc;
 
-use agent_engine::content::Digest;
-use buildkit::pb;
 use futures::future::{BoxFuture, FutureExt as _, try_join_all};
-use prost::Message as _;
 
-use super::{Build, Layer, Snapshot, Solved, exec, files, select};
+use super::{Build, Solved, exec, files, key};
 use crate::cache::Entry;
 use crate::error::{Error, Result};
-use crate::graph::{Kind, Node, Selection, State, Step, Work, is_output};
+use crate::graph::{Kind, Node, Selection, State, Step, Work};
+use crate::snapshot::{Layer, Snapshot};
 
-fn hash(parts: &[String]) -> String {
-    Digest::of(parts.join("\n").as_bytes()).hex().to_owned()
-}
-
-fn identity(layers: &[Layer]) -> String {
-    hash(&layers.iter().map(|layer| layer.identity.clone()).collect::<Vec<_>>())
-}
-
-/// A digest of what a step does. Proxies and addresses of hosts differ between machines and do not count.
-fn operation(build: &Build, node: &Node, work: &Work) -> String {
-    let mut bytes = format!("{:?}", build.epoch).into_bytes();
-    match work {
-        Work::Files(actions) => actions.iter().for_each(|action| action.encode(&mut bytes)),
-        Work::Exec(exec) => {
-            let meta =
-                exec.meta.clone().map(|meta| pb::Meta { proxy_env: None, extra_hosts: Vec::new(), ..meta });
-            bytes.extend(
-                node.platform.to_string().bytes().chain(pb::ExecOp { meta, ..*exec.clone() }.encode_to_vec()),
-            );
-        }
-    }
-    Digest::of(&bytes).to_string()
-}
-
+/// The digest of all operations and sources that lead to a node. It fetches sources, but runs no step.
 fn recipe(build: &Arc<Build>, node: &Arc<Node>) -> BoxFuture<'static, Result<String>> {
     let this = Arc::clone(build);
     let node = Arc::clone(node);
     build.recipes.get(node.id.clone(), async move {
         let whole = Selection::default();
         let (own, reads) = match &node.kind {
-            Kind::Step(step) => (operation(&this, &node, &step.work), step.reads.as_slice()),
+            Kind::Step(step) => {
+                (key::of_operation(&step.work, &node.platform, this.epoch), step.reads.as_slice())
+            }
             Kind::Diff(..) => ("diff".to_owned(), &[][..]),
             _ => ("merge".to_owned(), &[][..]),
         };
         let mut parts = Vec::new();
         for (index, state) in node.kind.inputs().into_iter().enumerate() {
             let read = index.checked_sub(1).and_then(|index| reads.get(index));
-            parts.push(ingredient(&this, state, read.map_or(&whole, |read| &read.selection)));
+            parts.push(input_digest(&this, state, read.map_or(&whole, |read| &read.selection)));
         }
-        Ok(hash(&[own, hash(&try_join_all(parts).await?)]))
+        Ok(key::hash(&[own, key::hash(&try_join_all(parts).await?)]))
     })
 }
 
-async fn ingredient(build: &Arc<Build>, state: &State, selection: &Selection) -> Result<String> {
+/// What an input adds to a recipe: its own recipe if it is built, its content if it is a source.
+async fn input_digest(build: &Arc<Build>, state: &State, selection: &Selection) -> Result<String> {
     match state {
         Some(output) if is_built(state) => {
             Ok(format!("{}/{}", recipe(build, &output.node).await?, output.index))
         }
         _ => match build.solve(state).await? {
-            Snapshot::Layers(layers) => Ok(identity(&layers)),
-            files @ Snapshot::Files(_) => select::digest(build, &files, selection).await,
+            Snapshot::Layers(layers) => Ok(key::of_layers(&layers)),
+            files @ Snapshot::Files(_) => build.digest(&files, selection).await,
         },
     }
 }
@@ -78,9 +51,11 @@ fn is_built(state: &State) -> bool {
 
 pub(super) async fn solve(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> Result<Solved> {
     if let Work::Exec(exec) = &step.work {
+        // Before the lookup: a cached result must not bypass `--allow`.
         exec::check_entitlements(build, exec)?;
     }
     let solve_reads = || try_join_all(step.reads.iter().map(|read| build.solve(&read.from))).boxed();
+    // While the base is solved: solve what the step reads too, unless its recipe has a known key.
     let beside_base = async {
         let has_recipe = step.reads.iter().any(|read| is_built(&read.from));
         let recipe = if has_recipe { Some(recipe(build, node).await?) } else { None };
@@ -94,18 +69,19 @@ pub(super) async fn solve(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> 
         Ok::<_, Error>((recipe, last_key))
     };
     let (base, (recipe, last_key)) = tokio::try_join!(build.layers(&step.base), beside_base)?;
-    let attempt = Attempt { build, node, step, prefix: identity(&base), base, recipe };
+    let attempt = Attempt { build, node, step, prefix: key::of_layers(&base), base, recipe };
     if let Some(key) = last_key.filter(|key| key.starts_with(&attempt.prefix))
         && let Some(solved) = attempt.find(&key).await?
     {
         return Ok(solved);
     }
     let reads = solve_reads().await?;
-    let mut parts = vec![operation(build, node, &step.work)];
+    let mut digests = Vec::new();
     for (snapshot, read) in reads.iter().zip(&step.reads) {
-        parts.push(select::digest(build, snapshot, &read.selection).await?);
+        digests.push(build.digest(snapshot, &read.selection).await?);
     }
-    let key = format!("{}:{}", attempt.prefix, hash(&parts));
+    let operation = key::of_operation(&step.work, &node.platform, build.epoch);
+    let key = key::of_step(&attempt.prefix, operation, digests);
     if node.ignores_cache {
         return attempt.run(&key, &reads).await;
     }
@@ -129,18 +105,10 @@ struct Attempt<'a> {
 }
 
 impl Attempt<'_> {
-    /// One key for each output.
-    fn keys(&self, key: &str) -> Vec<String> {
-        let more = match &self.step.work {
-            Work::Exec(exec) => exec.mounts.iter().filter(|mount| is_output(mount)).count(),
-            Work::Files(_) => 0,
-        };
-        [key.to_owned()].into_iter().chain((0..more).map(|index| format!("{key}/{index}"))).collect()
-    }
-
+    /// The cached result, if the cache has every output.
     async fn find(&self, key: &str) -> Result<Option<Solved>> {
         let mut entries = Vec::new();
-        for key in self.keys(key) {
+        for key in key::of_outputs(key, &self.step.work) {
             let Some(entry) = self.build.cached(&key, &self.node.name).boxed().await? else {
                 return Ok(None);
             };
@@ -150,6 +118,7 @@ impl Attempt<'_> {
         self.finish(entries, true).await.map(Some)
     }
 
+    /// Runs the step and stores its outputs under `key`.
     async fn run(&self, key: &str, reads: &[Snapshot]) -> Result<Solved> {
         let Self { build, node, base, .. } = self;
         let vertex = build.progress.vertex(&node.id, &node.name);
@@ -162,7 +131,7 @@ impl Attempt<'_> {
             };
             let mut entries = Vec::new();
             let created_ms = super::now_ms();
-            for (key, layer) in self.keys(key).into_iter().zip(layers) {
+            for (key, layer) in key::of_outputs(key, &self.step.work).into_iter().zip(layers) {
                 build.staging().remember(&key, &node.name, layer.clone(), created_ms).await?;
                 entries.push(Entry { key, recipe: None, layer, created_ms });
             }

@@ -10,12 +10,13 @@ use agent_engine::files::Tree;
 use buildkit::pb::{self, CacheSharingOpt, ExecOp, MountType};
 use tokio::sync::OwnedMutexGuard;
 
-use crate::error::{Error, Result};
+use crate::error::{Failure, Invalid, Result};
 use crate::graph::{Selection, clean, is_output};
 use crate::session::ssh::SshSocket;
-use crate::solve::{Build, Snapshot, select};
+use crate::snapshot::Snapshot;
+use crate::solve::Build;
 
-/// What must live as long as the container.
+/// The mounts of one command. Its sockets and cache locks are released when this is dropped.
 #[derive(Default)]
 pub(super) struct Mounts {
     pub(super) trees: Vec<(String, Vec<Digest>)>,
@@ -52,7 +53,8 @@ impl Mounts {
                 }
                 MountType::Tmpfs => {
                     let mut mount = Mount { kind: Kind::Tmpfs, ..Mount::default() };
-                    (mount.tmpfs.size_bytes, mount.tmpfs.options) = (size, vec!["exec".to_owned()]);
+                    mount.tmpfs.size_bytes = size;
+                    mount.tmpfs.options = vec!["exec".to_owned()];
                     Some(mount)
                 }
                 MountType::Secret => {
@@ -67,8 +69,7 @@ impl Mounts {
         }
         for pb::SecretEnv { id, name, optional } in &exec.secretenv {
             let Some(value) = secret(build, id, *optional).await? else { continue };
-            let value = String::from_utf8(value)
-                .map_err(|_| Error::invalid(format!("secret {id} is not text; mount it as a file")))?;
+            let value = String::from_utf8(value).map_err(|_| Invalid::BinarySecret(id.clone()))?;
             config.secret_env.push(format!("{name}={value}"));
         }
         for volume in &all.exclusive {
@@ -96,11 +97,8 @@ impl Mounts {
     async fn cache(&mut self, build: &Build, wanted: &pb::Mount, source: &Snapshot) -> Result<Mount> {
         let options = wanted.cache_opt.clone().unwrap_or_default();
         // Another seed, or another owner, is another cache.
-        let name = format!(
-            "{} {:.19}",
-            options.id,
-            select::digest(build, source, &Selection::of(&wanted.selector)).await?
-        );
+        let name =
+            format!("{} {:.19}", options.id, build.digest(source, &Selection::of(&wanted.selector)).await?);
         let seed = if wanted.input < 0 { None } else { Some(selected(build, wanted, source).await?) };
         let volume = build.building.cache(name.trim_end(), seed).await?;
         self.exclusive.extend((options.sharing() != CacheSharingOpt::Shared).then(|| volume.clone()));
@@ -110,12 +108,12 @@ impl Mounts {
     }
 
     async fn ssh(&mut self, build: &Build, wanted: &pb::SshOpt) -> Result<Option<Mount>> {
-        let socket = match build.session() {
+        let socket = match build.client.session() {
             Ok(session) => session.ssh_socket(build.engine(), wanted).await?,
             Err(_) => None,
         };
         if socket.is_none() && !wanted.optional {
-            return Err(Error::failed(format!("no SSH agent {:?}: build with --ssh {0}", wanted.id)));
+            return Err(Failure::SshAgentNotFound(wanted.id.clone()).into());
         }
         let source = socket.as_ref().map(|socket| socket.path.to_string_lossy().into_owned());
         self.sockets.extend(socket);
@@ -126,16 +124,13 @@ impl Mounts {
 async fn selected(build: &Build, wanted: &pb::Mount, source: &Snapshot) -> Result<(Tree, Vec<u8>)> {
     let tree = build.tree(source).await?;
     let path = tree.resolve(wanted.selector.as_bytes())?;
-    tree.look(&path, false)?
-        .ok_or_else(|| Error::failed(format!("cannot mount {:?}: not found", wanted.selector)))?;
+    tree.look(&path, false)?.ok_or_else(|| Failure::MountSourceNotFound(wanted.selector.clone()))?;
     Ok((tree, path))
 }
 
 async fn secret(build: &Build, id: &str, is_optional: bool) -> Result<Option<Vec<u8>>> {
-    match build.secret(id).await? {
-        None if !is_optional => {
-            Err(Error::failed(format!("secret {id}: not found; build with --secret id={id},src=FILE")))
-        }
+    match build.client.secret(id).await? {
+        None if !is_optional => Err(Failure::SecretNotFound(id.to_owned()).into()),
         found => Ok(found),
     }
 }

@@ -9,11 +9,12 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use buildkit::pb::SshOpt;
 use tokio::process::Command;
 
-use crate::error::{Error, Result};
+use crate::error::{Failure, Invalid, Result};
 use crate::options::Options;
 use crate::plan::source::{is_web, redacted};
 use crate::scratch::Scratch;
-use crate::solve::{Build, Files};
+use crate::snapshot::Files;
+use crate::solve::Build;
 
 /// `address` is `host/path#reference:directory`.
 pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -> Result<Files> {
@@ -23,12 +24,12 @@ pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -
     let shown = redacted(&url);
     let url = url.split('#').next().unwrap_or_default();
     if url.starts_with('-') || reference.starts_with('-') {
-        return Err(Error::invalid(format!("invalid repository {shown}#{reference}")));
+        return Err(Invalid::Repository { url: shown, reference: reference.to_owned() }.into());
     }
     let scratch = Scratch::new(build.engine())?;
     let mut git =
         Git { directory: scratch.path().to_owned(), variables: authorization(build, url, options).await? };
-    let agent = match (options.get("git.mountsshsock"), build.session()) {
+    let agent = match (options.get("git.mountsshsock"), build.client.session()) {
         (Some(id), Ok(session)) => {
             session
                 .ssh_socket(build.engine(), &SshOpt { id: id.to_owned(), mode: 0o600, ..SshOpt::default() })
@@ -42,15 +43,15 @@ pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -
         .await
         .map_err(|error| error.context(&shown))?;
     if let Some(expected) = options.get("git.checksum").filter(|expected| !commit.starts_with(expected)) {
-        return Err(Error::failed(format!(
-            "checksum mismatch: {shown} is at commit {commit}, not {expected}"
-        )));
+        return Err(
+            Failure::CommitMismatch { url: shown, actual: commit, expected: expected.to_owned() }.into()
+        );
     }
     build.materials.lock().insert(format!("{shown}#{reference}"), format!("sha1:{commit}"));
     let tree = Tree::open(scratch.path())?;
     let path = tree.resolve(directory.as_bytes())?;
     if !tree.look(&path, false)?.is_some_and(|found| found.info.kind == FileKind::Directory) {
-        return Err(Error::failed(format!("{shown} has no directory {directory}")));
+        return Err(Failure::NotInRepository { url: shown, directory: directory.to_owned() }.into());
     }
     let keeps_git = options.is_on("git.keepgitdir");
     let wanted = move |path: &[u8]| keeps_git || path != b".git" && !path.ends_with(b"/.git");
@@ -63,7 +64,7 @@ async fn authorization(build: &Build, url: &str, options: &Options) -> Result<Ve
     for suffix in [format!(".{}", origin.rsplit('/').next().unwrap_or_default()), String::new()] {
         for (key, is_token) in [("git.authheadersecret", false), ("git.authtokensecret", true)] {
             let Some(name) = options.get(key).filter(|_| is_web(url)) else { continue };
-            let Some(secret) = build.secret(&format!("{name}{suffix}")).await? else { continue };
+            let Some(secret) = build.client.secret(&format!("{name}{suffix}")).await? else { continue };
             let secret = String::from_utf8_lossy(secret.trim_ascii());
             let value = if is_token {
                 format!("Basic {}", BASE64_STANDARD.encode(format!("x-access-token:{secret}")))
@@ -86,7 +87,7 @@ struct Git {
 }
 
 impl Git {
-    /// Checks a reference out, with its submodules, and answers the commit.
+    /// Checks a reference out, with its submodules, and returns the commit.
     async fn fetch(&self, url: &str, reference: &str) -> Result<String> {
         self.run(&["init", "--quiet"]).await?;
         self.run(&["remote", "add", "origin", url]).await?;
@@ -125,14 +126,12 @@ impl Git {
             .envs(self.variables.iter().cloned())
             .stdin(Stdio::null())
             .kill_on_drop(true);
-        let output = command.output().await.map_err(|error| {
-            Error::failed(format!("cannot run git: {error}; install it on the agent's host"))
-        })?;
+        let output = command.output().await.map_err(|error| Failure::GitNotRunnable(error.into()))?;
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim().to_owned();
         if output.status.success() {
             Ok(text(&output.stdout))
         } else {
-            Err(Error::failed(text(&output.stderr)))
+            Err(Failure::Git { stderr: text(&output.stderr) }.into())
         }
     }
 }

@@ -10,12 +10,13 @@ use futures::{StreamExt as _, stream};
 use tokio::io::AsyncWriteExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::error::{Error, Result};
+use crate::error::{Failure, Result};
 use crate::options::Options;
 use crate::plan::source::{file_name, redacted};
 use crate::scratch::Scratch;
 use crate::session::request;
-use crate::solve::{Build, Files};
+use crate::snapshot::Files;
+use crate::solve::Build;
 
 pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Result<Files> {
     let expected = options.parse::<Digest>("http.checksum")?;
@@ -23,7 +24,7 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
     let (mut chunks, modified) =
         match url.strip_prefix(buildkit::UPLOADS).filter(|path| path.starts_with('/')) {
             Some(path) => {
-                let upload = UploadClient::new(build.session()?.channel.clone())
+                let upload = UploadClient::new(build.client.session()?.channel.clone())
                     .pull(request(stream::empty(), "urlpath", path))
                     .await?;
                 (upload.into_inner().map(|message| Some(message.ok()?.data.into())).boxed(), None)
@@ -36,8 +37,7 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
     let mut file = tokio::fs::File::create(scratch.path().join("file")).await?;
     let mut hasher = Hasher::new(expected.as_ref().map_or(Algorithm::Sha256, Digest::algorithm));
     while let Some(chunk) = chunks.next().await {
-        let chunk: bytes::Bytes =
-            chunk.ok_or_else(|| Error::failed(format!("the download of {shown} was interrupted")))?;
+        let chunk: bytes::Bytes = chunk.ok_or_else(|| Failure::DownloadInterrupted(shown.clone()))?;
         hasher.update(&chunk);
         file.write_all(&chunk).await?;
     }
@@ -45,7 +45,9 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
     let digest = hasher.finish();
     let file = file.into_std().await;
     if let Some(expected) = expected.filter(|expected| *expected != digest) {
-        return Err(Error::failed(format!("digest mismatch: {shown} has {digest}, not {expected}")));
+        return Err(
+            Failure::DigestMismatch { url: shown, actual: digest.into(), expected: expected.into() }.into()
+        );
     }
     build.materials.lock().insert(shown, digest.to_string());
     let mode = options.get("http.perm").and_then(|mode| u32::from_str_radix(mode, 8).ok());

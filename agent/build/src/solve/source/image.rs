@@ -1,18 +1,17 @@
 //! Images as sources: of this host, of a registry, or of an OCI layout that the client has.
 
-use std::sync::Arc;
-
 use agent_engine::content::Digest;
 use agent_engine::image::{Draft, LayerStep, Platform, PullOptions, PullProgress, Reference};
 use buildkit::gateway::ResolveSourceImageResponse;
 use buildkit::pb::SourceOp;
 use futures::future::try_join_all;
 
-use crate::error::{Error, Result};
+use crate::error::{Failure, Result};
 use crate::options::{Options, parse};
 use crate::plan::Config;
 use crate::progress::Vertex;
-use crate::solve::{Build, Layer};
+use crate::snapshot::Layer;
+use crate::solve::Build;
 use crate::store::Store;
 
 /// An image whose layers are on this host.
@@ -33,40 +32,7 @@ impl Resolved {
     }
 }
 
-impl Build {
-    pub(crate) async fn resolve(
-        self: &Arc<Self>,
-        source: SourceOp,
-        platform: &Platform,
-    ) -> Result<Arc<Resolved>> {
-        let build = Arc::clone(self);
-        let platform = platform.clone();
-        let resolving = self.images.get((source.identifier.clone(), platform.clone()), async move {
-            let name = source.identifier.trim_start_matches("docker-image://");
-            let vertex = build.progress.task(&format!("[internal] load metadata for {name}"));
-            let loaded = match Box::pin(super::policy::admit(&build, &source, &platform, &vertex)).await {
-                Ok(source) => load(&build, &source, &platform, &vertex).await,
-                Err(denied) => Err(denied),
-            };
-            vertex.end(loaded.map(Arc::new))
-        });
-        resolving.await
-    }
-
-    /// An image by the name that a person wrote, pulled anew if the build has `--pull`.
-    pub(crate) async fn image(self: &Arc<Self>, name: &str, platform: &Platform) -> Result<Arc<Resolved>> {
-        // Policies match on full names. An image id has none.
-        let is_id = name.trim_start_matches("sha256:").bytes().all(|byte| byte.is_ascii_hexdigit());
-        let name = if is_id { name.to_owned() } else { parse::<Reference>("image name", name)?.full() };
-        let mode = self.options.get("image-resolve-mode").unwrap_or_default();
-        self.resolve(
-            crate::plan::source::source(format!("docker-image://{name}"), &[("image.resolvemode", mode)]),
-            platform,
-        )
-        .await
-    }
-}
-
+/// Makes sure that an image is on this host. A local image wins over the registry unless the build has `--pull`.
 pub(super) async fn load(
     build: &Build,
     source: &SourceOp,
@@ -80,8 +46,8 @@ pub(super) async fn load(
         "oci-layout" => {
             let store = Store::Client(format!("oci:{}", options.get("oci.store").unwrap_or_default()));
             let digest = parse("digest", pin)?;
-            let draft = store.image(build, Some(&digest), platform).await?;
-            try_join_all(draft.layers.iter().map(|layer| store.fetch_layer(build, layer))).await?;
+            let draft = store.image(build.access(), Some(&digest), platform).await?;
+            try_join_all(draft.layers.iter().map(|layer| store.fetch_layer(build.access(), layer))).await?;
             (digest, draft)
         }
         _ => {
@@ -137,12 +103,12 @@ async fn pull(
         }
     };
     let options = PullOptions {
-        login: build.login(name).await,
+        login: build.client.login(name).await,
         platform: Some(platform.clone()),
         ..PullOptions::default()
     };
     let image = build.engine().images().pull(name, &options, report).await?;
     find(build, &image.id.to_string(), platform)
         .await?
-        .ok_or_else(|| Error::failed(format!("{name} has no variant for {platform}")))
+        .ok_or_else(|| Failure::NoVariant { image: name.to_string(), platform: platform.clone() }.into())
 }

@@ -1,51 +1,23 @@
-//! Directories of the client. A copy is kept from one build to the next, so that only changed files travel.
+//! Build contexts and other directories on the client's machine, as sources.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use buildkit::fsutil::Stat;
 use buildkit::transfer::Filter;
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
-use crate::error::{Error, Result};
+use crate::client::Client;
+use crate::error::{Error, Invalid, Result};
 use crate::options::Options;
 use crate::progress::Vertex;
 use crate::session::receive::size;
-use crate::solve::{Build, Client, Files};
+use crate::snapshot::Files;
+use crate::solve::Build;
 
 const MAX_PATTERNS: usize = 5000;
-const MAX_COPIES: usize = 8;
 
-/// The copies, the least recently used first.
-#[derive(Debug, Default)]
-pub(crate) struct Copies(Mutex<VecDeque<Copy>>);
-
-/// Its key, its files, and the list that they were made from.
-type Copy = (String, Arc<Files>, Vec<Stat>);
-
-impl Copies {
-    /// One that no build is using.
-    fn take(&self, key: &str) -> Option<(Files, Vec<Stat>)> {
-        let mut all = self.0.lock();
-        let place =
-            all.iter().rposition(|(known, files, _)| known == key && Arc::strong_count(files) == 1)?;
-        all.remove(place).and_then(|(_, files, listing)| Some((Arc::into_inner(files)?, listing)))
-    }
-
-    fn keep(&self, key: String, files: &Arc<Files>, listing: Vec<Stat>) {
-        let mut all = self.0.lock();
-        if all.len() == MAX_COPIES {
-            all.pop_front();
-        }
-        all.push_back((key, Arc::clone(files), listing));
-    }
-
-    pub(crate) fn clear(&self) {
-        self.0.lock().clear();
-    }
-}
-
+/// Brings the copy of a client directory up to date, transferring only what has changed.
 pub(super) async fn sync(
     build: &Build,
     name: &str,
@@ -56,19 +28,19 @@ pub(super) async fn sync(
         return Ok(Arc::clone(files));
     }
     // `bake` lets one build use the directories of another.
-    let other = options.get("local.session").and_then(|id| build.builder.0.sessions.get(id));
-    let session = other.as_ref().map_or_else(|| build.session(), Ok)?;
+    let other = options.get("local.session").and_then(|id| build.worker.sessions.get(id));
+    let session = other.as_ref().map_or_else(|| build.client.session(), Ok)?;
     let list = |key| serde_json::from_str(options.get(key).unwrap_or("[]"));
     let follow = list("local.followpaths")?;
     let include = list("local.includepattern")?;
     let exclude = list("local.excludepatterns")?;
     let filter = Filter { directory: name.to_owned(), follow, include, exclude };
     if filter.follow.len() + filter.include.len() + filter.exclude.len() > MAX_PATTERNS {
-        return Err(Error::invalid(format!(".dockerignore may have at most {MAX_PATTERNS} patterns")));
+        return Err(Invalid::TooManyPatterns(MAX_PATTERNS).into());
     }
     let (listing, transfer) = session.list(&filter).await?;
 
-    let copies = &build.builder.0.copies;
+    let copies = &build.worker.contexts;
     let hint = options.get("local.sharedkeyhint").unwrap_or_default();
     let is_kept = !session.shared_key.is_empty() && options.get("local.differ") != Some("none");
     let key = is_kept.then(|| format!("{}\n{name}\n{hint}", session.shared_key));

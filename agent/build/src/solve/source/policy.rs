@@ -7,7 +7,7 @@ use buildkit::pb::SourceOp;
 use buildkit::policy::{self, Question};
 
 use super::image;
-use crate::error::{Error, Result};
+use crate::error::{Failure, Result};
 use crate::graph::platform_to;
 use crate::progress::Vertex;
 use crate::solve::Build;
@@ -15,7 +15,7 @@ use crate::solve::Build;
 /// Requests for details and replacements, of one source.
 const MAX_ROUNDS: usize = 10;
 
-/// Answers the source to use, which a policy may have pinned or replaced.
+/// Returns the source to use, which a policy may have pinned or replaced.
 pub(super) async fn admit(
     build: &Build,
     source: &SourceOp,
@@ -28,7 +28,7 @@ pub(super) async fn admit(
     if id.is_empty() {
         return Ok(source);
     }
-    let session = build.builder.0.sessions.wait_for(id).await?;
+    let session = build.worker.sessions.wait_for(id).await?;
     for _ in 0..MAX_ROUNDS {
         let has_details = image.is_some();
         let known = ResolveSourceMetaResponse {
@@ -44,19 +44,12 @@ pub(super) async fn admit(
                 source = decision.update.unwrap_or_default();
             }
             Some(decision) => {
-                let reasons: String =
-                    decision.reasons.iter().flat_map(|reason| [": ", &reason.text]).collect();
-                return Err(Error::failed(format!(
-                    "source {:?} not allowed by policy{reasons}",
-                    source.identifier
-                )));
+                let reasons = decision.reasons.into_iter().map(|reason| reason.text).collect();
+                return Err(Failure::DeniedByPolicy { identifier: source.identifier, reasons }.into());
             }
             None if has_details || !source.identifier.starts_with("docker-image://") => break,
             None => image = Some(Box::pin(image::load(build, &source, platform, vertex)).await?.metadata()?),
         }
     }
-    Err(Error::failed(format!(
-        "the build policy needs metadata about {} that is not available: only names, URLs, image digests and image configurations are supported",
-        source.identifier
-    )))
+    Err(Failure::PolicyNeedsMetadata(source.identifier).into())
 }

@@ -1,5 +1,8 @@
 //! Which files of a tree a step reads, and a digest of them that ignores their times.
 
+#[cfg(test)]
+pub(crate) mod tests;
+
 use std::collections::HashSet;
 use std::io::{self, Write};
 
@@ -7,23 +10,23 @@ use agent_engine::content::{Algorithm, Hasher};
 use agent_engine::files::{FileKind, Found, LayerWriter, PackFault, Rewrite, Tree, join};
 use dockerignore::{Patterns, fits};
 
-use super::{Build, Snapshot};
-use crate::error::{Error, Result};
+use crate::error::{Invalid, Result};
 use crate::graph::{Selection, clean, has_wildcards};
 
 /// A file or directory that a selection names.
 #[derive(Debug)]
-pub(super) struct Match {
+pub(crate) struct Match {
     /// The last part of its path, before links are followed.
-    pub(super) name: Vec<u8>,
-    pub(super) path: Vec<u8>,
-    pub(super) is_directory: bool,
+    pub(crate) name: Vec<u8>,
+    pub(crate) path: Vec<u8>,
+    pub(crate) is_directory: bool,
     /// What of a directory passes the patterns, if there are any.
-    pub(super) only: Option<HashSet<Vec<u8>>>,
+    pub(crate) only: Option<HashSet<Vec<u8>>>,
 }
 
 impl Match {
-    pub(super) fn copy(
+    /// Writes the file, or the selected content of the directory, to `target` in a layer.
+    pub(crate) fn copy(
         &self,
         tree: &Tree,
         writer: &mut LayerWriter<'_>,
@@ -34,8 +37,8 @@ impl Match {
     }
 }
 
-/// Directory and name.
-pub(super) fn split(path: &[u8]) -> (&[u8], &[u8]) {
+/// Splits a path into its directory and its last component.
+pub(crate) fn split(path: &[u8]) -> (&[u8], &[u8]) {
     path.iter()
         .rposition(|byte| *byte == b'/')
         .map_or((b"", path), |slash| (&path[..slash], &path[slash + 1..]))
@@ -56,8 +59,8 @@ pub(crate) fn walk(tree: &Tree, root: &[u8]) -> Result<Vec<(Vec<u8>, Found)>> {
     Ok(all)
 }
 
-/// Blocking.
-pub(super) fn matches(tree: &Tree, selection: &Selection) -> Result<Vec<Match>> {
+/// Expands wildcards, follows symbolic links inside the tree and applies the include and exclude patterns. Blocking.
+pub(crate) fn matches(tree: &Tree, selection: &Selection) -> Result<Vec<Match>> {
     let mut paths = vec![Vec::new()];
     for part in clean(&selection.path).split('/') {
         let names = |path: &[u8]| match selection.has_wildcards && has_wildcards(part) {
@@ -71,8 +74,8 @@ pub(super) fn matches(tree: &Tree, selection: &Selection) -> Result<Vec<Match>> 
         };
         paths = paths.iter().flat_map(|path| names(path).into_iter().map(|name| join(path, &name))).collect();
     }
-    let include = Patterns::new(&selection.include).map_err(Error::invalid)?;
-    let exclude = Patterns::new(&selection.exclude).map_err(Error::invalid)?;
+    let include = Patterns::new(&selection.include).map_err(Invalid::Pattern)?;
+    let exclude = Patterns::new(&selection.exclude).map_err(Invalid::Pattern)?;
     let mut all = Vec::new();
     for written in &paths {
         let (parent, name) = split(written);
@@ -105,7 +108,7 @@ fn filter(tree: &Tree, root: &[u8], include: &Patterns, exclude: &Patterns) -> R
 }
 
 /// A digest of what `write` puts into a layer, without times. Blocking.
-pub(super) fn hash(
+pub(crate) fn hash(
     owner: Option<(u32, u32)>,
     write: impl FnOnce(&mut LayerWriter<'_>) -> Result<()>,
 ) -> Result<String> {
@@ -129,63 +132,18 @@ pub(super) fn hash(
     Ok(hashing.0.finish().to_string())
 }
 
-/// A context that has not changed since the last build is not read again.
-pub(super) async fn digest(build: &Build, snapshot: &Snapshot, selection: &Selection) -> Result<String> {
-    let known = match snapshot {
-        Snapshot::Layers(none) if none.is_empty() => return Ok(String::new()),
-        Snapshot::Layers(_) => None,
-        Snapshot::Files(files) => Some(&files.digests),
-    };
-    if let Some(digest) = known.and_then(|known| known.lock().get(selection).cloned()) {
-        return Ok(digest);
-    }
-    let tree = build.tree(snapshot).await?;
-    let wanted = selection.clone();
-    let owner = known.map(|_| (0, 0));
-    let hashing = tokio::task::spawn_blocking(move || {
-        hash(owner, |writer| {
-            for (number, found) in matches(&tree, &wanted)?.iter().enumerate() {
-                let target = join(number.to_string().as_bytes(), &found.name);
-                if found.is_directory && !found.path.is_empty() {
-                    writer.entry(&tree, &found.path, &target)?;
-                }
-                found.copy(&tree, writer, &target)?;
+/// The digest of the selected files: their names, modes and content, but not their timestamps. `owner` replaces theirs.
+/// Blocking.
+pub(crate) fn digest(tree: &Tree, selection: &Selection, owner: Option<(u32, u32)>) -> Result<String> {
+    hash(owner, |writer| {
+        for (number, found) in matches(tree, selection)?.iter().enumerate() {
+            // A wildcard can match the same name in several directories.
+            let target = join(number.to_string().as_bytes(), &found.name);
+            if found.is_directory && !found.path.is_empty() {
+                writer.entry(tree, &found.path, &target)?;
             }
-            Ok(())
-        })
-    });
-    let digest = hashing.await??;
-    if let Some(known) = known {
-        known.lock().insert(selection.clone(), digest.clone());
-    }
-    Ok(digest)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn wildcards_follow_links_and_patterns_keep_parents() {
-        let folder = tempfile::tempdir().unwrap();
-        for name in ["a/one.c", "a/two.h", "b/three.c"] {
-            let path = folder.path().join(name);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, name).unwrap();
+            found.copy(tree, writer, &target)?;
         }
-        std::os::unix::fs::symlink("/a", folder.path().join("link")).unwrap();
-        let tree = Tree::open(folder.path()).unwrap();
-        let found =
-            matches(&tree, &Selection { has_wildcards: true, ..Selection::of("./x/../*/*.c") }).unwrap();
-        assert_eq!(
-            found.iter().map(|one| &one.path[..]).collect::<Vec<_>>(),
-            [&b"a/one.c"[..], b"b/three.c", b"a/one.c"]
-        );
-        let filtered =
-            Selection { include: vec!["**/*.c".into()], exclude: vec!["b".into()], ..Selection::default() };
-        assert_eq!(
-            matches(&tree, &filtered).unwrap()[0].only,
-            Some(["", "a", "a/one.c"].map(Vec::from).into())
-        );
-    }
+        Ok(())
+    })
 }
