@@ -24,7 +24,7 @@ pub(super) async fn between(build: &Build, lower: Vec<Layer>, mut upper: Vec<Lay
     let written = build.staging().layer(move |sink| {
         let mut writer = LayerWriter::new(sink, Some(upper.clone()), rewrite, 0);
         for path in &paths {
-            writer.directory(split(path).0, (0, 0), 0o755)?;
+            writer.directory(split(path).0, 0, 0, 0o755)?;
             match upper.look(path, false)? {
                 Some(_) => writer.entry(&upper, path, path)?,
                 None => writer.whiteout(path)?,

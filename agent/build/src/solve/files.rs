@@ -75,14 +75,14 @@ async fn look_up(build: &Build, owner: &ChownOpt, accounts: &Snapshot) -> Result
 impl Item {
     /// Writes the item and its missing parent directories, which get this owner.
     fn write(&self, writer: &mut LayerWriter<'_>, path: &[u8], uid: u32, gid: u32) -> Result<(), PackFault> {
-        let owner = (uid, gid);
         writer.directory(
             split(path).0,
-            owner,
+            uid,
+            gid,
             if let Self::Directory(mode) = self { *mode } else { 0o755 },
         )?;
         match self {
-            Self::Directory(mode) => writer.directory(path, owner, *mode),
+            Self::Directory(mode) => writer.directory(path, uid, gid, *mode),
             Self::File(mode, content) => writer.file(path, *mode, content),
             Self::Symlink(target) => writer.symlink(path, target.as_bytes()),
             Self::Whiteout => writer.whiteout(path),

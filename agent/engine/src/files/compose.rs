@@ -56,7 +56,7 @@ impl<'s> LayerWriter<'s> {
     ///
     /// # Errors
     /// When something else is in the way.
-    pub fn directory(&mut self, path: &[u8], owner: (u32, u32), mode: u32) -> Result<(), PackFault> {
+    pub fn directory(&mut self, path: &[u8], uid: u32, gid: u32, mode: u32) -> Result<(), PackFault> {
         let ends = path.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
         for end in ends.chain([path.len()]) {
             let part = path.get(..end).unwrap_or_default();
@@ -73,7 +73,7 @@ impl<'s> LayerWriter<'s> {
                 Some(_) => {
                     return Err(FilesError::refused(part, "it exists and is not a directory").into());
                 }
-                None => self.packer.directory(part, mode, owner.0, owner.1, self.now)?,
+                None => self.packer.directory(part, mode, uid, gid, self.now)?,
             }
         }
         Ok(())
@@ -141,8 +141,8 @@ impl<'s> LayerWriter<'s> {
             let exists = may_collide && self.check_place(&path, is_directory)?;
             // Only what is in a directory is copied: its target is the one that was there, or a new one.
             if is_directory && below.is_empty() {
-                let owner = self.packer.change.owner.unwrap_or_default();
-                self.directory(&path, owner, 0o755)?;
+                let (uid, gid) = self.packer.change.owner.unwrap_or_default();
+                self.directory(&path, uid, gid, 0o755)?;
             } else if !is_directory || self.made.insert(path.clone()) {
                 self.packer.one(marked.as_fd(), &stat, &path)?;
             }
@@ -283,7 +283,7 @@ mod tests {
         let trees = [&source, &over].map(|folder| Tree::open(folder.path()).unwrap());
         let [source, over] = trees;
         let copy = |writer: &mut LayerWriter<'_>| {
-            writer.directory(b"tmp/new", (3, 4), 0o755).unwrap();
+            writer.directory(b"tmp/new", 3, 4, 0o755).unwrap();
             writer.copy(&source, b"a", b"tmp/new/a", &|path| path != b"left").unwrap();
         };
         let change = Change { owner: Some((5, 6)), ..Change::default() };
