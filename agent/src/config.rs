@@ -280,6 +280,11 @@ mod tests {
     }
 
     #[test]
+    fn the_reference_is_current() {
+        cli_reference::check(<Config as clap::CommandFactory>::command(), cli_reference::Layout::OnePage);
+    }
+
+    #[test]
     fn the_defaults_are_those_of_a_single_host() {
         let config = parse(&[]).unwrap();
         assert_eq!(config.data_dir, PathBuf::from("/var/lib/roadstead/agent"));

@@ -33,7 +33,7 @@ use agent::config::{Command, Config};
 use agent::daemon::{self, Failure};
 use agent::{halt, telemetry};
 use anyhow::Context;
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 
 fn main() -> ExitCode {
     // Before any thread exists: the keeper forks.
@@ -56,7 +56,8 @@ fn main() -> ExitCode {
     if agent::oci::is_meant(&arguments) {
         return agent::oci::main(arguments);
     }
-    let config = Config::parse();
+    let matches = Config::command().long_version(version::with_commit!()).get_matches();
+    let config = Config::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     agent_engine::share_arenas();
     match run(config) {
         Ok(()) => ExitCode::SUCCESS,

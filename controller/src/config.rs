@@ -219,6 +219,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_reference_is_current() {
+        cli_reference::check(<Cli as clap::CommandFactory>::command(), cli_reference::Layout::OnePage);
+    }
+
+    #[test]
     fn advertised_address_needs_a_host_and_a_port() {
         for wrong in ["7443", ":7443", "host:", "host:0", "host:70000"] {
             assert!(host_and_port(wrong).is_err(), "{wrong}");

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, anyhow};
-use clap::Parser;
+use clap::{CommandFactory, FromArgMatches};
 use controller::ca::{Ca, CaError, JoinToken, fingerprint};
 use controller::clock::clock;
 use controller::config::{Cli, Command as Begin, Config, Join, Recover, Restore};
@@ -59,7 +59,8 @@ const LINGER: Duration = Duration::from_millis(200);
 
 fn main() -> ExitCode {
     let begun = Instant::now();
-    let cli = Cli::parse();
+    let matches = Cli::command().long_version(version::with_commit!()).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => return report(&anyhow!("no threads: {error}")),

@@ -148,7 +148,7 @@ fn images_agree(dev: &Dev<'_>, docker: &Docker) {
 }
 
 fn the_host_is_described(dev: &Dev<'_>, docker: &Docker) {
-    let release = dev.ctl(&["--version"]);
+    let release = dev.ctl(&["-V"]);
     let release = release.split_whitespace().last().expect("a version");
     let said = docker.run(&[
         "version",

@@ -24,6 +24,7 @@ pub fn build(folder: &Path) -> Vec<PathBuf> {
     // cargo-deb only looks where releases are.
     let release = folder.join("target/release");
     fs::create_dir_all(&release).expect("a directory");
+    programs::succeed(Command::new(root().join("debian/man")).arg(release.join("man")));
     let build = |name: &str| {
         let program = release.join(name);
         fs::hard_link(programs::ours(name), program).expect("the same file system");

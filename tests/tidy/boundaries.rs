@@ -18,6 +18,7 @@ const OURS: &[&str] = &[
     "agent-runtime",
     "agent-task",
     "buildkit",
+    "cli-reference",
     "cloudlog",
     "compose",
     "container-spec",
@@ -34,6 +35,7 @@ const OURS: &[&str] = &[
     "registry-credentials",
     "telemetry",
     "template",
+    "version",
 ];
 
 /// What one crate may take.
@@ -59,7 +61,17 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "controller",
-        ours: &["container-spec", "controller-core", "disk", "pinned-root", "proto", "telemetry", "template"],
+        ours: &[
+            "cli-reference",
+            "container-spec",
+            "controller-core",
+            "disk",
+            "pinned-root",
+            "proto",
+            "telemetry",
+            "template",
+            "version",
+        ],
         others: Others::Never(&["sled", "nix"]),
     },
     Boundary {
@@ -139,12 +151,14 @@ const BOUNDARIES: &[Boundary] = &[
             "agent-engine",
             "agent-router",
             "agent-task",
+            "cli-reference",
             "container-spec",
             "disk",
             "pinned-root",
             "proto",
             "telemetry",
             "template",
+            "version",
         ],
         others: Others::Never(&["raft", "sled", "nix", "libc"]),
     },
@@ -168,11 +182,13 @@ const BOUNDARIES: &[Boundary] = &[
         ours: &[],
         others: Others::Never(&["clap", "nix", "libc", "rustix"]),
     },
+    Boundary { manifest: "lib/version", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "lib/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
         manifest: "ctl",
         ours: &[
             "buildkit",
+            "cli-reference",
             "compose",
             "container-spec",
             "ctl-client",
@@ -182,6 +198,7 @@ const BOUNDARIES: &[Boundary] = &[
             "registry-credentials",
             "telemetry",
             "template",
+            "version",
         ],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
     },
@@ -212,6 +229,7 @@ const BOUNDARIES: &[Boundary] = &[
         others: Others::Only(&["prost", "tonic", "tonic-prost"]),
     },
     Boundary { manifest: "tests", ours: OURS, others: Others::Never(&[]) },
+    Boundary { manifest: "tests/reference", ours: &[], others: Others::Only(&["clap", "expect-test"]) },
     Boundary { manifest: "tests/tidy", ours: &[], others: Others::Only(&[]) },
 ];
 

@@ -225,3 +225,11 @@ pub(super) struct Updating {
     #[arg(long, value_name = "N", allow_hyphen_values = true)]
     pub(super) pids_limit: Option<i64>,
 }
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_reference_is_current() {
+        cli_reference::check(<super::Cli as clap::CommandFactory>::command(), cli_reference::Layout::OnePage);
+    }
+}

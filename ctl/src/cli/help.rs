@@ -1,4 +1,8 @@
-//! What `--help` shows beyond the grammar itself: the commands in groups, and `-o` where it means what it does in Docker.
+//! What `--help` shows beyond the grammar itself: the commands in groups, and examples.
+
+mod examples;
+#[cfg(test)]
+mod snapshots;
 
 use std::fmt::Write as _;
 
@@ -21,6 +25,7 @@ const GROUPS: [(&str, &[&str]); 7] = [
 
 /// The grammar as help texts show it. It is not used to read arguments.
 pub(super) fn for_help(grammar: Command) -> Command {
+    let grammar = examples::add(grammar, "");
     let template = template(&grammar);
     grammar.help_template(template)
 }

@@ -1,0 +1,274 @@
+//! The examples at the end of `--help` for the most used commands. They join the grammar only when help is asked for.
+
+use std::fmt::Write as _;
+
+use clap::Command;
+use clap::builder::StyledStr;
+
+/// The examples of one command.
+struct Examples {
+    /// The command's words after `ctl`, and those of its shortcut.
+    commands: &'static [&'static str],
+    /// Shell text: each command line follows a comment that says what it does.
+    script: &'static str,
+}
+
+const fn of(commands: &'static [&'static str], script: &'static str) -> Examples {
+    Examples { commands, script }
+}
+
+const EXAMPLES: &[Examples] = &[
+    of(
+        &["container run", "run"],
+        "# Open a shell in a container that is removed when it exits
+         ctl run --rm -it debian:12 bash
+         # Serve a folder on port 8080, also after a reboot
+         ctl run -d --name web --restart always -p 8080:80 -v /srv/www:/usr/share/nginx/html:ro nginx",
+    ),
+    of(
+        &["container exec", "exec"],
+        "# Open a shell in a container
+         ctl exec -it web sh
+         # Run a command in the first task of the service db, on whichever node it is
+         ctl exec db.1 pg_isready",
+    ),
+    of(
+        &["container ls", "ps"],
+        "# List the containers that have exited
+         ctl ps -a --filter status=exited
+         # Choose the columns
+         ctl ps --format 'table {{.Names}}\\t{{.Status}}'",
+    ),
+    of(
+        &["container logs", "logs"],
+        "# Show the last 100 lines, then follow
+         ctl logs --tail 100 --follow web
+         # Show the last ten minutes, with timestamps
+         ctl logs --since 10m --timestamps web",
+    ),
+    of(
+        &["container stop", "stop"],
+        "# Give a database a minute before it is killed
+         ctl stop --timeout 60 db",
+    ),
+    of(
+        &["container rm", "rm"],
+        "# Remove a running container and its anonymous volumes
+         ctl rm --force --volumes web",
+    ),
+    of(
+        &["container cp", "cp"],
+        "# Copy a file out of a container
+         ctl cp web:/etc/nginx/nginx.conf .
+         # Copy a folder's contents into a container
+         ctl cp site/. web:/usr/share/nginx/html",
+    ),
+    of(
+        &["inspect"],
+        "# Print one field of a container
+         ctl inspect --format '{{.State.Status}}' web",
+    ),
+    of(
+        &["image build", "build", "builder build"],
+        "# Build the Dockerfile in this folder
+         ctl build -t app .
+         # Build for two platforms and push
+         ctl build --platform linux/amd64,linux/arm64 -t registry.example/app:1 --push .
+         # Give RUN a secret that stays out of the image
+         ctl build --secret id=npmrc,src=.npmrc -t app .",
+    ),
+    of(
+        &["image ls", "images"],
+        "# List the images without a tag
+         ctl images --filter dangling=true",
+    ),
+    of(
+        &["image pull", "pull"],
+        "# Pull an image for another platform
+         ctl pull --platform linux/arm64 debian:12",
+    ),
+    of(
+        &["image push", "push"],
+        "# Name an image after its registry, and push it
+         ctl tag app registry.example/app:1
+         ctl push registry.example/app:1",
+    ),
+    of(
+        &["login"],
+        "# Log in from a script
+         ctl login --username ci --password-stdin registry.example < token.txt",
+    ),
+    of(
+        &["network create"],
+        "# Create a network for the containers of this host
+         ctl network create backend
+         # Create an encrypted network for services on all nodes
+         ctl network create --driver overlay --opt encrypted private",
+    ),
+    of(
+        &["volume create"],
+        "# Create a volume, and mount it
+         ctl volume create data
+         ctl run --rm -v data:/data debian:12 ls /data",
+    ),
+    of(
+        &["system prune"],
+        "# Remove stopped containers, and all unused networks and images, older than a day
+         ctl system prune --all --filter until=24h",
+    ),
+    of(
+        &["dev"],
+        "# Start a cluster with a demo service on port 8080
+         ctl dev --demo
+         # Start again from nothing, in a folder of your choice
+         ctl dev --data-dir /srv/cluster --reset",
+    ),
+    of(
+        &["stack deploy", "deploy"],
+        "# Build and deploy the compose.yaml of this folder
+         ctl deploy
+         # Merge two files into the stack shop, without a question
+         ctl deploy -f compose.yaml -f production.yaml --yes shop",
+    ),
+    of(
+        &["stack logs"],
+        "# Follow two services of the stack shop
+         ctl stack logs --follow shop web worker",
+    ),
+    of(
+        &["stack rollback"],
+        "# Find an earlier revision, and return to it
+         ctl stack revisions shop
+         ctl stack rollback --to 3 shop",
+    ),
+    of(
+        &["stack rm"],
+        "# Remove a stack, and keep its data
+         ctl stack rm shop
+         # Also remove its volumes and images from all nodes
+         ctl stack rm --volumes --rmi shop",
+    ),
+    of(
+        &["service create"],
+        "# Run three replicas behind port 8080 of every node
+         ctl service create --name web --replicas 3 --publish 8080:80 nginx
+         # Serve a host name over HTTPS
+         ctl service create --name site --route www.example.com=80 nginx",
+    ),
+    of(
+        &["service update"],
+        "# Roll out a new image, two tasks at a time
+         ctl service update --image nginx:1.27 --update-parallelism 2 web
+         # Set a variable and a memory limit
+         ctl service update --env-add MODE=fast --memory 512m web",
+    ),
+    of(
+        &["service scale"],
+        "# Scale two services
+         ctl service scale web=10 worker=2",
+    ),
+    of(
+        &["service ps"],
+        "# List the tasks that failed, with their errors
+         ctl service ps --filter state=failed web",
+    ),
+    of(
+        &["service logs"],
+        "# Follow all tasks, from five minutes ago
+         ctl service logs --since 5m --follow web",
+    ),
+    of(
+        &["secret create"],
+        "# Store a file, and give it to a service as /run/secrets/api-key
+         ctl secret create api-key key.txt
+         ctl service update --secret-add api-key web",
+    ),
+    of(
+        &["node add"],
+        "# Install the packages in a folder over ssh, and join the host
+         ctl node add --packages target/debian root@192.0.2.12",
+    ),
+    of(
+        &["node drain"],
+        "# See which tasks would move, then move them
+         ctl node drain --dry-run n2
+         ctl node drain n2",
+    ),
+    of(
+        &["cluster backup"],
+        "# Write a backup into a folder, and keep the newest 14 there
+         ctl cluster backup --passphrase-file passphrase.txt --keep 14 /srv/backups",
+    ),
+    of(
+        &["context create"],
+        "# Reach a cluster through ssh, and make it the default
+         ctl context create prod ssh://root@192.0.2.1
+         ctl context use prod",
+    ),
+    of(
+        &["user create"],
+        "# Let dora change only the services whose names begin with web
+         ctl user create dora --role operator --service 'web*' --out dora",
+    ),
+];
+
+/// Adds the examples to the help of a command and of all below it. `words` are the command's words after `ctl`.
+pub(super) fn add(command: Command, words: &str) -> Command {
+    let command = command.mut_subcommands(|below| {
+        let words = format!("{words} {}", below.get_name());
+        add(below, words.trim_start())
+    });
+    let Some(examples) = EXAMPLES.iter().find(|examples| examples.commands.contains(&words)) else {
+        return command;
+    };
+    let header = command.get_styles().get_header();
+    let mut text = StyledStr::new();
+    // Writing to a string cannot fail.
+    let _ = write!(text, "{header}Examples:{header:#}");
+    for line in examples.script.lines() {
+        let _ = write!(text, "\n  {}", line.trim_start());
+    }
+    command.after_help(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ffi::OsString;
+
+    use clap::FromArgMatches;
+
+    use super::*;
+    use crate::cli::{Cli, parse};
+
+    /// Splits a line as a shell does, as far as the examples need it: single quotes, and a redirection at the end.
+    fn split(line: &str) -> Vec<OsString> {
+        let command = line.split(" < ").next().unwrap();
+        let words = command.split('\'').enumerate().flat_map(|(index, part)| match index % 2 {
+            0 => part.split_whitespace().collect(),
+            _ => vec![part],
+        });
+        words.map(Into::into).collect()
+    }
+
+    #[test]
+    fn every_example_parses() {
+        let lines = EXAMPLES.iter().flat_map(|examples| examples.script.lines()).map(str::trim);
+        for line in lines.filter(|line| !line.starts_with('#')) {
+            assert!(line.starts_with("ctl ") && line.len() <= 98, "not a line that fits the help: {line}");
+            let parsed = parse(&split(line)).and_then(|matches| Cli::from_arg_matches(&matches));
+            assert_eq!(parsed.err().map(|error| error.to_string()), None, "{line}");
+        }
+    }
+
+    #[test]
+    fn the_help_of_each_command_shows_its_examples() {
+        for examples in EXAMPLES {
+            for command in examples.commands {
+                let help = parse(&split(&format!("ctl {command} --help"))).unwrap_err().to_string();
+                // Without the line breaks, which depend on the terminal.
+                let words = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
+                assert!(words(&help).ends_with(&words(examples.script)), "{command}: {help}");
+            }
+        }
+    }
+}
