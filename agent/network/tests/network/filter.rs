@@ -165,8 +165,8 @@ fn containers_reach_the_world_beside_docker() {
         let one = network.attach(&id(1)).await.unwrap();
         crate::wire::ask(&inside(&one), (crate::lab::LAN_PEER, 80)).expect("Docker was there first");
         iptables();
-        crate::lab::until("our rules are back", || listed() != theirs).await;
-        crate::wire::ask(&inside(&one), (crate::lab::LAN_PEER, 80)).expect("Docker has started again");
+        let is_reached = || crate::wire::ask_briefly(&inside(&one), (crate::lab::LAN_PEER, 80)).is_ok();
+        crate::lab::until("it gets out after Docker has started again", is_reached).await;
         network.remove_all().await.unwrap();
         assert_eq!(listed(), theirs, "only their own rules stay");
     });

@@ -301,30 +301,26 @@ fn a_lan_peer_cannot_route_past_the_published_ports() {
 
 #[test]
 fn a_flushed_rule_set_is_written_again_with_the_next_change() {
-    flushed("ruleset", |network, target| async move {
-        network.set_published(vec![tcp(8080, &[target]), tcp(8081, &[target])]).await.unwrap();
-    });
+    flushed("ruleset", Restored::ByChange);
 }
 
 #[test]
 fn a_flushed_rule_set_is_written_again_by_itself() {
-    flushed("ruleset", |_network, _| until("the port is published again", is_published));
+    flushed("ruleset", Restored::ByItself);
 }
 
 #[test]
 fn a_flushed_table_is_written_again_by_itself() {
-    flushed("table inet roadstead", |_network, _| until("the port is published again", is_published));
+    flushed("table inet roadstead", Restored::ByItself);
 }
 
-fn is_published() -> bool {
-    let table = std::process::Command::new("nft").args(["list", "table", "inet", "roadstead"]).output();
-    String::from_utf8_lossy(&table.unwrap().stdout).contains("8080")
+#[derive(Clone, Copy)]
+enum Restored {
+    ByChange,
+    ByItself,
 }
 
-fn flushed<F: Future<Output = ()>>(
-    what: &'static str,
-    then: impl FnOnce(Network, (Ipv4Addr, u16)) -> F + Send + 'static,
-) {
+fn flushed(what: &'static str, restored: Restored) {
     on_fresh_host(move |lab| async move {
         let network = lab.open().await;
         let one = network.attach(&id(1)).await.unwrap();
@@ -334,7 +330,13 @@ fn flushed<F: Future<Output = ()>>(
         let flush = std::process::Command::new("nft").args(["flush", what]).status().unwrap();
         assert!(flush.success());
         assert_ne!(lab.rules(), before);
-        then(network.clone(), (one.address, 80)).await;
+        match restored {
+            Restored::ByChange => {
+                let ports = [8080, 8081].map(|port| tcp(port, &[(one.address, 80)]));
+                network.set_published(ports.into()).await.unwrap();
+            }
+            Restored::ByItself => until("the rules are back", || lab.rules() == before).await,
+        }
         ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).unwrap();
         network.set_published(vec![tcp(8080, &[(one.address, 80)])]).await.unwrap();
         assert_eq!(lab.rules(), before);

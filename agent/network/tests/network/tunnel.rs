@@ -183,7 +183,14 @@ fn without_its_process_the_interface_carries_nothing_and_the_next_one_takes_it_o
         receiver.set_nonblocking(false).unwrap();
 
         // Address and route are still there, and the other side notices by itself that the sessions are new.
-        let again = Tunnel::open(INTERFACE, PORT, keys[0].clone()).unwrap();
+        let mut opened = None;
+        // A child that another test is spawning has a copy of the descriptor until it executes its program.
+        crate::lab::until("the interface is free", || {
+            opened = Tunnel::open(INTERFACE, PORT, keys[0].clone()).ok();
+            opened.is_some()
+        })
+        .await;
+        let again = opened.unwrap();
         again.set_peers(peer(&keys[1], LAN_PEER, FAR));
         tell(&receiver, &sender);
         tell(&sender, &receiver);
