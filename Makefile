@@ -94,7 +94,7 @@ mutants: ## Mutation tests: remove each security defence and check that its test
 .PHONY: sim
 sim: ## Simulate 1,000 clusters under faults (SEEDS), or trace one (SEED)
 	@tests/install build
-	@$(CARGO) run --quiet --locked --bin sim -- $(if $(SEED),story $(SEED),$(or $(SEEDS),1000))
+	@$(CARGO) run --quiet --locked --profile test --bin sim -- $(if $(SEED),story $(SEED),$(or $(SEEDS),1000))
 
 .PHONY: sim-bugs
 sim-bugs: ## Inject known bugs and check that the simulator finds each
@@ -131,6 +131,7 @@ bench: build ## Benchmark against Docker and Swarm (PARTS="run memory" selects);
 .PHONY: deb
 deb: build ## Build Debian packages, in target/debian
 	@tests/deploy/install deb
+	@debian/man $(RELEASE)/man
 	@for crate in controller agent ctl; do $(CARGO) deb --no-build --compress-system --locked --package $$crate || exit 1; done
 
 .PHONY: image

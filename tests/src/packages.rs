@@ -29,7 +29,8 @@ pub fn build(folder: &Path) -> Vec<PathBuf> {
         let program = release.join(name);
         fs::hard_link(programs::ours(name), program).expect("the same file system");
         let mut command = Command::new("cargo");
-        command.args(["deb", "--no-build", "--strip", "--fast", "--locked", "--package", name, "--output"]);
+        command.args(["deb", "--no-build", "--strip", "--locked", "--package", name]);
+        command.args(["--fast", "--compress-system", "--compress-type", "gz", "--output"]);
         command.arg(folder.join("debs/")).env("CARGO_TARGET_DIR", folder.join("target")).current_dir(root());
         PathBuf::from(programs::succeed(&mut command).trim())
     };
