@@ -11,9 +11,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -44,9 +44,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   maxUnavailable: 1
   selector:
@@ -68,9 +68,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 data:
   config.json: |
     {
@@ -107,9 +107,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     example.com/internal: "true"
 spec:
@@ -137,9 +137,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -164,9 +164,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: agent
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   # An agent's containers stop with its pod and are rescheduled, so update one node at a time.
   updateStrategy:
@@ -286,9 +286,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   replicas: 5
   serviceName: fleet-peers
@@ -466,9 +466,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: backup
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   schedule: "@hourly"
   concurrencyPolicy: Forbid
@@ -608,9 +608,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: test
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded

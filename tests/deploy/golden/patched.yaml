@@ -11,9 +11,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -37,9 +37,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   maxUnavailable: 0
   selector:
@@ -61,9 +61,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 data:
   config.json: |
     {
@@ -109,9 +109,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: backup
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -130,8 +130,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: roadstead-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: roadstead-0.2.0
     team: platform
   name: fleet-roadstead
 spec:
@@ -157,8 +157,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: roadstead-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: roadstead-0.2.0
     team: platform
   name: fleet-roadstead-peers
 spec:
@@ -187,8 +187,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: roadstead-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: roadstead-0.2.0
     team: platform
   name: fleet-roadstead
 spec:
@@ -260,7 +260,7 @@ spec:
           value: /etc/roadstead/ctl/config.json
         - name: OTEL_EXPORTER_OTLP_ENDPOINT
           value: http://collector:4317
-        image: roadstead:0.1.0
+        image: roadstead:0.2.0
         imagePullPolicy: IfNotPresent
         livenessProbe:
           failureThreshold: 6
@@ -314,7 +314,7 @@ spec:
         command:
         - /usr/bin/controller
         - restore
-        image: roadstead:0.1.0
+        image: roadstead:0.2.0
         imagePullPolicy: IfNotPresent
         name: restore
         resources:
@@ -396,8 +396,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: roadstead-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: roadstead-0.2.0
     team: platform
   name: fleet-roadstead-backup
 spec:
@@ -429,7 +429,7 @@ spec:
               value: /etc/roadstead/ctl/config.json
             - name: ROADSTEAD_CONTEXT
               value: release
-            image: roadstead:0.1.0
+            image: roadstead:0.2.0
             imagePullPolicy: IfNotPresent
             name: backup
             resources:
@@ -471,7 +471,7 @@ spec:
               value: /etc/roadstead/ctl/config.json
             - name: ROADSTEAD_CONTEXT
               value: release
-            image: roadstead:0.1.0
+            image: roadstead:0.2.0
             imagePullPolicy: IfNotPresent
             name: identity
             resources:
@@ -543,8 +543,8 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
-    app.kubernetes.io/version: 0.1.0
-    helm.sh/chart: roadstead-0.1.0
+    app.kubernetes.io/version: 0.2.0
+    helm.sh/chart: roadstead-0.2.0
     team: platform
   name: fleet-roadstead-keys
 
@@ -559,9 +559,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -586,9 +586,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
@@ -614,9 +614,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: test
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -634,7 +634,7 @@ spec:
       type: RuntimeDefault
   initContainers:
     - name: identity
-      image: roadstead:0.1.0
+      image: roadstead:0.2.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/controller
@@ -669,7 +669,7 @@ spec:
           readOnly: true
   containers:
     - name: info
-      image: roadstead:0.1.0
+      image: roadstead:0.2.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/ctl
@@ -724,9 +724,9 @@ metadata:
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
     team: platform
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "0"
@@ -755,7 +755,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: keys
-          image: roadstead:0.1.0
+          image: roadstead:0.2.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/controller, keys, make]
           args:

@@ -10,9 +10,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   podSelector:
     matchLabels:
@@ -35,9 +35,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   maxUnavailable: 1
   selector:
@@ -58,9 +58,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 data:
   config.json: |
     {
@@ -96,9 +96,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   type: ClusterIP
   selector:
@@ -123,9 +123,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -149,9 +149,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: controller
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
 spec:
   replicas: 3
   serviceName: fleet-roadstead-peers
@@ -211,7 +211,7 @@ spec:
               app.kubernetes.io/component: controller
       containers:
         - name: controller
-          image: roadstead:0.1.0
+          image: roadstead:0.2.0
           imagePullPolicy: IfNotPresent
           # The same command for every pod: a member resumes, the first pod creates the cluster, and the others join.
           command: [/usr/bin/controller, join]
@@ -312,9 +312,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -331,9 +331,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -357,9 +357,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
@@ -384,9 +384,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: test
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -404,7 +404,7 @@ spec:
       type: RuntimeDefault
   initContainers:
     - name: identity
-      image: roadstead:0.1.0
+      image: roadstead:0.2.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/controller
@@ -439,7 +439,7 @@ spec:
           readOnly: true
   containers:
     - name: info
-      image: roadstead:0.1.0
+      image: roadstead:0.2.0
       imagePullPolicy: IfNotPresent
       command:
         - /usr/bin/ctl
@@ -493,9 +493,9 @@ metadata:
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/component: keys
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.1.0
+    helm.sh/chart: roadstead-0.2.0
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "0"
@@ -523,7 +523,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: keys
-          image: roadstead:0.1.0
+          image: roadstead:0.2.0
           imagePullPolicy: IfNotPresent
           command: [/usr/bin/controller, keys, make]
           args:
