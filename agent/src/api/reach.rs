@@ -4,6 +4,7 @@
 use agent_engine::container::isolation::{IpcMode, NetworkMode, Seccomp};
 use agent_engine::container::mount::Kind;
 use agent_engine::{ContainerConfig, Engine};
+use container_spec::isolation::capability_name;
 use tonic::{Request, Status};
 
 use crate::error;
@@ -44,9 +45,11 @@ fn leads_to_the_host(config: &ContainerConfig) -> bool {
     let confinement = &isolation.confinement;
     let modes = &isolation.namespaces;
     let has_mounts = config.mounts.iter().any(|mount| mount.kind == Kind::Bind);
+    // Tasks of stacks have NET_RAW by default, and it counts only on the container's own network.
+    let has_capabilities = confinement.cap_add.iter().any(|name| capability_name(name) != "NET_RAW");
     let is_trusted = confinement.privileged
         || confinement.system_paths_unconfined
-        || !confinement.cap_add.is_empty()
+        || has_capabilities
         || confinement.seccomp != Seccomp::Default;
     let shares = modes.pid_host
         || modes.pid_of.is_some()
@@ -69,6 +72,9 @@ mod tests {
         let volume = Mount { kind: Kind::Volume, ..Mount::default() };
         let ordinary = ContainerConfig { mounts: vec![volume], ..ContainerConfig::default() };
         assert!(!leads_to_the_host(&ordinary));
+        let mut task_of_stack = ordinary.clone();
+        task_of_stack.isolation.grant_compose_defaults();
+        assert!(!leads_to_the_host(&task_of_stack));
         let changes: [fn(&mut ContainerConfig); 8] = [
             |config| config.mounts.push(Mount { kind: Kind::Bind, ..Mount::default() }),
             |config| config.isolation.confinement.privileged = true,
