@@ -3,11 +3,9 @@
 
 use std::sync::Arc;
 
-use agent_engine::isolation::{Isolation, NetworkMode};
 use agent_engine::volume::Slot;
 use agent_engine::{Container, ContainerConfig};
 use agent_task::overlap::stack_name;
-use container_spec::isolation::capability_name;
 use container_spec::task::STACK_LABEL;
 use proto::v1::TaskAssignment;
 
@@ -17,7 +15,7 @@ pub(super) fn apply(task: &TaskAssignment, config: &mut ContainerConfig) {
     config.slot = Some(slot(task));
     config.own_names.clone_from(&rules.names);
     if !rules.strict {
-        grant_compose_defaults(&mut config.isolation);
+        config.isolation.grant_compose_defaults();
     }
 }
 
@@ -36,39 +34,4 @@ pub(super) fn last_started<'a>(slot: &Slot, containers: &'a [Arc<Container>]) ->
     let containers = containers.iter().map(Arc::as_ref).filter(is_of_slot);
     let started = containers.filter(|container| container.started_at_ms.is_some());
     started.max_by_key(|container| (container.state.is_alive(), container.started_at_ms))
-}
-
-/// Setuid programs, file capabilities and raw sockets, unless the options say otherwise.
-fn grant_compose_defaults(isolation: &mut Isolation) {
-    // Every container has NET_RAW, but only one that asks for it gets a network on which it counts.
-    let needs_own_network = isolation.own_users()
-        && isolation.namespaces.network == NetworkMode::Bridge
-        && !isolation.owns_network();
-    let confinement = &mut isolation.confinement;
-    confinement.no_new_privileges.get_or_insert(false);
-    let is_dropped =
-        confinement.cap_drop.iter().any(|name| matches!(capability_name(name).as_str(), "ALL" | "NET_RAW"));
-    if needs_own_network && !is_dropped {
-        confinement.cap_add.push("NET_RAW".to_owned());
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn explicit_options_win_over_the_defaults_of_compose() {
-        let mut isolation = Isolation::default();
-        grant_compose_defaults(&mut isolation);
-        assert!(isolation.owns_network() && !isolation.confinement.no_new_privileges());
-        for dropped in ["ALL", "cap_net_raw"] {
-            let mut isolation = Isolation::default();
-            isolation.confinement.cap_drop.push(dropped.to_owned());
-            isolation.confinement.no_new_privileges = Some(true);
-            let asked = isolation.clone();
-            grant_compose_defaults(&mut isolation);
-            assert_eq!(isolation, asked);
-        }
-    }
 }

@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 
 use container_spec::{
     health::Healthcheck,
-    isolation::{Isolation, NetworkMode, capability_name},
     mount::{Kind, Mount},
     placeholder,
     task::TaskOptions,
@@ -170,7 +169,7 @@ pub fn add_stack_settings(state: &State, job: &mut ServiceSpec, slot_volumes: BT
         mount_slot_volume(&mut options.mounts, target, volume);
     }
     if !state.cluster().is_some_and(|cluster| cluster.strict_defaults) {
-        allow_setuid_and_raw_sockets(&mut options.isolation);
+        options.isolation.grant_compose_defaults();
     }
     job.options = options.into();
 }
@@ -187,14 +186,4 @@ fn mount_slot_volume(mounts: &mut Vec<Mount>, target: String, volume: String) {
         mount.source = volume;
         mount.volume.external = true;
     }
-}
-
-fn allow_setuid_and_raw_sockets(isolation: &mut Isolation) {
-    let mut dropped = isolation.confinement.cap_drop.iter().map(|name| capability_name(name));
-    let is_dropped = dropped.any(|name| name == "ALL" || name == "NET_RAW");
-    let is_bridged = isolation.namespaces.network == NetworkMode::Bridge;
-    if is_bridged && isolation.own_users() && !isolation.owns_network() && !is_dropped {
-        isolation.confinement.cap_add.push("NET_RAW".to_owned());
-    }
-    isolation.confinement.no_new_privileges.get_or_insert(false);
 }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use container_spec::task::SLOT_LABEL;
 use controller_core::one_off::{self, Overrides, Place};
 use controller_core::{Command, ImageSource, Login, Service, ServiceId, ServiceSpec, State};
 use proto::v1::{self, volumes_client::VolumesClient};
@@ -22,8 +23,6 @@ use crate::{convert, registry_login};
 
 /// How long a node may take to describe a volume.
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// The label of a slot's volume on its node. Its value is `SERVICE.SLOT:TARGET`.
-const SLOT_LABEL: &str = "roadstead.slot";
 
 /// The name or ID of the origin, if this is a request for a one-off command.
 pub(super) fn requested_origin(spec: &v1::ServiceSpec) -> Option<&str> {

@@ -131,6 +131,18 @@ impl Isolation {
             && self.confinement.asks_for_networks()
     }
 
+    /// Allows setuid programs, file capabilities and raw sockets, as under Compose, unless the options say otherwise.
+    pub fn grant_compose_defaults(&mut self) {
+        // Every container has NET_RAW, but only one that asks for it gets a network on which it counts.
+        let needs_own_network =
+            self.own_users() && self.namespaces.network == NetworkMode::Bridge && !self.owns_network();
+        let mut dropped = self.confinement.cap_drop.iter().map(|name| capability_name(name));
+        if needs_own_network && !dropped.any(|name| name == "ALL" || name == "NET_RAW") {
+            self.confinement.cap_add.push("NET_RAW".to_owned());
+        }
+        self.confinement.no_new_privileges.get_or_insert(false);
+    }
+
     /// Whether it has users of its own, a user namespace.
     pub fn own_users(&self) -> bool {
         self.namespaces.own_users(self.confinement.privileged)
@@ -240,5 +252,20 @@ mod tests {
     #[test]
     fn a_record_without_it_is_readable() {
         assert_eq!(serde_json::from_str::<Isolation>("{}").expect("it parses"), Isolation::default());
+    }
+
+    #[test]
+    fn explicit_options_win_over_the_defaults_of_compose() {
+        let mut isolation = Isolation::default();
+        isolation.grant_compose_defaults();
+        assert!(isolation.owns_network() && !isolation.confinement.no_new_privileges());
+        for dropped in ["ALL", "cap_net_raw"] {
+            let mut isolation = Isolation::default();
+            isolation.confinement.cap_drop.push(dropped.to_owned());
+            isolation.confinement.no_new_privileges = Some(true);
+            let asked = isolation.clone();
+            isolation.grant_compose_defaults();
+            assert_eq!(isolation, asked);
+        }
     }
 }

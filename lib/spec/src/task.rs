@@ -15,6 +15,8 @@ pub const MAX_ARCHIVE_BYTES: usize = 8 << 20;
 
 /// The label that names the stack of a service, container, volume, network, secret or config, as in Docker.
 pub const STACK_LABEL: &str = "com.docker.stack.namespace";
+/// The label of an anonymous volume that a stack's slot keeps. Its value is `SERVICE.SLOT:TARGET`.
+pub const SLOT_LABEL: &str = "roadstead.slot";
 
 /// The container label that stands for [`TaskOptions::allow_overlap`] in Swarm's API, with the value `true`.
 pub const ALLOW_OVERLAP_LABEL: &str = "roadstead.allow-overlap";

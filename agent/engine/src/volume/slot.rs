@@ -3,13 +3,12 @@
 
 use std::collections::BTreeMap;
 
+use container_spec::task::SLOT_LABEL;
 use sha2::{Digest, Sha256};
 
 use super::{VolumeError, Volumes};
 use crate::records::Durability;
 
-/// Its value is `SERVICE.SLOT:TARGET`.
-const SLOT_LABEL: &str = "roadstead.slot";
 /// Characters of a volume's name before its digest.
 const MAX_READABLE: usize = 180;
 

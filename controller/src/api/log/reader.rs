@@ -148,7 +148,7 @@ impl Reader {
     fn explain(&self, status: &Status) -> Status {
         let node = self.destination().map(|node| node.name).unwrap_or_default();
         let text = format!("logs of task {} on node {node} could not be read: {}", self.task, reason(status));
-        Status::new(status.code(), text)
+        Status::with_metadata(status.code(), text, status.metadata().clone())
     }
 }
 
