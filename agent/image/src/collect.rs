@@ -69,7 +69,7 @@ impl Scope {
 enum Thing {
     Blob(Digest, u64),
     /// What an interrupted download left.
-    Rest(Digest, u64),
+    Partial(Digest, u64),
     Layer(DiffId),
 }
 
@@ -130,10 +130,10 @@ fn candidates(
     let is_garbage = |digest: &Digest| scope.admits(digest) && !live.contains(digest);
     let blobs = inner.content.list()?.into_iter().filter(|(digest, _)| is_garbage(digest));
     let layers = inner.snapshots.layers()?.into_iter().filter(|layer| is_garbage(layer));
-    let rests = inner.content.rests()?.into_iter().filter(|(digest, _)| is_garbage(digest));
+    let partials = inner.content.partials()?.into_iter().filter(|(digest, _)| is_garbage(digest));
     let blobs = blobs.map(|(digest, size)| Thing::Blob(digest, size));
-    let rests = rests.map(|(digest, size)| Thing::Rest(digest, size));
-    Ok(blobs.chain(rests).chain(layers.map(Thing::Layer)).collect())
+    let partials = partials.map(|(digest, size)| Thing::Partial(digest, size));
+    Ok(blobs.chain(partials).chain(layers.map(Thing::Layer)).collect())
 }
 
 /// What a step took out of sight.
@@ -159,7 +159,7 @@ fn take(inner: &Inner, step: Vec<Thing>, in_use: &InUse) -> Result<Taken, PullEr
                     taken.reclaimed.blob_bytes += size;
                 }
             }
-            Thing::Rest(digest, size) => {
+            Thing::Partial(digest, size) => {
                 if inner.leases.unless_held(&digest, || inner.content.forget(&digest))? == Some(true) {
                     taken.reclaimed.blobs += 1;
                     taken.reclaimed.blob_bytes += size;

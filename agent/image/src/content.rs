@@ -13,9 +13,9 @@
 //! is dropped without `finish` leaves nothing. Finishing a blob that is already there is fine and keeps the old
 //! one: equal digests are equal bytes, so two ingests of the same blob need not know of each other.
 //!
-//! `resume` opens an ingest that outlives its interruption: dropped, or ended with the process, it leaves a **rest**, and
+//! `resume` opens an ingest that outlives its interruption: dropped, or ended with the process, it leaves a **partial** blob, and
 //! the next `resume` of that blob begins with it. `replay` hands on and hashes what was kept before anything is written,
-//! so `finish` vouches for all bytes, whenever they came. A rest is not visible; it goes with `finish` or `forget`.
+//! so `finish` vouches for all bytes, whenever they came. A partial blob is not visible; it goes with `finish` or `forget`.
 //! Blobs disappear by `delete` only; a reader that has one open reads it to its end.
 //!
 //! # Example
@@ -50,7 +50,7 @@ mod digest;
 mod local;
 #[cfg(test)]
 mod memory;
-mod rests;
+mod partials;
 #[cfg(test)]
 mod suite;
 
@@ -82,7 +82,7 @@ pub trait ContentStore: Debug + Send + Sync {
     ///
     /// # Errors
     /// When the store cannot be read.
-    fn rests(&self) -> Result<Vec<(Digest, u64)>, ContentError>;
+    fn partials(&self) -> Result<Vec<(Digest, u64)>, ContentError>;
 
     /// Removes what an interrupted ingest has left, unless one goes on with it at this moment; answers whether it did.
     ///

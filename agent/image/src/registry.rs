@@ -252,14 +252,16 @@ impl Registry {
     async fn readable(&self, access: &Access<'_>) -> Vec<Target> {
         let mut targets = Vec::new();
         let mirrors = self.options().settings.of(access.image.domain()).mirrors;
-        for mirror in mirrors.into_iter().filter(|mirror| access.mirrors && !self.rests(&mirror.host)) {
+        for mirror in
+            mirrors.into_iter().filter(|mirror| access.mirrors && !self.is_backing_off(&mirror.host))
+        {
             targets.push(Target::mirror(access, self.origin(&mirror.host).await, &mirror.prefix));
         }
         targets.push(self.own(access).await);
         targets
     }
 
-    fn rests(&self, mirror: &str) -> bool {
+    fn is_backing_off(&self, mirror: &str) -> bool {
         let resting = self.resting.lock();
         resting.get(mirror).is_some_and(|since| since.elapsed() < MIRROR_REST)
     }

@@ -79,7 +79,7 @@ impl Images {
             }
             by_containers.extend(things(BTreeSet::new(), in_use.layers));
             let mut space = sum(&sizes, parts, &by_containers);
-            space.garbage_bytes += inner.content.rests()?.into_iter().map(|(_, size)| size).sum::<u64>();
+            space.garbage_bytes += inner.content.partials()?.into_iter().map(|(_, size)| size).sum::<u64>();
             Ok(space)
         })
         .await?

@@ -97,7 +97,7 @@ impl Consensus {
         let config = Config {
             id: settings.id,
             applied,
-            // Who still hears of a leader refuses to vote. That ends a little before anybody's patience does, so that the
+            // Who still hears of a leader refuses to vote. That ends a little before any election timeout, so that the
             // first attempt finds the others free.
             election_tick: settings.election_ticks.0 - settings.election_ticks.0 / 6,
             min_election_tick: settings.election_ticks.0,

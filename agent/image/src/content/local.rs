@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::rests::{Claim, Rests};
+use super::partials::{Claim, Partials};
 use super::{Algorithm, ContentError, ContentStore, Digest, Expected, Hasher, Ingest};
 
 /// Bytes that are read at a time.
@@ -23,7 +23,7 @@ pub struct LocalContent {
     root: PathBuf,
     /// Numbers the files in `ingest/`, which only this process uses.
     next: Arc<AtomicU64>,
-    rests: Rests,
+    partials: Partials,
 }
 
 #[derive(Debug)]
@@ -61,8 +61,8 @@ impl LocalContent {
             let path = entry.map_err(|fault| store(&ingest, &fault))?.path();
             fs::remove_file(&path).map_err(|fault| store(&path, &fault))?;
         }
-        let rests = Rests::open(&root)?;
-        Ok(Self { root, next: Arc::default(), rests })
+        let partials = Partials::open(&root)?;
+        Ok(Self { root, next: Arc::default(), partials })
     }
 
     fn ingest(&self, path: PathBuf, file: File, expected: Expected) -> LocalIngest {
@@ -101,7 +101,7 @@ impl ContentStore for LocalContent {
 
     fn resume(&self, digest: &Digest, size: u64) -> Result<Box<dyn Ingest>, ContentError> {
         let expected = Expected { digest: Some(digest.clone()), size: Some(size) };
-        let Some((claim, path, file, kept)) = self.rests.claim(digest, size)? else {
+        let Some((claim, path, file, kept)) = self.partials.claim(digest, size)? else {
             return self.begin(expected);
         };
         let mut ingest = self.ingest(path, file, expected);
@@ -109,12 +109,12 @@ impl ContentStore for LocalContent {
         Ok(Box::new(ingest))
     }
 
-    fn rests(&self) -> Result<Vec<(Digest, u64)>, ContentError> {
-        self.rests.list()
+    fn partials(&self) -> Result<Vec<(Digest, u64)>, ContentError> {
+        self.partials.list()
     }
 
     fn forget(&self, digest: &Digest) -> Result<bool, ContentError> {
-        self.rests.forget(digest)
+        self.partials.forget(digest)
     }
 
     fn size(&self, digest: &Digest) -> Result<Option<u64>, ContentError> {
@@ -248,9 +248,9 @@ impl Ingest for LocalIngest {
 
 impl Drop for LocalIngest {
     fn drop(&mut self) {
-        let is_rest = self.claim.is_some() && !self.spoiled && self.received + self.kept > 0;
+        let is_partial = self.claim.is_some() && !self.spoiled && self.received + self.kept > 0;
         if !self.finished
-            && !is_rest
+            && !is_partial
             && let Err(fault) = fs::remove_file(&self.path)
         {
             tracing::warn!(path = %self.path.display(), error = %fault, "cannot delete an incomplete blob; it stays until the next start");
@@ -323,7 +323,7 @@ mod tests {
         interrupted(&LocalContent::open(dir.path()).unwrap(), &whole, &whole[..300_000]);
         let store = LocalContent::open(dir.path()).unwrap();
         assert_eq!(
-            (store.list().unwrap(), store.rests().unwrap()),
+            (store.list().unwrap(), store.partials().unwrap()),
             (vec![], vec![(digest.clone(), 300_000)])
         );
         let mut ingest = store.resume(&digest, 700_000).unwrap();
@@ -340,7 +340,7 @@ mod tests {
         other.finish().unwrap();
         assert_eq!(store.read_all(&digest, 1 << 20).unwrap(), whole);
         assert!(
-            store.rests().unwrap().is_empty()
+            store.partials().unwrap().is_empty()
                 && fs::read_dir(dir.path().join("ingest")).unwrap().count() == 0
         );
     }
@@ -353,13 +353,13 @@ mod tests {
         let mut ingest = store.resume(&Digest::of(b"abcdef"), 6).unwrap();
         ingest.write(b"def").unwrap();
         assert!(matches!(ingest.finish(), Err(ContentError::Mismatch { .. })));
-        assert!(store.rests().unwrap().is_empty() && store.list().unwrap().is_empty());
+        assert!(store.partials().unwrap().is_empty() && store.list().unwrap().is_empty());
         interrupted(&store, b"abcdef", b"abcde");
         // Another manifest says that it is shorter.
         assert_eq!(store.resume(&Digest::of(b"abcdef"), 4).unwrap().kept(), 0);
         interrupted(&store, b"abcdef", b"ab");
         assert!(store.forget(&Digest::of(b"abcdef")).unwrap());
-        assert!(store.rests().unwrap().is_empty());
+        assert!(store.partials().unwrap().is_empty());
     }
 
     #[test]

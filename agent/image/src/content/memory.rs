@@ -31,7 +31,7 @@ impl ContentStore for MemoryContent {
         self.begin(Expected { digest: Some(digest.clone()), size: Some(size) })
     }
 
-    fn rests(&self) -> Result<Vec<(Digest, u64)>, ContentError> {
+    fn partials(&self) -> Result<Vec<(Digest, u64)>, ContentError> {
         Ok(Vec::new())
     }
 

@@ -11,7 +11,7 @@ use crate::PullError;
 
 /// Tries without progress before the failure of a small request is reported.
 const TRIES: u32 = 3;
-/// The same for a blob, which is worth more patience: a registry that is restarted comes back in that time.
+/// The retries of a blob, which last long enough for a registry to restart.
 pub(super) const BLOB_TRIES: u32 = 6;
 /// Tries of a blob in all, even if each brings a little more.
 const MAX_TRIES: u32 = 40;

@@ -222,7 +222,7 @@ fn exit_code(done: &WaitContainerResponse) -> u8 {
     u8::try_from(done.exit_code).unwrap_or(255)
 }
 
-/// Attaches again, for as long as patience lasts; `None` if the container is gone.
+/// Attaches again, until the timeout; `None` if the container is gone.
 async fn reconnect(
     global: &Global,
     id: &str,

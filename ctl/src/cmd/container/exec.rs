@@ -213,7 +213,7 @@ async fn kill(client: &Client, id: &str, signal: i32) {
     }
 }
 
-/// Attaches again, for as long as patience lasts.
+/// Attaches again, until the timeout.
 async fn reconnect(global: &Global, id: &str) -> Result<(Client, Line), CommandError> {
     let deadline = tokio::time::Instant::now() + TIMEOUT;
     loop {

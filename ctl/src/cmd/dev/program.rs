@@ -16,7 +16,7 @@ use crate::error::{CommandError, Kind};
 
 /// Stopping all containers takes their grace period, 10 seconds, at most.
 const STOP_WITHIN: Duration = Duration::from_secs(30);
-/// `timeout` and some shells deliver one Ctrl-C twice; it is impatience only when it comes later.
+/// `timeout` and some shells deliver one Ctrl-C twice; only one that comes later counts as a second.
 const SAME_WISH: Duration = Duration::from_secs(1);
 const LAST_LINES: usize = 5;
 /// What ends sooner than this after its start would end again.
@@ -112,7 +112,7 @@ impl Program {
         tokio::select! {
             _ = self.child.wait() => return,
             () = tokio::time::sleep(STOP_WITHIN) => {}
-            () = impatience() => {}
+            () = second_interrupt() => {}
         }
         crate::output::note(&format!("the {} did not stop in time; killing it", self.name));
         // It may have ended in this very moment.
@@ -121,9 +121,9 @@ impl Program {
 }
 
 /// Waits for a Ctrl-C that is not the one that began the end.
-async fn impatience() {
+async fn second_interrupt() {
     tokio::time::sleep(SAME_WISH).await;
-    // Where signals cannot be heard, nobody can be impatient.
+    // Without a signal handler, no second one can arrive.
     if tokio::signal::ctrl_c().await.is_err() {
         std::future::pending::<()>().await;
     }

@@ -194,7 +194,7 @@ impl Attempt<'_> {
             ("sizes", &*sizes.join(" ")),
             ("controller", &self.plan.controller),
             ("name", &self.plan.name),
-            ("patience", &self.args.timeout.to_string()),
+            ("timeout", &self.args.timeout.to_string()),
         ];
         let mut session = host::start(&self.args.host, Script::Install, &variables).await?;
         let interrupted = || Err(CommandError::internal("interrupted"));

@@ -1,7 +1,7 @@
 # Installs, starts and joins the agent. Bash, as root. Unless the last line of its input is "commit", it puts the host
 # back as it was: a failure, an interrupted ctl and a lost connection all end the input.
 # $sizes: of the packages that follow on standard input; without any they come from apt's sources.
-# $controller, $name: where to join and as what; empty for a host that is a node already. $patience: in seconds.
+# $controller, $name: where to join and as what; empty for a host that is a node already. $timeout: in seconds.
 # After the packages comes a line with the token, once "installed" has been reported.
 
 work=/run/roadstead-node-add
@@ -63,10 +63,10 @@ start_agent() {
     touched=yes
     [ -z "$controller" ] || prepare_join "$token" || exit
     quietly systemctl enable $unit || exit
-    timeout "$patience" systemctl restart $unit >/dev/null 2>&1 || agent_failed "the agent did not start"
+    timeout "$timeout" systemctl restart $unit >/dev/null 2>&1 || agent_failed "the agent did not start"
     SECONDS=0
     while [ -n "$controller" ] && [ "$(node_id)" = "$before" ]; do
-        systemctl -q is-active $unit && [ $SECONDS -lt "$patience" ] || agent_failed "the agent did not join the cluster"
+        systemctl -q is-active $unit && [ $SECONDS -lt "$timeout" ] || agent_failed "the agent did not join the cluster"
         # The input has ended: nobody waits any more.
         ! read -r -t 0 || exit 1
         sleep 0.2

@@ -14,22 +14,22 @@ use parking_lot::{Mutex, MutexGuard};
 use super::local::store;
 use super::{ContentError, Digest};
 
-/// The rests of a store. Clones are the same.
+/// The partial blobs of a store. Clones share their state.
 #[derive(Debug, Clone)]
-pub(super) struct Rests {
+pub(super) struct Partials {
     directory: PathBuf,
     /// Those that an ingest goes on with.
     busy: Arc<Mutex<BTreeSet<Digest>>>,
 }
 
-/// A rest that somebody goes on with; nobody else does while this lives.
+/// The exclusive right to resume a partial blob.
 #[derive(Debug)]
 pub(super) struct Claim {
-    rests: Rests,
+    partials: Partials,
     digest: Digest,
 }
 
-impl Rests {
+impl Partials {
     pub(super) fn open(root: &Path) -> Result<Self, ContentError> {
         let directory = root.join("partial");
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&directory);
@@ -48,7 +48,7 @@ impl Rests {
             return Ok(None);
         }
         // From here on it is let go by its drop.
-        let claim = Claim { rests: self.clone(), digest: digest.clone() };
+        let claim = Claim { partials: self.clone(), digest: digest.clone() };
         let path = self.path(digest);
         let open = || -> io::Result<(File, u64)> {
             let options = OpenOptions::new().read(true).write(true).create(true).mode(0o600).clone();
@@ -69,7 +69,7 @@ impl Rests {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.directory).map_err(failed)? {
             let entry = entry.map_err(failed)?;
-            // A foreign file in here is nobody's rest; one that is gone by now neither.
+            // A foreign file in here is no partial blob, and neither is one that is gone by now.
             let digest = entry.file_name().to_string_lossy().parse::<Digest>();
             if let (Ok(digest), Ok(metadata)) = (digest, entry.metadata()) {
                 found.push((digest, metadata.len()));
@@ -104,6 +104,6 @@ impl Rests {
 
 impl Drop for Claim {
     fn drop(&mut self) {
-        self.rests.busy().remove(&self.digest);
+        self.partials.busy().remove(&self.digest);
     }
 }
