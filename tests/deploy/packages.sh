@@ -39,6 +39,8 @@ left() {
 
 # `ctl dev` keeps its data beside that of the packages.
 folders() { find /etc/roadstead /var/lib/roadstead /run/roadstead -maxdepth 1 2>/dev/null || true; }
+# Purging removes this folder if it is empty, also when it was here before.
+rmdir /var/lib/roadstead 2>/dev/null || true
 before=$(folders)
 
 dpkg --install /tmp/packages/*.deb
