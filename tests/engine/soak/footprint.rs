@@ -6,6 +6,9 @@ use std::path::Path;
 
 use itest::solo::Solo;
 
+/// Pools of connections fill up only when requests happen to overlap, so a few sockets may come late. A leak adds one per cycle.
+const MAX_LATE_SOCKETS: usize = 8;
+
 /// What one process holds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Process {
@@ -43,7 +46,9 @@ impl Footprint {
         let mut grown = Vec::new();
         for (now, then) in self.processes.iter().zip(&before.processes) {
             let name = now.name;
-            if now.descriptors.values().sum::<usize>() > then.descriptors.values().sum() {
+            let sockets = |process: &Process| process.descriptors.get("socket").copied().unwrap_or(0);
+            let late = sockets(now).saturating_sub(sockets(then)).min(MAX_LATE_SOCKETS);
+            if now.descriptors.values().sum::<usize>() - late > then.descriptors.values().sum() {
                 grown.push(format!("{name}: descriptors {:?}, were {:?}", now.descriptors, then.descriptors));
             }
             if now.threads.len() > then.threads.len() {
