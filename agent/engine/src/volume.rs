@@ -365,7 +365,7 @@ impl Volumes {
         self.entries().remove(name);
         *entry.record() = None;
         match trash {
-            Some(trash) => blocking(move || directory::delete(&trash)).await,
+            Some(trash) => blocking(move || directory::delete_trash(&trash)).await,
             None => Ok(()),
         }
     }
@@ -433,7 +433,12 @@ impl Volumes {
     }
 
     fn fresh_trash(&self) -> PathBuf {
-        self.trash().join(self.inner.next.fetch_add(1, Ordering::Relaxed).to_string())
+        loop {
+            let path = self.trash().join(self.inner.next.fetch_add(1, Ordering::Relaxed).to_string());
+            if !path.exists() {
+                return path;
+            }
+        }
     }
 }
 

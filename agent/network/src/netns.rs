@@ -14,7 +14,10 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use nix::sched::{CloneFlags, unshare};
+use nix::{
+    fcntl::OFlag,
+    sched::{CloneFlags, unshare},
+};
 use rustix::{
     fs::statfs,
     io::Errno,
@@ -114,6 +117,9 @@ pub(super) async fn keep(path: &Path, namespace: OwnedFd, ipv6: bool) -> Result<
 }
 
 /// Removes the file and lets go of the namespace; it ends with the last process in it. Nothing there is fine.
+///
+/// The kernel refuses to remove the file while another program has a recursive bind mount of a directory above it, as
+/// `docker cp` and chroots make. The empty file then stays, for the container's next start or the agent's next sweep.
 pub(super) fn remove(path: &Path) -> Result<(), NetworkError> {
     let failed = |action| {
         let path = path.to_owned();
@@ -125,8 +131,9 @@ pub(super) fn remove(path: &Path) -> Result<(), NetworkError> {
         Err(errno) => return Err(failed("unmount network namespace")(errno.into())),
     }
     match std::fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(failed("remove")(error)),
-        _ => Ok(()),
+        Ok(()) => Ok(()),
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::ResourceBusy) => Ok(()),
+        Err(error) => Err(failed("remove")(error)),
     }
 }
 
@@ -166,7 +173,9 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
     }
     OpenOptions::new()
         .write(true)
-        .create_new(true)
+        .create(true)
+        .truncate(false)
+        .custom_flags(OFlag::O_NOFOLLOW.bits())
         .mode(0o400)
         .open(path)
         .map_err(|source| failed("create", source))?;

@@ -86,7 +86,7 @@ impl Failure {
             NetworkError::Link { source, .. } => source.raw_os_error(),
             _ => None,
         };
-        let source = code.map_or_else(|| io::Error::other(self.0.to_string()), io::Error::from_raw_os_error);
+        let source = code.map_or_else(|| io::Error::other(self.0), io::Error::from_raw_os_error);
         NetworkError::Link { action: "tear down a container's network".into(), source }
     }
 }

@@ -26,7 +26,7 @@ pub(super) fn open(volumes: &Volumes) -> Result<(), VolumeError> {
         made.map_err(|error| host("create", &dir, error))?;
     }
     for name in names(&volumes.trash())? {
-        delete(&volumes.trash().join(name))?;
+        delete_trash(&volumes.trash().join(name))?;
     }
     Ok(())
 }
@@ -37,7 +37,7 @@ pub(super) fn sweep(volumes: &Volumes, known: &BTreeSet<String>) -> Result<(), V
         if !known.contains(&name) {
             tracing::info!(volume = name, "removed an orphan volume directory");
             if let Some(trash) = discard(volumes, &name, None)? {
-                delete(&trash)?;
+                delete_trash(&trash)?;
             }
         }
     }
@@ -157,6 +157,19 @@ pub(super) fn discard(
         Ok(()) => Ok(Some(trash)),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(host("remove", &of, error)),
+    }
+}
+
+/// Deletes a discarded volume. Its mount point stays until the agent's next start if another program has a recursive bind
+/// mount of a directory above it: the kernel refuses to remove it meanwhile.
+pub(super) fn delete_trash(path: &Path) -> Result<(), VolumeError> {
+    match delete(path) {
+        Err(VolumeError::Host { source, .. }) if source.kind() == ErrorKind::ResourceBusy => {
+            let path = path.display();
+            tracing::warn!(%path, "a removed volume is still mounted elsewhere; will retry at the next start");
+            Ok(())
+        }
+        other => other,
     }
 }
 

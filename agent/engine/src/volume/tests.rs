@@ -58,6 +58,33 @@ async fn a_volume_is_made_once_and_others_options_are_refused() {
 }
 
 #[tokio::test]
+async fn a_recursive_bind_mount_of_the_data_directory_blocks_neither_removal_nor_start() {
+    use rustix::mount::{self, MountFlags, MountPropagationFlags, UnmountFlags};
+
+    let place = Place::new();
+    let (records, volumes) = place.open().await;
+    let made = volumes.create(called("data")).await.unwrap();
+    mount::mount("tmpfs", &made.mountpoint, "tmpfs", MountFlags::empty(), None).unwrap();
+    let chroot = tempfile::tempdir().unwrap();
+    mount::mount_bind_recursive(place.dir.path(), chroot.path()).unwrap();
+    mount::mount_change(chroot.path(), MountPropagationFlags::PRIVATE | MountPropagationFlags::REC).unwrap();
+    volumes.remove("data", Vec::new).await.unwrap();
+    drop(volumes);
+    records.close().await;
+
+    let (records, volumes) = place.open().await;
+    volumes.create(called("data")).await.unwrap();
+    volumes.remove("data", Vec::new).await.unwrap();
+    assert_eq!(place.names("trash").len(), 1);
+    mount::unmount(chroot.path(), UnmountFlags::DETACH).unwrap();
+    drop(volumes);
+    records.close().await;
+
+    let _reopened = place.open().await;
+    assert_eq!(place.names("trash"), Vec::<String>::new());
+}
+
+#[tokio::test]
 async fn a_volume_in_use_is_not_removed_and_a_removed_one_leaves_nothing() {
     let place = Place::new();
     let (_records, volumes) = place.open().await;

@@ -3,6 +3,7 @@
 use std::{collections::BTreeSet, net::Ipv4Addr, time::Instant};
 
 use agent_network::{Network, NetworkConfig, NetworkError};
+use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_bind_recursive, mount_change, unmount};
 
 use crate::{
     lab::{BRIDGE, id, inside, on_fresh_host, until, within},
@@ -145,6 +146,32 @@ fn what_listens_on_the_hosts_loopback_is_out_of_a_containers_reach() {
         let _open = Server::start(&lab.host, "open", (Ipv4Addr::UNSPECIFIED, 7001));
         ask(&inside(&one), (one.gateway, 7001)).expect("the host's other addresses stay reachable");
         network.remove_all().await.unwrap();
+    });
+}
+
+#[test]
+fn a_recursive_bind_mount_of_the_run_directory_blocks_neither_restart_nor_removal() {
+    on_fresh_host(|lab| async move {
+        let network = lab.open().await;
+        let before = lab.links();
+        network.attach(&id(1)).await.unwrap();
+        let chroot = tempfile::tempdir().unwrap();
+        mount_bind_recursive(lab.run_dir.path(), chroot.path()).unwrap();
+        mount_change(chroot.path(), MountPropagationFlags::PRIVATE | MountPropagationFlags::REC).unwrap();
+
+        let stopped = network.detach(&id(1)).await;
+        let restarted =
+            network.attach(&id(1)).await.map(|endpoint| ping(&inside(&endpoint), endpoint.gateway));
+        let removed = network.detach(&id(1)).await;
+        let left = lab.namespaces();
+        unmount(chroot.path(), UnmountFlags::DETACH).unwrap();
+
+        stopped.unwrap();
+        restarted.unwrap().expect("the gateway answers");
+        removed.unwrap();
+        assert_eq!((lab.links(), lab.mounts(), left), (before, 0, vec![id(1)]));
+        network.sweep(&BTreeSet::new()).await.unwrap();
+        assert!(lab.namespaces().is_empty());
     });
 }
 
