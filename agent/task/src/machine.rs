@@ -27,7 +27,6 @@ use crate::status::Status;
 const HEALTH_REPORT_INTERVAL_MS: u64 = 10_000;
 /// Characters of a check's output in the status of a task that has never been healthy.
 const MAX_CHECK_OUTPUT: usize = 300;
-const NOT_HEALTHY_YET: &str = "not healthy yet: ";
 
 /// What the controller wants of the task.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -187,9 +186,10 @@ fn hold(task: &Task, state: TaskState, observed: &Observed, now: u64, message: &
 /// It runs, and has never been healthy. It gets no connections, and whatever waits for it goes on waiting.
 fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) -> Action {
     let short = |output: &str| output.chars().take(MAX_CHECK_OUTPUT).collect::<String>();
-    let recent = task.reported.as_ref().filter(|status| {
-        status.message.starts_with(NOT_HEALTHY_YET) && now.abs_diff(status.at_ms) < HEALTH_REPORT_INTERVAL_MS
-    });
+    let recent = task
+        .reported
+        .as_ref()
+        .filter(|status| status.has_check_output && now.abs_diff(status.at_ms) < HEALTH_REPORT_INTERVAL_MS);
     match health {
         Health::Bad(output) if !task.waits_for_health => {
             let error = format!(
@@ -200,7 +200,16 @@ fn not_healthy_yet(task: &Task, health: &Health, observed: &Observed, now: u64) 
             Action::Advance(failure(TaskState::Failed, now, error))
         }
         Health::Bad(output) | Health::Failing(output) if recent.is_none() => {
-            hold(task, TaskState::Starting, observed, now, &format!("{NOT_HEALTHY_YET}{}", short(output)))
+            match hold(
+                task,
+                TaskState::Starting,
+                observed,
+                now,
+                &format!("not healthy yet: {}", short(output)),
+            ) {
+                Action::Advance(status) => Action::Advance(Status { has_check_output: true, ..status }),
+                action => action,
+            }
         }
         _ if task.state == TaskState::Starting && reported_volumes(task) == observed.slot_volumes => {
             Action::Wait

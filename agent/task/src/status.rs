@@ -11,6 +11,8 @@ pub struct Status {
     pub at_ms: u64,
     /// What is happening.
     pub message: String,
+    /// The message quotes a failing health check.
+    pub has_check_output: bool,
     /// Why it failed; empty unless it did.
     pub error: String,
     /// How it exited, once it has.
@@ -30,6 +32,7 @@ impl Status {
             state,
             at_ms,
             message: message.to_owned(),
+            has_check_output: false,
             error: String::new(),
             exit_code: None,
             address: String::new(),
