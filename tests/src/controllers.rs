@@ -1,7 +1,8 @@
 //! A cluster with several controllers, each on a host of its own, and agents where a test wants them.
 //!
 //! ```no_run
-//! let (lan, root) = (itest::host::Lan::new(), std::path::Path::new("/tmp/x"));
+//! let lan = itest::host::Lan::new();
+//! let root = std::path::Path::new("/tmp/x");
 //! let hosts: Vec<_> = (0..3).map(|number| lan.host(&format!("c{number}"))).collect();
 //! let mut group = itest::controllers::Controllers::start(&hosts, root);
 //! let leader = group.leader();

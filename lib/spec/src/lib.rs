@@ -21,6 +21,7 @@
 
 pub mod architecture;
 pub mod defaults;
+pub mod elapsed;
 mod error;
 pub mod health;
 pub mod image;

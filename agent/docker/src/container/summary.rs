@@ -5,6 +5,7 @@ use std::sync::Arc;
 use agent_engine::container::health::HealthStatus;
 use agent_engine::image::Image;
 use agent_engine::{Container, ContainerState, Engine};
+use container_spec::elapsed;
 use serde_json::{Value, json};
 
 use super::images::{self, labels};
@@ -39,7 +40,7 @@ fn command(arguments: &[String]) -> String {
 
 /// The `STATUS` column of `docker ps`.
 pub(super) fn status(container: &Container, now_ms: i64) -> String {
-    let since = |at_ms: u64| human(now_ms.saturating_sub(i64::try_from(at_ms).unwrap_or(i64::MAX)));
+    let since = |at_ms: u64| elapsed::in_words(u64::try_from(now_ms).unwrap_or(0).saturating_sub(at_ms));
     match (container.state, &container.exit) {
         (ContainerState::Created, _) => "Created".to_owned(),
         (ContainerState::Exited, Some(exit)) => format!("Exited ({}) {} ago", exit.code, since(exit.at_ms)),
@@ -67,26 +68,6 @@ fn health_suffix(health: HealthStatus) -> &'static str {
     }
 }
 
-/// A time as Docker's clients show it, in one unit.
-fn human(elapsed_ms: i64) -> String {
-    let seconds = elapsed_ms.max(0) / 1000;
-    let minutes = seconds / 60;
-    let hours = (seconds + 1800) / 3600;
-    match (seconds, minutes, hours) {
-        (0, ..) => "Less than a second".to_owned(),
-        (1, ..) => "1 second".to_owned(),
-        (..60, ..) => format!("{seconds} seconds"),
-        (_, 1, _) => "About a minute".to_owned(),
-        (_, ..60, _) => format!("{minutes} minutes"),
-        (.., 1) => "About an hour".to_owned(),
-        (.., ..48) => format!("{hours} hours"),
-        (.., ..336) => format!("{} days", hours / 24),
-        (.., ..1440) => format!("{} weeks", hours / 24 / 7),
-        (.., ..17520) => format!("{} months", hours / 24 / 30),
-        _ => format!("{} years", hours / 24 / 365),
-    }
-}
-
 /// Rows with the size of each writable layer, for `/system/df`.
 pub(crate) async fn with_sizes(engine: &Engine, containers: &[(Arc<Container>, u64)]) -> Vec<Value> {
     let images = images::by_digest(engine).await;
@@ -103,30 +84,6 @@ pub(crate) async fn with_sizes(engine: &Engine, containers: &[(Arc<Container>, u
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn times_read_as_dockers() {
-        let minute = 60_000;
-        let hour = 3_600_000;
-        let day = 86_400_000;
-        for (elapsed, expected) in [
-            (-5, "Less than a second"),
-            (1_999, "1 second"),
-            (59_999, "59 seconds"),
-            (minute, "About a minute"),
-            (59 * minute, "59 minutes"),
-            (hour, "About an hour"),
-            (89 * minute, "About an hour"),
-            (90 * minute, "2 hours"),
-            (47 * hour, "47 hours"),
-            (2 * day, "2 days"),
-            (14 * day, "2 weeks"),
-            (60 * day, "2 months"),
-            (730 * day, "2 years"),
-        ] {
-            assert_eq!(human(elapsed), expected, "{elapsed} ms");
-        }
-    }
 
     #[test]
     fn arguments_with_spaces_are_quoted() {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use container_spec::elapsed;
 use proto::v1;
 use serde::Serialize;
 use serde_json::Value;
@@ -70,7 +71,7 @@ impl ContainerRow {
             finished_at: time::rfc3339(container.finished_at_ms),
             size_bytes: container.size_bytes,
             mounts: container.mounts.iter().map(|mount| mount.source.clone()).collect(),
-            age: time::words(now_ms.saturating_sub(container.created_at_ms)),
+            age: elapsed::in_words(now_ms.saturating_sub(container.created_at_ms)),
             in_full,
         }
     }
@@ -142,7 +143,7 @@ impl Row for SizedContainerRow {
 
 /// What Docker's lists say of a container's state.
 fn status(container: &v1::Container, now_ms: u64) -> String {
-    let since = |at_ms: u64| time::words(now_ms.saturating_sub(at_ms));
+    let since = |at_ms: u64| elapsed::in_words(now_ms.saturating_sub(at_ms));
     let code = container.exit_code.map(|code| format!(" ({code})")).unwrap_or_default();
     let ended = |word: &str| match container.finished_at_ms {
         0 => format!("{word}{code}"),
