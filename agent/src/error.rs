@@ -3,6 +3,7 @@
 
 use std::error::Error;
 
+use agent_build::pull_code;
 use agent_engine::files::FilesError;
 use agent_engine::image::PullError;
 use agent_engine::network::NetworkError;
@@ -118,38 +119,6 @@ pub fn of_service_image(error: &PullError) -> String {
             "registry {registry} denies access to {what}: it does not exist there, or needs a login; log in (ctl login {registry}) and repeat the command with --with-registry-auth, or log in as root on the nodes"
         ),
         other => describe(other),
-    }
-}
-
-fn pull_code(error: &PullError) -> Code {
-    match error {
-        PullError::NotFound { .. } | PullError::NotInCluster { .. } => Code::NotFound,
-        PullError::Denied { .. } | PullError::Realm { .. } | PullError::WrongLogin { .. } => {
-            Code::PermissionDenied
-        }
-        PullError::Status { .. }
-        | PullError::Unreachable { .. }
-        | PullError::Stalled { .. }
-        | PullError::TooSlow { .. }
-        | PullError::Protocol { .. }
-        | PullError::RateLimited { .. }
-        | PullError::Interrupted
-        | PullError::ReaderGone => Code::Unavailable,
-        PullError::Absent { .. } => Code::NotFound,
-        PullError::Malformed(_) | PullError::Ambiguous { .. } | PullError::Archive { .. } => {
-            Code::InvalidArgument
-        }
-        PullError::InUse { .. } | PullError::SeveralNames { .. } => Code::FailedPrecondition,
-        PullError::Damaged { .. }
-        | PullError::WrongSize { .. }
-        | PullError::WrongLayer { .. }
-        | PullError::Inflate { .. }
-        | PullError::Unpack { .. } => Code::DataLoss,
-        PullError::Unusable { .. }
-        | PullError::Untrusted { .. }
-        | PullError::NoTls { .. }
-        | PullError::Certificates { .. } => Code::FailedPrecondition,
-        _ => Code::Internal,
     }
 }
 

@@ -14,6 +14,7 @@ use agent_engine::image::PullError;
 use tokio::task::JoinError;
 use tonic::Status;
 
+pub use self::code::pull_code;
 pub(crate) use self::failure::Failure;
 pub(crate) use self::invalid::Invalid;
 use crate::language::ParseError;

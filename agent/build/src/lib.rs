@@ -38,4 +38,4 @@ mod worker;
 
 pub use builder::Builder;
 pub use classic::Classic;
-pub use error::Error;
+pub use error::{Error, pull_code};

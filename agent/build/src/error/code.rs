@@ -48,19 +48,43 @@ fn engine_code(error: &EngineError) -> Code {
     }
 }
 
-/// A base image that cannot be pulled fails the build with the code that `ctl image pull` gets.
 fn image_code(error: &PullError) -> Code {
-    use PullError as E;
     match error {
-        E::NotFound { .. } | E::NotInCluster { .. } | E::Absent { .. } => Code::NotFound,
-        E::Denied { .. } | E::Realm { .. } | E::WrongLogin { .. } => Code::PermissionDenied,
-        E::Unreachable { .. } | E::Stalled { .. } | E::TooSlow { .. } | E::Interrupted => Code::Unavailable,
-        E::Status { .. } | E::Protocol { .. } | E::RateLimited { .. } => Code::Unavailable,
-        E::Malformed(_) | E::Ambiguous { .. } | E::Archive { .. } => Code::InvalidArgument,
-        E::Damaged { .. } | E::WrongSize { .. } | E::WrongLayer { .. } => Code::DataLoss,
-        E::ReaderGone => Code::Cancelled,
-        E::Content(_) | E::Snapshot(_) | E::Records(_) | E::Helper { .. } => Code::Internal,
-        _ => Code::FailedPrecondition,
+        PullError::ReaderGone => Code::Cancelled,
+        other => pull_code(other),
+    }
+}
+
+/// The gRPC code of an image that cannot be pulled, for a build and for `ctl image pull` alike.
+pub fn pull_code(error: &PullError) -> Code {
+    match error {
+        PullError::NotFound { .. } | PullError::NotInCluster { .. } => Code::NotFound,
+        PullError::Denied { .. } | PullError::Realm { .. } | PullError::WrongLogin { .. } => {
+            Code::PermissionDenied
+        }
+        PullError::Status { .. }
+        | PullError::Unreachable { .. }
+        | PullError::Stalled { .. }
+        | PullError::TooSlow { .. }
+        | PullError::Protocol { .. }
+        | PullError::RateLimited { .. }
+        | PullError::Interrupted
+        | PullError::ReaderGone => Code::Unavailable,
+        PullError::Absent { .. } => Code::NotFound,
+        PullError::Malformed(_) | PullError::Ambiguous { .. } | PullError::Archive { .. } => {
+            Code::InvalidArgument
+        }
+        PullError::InUse { .. } | PullError::SeveralNames { .. } => Code::FailedPrecondition,
+        PullError::Damaged { .. }
+        | PullError::WrongSize { .. }
+        | PullError::WrongLayer { .. }
+        | PullError::Inflate { .. }
+        | PullError::Unpack { .. } => Code::DataLoss,
+        PullError::Unusable { .. }
+        | PullError::Untrusted { .. }
+        | PullError::NoTls { .. }
+        | PullError::Certificates { .. } => Code::FailedPrecondition,
+        _ => Code::Internal,
     }
 }
 
