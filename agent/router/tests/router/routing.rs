@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use agent_router::{AccessLog, Redirect, Route};
 use serde_json::Value;
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::backends::{echo, refusing};
 use crate::harness::{Router, backend, eventually, route};
@@ -163,8 +164,16 @@ async fn the_access_log_has_one_json_line_for_each_request() {
         "bytes": 2, "service": "web", "backend": task,
     });
     assert_eq!(entry, expected);
-    router.curl(&["--max-time", "1", "http://shop.test/never"]).await;
+
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    router.change(|config| config.routes = vec![route(&[silent.local_addr().unwrap()])]).await;
+    let mut client = TcpStream::connect(router.http).await.unwrap();
+    client.write_all(b"GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n").await.unwrap();
+    let (mut forwarded, _) = silent.accept().await.unwrap();
+    forwarded.read_u8().await.unwrap();
+    drop(client);
     assert_eq!(logged(2).await["status"], 499);
+    router.change(|config| config.routes = vec![route(&[task])]).await;
 
     std::fs::File::options().write(true).open(&path).unwrap().set_len(64 << 20).unwrap();
     router.curl(&["http://shop.test/name"]).await;
