@@ -59,6 +59,11 @@ pub(crate) fn may_start(job: &Service, task: &Task) -> bool {
     job.spec.labels.get(START_LABEL).is_some_and(|id| id == task.id.as_str())
 }
 
+/// Whether the client has named another task: one that this task replaced when its node was removed.
+pub(crate) fn never_starts(job: &Service, task: &Task) -> bool {
+    job.spec.labels.contains_key(START_LABEL) && !may_start(job, task)
+}
+
 /// The one-off jobs whose origin is a service of this stack.
 pub(crate) fn of_stack<'a>(state: &'a State, stack: &'a str) -> impl Iterator<Item = &'a Service> {
     state.services().map(AsRef::as_ref).filter(move |service| {

@@ -26,13 +26,16 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
             outcome.changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
         }
         let is_old = |task: &Task| task.spec_version != service.spec_version && !service.waits;
-        let is_over = |task: &Task| is_old(task) || view.must_leave(task);
+        let is_over = |task: &Task| {
+            is_old(task) || view.must_leave(task) || is_one_off && one_off::never_starts(service, task)
+        };
         for task in slot.wanted().filter(|task| is_over(task)) {
             outcome.changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
         }
         if slot.wanted().any(|task| !is_over(task)) {
             if !is_one_off || slot.wanted().all(|task| one_off::may_start(service, task)) {
                 slot.settle(&view.state, &mut outcome.changes);
+                slot.poll_writers(&view.state, now, &mut outcome);
             }
             busy += 1;
         } else if is_one_off {

@@ -2,21 +2,16 @@
 //! Also lets prepared tasks run once nothing is in their way. Slots whose task ended by itself, or is lost, are the
 //! business of `restart`.
 
-use std::time::Duration;
-
 use crate::{
     command::Change,
     ids::Ids,
     object::Desired,
     reconcile::{
         Outcome, View,
-        slot::{Past, Slot, awaits_writer},
+        slot::{Past, Slot},
     },
     time::Timestamp,
 };
-
-/// How often a prepared task looks whether its data is free: the end of another service's task does not touch its own.
-const WRITER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Compares the slots of one service with those that it should have.
 pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
@@ -27,9 +22,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         if !service.update.state.is_active() && !slot.wanted().any(|task| view.must_leave(task)) {
             slot.settle(&view.state, &mut outcome.changes);
         }
-        if slot.wanted().any(|task| task.desired == Desired::Ready && awaits_writer(&view.state, task)) {
-            outcome.look_again(now.plus(WRITER_POLL_INTERVAL));
-        }
+        slot.poll_writers(&view.state, now, &mut outcome);
         if slot.wanted().next().is_none()
             && slot.wanted_but_lost().next().is_none()
             && slot.ended(service.spec_version).is_none()

@@ -4,18 +4,23 @@ use std::{
     cell::LazyCell,
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use crate::{
     command::Change,
     ids::{Ids, NodeId, ServiceId},
     object::{Attempts, Availability, Desired, Node, Service, Task},
+    reconcile::Outcome,
     schedule,
     spec::Constraint,
     state::State,
     time::Timestamp,
     volume,
 };
+
+/// How often a prepared task looks whether its data is free.
+const WRITER_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A service at one version of the State. Made once for all reconcilers, as long as none of them changes anything.
 #[derive(Debug)]
@@ -192,6 +197,14 @@ impl Slot {
     pub(super) fn successor(&self, service: ServiceId, slot: u32, past: Past, ids: &mut Ids) -> Change {
         let desired = if self.is_stopping() { Desired::Ready } else { Desired::Running };
         past.create(service, slot, desired, ids)
+    }
+
+    /// Asks for another look while a prepared task waits for its data: the end of another service's task does not touch
+    /// this service.
+    pub(super) fn poll_writers(&self, state: &State, now: Timestamp, outcome: &mut Outcome) {
+        if self.wanted().any(|task| task.desired == Desired::Ready && awaits_writer(state, task)) {
+            outcome.look_again(now.plus(WRITER_POLL_INTERVAL));
+        }
     }
 
     /// Lets a task that is only prepared run, or go if another one runs. Of two that run, the later one stays.

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use controller_core::{
-    Availability, Command, ContainerSpec, PublishedPort, ServiceNetwork, StackRevision, StackState,
+    Availability, Command, ContainerSpec, Desired, PublishedPort, ServiceNetwork, StackRevision, StackState,
     StackStep, Task, TaskState,
     assign::assignments,
     one_off::{self, Overrides},
@@ -110,6 +110,34 @@ fn a_job_waits_to_be_started_and_is_never_replaced() {
         let last = task(&cluster, &job);
         assert!(last.id == first.id && !last.is_wanted(), "{last:?}");
     }
+}
+
+#[test]
+fn a_task_that_the_client_did_not_name_is_stopped() {
+    let mut cluster = deployed([mounting("web", 0, &[])]);
+    let job = create(&mut cluster, "web", &Overrides::default()).unwrap();
+    let forgotten = cluster.ids.task().to_string();
+    cluster.update(&job, |spec| drop(spec.labels.insert(one_off::START_LABEL.into(), forgotten)));
+    cluster.settle();
+    assert_eq!(task(&cluster, &job).state, TaskState::Shutdown);
+}
+
+#[test]
+fn a_job_starts_once_a_stopping_writer_of_its_data_has_ended() {
+    let mut cluster = deployed([mounting("db", 1, &["src=db,dst=/data"])]);
+    let job = create(&mut cluster, "db", &Overrides::default()).unwrap();
+    let prepared = task(&cluster, &job);
+    let node = prepared.node.unwrap();
+    cluster.agents.get_mut(&node).unwrap().connected = false;
+    cluster.update("db", |spec| spec.replicas = 0);
+    cluster.run(Duration::from_millis(500));
+    cluster
+        .update(&job, |spec| drop(spec.labels.insert(one_off::START_LABEL.into(), prepared.id.to_string())));
+    cluster.run(Duration::from_millis(500));
+    assert_eq!(task(&cluster, &job).desired, Desired::Ready);
+    cluster.agents.get_mut(&node).unwrap().connected = true;
+    cluster.run(Duration::from_secs(3));
+    assert_eq!(cluster.running(&job), 1);
 }
 
 #[test]

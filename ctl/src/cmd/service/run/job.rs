@@ -33,13 +33,15 @@ pub(super) struct Job {
     control: Control,
     id: String,
     pub(super) name: String,
+    /// The ID of the task that was told to start.
+    started: Option<String>,
 }
 
 impl Job {
     pub(super) async fn create(mut control: Control, spec: ServiceSpec) -> Result<Self, CommandError> {
         let request = CreateServiceRequest { spec: Some(spec), ..CreateServiceRequest::default() };
         let job = control.create_service(request).await?.into_inner().service.unwrap_or_default();
-        Ok(Self { control, id: job.id, name: job.spec.unwrap_or_default().name })
+        Ok(Self { control, id: job.id, name: job.spec.unwrap_or_default().name, started: None })
     }
 
     /// Waits until the task is in `state` or a later one. `report` gets the task whenever it is not yet.
@@ -56,9 +58,13 @@ impl Job {
                     format!("{} was removed before it ended", self.name),
                 ));
             };
-            match tasks.into_iter().next() {
+            match tasks.into_iter().find(|task| self.started.as_ref().is_none_or(|id| *id == task.id)) {
                 Some(task) if task.state() >= state => return Ok(task),
                 Some(task) => report(&task),
+                None if self.started.is_some() => {
+                    let text = format!("the node of {} was removed before the command ended", self.name);
+                    return Err(CommandError::new(Kind::Run, text).hint("it is not started again"));
+                }
                 None => {}
             }
             pause(started).await;
@@ -79,6 +85,7 @@ impl Job {
             ..UpdateServiceRequest::default()
         };
         self.control.update_service(request).await?;
+        self.started = Some(task.id.clone());
         Ok(())
     }
 
