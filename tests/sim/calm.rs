@@ -1,7 +1,8 @@
 //! What a cluster must come to once nothing goes wrong any more, and what keeps it from there, in words.
 
-use controller_core::{Service, State, TaskState, schedule};
+use controller_core::{Service, State, TaskState, one_off, schedule};
 
+use crate::judge::one_off::OneOffs;
 use crate::member::Member;
 use crate::people::is_good;
 use crate::world::World;
@@ -88,6 +89,9 @@ impl World {
 
     /// Why a service is not as it was asked for. What a bad image comes to is nobody's promise.
     fn unsettled(&self, state: &State, service: &Service) -> Option<String> {
+        if one_off::is_one_off(&service.spec.container) {
+            return OneOffs::unsettled(state, service);
+        }
         let name = &service.spec.name;
         if !is_good(&service.template.container.image) {
             return None;

@@ -27,7 +27,7 @@ pub(crate) struct Tally {
     pub(crate) answers: u64,
     /// Faults by kind.
     pub(crate) faults: BTreeMap<&'static str, u64>,
-    /// Deploys by outcome, and starts of containers on volumes.
+    /// Deploys by outcome, starts of containers on volumes, and one-off commands.
     pub(crate) stacks: BTreeMap<&'static str, u64>,
     /// Seeds that broke a rule, and which.
     pub(crate) broken: BTreeMap<u64, Broken>,

@@ -14,6 +14,7 @@ use controller_core::{
 
 use crate::world::Broken;
 
+pub(crate) mod one_off;
 mod stack;
 
 /// How long after a break of all nodes nobody is to be replaced yet; the product waits for a minute.
@@ -45,6 +46,7 @@ pub(crate) struct Judge {
     /// When the first one was back after all were down.
     light_since: Option<Timestamp>,
     pub(crate) stacks: stack::Stacks,
+    pub(crate) one_offs: one_off::OneOffs,
 }
 
 impl Judge {
@@ -89,6 +91,9 @@ impl Judge {
             if let Some(before) = self.states.last() {
                 history(before, state, command)?;
                 command.map_or(Ok(()), |command| self.stacks.applied(before, state, command))?;
+            }
+            if let Some(command) = command {
+                self.one_offs.applied(command);
             }
             if let Some(Command::RemoveNode { id, .. }) =
                 command.filter(|_| state.nodes().count() < self.nodes())

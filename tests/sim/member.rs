@@ -3,7 +3,7 @@
 //! The process is made of the real parts (raft driver, `apply`, `Control`); what the controller's threads and tasks do
 //! between them is done here, in the same order: [`turn`] as the `raft` thread, [`lead`] as the leader loop,
 //! [`session`] as the dispatcher, [`call`] as the interface for people, [`group`] as what brings controllers together,
-//! [`stack`] as what plans and carries out deploys.
+//! [`stack`] as what plans and carries out deploys, [`one_off`] as what creates the jobs of one-off commands.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -19,6 +19,7 @@ use crate::queue::Time;
 pub(crate) mod call;
 pub(crate) mod group;
 pub(crate) mod lead;
+pub(crate) mod one_off;
 pub(crate) mod session;
 pub(crate) mod stack;
 pub(crate) mod turn;

@@ -12,6 +12,7 @@ use crate::queue::{MS, SECOND};
 use crate::rng::Rng;
 use crate::world::{Broken, World};
 
+mod one_off;
 pub(crate) mod stack;
 
 /// Images whose containers run until they are stopped.
@@ -31,6 +32,8 @@ pub(crate) enum Call {
     Update { id: ServiceId, version: u64, spec: Box<ServiceSpec> },
     /// One less.
     Remove(ServiceId),
+    /// The job of a one-off command of this service.
+    Run(ServiceId),
     /// A change of a stack.
     Stack { name: &'static str, change: StackChange },
     /// A node is drained, or active again.
@@ -58,6 +61,7 @@ impl World {
         let call = match seen {
             Some(state) if self.rng.percent(80) => match self.rng.between(0, 99) {
                 0..=2 => node_wish(&mut self.rng, &state),
+                _ if let Some(call) = one_off::wish(&mut self.rng, &state) => call,
                 _ if self.rng.percent(self.plan.stack_percent) => stack::wish(&mut self.rng, &state),
                 _ => wish(&mut self.rng, &state),
             },
@@ -144,6 +148,7 @@ impl Call {
                 format!("{} changed to x{} of {}", spec.name, spec.replicas, spec.container.image)
             }
             Self::Remove(_) => "a removal".to_owned(),
+            Self::Run(origin) => format!("a one-off command of service {origin}"),
             Self::Stack { name, change: StackChange::Deploy(content) } => {
                 let services: Vec<_> =
                     content.services.iter().map(|service| stack::describe(&service.spec)).collect();

@@ -26,7 +26,7 @@ pub(crate) struct Outcome {
     pub(crate) answers: u64,
     /// Faults by kind.
     pub(crate) faults: BTreeMap<&'static str, u64>,
-    /// Deploys by outcome, and starts of containers on volumes.
+    /// Deploys by outcome, starts of containers on volumes, and one-off commands.
     pub(crate) stacks: BTreeMap<&'static str, u64>,
     /// The rule that did not hold, if one did not.
     pub(crate) broken: Option<Broken>,

@@ -57,10 +57,17 @@ impl World {
             (Work::Start, None) => return Err("there is no such container".to_owned()),
             (Work::Start, Some(container)) => {
                 container.seen = Seen::Running { address: None, pid: 100, health: Health::Good };
-                if !is_good(container.image()) {
+                let is_one_off = container.is_one_off();
+                if is_one_off || !is_good(container.image()) {
                     let at = self.now + self.rng.between(50 * MS, 2 * SECOND);
                     let boot = machine.boot;
                     self.queue.put(at, Event::Exit { host, boot, task: task.to_owned() });
+                }
+                if is_one_off {
+                    self.judge.stacks.count("one-off commands");
+                    if let Err(broken) = self.judge.one_offs.starts(assigned) {
+                        self.broken.get_or_insert(broken);
+                    }
                 }
                 if let Err(broken) = self.write_volumes(host, task) {
                     self.broken.get_or_insert(broken);

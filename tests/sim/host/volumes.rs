@@ -4,11 +4,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use agent_task::overlap::{self, Data, Writer};
+use controller_core::one_off;
 use proto::v1::TaskAssignment;
 
 use super::{Agent, Container, Host, Work};
 use crate::people::stack::{PER_NODE, ROLE_LABEL, WITH_VOLUME, volume_name};
 use crate::world::{Broken, World};
+
+/// Where images have their `VOLUME`.
+pub(crate) const ANONYMOUS_TARGET: &str = "/var/lib";
+/// Ends the name of the volume that a slot keeps for it.
+const ANONYMOUS_SUFFIX: &str = ".var-lib";
 
 /// One volume on one disk.
 #[derive(Debug, Clone, Default)]
@@ -20,7 +26,7 @@ pub(crate) struct Volume {
 /// The volume that the image of a stack's task asks for, which its slot keeps.
 pub(super) fn anonymous(task: &TaskAssignment) -> Option<String> {
     let has_one = task.stack.is_some() && task.container.as_ref()?.image.ends_with(WITH_VOLUME);
-    has_one.then(|| format!("{}.{}.var-lib", task.service_name, task.slot))
+    has_one.then(|| format!("{}.{}{ANONYMOUS_SUFFIX}", task.service_name, task.slot))
 }
 
 /// All volumes that a task mounts.
@@ -51,6 +57,10 @@ pub(super) fn wait_reason(
 }
 
 impl Container {
+    pub(super) fn is_one_off(&self) -> bool {
+        self.task.container.as_ref().is_some_and(|spec| spec.labels.contains_key(one_off::LABEL))
+    }
+
     /// Its slot, whatever its service is called. The names of volumes tell stacks apart.
     fn slot(&self) -> (Option<&String>, u32) {
         (self.task.container.as_ref().and_then(|spec| spec.labels.get(ROLE_LABEL)), self.task.slot)
@@ -66,7 +76,8 @@ impl World {
             self.tell(|| format!("{title} starts on n{} with {name}", host + 1));
             self.judge.stacks.count("starts on a volume");
             let is_predecessor = |other: &Container| {
-                other.is_running() && other.slot() == container.slot() && other.volumes.contains(name)
+                let is_same_slot = !container.is_one_off() && other.slot() == container.slot();
+                other.is_running() && is_same_slot && other.volumes.contains(name)
             };
             let mut others = self.hosts[host].containers.iter().filter(|(other, _)| *other != id);
             if let Some((other, _)) = others.find(|(_, other)| is_predecessor(other)) {
@@ -92,7 +103,7 @@ impl World {
         }
         // Only its agent knows of an image's volume. A task that is cut off before it can tell is replaced elsewhere, and
         // may start all the same; no client ever reaches it.
-        let is_anonymous = anonymous(&container.task).is_some_and(|anonymous| anonymous == name);
+        let is_anonymous = name.ends_with(ANONYMOUS_SUFFIX);
         if is_anonymous && !self.judge.is_wanted(&container.task.task_id) {
             return None;
         }

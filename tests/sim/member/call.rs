@@ -35,6 +35,7 @@ impl World {
                 Command::UpdateService { id, version, spec: *spec, source, trace, at }
             }
             Call::Remove(id) => Command::RemoveService { id, at },
+            Call::Run(origin) => return self.run_one_off(member, person, ask, &origin),
             Call::Stack { name, change } => return self.change_stack(member, person, ask, name, change),
             Call::Availability(id, availability) => {
                 Command::UpdateNode { id, availability: Some(availability), labels: BTreeMap::new(), at }

@@ -76,7 +76,19 @@ impl World {
         let at = self.clock(member);
         let answers = self.find_data(member);
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
-        match plan(&mut Anonymous(&mut process.ids), &process.state, &answers, name, change, at) {
+        let planned = plan(&mut Anonymous(&mut process.ids), &process.state, &answers, name, change, at);
+        self.propose_planned(member, person, ask, planned)
+    }
+
+    /// Proposes a person's command, after the one that records its volumes if there is one, or says why not.
+    pub(super) fn propose_planned(
+        &mut self,
+        member: usize,
+        person: usize,
+        ask: u64,
+        planned: Result<(Command, Option<Command>), String>,
+    ) -> Result<(), Broken> {
+        match planned {
             Ok((command, None)) => self.propose(member, &command, Purpose::Call { person, ask }),
             Ok((command, Some(locate))) => {
                 self.propose(member, &locate, Purpose::Locate { person, ask, then: Box::new(command) })
@@ -89,7 +101,7 @@ impl World {
     }
 
     /// The volumes of the nodes that answer this controller.
-    fn find_data(&self, member: usize) -> Answers {
+    pub(super) fn find_data(&self, member: usize) -> Answers {
         let nodes = self.members[member].process.iter().flat_map(|process| process.state.nodes());
         let answers = nodes.filter(|node| node.is_ready()).filter_map(|node| {
             let index =
