@@ -14,7 +14,7 @@ dev: ## Start a one-node cluster with a demo service, until Ctrl-C
 	@tests/dev
 
 .PHONY: build
-build: ## Build the three programs as they are released, which takes a quarter of an hour
+build: ## Build the three programs as they are released, which takes about 25 minutes on two cores
 	@tests/install build
 	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin controller --bin agent --bin ctl
 
