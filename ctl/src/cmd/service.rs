@@ -24,6 +24,7 @@ mod update;
 mod waiting;
 
 pub use create::start_demo;
+pub(crate) use run::job::is_one_off;
 
 use std::process::ExitCode;
 

@@ -6,6 +6,7 @@ use container_spec::mount::{Kind as MountKind, Mount, Storage};
 use proto::v1::service_spec::Mode;
 use proto::v1::{ListServicesRequest, ListTasksRequest, Service, StackVolume, TaskState};
 
+use crate::cmd::service::is_one_off;
 use crate::cmd::volume::records;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -43,11 +44,11 @@ pub(super) async fn left_behind(
     for service in services.iter().filter(|service| running.contains(service.id.as_str())) {
         let service_name = service.spec.as_ref().map_or("", |spec| &spec.name);
         if !pinned.iter().any(|record| record.services.iter().any(|user| user == service_name)) {
-            let line = |volume| {
-                format!(
-                    "volume {volume} stays on the node; {service_name} goes on elsewhere without its data"
-                )
+            let fate = match service.spec.as_ref().is_some_and(is_one_off) {
+                true => "is stopped, and not started again",
+                false => "goes on elsewhere without its data",
             };
+            let line = |volume| format!("volume {volume} stays on the node; {service_name} {fate}");
             lines.extend(local_volumes(service).into_iter().map(line));
         }
     }

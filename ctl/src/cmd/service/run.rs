@@ -1,6 +1,6 @@
 //! `ctl service run`: creates a one-off job, attaches to its container, starts it, and removes it when it has ended.
 
-mod job;
+pub(super) mod job;
 
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -27,6 +27,11 @@ pub(super) fn request(service: &str, overrides: ContainerSpec, options: TaskOpti
     ServiceSpec { container: Some(container), options: Some(options), ..ServiceSpec::default() }
 }
 
+/// Whether this service is the job of a one-off command.
+pub(crate) fn is_one_off(spec: &ServiceSpec) -> bool {
+    spec.labels.contains_key(LABEL)
+}
+
 /// A one-off job in the cluster.
 #[derive(Debug)]
 pub(super) struct Job {
