@@ -21,6 +21,7 @@ const OURS: &[&str] = &[
     "cli-reference",
     "cloudlog",
     "compose",
+    "confined",
     "container-spec",
     "controller",
     "controller-core",
@@ -76,7 +77,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "agent/runtime",
-        ours: &[],
+        ours: &["confined"],
         others: Others::Only(&[
             "cgroups-rs",
             "crc32fast",
@@ -97,7 +98,14 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "agent/image",
-        ours: &["agent-base", "agent-records", "agent-runtime", "container-spec", "registry-credentials"],
+        ours: &[
+            "agent-base",
+            "agent-records",
+            "agent-runtime",
+            "confined",
+            "container-spec",
+            "registry-credentials",
+        ],
         others: Others::Never(&["tonic", "prost", "raft", "sled", "rtnetlink"]),
     },
     Boundary {
@@ -114,6 +122,7 @@ const BOUNDARIES: &[Boundary] = &[
             "agent-records",
             "agent-runtime",
             "cloudlog",
+            "confined",
             "container-spec",
             "disk",
             "pax",
@@ -170,6 +179,7 @@ const BOUNDARIES: &[Boundary] = &[
         others: Others::Never(&["clap", "tonic", "nix", "libc", "rustix"]),
     },
     Boundary { manifest: "lib/dockerignore", ours: &[], others: Others::Only(&[]) },
+    Boundary { manifest: "lib/confined", ours: &[], others: Others::Only(&["rustix"]) },
     Boundary { manifest: "lib/disk", ours: &[], others: Others::Only(&["rustix", "tracing"]) },
     Boundary { manifest: "agent/hello", ours: &[], others: Others::Only(&[]) },
     Boundary {
@@ -190,6 +200,7 @@ const BOUNDARIES: &[Boundary] = &[
             "buildkit",
             "cli-reference",
             "compose",
+            "confined",
             "container-spec",
             "ctl-client",
             "dockerignore",

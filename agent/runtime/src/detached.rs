@@ -127,7 +127,7 @@ pub fn memory_of(namespace: BorrowedFd<'_>, path: &str) -> io::Result<OwnedFd> {
     nix::sched::unshare(nix::sched::CloneFlags::CLONE_FS)?;
     rustix::thread::move_into_link_name_space(namespace, Some(LinkNameSpaceType::Mount))?;
     let resolve = ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_MAGICLINKS;
-    let found = rustix::fs::openat2(CWD, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)?;
+    let found = confined::openat2(CWD, path, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)?;
     let kind = rustix::fs::fstatfs(&found)?.f_type;
     if u64::try_from(kind).ok() != Some(TMPFS) {
         return Err(io::Error::new(io::ErrorKind::InvalidData, "it is not a filesystem in memory (tmpfs)"));

@@ -58,9 +58,6 @@ pub(crate) enum Target {
     File,
 }
 
-/// How often a look-up is repeated that raced with a rename.
-const RETRIES: u32 = 16;
-
 /// How many links a walk follows, as the kernel.
 const MAX_LINKS: u32 = 40;
 
@@ -256,14 +253,7 @@ fn names_of(path: &Path) -> VecDeque<OsString> {
 }
 
 fn openat2(at: BorrowedFd<'_>, path: &Path, flags: OFlags, resolve: ResolveFlags) -> io::Result<OwnedFd> {
-    for _ in 0..RETRIES {
-        match rustix::fs::openat2(at, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
-            // Something on the way was renamed while it was walked.
-            Err(Errno::AGAIN) => {}
-            other => return Ok(other?),
-        }
-    }
-    Err(Errno::AGAIN.into())
+    Ok(confined::openat2(at, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve)?)
 }
 
 #[cfg(test)]

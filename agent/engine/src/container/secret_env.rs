@@ -46,7 +46,7 @@ fn read(pid: i32) -> io::Result<Vec<u8>> {
     let root = File::open(format!("/proc/{pid}/root"))?;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_SYMLINKS;
     let found =
-        File::from(rustix::fs::openat2(&root, PATH, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)?);
+        File::from(confined::openat2(&root, PATH, OFlags::PATH | OFlags::CLOEXEC, Mode::empty(), resolve)?);
     if !found.metadata()?.is_file() {
         return Err(io::ErrorKind::InvalidData.into());
     }

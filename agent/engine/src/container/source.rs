@@ -35,7 +35,7 @@ pub(super) fn open(path: &Path, create: bool, forbidden: &[PathBuf]) -> Result<O
 /// The host's links are followed; magic links, which lead into other processes, are not.
 fn look_up(path: &Path) -> Result<OwnedFd, Errno> {
     let flags = OFlags::PATH | OFlags::CLOEXEC;
-    rustix::fs::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_MAGICLINKS)
+    confined::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_MAGICLINKS)
 }
 
 /// Before anything is made there.

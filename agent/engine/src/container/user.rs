@@ -187,7 +187,7 @@ fn open_regular(root: &OwnedFd, path: &Path) -> Found {
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
     // O_PATH first: nothing is opened for reading before it is known to be a plain file.
     let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let found = match rustix::fs::openat2(root, path, flags, Mode::empty(), resolve) {
+    let found = match confined::openat2(root, path, flags, Mode::empty(), resolve) {
         Ok(found) => found,
         Err(rustix::io::Errno::NOENT | rustix::io::Errno::NOTDIR) => return link_at(root, path, resolve),
         Err(_) => return Found::Hidden,
@@ -207,7 +207,7 @@ fn open_regular(root: &OwnedFd, path: &Path) -> Found {
 /// A link that is dangling in its layer says where to look in all of them.
 fn link_at(root: &OwnedFd, path: &Path, resolve: ResolveFlags) -> Found {
     let flags = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let Ok(link) = rustix::fs::openat2(root, path, flags, Mode::empty(), resolve) else {
+    let Ok(link) = confined::openat2(root, path, flags, Mode::empty(), resolve) else {
         return Found::Absent;
     };
     let Ok(text) = rustix::fs::readlinkat(&link, "", Vec::new()) else {
@@ -222,7 +222,7 @@ fn link_at(root: &OwnedFd, path: &Path, resolve: ResolveFlags) -> Found {
 fn hides_lower(root: &OwnedFd) -> bool {
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
     let path_only = OFlags::PATH | OFlags::NOFOLLOW | OFlags::CLOEXEC;
-    let Ok(etc) = rustix::fs::openat2(root, "etc", path_only, Mode::empty(), resolve) else {
+    let Ok(etc) = confined::openat2(root, "etc", path_only, Mode::empty(), resolve) else {
         return false;
     };
     let is_dir = rustix::fs::fstat(&etc)
@@ -232,7 +232,7 @@ fn hides_lower(root: &OwnedFd) -> bool {
     }
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut value = [0_u8; 1];
-    rustix::fs::openat2(root, "etc", flags, Mode::empty(), resolve)
+    confined::openat2(root, "etc", flags, Mode::empty(), resolve)
         .and_then(|etc| rustix::fs::fgetxattr(&etc, "trusted.overlay.opaque", &mut value[..]))
         .is_ok_and(|length| length == 1 && value[0] == b'y')
 }

@@ -3,15 +3,10 @@
 
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 
-use rustix::fs::{
-    CWD, FileType, Mode, OFlags, ResolveFlags, Stat, fstat, fstatfs, openat, openat2, readlinkat,
-};
-use rustix::io::Errno;
+use confined::openat2;
+use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, Stat, fstat, fstatfs, openat, readlinkat};
 
 use super::{FileInfo, FileKind};
-
-/// How often a look-up is repeated that raced with a rename.
-const RETRIES: u32 = 256;
 
 /// The root directory of a container.
 #[derive(Debug)]
@@ -36,14 +31,7 @@ impl Root {
     fn open(&self, path: &[u8], flags: OFlags) -> rustix::io::Result<OwnedFd> {
         let path = if path.is_empty() { b"." } else { path };
         let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
-        for _ in 0..RETRIES {
-            match openat2(&self.0, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve) {
-                // Something on the way was renamed while it was walked.
-                Err(Errno::AGAIN) => {}
-                outcome => return outcome,
-            }
-        }
-        Err(Errno::AGAIN)
+        openat2(&self.0, path, flags | OFlags::CLOEXEC, Mode::empty(), resolve)
     }
 }
 
@@ -108,6 +96,8 @@ pub(super) fn is_unreal(marked: BorrowedFd<'_>) -> rustix::io::Result<Option<&'s
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;
+
+    use rustix::io::Errno;
 
     use super::*;
 

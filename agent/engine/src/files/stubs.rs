@@ -4,7 +4,8 @@
 use std::os::fd::BorrowedFd;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags, openat, openat2, statat, unlinkat};
+use confined::openat2;
+use rustix::fs::{AtFlags, CWD, Mode, OFlags, ResolveFlags, openat, statat, unlinkat};
 
 use rustix::io::Errno;
 

@@ -92,7 +92,7 @@ pub(super) fn fill(
         view::open(layers).map_err(|error| host("mount the image for", &volumes.data(name), error))?;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS | ResolveFlags::NO_XDEV;
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let source = match rustix::fs::openat2(&image, target, flags, Mode::empty(), resolve) {
+    let source = match confined::openat2(&image, target, flags, Mode::empty(), resolve) {
         Ok(source) => source,
         Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => return Ok(false),
         Err(error) => return Err(host("open the image's", Path::new(target), error)),

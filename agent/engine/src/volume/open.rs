@@ -32,7 +32,7 @@ impl Volumes {
             Some(Elsewhere::Bind { device, read_only }) => {
                 let resolve = ResolveFlags::NO_MAGICLINKS;
                 let flags = OFlags::PATH | OFlags::CLOEXEC;
-                let source = rustix::fs::openat2(CWD, &device, flags, Mode::empty(), resolve)
+                let source = confined::openat2(CWD, &device, flags, Mode::empty(), resolve)
                     .map_err(|error| host("open the device of a volume", Path::new(&device), error))?;
                 Ok(Opened { source, read_only })
             }
@@ -112,7 +112,7 @@ pub(crate) fn subpath(root: BorrowedFd<'_>, path: &str) -> Result<OwnedFd, Volum
     let path = if path.is_empty() { "." } else { path };
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
     let flags = OFlags::PATH | OFlags::CLOEXEC;
-    rustix::fs::openat2(root, path, flags, Mode::empty(), resolve).map_err(|error| VolumeError::Subpath {
+    confined::openat2(root, path, flags, Mode::empty(), resolve).map_err(|error| VolumeError::Subpath {
         path: path.to_owned(),
         reason: match error {
             Errno::LOOP => "the path contains a symbolic link, which is not followed".to_owned(),

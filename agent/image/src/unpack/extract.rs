@@ -8,9 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use confined::openat2;
 use rustix::fs::{
     AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, XattrFlags, fchmod, fchown, fsetxattr, ftruncate,
-    linkat, makedev, mkdirat, mknodat, openat, openat2, statat, symlinkat, unlinkat,
+    linkat, makedev, mkdirat, mknodat, openat, statat, symlinkat, unlinkat,
 };
 use rustix::fs::{Gid, Timestamps, Uid};
 use rustix::io::Errno;

@@ -221,7 +221,7 @@ fn resources(expected: &Expected) -> io::Result<BTreeMap<(&'static str, &'static
 fn look_up(root: &OwnedFd, path: &str) -> io::Result<Found> {
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     let flags = OFlags::PATH | OFlags::CLOEXEC;
-    let file = match rustix::fs::openat2(root, path, flags, Mode::empty(), resolve) {
+    let file = match confined::openat2(root, path, flags, Mode::empty(), resolve) {
         Err(Errno::NOENT | Errno::NOTDIR) => return Ok(Found::Absent),
         other => other?,
     };

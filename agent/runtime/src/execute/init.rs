@@ -224,7 +224,7 @@ fn change_directory(path: &Path) -> io::Result<()> {
     let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
     let resolve = ResolveFlags::IN_ROOT | ResolveFlags::NO_MAGICLINKS;
     let root = rustix::fs::openat(CWD, "/", flags, Mode::empty())?;
-    let directory = rustix::fs::openat2(&root, path, flags, Mode::empty(), resolve)?;
+    let directory = confined::openat2(&root, path, flags, Mode::empty(), resolve)?;
     rustix::process::fchdir(&directory)?;
     let current = rustix::process::getcwd(Vec::new())?;
     if current.to_bytes().starts_with(b"/") {

@@ -10,7 +10,7 @@ pub(super) fn write(sys: impl AsFd, name: &str, value: &str) -> io::Result<()> {
     let path = name.replace('.', "/");
     let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
     let flags = OFlags::WRONLY | OFlags::CLOEXEC;
-    let file = rustix::fs::openat2(sys, path, flags, Mode::empty(), resolve)?;
+    let file = confined::openat2(sys, path, flags, Mode::empty(), resolve)?;
     match rustix::io::write(&file, value.as_bytes())? {
         count if count == value.len() => Ok(()),
         _ => Err(io::ErrorKind::WriteZero.into()),
