@@ -1,17 +1,18 @@
 //! One stream, from the connection to its end.
 
 use std::net::{IpAddr, SocketAddr};
+use std::pin::pin;
 use std::time::Duration;
 
 use proto::v1::dispatch_client::DispatchClient;
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
-use proto::v1::{Heartbeat, Report, SessionRequest, SessionResponse, Welcome};
+use proto::v1::{Assignments, Heartbeat, Report, SessionRequest, SessionResponse, Welcome};
 use tokio::sync::mpsc;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Streaming};
-use tracing::info;
+use tracing::{info, warn};
 
 use super::{Link, Session, host};
 use crate::fabric::Fabric;
@@ -29,6 +30,8 @@ const MESSAGE_MAX: usize = 64 * 1024 * 1024;
 const DISK: Duration = Duration::from_secs(5);
 /// Heartbeats go out this much more often than the controller asks for.
 const HEARTBEAT_MARGIN: u32 = 2;
+/// An agent that takes longer to apply one message is stuck. It stops its heartbeats, so that its tasks are rescheduled.
+const MAX_BUSY: Duration = Duration::from_secs(60);
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
@@ -134,38 +137,72 @@ async fn converse(
     beat.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut set = AssignmentSet::default();
     let mut told = false;
+    // Kept across the loop: a new one for each message would restart its delay, and frequent messages would hold reports back.
+    let mut batch = pin!(session.reports.batch());
     loop {
         tokio::select! {
             message = down.message() => match message? {
-                Some(SessionResponse { message: Some(Down::Assignments(mut assignments)) }) => {
+                Some(SessionResponse { message: Some(Down::Assignments(assignments)) }) => {
                     told |= assignments.complete;
-                    if assignments.renew {
-                        session.renew.notify_one();
-                    }
-                    session.neighbours.tell(std::mem::take(&mut assignments.peers));
-                    if let Some(fabric) = &session.duties.fabric {
-                        // Before the tasks: one that starts needs its network, one that is to end gets no new
-                        // connections by then.
-                        let whole = assignments.complete;
-                        fabric.tell(&welcome.node_id, assignments.fabric.take(), whole).await;
-                    }
-                    // After the networks, by which the router reaches the tasks.
-                    session.duties.router.tell(assignments.routing.take(), assignments.complete);
-                    session.duties.tasks.assign(set.apply(assignments)?).await;
+                    let applying = apply(session, &welcome.node_id, &mut set, assignments);
+                    with_heartbeats(applying, MAX_BUSY, &mut beat, up).await?;
                 }
                 Some(_) => return Err(SessionError::Protocol("expected an Assignments message")),
                 None => return Ok(()),
             },
-            _ = beat.tick() => {
-                let clock_ms = crate::clock::now_ms();
-                send(up, Up::Heartbeat(Heartbeat { clock_ms })).await?;
-            }
+            _ = beat.tick() => send_heartbeat(up).await?,
             // Not before the whole set: until then the controller may not know the tasks.
-            statuses = session.reports.batch(), if told => {
+            statuses = &mut batch, if told => {
+                batch.set(session.reports.batch());
                 send(up, Up::Report(Report { statuses })).await?;
             }
         }
     }
+}
+
+async fn apply(
+    session: &Session,
+    node_id: &str,
+    set: &mut AssignmentSet,
+    mut assignments: Assignments,
+) -> Result<(), SessionError> {
+    if assignments.renew {
+        session.renew.notify_one();
+    }
+    session.neighbours.tell(std::mem::take(&mut assignments.peers));
+    if let Some(fabric) = &session.duties.fabric {
+        // Before the tasks: one that starts needs its network, one that is to end gets no new connections by then.
+        fabric.tell(node_id, assignments.fabric.take(), assignments.complete).await;
+    }
+    // After the networks, by which the router reaches the tasks.
+    session.duties.router.tell(assignments.routing.take(), assignments.complete);
+    session.duties.tasks.assign(set.apply(assignments)?).await;
+    Ok(())
+}
+
+/// Keeps sending heartbeats during `work`, for at most `limit`: a node that waits for its disk or its kernel is not down.
+async fn with_heartbeats(
+    work: impl Future<Output = Result<(), SessionError>>,
+    limit: Duration,
+    beat: &mut Interval,
+    up: &mpsc::Sender<SessionRequest>,
+) -> Result<(), SessionError> {
+    let mut work = pin!(work);
+    let began = Instant::now();
+    while began.elapsed() < limit {
+        tokio::select! {
+            result = &mut work => return result,
+            _ = beat.tick() => send_heartbeat(up).await?,
+        }
+    }
+    warn!(
+        "applying the controller's assignments has taken over {limit:?}; no heartbeats are sent until it ends"
+    );
+    work.await
+}
+
+async fn send_heartbeat(up: &mpsc::Sender<SessionRequest>) -> Result<(), SessionError> {
+    send(up, Up::Heartbeat(Heartbeat { clock_ms: crate::clock::now_ms() })).await
 }
 
 async fn send(up: &mpsc::Sender<SessionRequest>, message: Up) -> Result<(), SessionError> {
@@ -190,5 +227,23 @@ fn advertised(address: &str, local: Option<SocketAddr>) -> String {
         (Some(port), Some(local)) if local.is_ipv6() => format!("[{}]:{port}", local.ip()),
         (Some(port), Some(local)) => format!("{}:{port}", local.ip()),
         _ => address.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_stuck_agent_stops_its_heartbeats() {
+        let (up, sent) = mpsc::channel(QUEUE);
+        let period = Duration::from_millis(10);
+        let mut beat = tokio::time::interval(period);
+        let work = async {
+            tokio::time::sleep(30 * period).await;
+            Ok(())
+        };
+        with_heartbeats(work, 3 * period, &mut beat, &up).await.unwrap();
+        assert!(sent.len() <= 5, "{} heartbeats", sent.len());
     }
 }

@@ -46,7 +46,8 @@ impl Peer {
         let welcome = Welcome {
             node_id: "n1".into(),
             node_name: "host-2".into(),
-            heartbeat_ms: 100,
+            // More often than reports are batched, which must not hold them back.
+            heartbeat_ms: 40,
             lease_ms: 300,
             controllers: Vec::new(),
         };
@@ -85,7 +86,7 @@ impl Dispatch for Controller {
     }
 }
 
-/// A world whose tasks run at once.
+/// A world whose tasks run at once, except a stack's: these never get their volumes.
 #[derive(Default)]
 struct Instant {
     running: parking_lot::Mutex<std::collections::BTreeSet<String>>,
@@ -111,7 +112,9 @@ impl World for Instant {
         Vec::new()
     }
 
-    async fn adopt_volumes(&self, _: &[Arc<TaskAssignment>]) {}
+    async fn adopt_volumes(&self, _: &[Arc<TaskAssignment>]) {
+        std::future::pending::<()>().await;
+    }
 
     async fn prepare(&self, task: Arc<TaskAssignment>, _: CancellationToken) -> Result<(), String> {
         self.running.lock().insert(task.task_id.clone());
@@ -228,6 +231,24 @@ async fn an_agent_registers_beats_and_reports_what_it_was_assigned() {
     peer.assign(false, "1", "2", vec![wanted("b", TaskState::Assigned)]).await;
     hears_running(&mut peer, "b").await;
     bench.stop.cancel();
+}
+
+#[tokio::test]
+async fn heartbeats_go_on_while_assignments_wait() {
+    let mut bench = Bench::new().await;
+    let mut peer = bench.peer().await;
+    assert!(matches!(peer.next().await, Up::Register(_)));
+    peer.welcome().await;
+    let slow =
+        TaskAssignment { stack: Some(proto::v1::StackRules::default()), ..wanted("a", TaskState::Assigned) };
+    peer.assign(true, "", "0", vec![slow]).await;
+    // More than the supervisor's queue holds.
+    for version in 0..300 {
+        peer.assign(false, &version.to_string(), &(version + 1).to_string(), vec![]).await;
+    }
+    for _ in 0..50 {
+        assert!(matches!(peer.next().await, Up::Heartbeat(_)));
+    }
 }
 
 #[tokio::test]
