@@ -13,7 +13,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use proto::v1::GenericResource;
+use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Notify, watch};
+use tokio::task::{JoinError, spawn_blocking};
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, info, warn};
 
@@ -77,14 +79,35 @@ pub struct Session {
 }
 
 impl Session {
-    /// Keeps up a session until told to stop.
-    pub async fn run(self) {
+    /// Keeps up a session until told to stop. It has a thread and a runtime of its own, so that a heartbeat does not
+    /// queue behind the work of hundreds of starting tasks.
+    pub async fn run(mut self) {
+        let workers = Handle::current();
+        self.stop = self.stop.child_token();
+        let _stop_on_drop = self.stop.clone().drop_guard();
+        let thread = spawn_blocking(move || match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                runtime.block_on(self.reconnect_until_stopped(&workers));
+                // A DNS lookup may still be under way.
+                runtime.shutdown_background();
+            }
+            Err(error) => {
+                warn!(%error, "cannot create a runtime for the session; heartbeats can be late under load");
+                workers.block_on(self.reconnect_until_stopped(&workers));
+            }
+        });
+        if let Err(Ok(panic)) = thread.await.map_err(JoinError::try_into_panic) {
+            std::panic::resume_unwind(panic);
+        }
+    }
+
+    async fn reconnect_until_stopped(&self, workers: &Handle) {
         let mut backoff = Backoff::new();
         // An outage of days must not fill the log.
         let mut logged = None;
         loop {
             let ended = tokio::select! {
-                ended = stream::hold(&self) => ended,
+                ended = stream::hold(self, workers) => ended,
                 () = self.stop.cancelled() => return,
             };
             if self.link.borrow().connected {

@@ -8,9 +8,12 @@ use proto::v1::dispatch_client::DispatchClient;
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
 use proto::v1::{Assignments, Heartbeat, Report, SessionRequest, SessionResponse, Welcome};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
+use tokio::task::JoinError;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Streaming};
 use tracing::{info, warn};
 
@@ -52,6 +55,8 @@ pub(super) enum SessionError {
     Disk,
     #[error(transparent)]
     Chain(#[from] ChainError),
+    #[error("cannot apply the assignments: {0}")]
+    Apply(#[from] JoinError),
 }
 
 impl SessionError {
@@ -66,7 +71,7 @@ impl SessionError {
 }
 
 /// Connects, and holds the session until it ends.
-pub(super) async fn hold(session: &Session) -> Result<(), SessionError> {
+pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), SessionError> {
     let identity = std::sync::Arc::clone(&session.identity.borrow());
     let stream = identity.dial().await?;
     let local = stream.get_ref().0.local_addr().ok();
@@ -92,7 +97,7 @@ pub(super) async fn hold(session: &Session) -> Result<(), SessionError> {
         controllers: welcome.controllers.clone(),
     });
     tokio::select! {
-        ended = converse(session, &up, &mut down, &welcome) => ended,
+        ended = converse(session, workers, &up, &mut down, &welcome) => ended,
         () = has_other_roots(session, &identity) => Err(SessionError::OtherRoots),
         () = disk_changes(session, disk) => Err(SessionError::Disk),
     }
@@ -128,6 +133,7 @@ async fn welcome(down: &mut Streaming<SessionResponse>) -> Result<Welcome, Sessi
 
 async fn converse(
     session: &Session,
+    workers: &Handle,
     up: &mpsc::Sender<SessionRequest>,
     down: &mut Streaming<SessionResponse>,
     welcome: &Welcome,
@@ -144,7 +150,7 @@ async fn converse(
             message = down.message() => match message? {
                 Some(SessionResponse { message: Some(Down::Assignments(assignments)) }) => {
                     told |= assignments.complete;
-                    let applying = apply(session, &welcome.node_id, &mut set, assignments);
+                    let applying = apply(session, workers, &welcome.node_id, &mut set, assignments);
                     with_heartbeats(applying, MAX_BUSY, &mut beat, up).await?;
                 }
                 Some(_) => return Err(SessionError::Protocol("expected an Assignments message")),
@@ -160,8 +166,10 @@ async fn converse(
     }
 }
 
+/// Applies one message. What touches the host runs on `workers`, like the tasks that it spawns.
 async fn apply(
     session: &Session,
+    workers: &Handle,
     node_id: &str,
     set: &mut AssignmentSet,
     mut assignments: Assignments,
@@ -170,14 +178,22 @@ async fn apply(
         session.renew.notify_one();
     }
     session.neighbours.tell(std::mem::take(&mut assignments.peers));
-    if let Some(fabric) = &session.duties.fabric {
-        // Before the tasks: one that starts needs its network, one that is to end gets no new connections by then.
-        fabric.tell(node_id, assignments.fabric.take(), assignments.complete).await;
-    }
-    // After the networks, by which the router reaches the tasks.
-    session.duties.router.tell(assignments.routing.take(), assignments.complete);
-    session.duties.tasks.assign(set.apply(assignments)?).await;
-    Ok(())
+    let complete = assignments.complete;
+    let networks = assignments.fabric.take();
+    let routing = assignments.routing.take();
+    let change = set.apply(assignments)?;
+    let duties = session.duties.clone();
+    let node_id = node_id.to_owned();
+    let applying = workers.spawn(async move {
+        if let Some(fabric) = &duties.fabric {
+            // Before the tasks: one that starts needs its network, one that is to end gets no new connections by then.
+            fabric.tell(&node_id, networks, complete).await;
+        }
+        // After the networks, by which the router reaches the tasks.
+        duties.router.tell(routing, complete);
+        duties.tasks.assign(change).await;
+    });
+    Ok(AbortOnDropHandle::new(applying).await?)
 }
 
 /// Keeps sending heartbeats during `work`, for at most `limit`: a node that waits for its disk or its kernel is not down.
