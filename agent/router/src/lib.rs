@@ -23,6 +23,9 @@ mod tls;
 mod workers;
 
 pub use client::{Client, Status};
-pub use config::{AccessLog, Backend, Certificate, Config, Protocol, RateLimit, Redirect, Route, Timeouts};
+pub use config::{
+    AccessLog, Backend, BackendTls, BasicAuth, Certificate, Config, ForwardAuth, Protocol, RateLimit,
+    Redirect, Route, RouteTimeouts, Timeouts,
+};
 pub use error::Error;
 pub use process::run;

@@ -67,7 +67,7 @@ impl Pool {
         let open = tasks.get_mut(&address)?;
         let now = clock::millis();
         let sender = match protocol {
-            Protocol::Http1 => {
+            Protocol::Http1 | Protocol::Https => {
                 let mut fresh = open.http1.iter().rev().take_while(|(_, used)| now - used < HTTP1_IDLE_MS);
                 let from_end = fresh.position(|(sender, _)| sender.is_ready())?;
                 Sender::Http1(Some(open.http1.remove(open.http1.len() - 1 - from_end).0))
@@ -93,7 +93,7 @@ impl Pool {
         crate::listener::tune(&stream)?;
         let stream = TokioIo::new(stream);
         let sender = match protocol {
-            Protocol::Http1 => {
+            Protocol::Http1 | Protocol::Https => {
                 // Most requests are one piece, for which send(2) costs less than writev(2).
                 let handshake = http1::Builder::new()
                     .writev(false)

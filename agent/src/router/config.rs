@@ -72,6 +72,7 @@ fn route(served: v1::ServedRoute) -> Route {
         rate_limit: route.rate_limit.map(rate),
         sticky_cookie: route.sticky_cookie,
         backends: served.backends.into_iter().map(backend).collect(),
+        ..Route::default()
     }
 }
 
@@ -84,5 +85,6 @@ fn backend(backend: v1::RouteBackend) -> Backend {
         addresses: backend.addresses.iter().filter_map(|address| address.parse().ok()).collect(),
         service: backend.service,
         weight: backend.weight,
+        ..Backend::default()
     }
 }

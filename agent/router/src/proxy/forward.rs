@@ -195,7 +195,7 @@ fn address(request: &mut Request<Upload>, protocol: Protocol, plan: &Plan<'_>) -
     let body = request.body();
     let is_chunked = !body.is_end_stream() && body.size_hint().exact().is_none();
     *request.version_mut() = match protocol {
-        Protocol::Http1 => {
+        Protocol::Http1 | Protocol::Https => {
             request.headers_mut().insert(header::HOST, host);
             // Without this header, hyper would drop such a body from a GET.
             if is_chunked {
