@@ -36,6 +36,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // What only few requests carry must not make all of them large.
     let isolation = ".roadstead.v1.CreateContainerRequest.isolation";
     let options = ".roadstead.v1.TaskOptions.isolation";
+    let previous = ".roadstead.v1.Service.previous_spec";
     // A password must not be printed by whoever prints a request.
     let keys = ".roadstead.v1.GetKeysResponse";
     let passphrase = ".roadstead.v1.BackupRequest";
@@ -50,6 +51,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".roadstead.v1.Routing")
         .boxed(isolation)
         .boxed(options)
+        .boxed(previous)
         .skip_debug(secrets.into_iter().chain([keys, passphrase]))
         .bytes(layer)
         .compile_fds(descriptors)?;

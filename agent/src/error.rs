@@ -116,7 +116,7 @@ pub fn pull(error: &PullError) -> Status {
 pub fn of_service_image(error: &PullError) -> String {
     match error {
         PullError::Denied { registry, what } => format!(
-            "registry {registry} denies access to {what}: it does not exist there, or needs a login; log in (ctl login {registry}) and repeat the command with --with-registry-auth, or log in as root on the nodes"
+            "registry {registry} denies access to {what}: it does not exist there, or needs a login; log in (ctl login {registry}) and create, update or deploy the service with --with-registry-auth, or log in as root on the nodes"
         ),
         other => describe(other),
     }

@@ -6,6 +6,7 @@ mod access;
 mod cluster;
 mod controller;
 mod data;
+mod event;
 mod file;
 mod image;
 mod key_lock;
@@ -42,6 +43,19 @@ use crate::context::Context;
 /// Answers of a stream; bounded, so a slow reader slows only its own stream.
 type Answers<T> = ReceiverStream<Result<T, Status>>;
 
+/// A shorter prefix is too likely to be the name of an object that is gone, such as `db` or `n1`.
+const MIN_ID_PREFIX: usize = 6;
+
+/// The only object whose id begins with `prefix`.
+fn by_id_prefix<'a, T>(
+    objects: impl Iterator<Item = &'a T>,
+    prefix: &str,
+    id: impl Fn(&T) -> &str,
+) -> Option<&'a T> {
+    let mut found = objects.filter(|object| prefix.len() >= MIN_ID_PREFIX && id(object).starts_with(prefix));
+    found.next().filter(|_| found.next().is_none())
+}
+
 /// Serves the Control service.
 #[derive(Clone, Debug)]
 pub(crate) struct ControlApi {
@@ -58,6 +72,7 @@ impl ControlApi {
 #[tonic::async_trait]
 impl Control for ControlApi {
     type WatchServiceStream = Answers<v1::WatchServiceResponse>;
+    type WatchEventsStream = Answers<v1::WatchEventsResponse>;
     type ServiceLogsStream = Answers<v1::ServiceLogsResponse>;
 
     async fn get_cluster(
@@ -118,6 +133,13 @@ impl Control for ControlApi {
         request: Request<v1::WatchServiceRequest>,
     ) -> Result<Response<Self::WatchServiceStream>, Status> {
         Ok(Response::new(watch::open(&self.context, &request.into_inner())?))
+    }
+
+    async fn watch_events(
+        &self,
+        request: Request<v1::WatchEventsRequest>,
+    ) -> Result<Response<Self::WatchEventsStream>, Status> {
+        Ok(Response::new(event::open(&self.context, request.into_inner())))
     }
 
     async fn service_logs(

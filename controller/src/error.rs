@@ -141,6 +141,7 @@ fn refused(refusal: &Refusal) -> Status {
         | Refusal::RootChanging
         | Refusal::Behind { .. }
         | Refusal::NodeUp { .. }
+        | Refusal::LastManager { .. }
         | Refusal::InUse { .. }
         | Refusal::AlwaysThere { .. }
         | Refusal::NotAttachable { .. } => Status::failed_precondition(text),

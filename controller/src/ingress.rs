@@ -6,7 +6,7 @@ use crate::clock::clock;
 use crate::ids::SharedIds;
 use crate::store::{ProposeError, Store};
 
-/// Makes the network that everything is on that names none, in a cluster that does not have it yet.
+/// Makes the network that everything is on that names none, in a cluster that never had it.
 ///
 /// # Errors
 /// When the pool has no room for it, or the change cannot be made.
@@ -16,7 +16,8 @@ pub async fn ensure_ingress(
     pools: &NetworkPools,
 ) -> Result<(), ProposeError> {
     let state = store.state();
-    if state.network_by_name(INGRESS).is_some() {
+    let was_removed = state.cluster().is_some_and(|cluster| cluster.ingress_removed);
+    if was_removed || state.network_by_name(INGRESS).is_some() {
         return Ok(());
     }
     let mut spec = NetworkSpec { name: INGRESS.to_owned(), ..NetworkSpec::default() };

@@ -37,6 +37,7 @@ mod host_access;
 pub mod identity;
 pub mod ids;
 pub mod ingress;
+mod journal;
 pub mod keys;
 pub mod leader;
 pub mod member_id;

@@ -11,12 +11,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller_core::{Command, Event, Refusal, State, apply};
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockReadGuard};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::consensus::{EncodeError, Member, MemberChange, encode_command};
+use crate::journal::{Journal, Observer};
 use crate::near;
 
 /// Proposals that may wait for the `raft` thread; a proposer beyond them waits.
@@ -134,11 +135,13 @@ pub(crate) struct Publisher {
     shared: Arc<Shared>,
     next: State,
     is_new: bool,
+    observer: Observer,
 }
 
 #[derive(Debug)]
 struct Shared {
     state: RwLock<State>,
+    journal: RwLock<Journal>,
     applied: watch::Sender<u64>,
     status: watch::Sender<RaftStatus>,
     group: watch::Sender<Group>,
@@ -150,6 +153,7 @@ pub(crate) fn open(state: State, status: RaftStatus) -> (Store, Publisher, Inbox
     let (mail, letters) = mpsc::channel(WAITING_MAIL);
     let shared = Arc::new(Shared {
         state: RwLock::new(state.clone()),
+        journal: RwLock::default(),
         applied: watch::Sender::new(status.applied),
         status: watch::Sender::new(status),
         group: watch::Sender::default(),
@@ -157,7 +161,7 @@ pub(crate) fn open(state: State, status: RaftStatus) -> (Store, Publisher, Inbox
     let inbox = Inbox { requests: waiting, mail: letters };
     (
         Store { shared: Arc::clone(&shared), requests, mail },
-        Publisher { shared, next: state, is_new: false },
+        Publisher { shared, observer: Observer::new(&state), next: state, is_new: false },
         inbox,
     )
 }
@@ -171,6 +175,11 @@ impl Store {
     /// Follows the index of the last applied entry; read [`Store::state`] after each change.
     pub fn changes(&self) -> watch::Receiver<u64> {
         self.shared.applied.subscribe()
+    }
+
+    /// The latest events of services, nodes, networks, secrets and configs; read again after [`Store::changes`].
+    pub(crate) fn journal(&self) -> RwLockReadGuard<'_, Journal> {
+        self.shared.journal.read()
     }
 
     /// Where this controller stands in its Raft group.
@@ -280,7 +289,9 @@ impl Publisher {
     /// Applies one committed command and returns what changed. Readers see it after [`Publisher::publish`].
     pub(crate) fn apply(&mut self, command: &Command) -> Vec<Event> {
         self.is_new = true;
-        apply(&mut self.next, command)
+        let changes = apply(&mut self.next, command);
+        self.observer.observe(&self.next, command, &changes);
+        changes
     }
 
     /// The state with everything that was applied.
@@ -290,6 +301,7 @@ impl Publisher {
 
     /// Replaces the state.
     pub(crate) fn restore(&mut self, state: State) {
+        self.observer.reset(&state);
         (self.next, self.is_new) = (state, true);
     }
 
@@ -304,6 +316,7 @@ impl Publisher {
         drop(published);
         // What the new state no longer shares is freed while nobody waits.
         drop(old);
+        self.observer.flush(&self.shared.journal);
     }
 
     /// Says who belongs to the group.

@@ -22,7 +22,7 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Dev(args) => dev::run(args).await,
         Command::Deploy(args) => Box::pin(stack::deploy::run(&global, args)).await,
         Command::Stack(command) => Box::pin(stack::run(&global, command)).await,
-        Command::Service(Deferred(command)) => service::run(&global, command).await,
+        Command::Service(Deferred(command)) => Box::pin(service::run(&global, command)).await,
         Command::Node(command) => node::run(&global, command).await,
         Command::Secret(command) => secret::run(&global, FileKind::Secret, command).await,
         Command::Config(command) => secret::run(&global, FileKind::Config, command).await,

@@ -2,6 +2,7 @@
 
 mod beside;
 mod grants;
+mod objects;
 mod services;
 mod stacks;
 

@@ -23,7 +23,10 @@ fn a_removed_node_comes_back_with_a_new_token() {
     machine.run("ctl run --detach --name mine roadstead/hello");
     let before = machine.run("ctl node ls --quiet");
 
-    machine.run(&format!("ctl node rm --force {before}"));
+    // The last manager can be removed only while it is down.
+    machine.run("systemctl stop roadstead-agent");
+    machine.until("ctl node ls | grep down");
+    machine.run(&format!("ctl node rm --force {before} && systemctl start roadstead-agent"));
     let told = "journalctl --boot --unit roadstead-agent | grep 'needs --join and a new token'";
     machine.until(told);
     // The token that it came with would still do for another node.

@@ -66,7 +66,7 @@ pub(crate) enum ApiError {
     #[error(transparent)]
     Engine(EngineError),
     /// A controller refused or failed, in its own words.
-    #[error("{}{}", if .0.code() == Code::Aborted { "update out of sequence: " } else { "" }, .0.message())]
+    #[error("{}{}", .0.message(), if .0.code() == Code::Aborted { ": update out of sequence" } else { "" })]
     Cluster(Box<Status>),
 }
 
@@ -300,10 +300,10 @@ mod tests {
         ] {
             assert_eq!(received(Status::new(code, "why")).await, format!(r#"{status} {{"message":"why"}}"#));
         }
-        // Clients retry an update when they see this text.
+        // Clients retry an update when the message ends with this text.
         assert_eq!(
             received(Status::aborted("why")).await,
-            r#"500 {"message":"update out of sequence: why"}"#
+            r#"500 {"message":"why: update out of sequence"}"#
         );
     }
 

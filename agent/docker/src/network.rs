@@ -80,8 +80,11 @@ pub(crate) async fn inspect(
     Path(name): Path<String>,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let prefers_cluster = text(&params, "scope") == Some("swarm");
-    let network = find(&engine, &cluster, &name, prefers_cluster).await?;
+    let wanted = text(&params, "scope").filter(|scope| !scope.is_empty());
+    let network = find(&engine, &cluster, &name, wanted == Some("swarm")).await?;
+    if wanted.is_some_and(|wanted| wanted != scope(&network)) {
+        return Err(ApiError::NoSuchNetwork(name));
+    }
     Ok(Json(to_json(&network, &network.endpoints)))
 }
 
@@ -120,6 +123,8 @@ fn to_json(network: &NetworkInfo, endpoints: &[EndpointInfo]) -> Value {
     };
     let containers: BTreeMap<&str, Value> =
         endpoints.iter().map(|endpoint| (endpoint.container.as_str(), member(endpoint))).collect();
+    let options: BTreeMap<_, _> =
+        spec.options.iter().filter(|(name, _)| *name != overlay::INGRESS_OPTION).collect();
     json!({
         "Name": spec.name,
         "Id": network.id,
@@ -131,11 +136,11 @@ fn to_json(network: &NetworkInfo, endpoints: &[EndpointInfo]) -> Value {
         "IPAM": { "Driver": "default", "Options": null, "Config": spec.pools.iter().map(pool).collect::<Vec<_>>() },
         "Internal": spec.internal,
         "Attachable": spec.attachable,
-        "Ingress": spec.driver == Driver::Overlay && spec.name == overlay::INGRESS,
+        "Ingress": overlay::is_ingress(spec),
         "ConfigFrom": { "Network": "" },
         "ConfigOnly": false,
         "Containers": containers,
-        "Options": spec.options,
+        "Options": options,
         "Labels": spec.labels,
     })
 }
@@ -186,8 +191,14 @@ pub(crate) async fn remove(
 }
 
 /// `POST /networks/prune`.
-pub(crate) async fn prune(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
-    let names = engine.prune_networks(&prune_filter(&params)?).await?;
+pub(crate) async fn prune(
+    State(engine): State<Engine>,
+    State(cluster): State<Cluster>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
+    let filter = prune_filter(&params)?;
+    let mut names = engine.prune_networks(&filter).await?;
+    names.extend(overlay::prune(&cluster, &filter).await);
     Ok(Json(json!({ "NetworksDeleted": names })))
 }
 

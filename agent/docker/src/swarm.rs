@@ -1,6 +1,7 @@
 //! Docker's Swarm API on a Roadstead cluster. Each request is translated into calls to a controller, made with this node's
 //! certificate; the controller decides which user they count as. Nothing of the cluster is stored here.
 
+pub(crate) mod events;
 pub(crate) mod file;
 pub(crate) mod logs;
 mod lookup;

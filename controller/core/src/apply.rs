@@ -33,6 +33,7 @@ pub fn apply(state: &mut State, command: &Command) -> Vec<Event> {
 ///
 /// # Errors
 /// Why the command was refused; nothing has changed then.
+#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Refusal> {
     match command {
         Command::Bootstrap { cluster_id, root_der, at } => {
@@ -71,10 +72,14 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::RollBackService { id, to, trace, at } => {
             revision::roll_back(state, *id, *to, trace.as_deref(), *at)
         }
+        Command::RestoreService { id, version, trace, at } => {
+            revision::restore(state, *id, *version, trace.as_deref(), *at)
+        }
         Command::MoveTasks { service, tasks, at: _ } => service::move_tasks(state, *service, tasks),
         Command::RemoveService { id, at } => service::remove(state, *id, *at),
         Command::CreateNetwork { id, spec, at } => network::create(state, *id, spec, *at),
         Command::RemoveNetwork { id } => network::remove(state, *id),
+        Command::RemoveIngress { id } => network::remove_ingress(state, *id),
         Command::AttachContainer { id, node, container, network, names, addresses } => {
             container::attach(state, *id, *node, container, *network, names, addresses)
         }

@@ -202,6 +202,17 @@ pub enum Command {
         /// Now.
         at: Timestamp,
     },
+    /// Returns a service to its [`crate::Service::previous_spec`].
+    RestoreService {
+        /// The service.
+        id: ServiceId,
+        /// The version that was read; refused when it is no longer the current one.
+        version: u64,
+        /// W3C trace context.
+        trace: Option<String>,
+        /// Now.
+        at: Timestamp,
+    },
     /// Has tasks of a service replaced on other nodes, as if theirs were drained.
     MoveTasks {
         /// The service.
@@ -229,6 +240,11 @@ pub enum Command {
     },
     /// Removes a network. Refused while a service or a task is on it.
     RemoveNetwork {
+        /// The network.
+        id: NetworkId,
+    },
+    /// Removes the ingress network, which [`Self::RemoveNetwork`] refuses. Refused while a service or a task is on it.
+    RemoveIngress {
         /// The network.
         id: NetworkId,
     },

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::Command,
-    object::{Controller, NodeDescription, StackStep},
+    object::{Controller, INGRESS_OPTION, NodeDescription, StackStep},
     state::State,
 };
 
@@ -41,6 +41,8 @@ impl Command {
             Self::By { command, .. } => command.generation(),
             Self::LockKeys { .. } | Self::ReplaceRoot { .. } | Self::RetireRoot { .. } => 1,
             Self::MoveTasks { .. } => 2,
+            Self::RestoreService { .. } | Self::RemoveIngress { .. } => 7,
+            Self::CreateNetwork { spec, .. } if spec.options.contains_key(INGRESS_OPTION) => 7,
             Self::RegisterNode { description, .. } => description.generation(),
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.generation(),
             Self::CreateUser { user } | Self::UpdateUser { user } => user.generation(),

@@ -22,9 +22,9 @@ pub use self::{
     container::AttachedContainer,
     controller::{Controller, Standing},
     file::{File, FileVersion, TaskFile},
-    network::{INGRESS, Network, NetworkAddress},
+    network::{INGRESS, INGRESS_OPTION, Network, NetworkAddress},
     node::{Availability, DISK_FULL, Node, NodeDescription, NodeStatus},
-    service::{HISTORY, Revision, Service, UpdateState, UpdateStatus},
+    service::{HISTORY, PreviousSpec, Revision, Service, UpdateState, UpdateStatus},
     source::{ImageSource, Login, Sealed},
     stack::{
         Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,

@@ -4,7 +4,6 @@ use core::net::{IpAddr, Ipv6Addr};
 
 use crate::{
     ids::ClusterId,
-    object::INGRESS,
     refusal::Refusal,
     spec::{NetworkSpec, Subnet},
     state::State,
@@ -46,7 +45,7 @@ impl NetworkPools {
         ipv6: bool,
     ) -> Result<(), Refusal> {
         // Everything is on the first network; the others may be many.
-        let (length, share) = if spec.name == INGRESS { (16, 1) } else { (20, 4) };
+        let (length, share) = if spec.is_ingress() { (16, 1) } else { (20, 4) };
         for (wanted, pools, length) in [(ipv4, &self.ipv4, length), (ipv6, &self.ipv6, 64)] {
             let is_family = |other: &Subnet| {
                 pools.first().map(|pool| pool.base().is_ipv4()) == Some(other.base().is_ipv4())
@@ -75,6 +74,7 @@ fn own_prefix(cluster: &ClusterId) -> Ipv6Addr {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::object::INGRESS;
     use crate::{apply, command::Command, ids::Ids, time::Timestamp};
 
     fn create(

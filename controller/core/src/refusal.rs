@@ -130,6 +130,15 @@ pub enum Refusal {
         /// Its name.
         name: String,
     },
+    /// The cluster would have no manager node.
+    #[error(
+        "node {name} is the last manager and cannot be removed: promote another node first. If its agent is gone for \
+         good, wait until the node is down and force the removal"
+    )]
+    LastManager {
+        /// Its name.
+        name: String,
+    },
     /// The object was written since it was read.
     #[error(
         "{object} has changed: version {read} is stale, the current one is {have}; read it again and retry"

@@ -1,7 +1,7 @@
 //! Networks of the cluster. A range that is not named is chosen here, from the pool that this controller was given, and
 //! becomes part of what is proposed.
 
-use controller_core::{Command, INGRESS, Network, State};
+use controller_core::{Command, Network, State};
 use proto::v1;
 
 use crate::caller::Caller;
@@ -67,8 +67,12 @@ pub(super) async fn remove(
     caller: &Caller,
     request: &v1::RemoveNetworkRequest,
 ) -> Result<v1::RemoveNetworkResponse, ApiError> {
-    let id = find(&context.store.state(), &request.network)?.id;
-    context.store.propose_as(caller, Command::RemoveNetwork { id }).await?;
+    let state = context.store.state();
+    let Network { id, spec, .. } = find(&state, &request.network)?;
+    let id = *id;
+    let command =
+        if spec.is_ingress() { Command::RemoveIngress { id } } else { Command::RemoveNetwork { id } };
+    context.store.propose_as(caller, command).await?;
     Ok(v1::RemoveNetworkResponse {})
 }
 
@@ -90,7 +94,7 @@ fn matches(state: &State, network: &Network, filters: &[v1::Filter]) -> bool {
         ("id", value) => network.id.as_str().starts_with(value),
         ("driver", value) => value == "overlay",
         ("scope", value) => matches!(value, "swarm" | "cluster"),
-        ("type", value) => value == if network.spec.name == INGRESS { "builtin" } else { "custom" },
+        ("type", value) => value == if network.spec.is_ingress() { "builtin" } else { "custom" },
         ("dangling", value) => {
             let used = state.services_on_network(&network.id).next().is_some();
             used != matches!(value, "true" | "1")

@@ -9,14 +9,34 @@ use crate::error::ApiError;
 
 pub(super) fn list(context: &Context) -> v1::ListNodesResponse {
     let state = context.store.state();
-    let mut nodes: Vec<_> = state.nodes().map(|node| convert::node(&state, node)).collect();
+    let shown =
+        |node: &Node| v1::Node { manager: manager(context, &state, node), ..convert::node(&state, node) };
+    let mut nodes: Vec<_> = state.nodes().map(|node| shown(node)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     v1::ListNodesResponse { nodes }
 }
 
-/// A node by name or id.
+/// The controller on a node's host; the leader, if there are several.
+fn manager(context: &Context, state: &State, node: &Node) -> Option<v1::ManagerStatus> {
+    let status = context.store.status();
+    let hosted = state.controllers().filter(|controller| node.hosts(controller));
+    let controller = hosted.max_by_key(|controller| status.leader == Some(controller.number))?;
+    let is_leader = status.leader == Some(controller.number);
+    let members = context.store.group().members;
+    let is_active = members.iter().any(|member| member.id == controller.number && member.active);
+    Some(v1::ManagerStatus {
+        address: controller.address.clone(),
+        is_leader,
+        is_reachable: (is_leader || status.leading).then_some(is_leader || is_active),
+    })
+}
+
+/// A node by name, id or id prefix.
 pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Node, ApiError> {
-    let by_id = || name.parse().ok().and_then(|id| state.node(&id));
+    let by_id = || {
+        let by_prefix = || super::by_id_prefix(state.nodes(), name, |node| node.id.as_str());
+        name.parse().ok().and_then(|id| state.node(&id)).or_else(by_prefix)
+    };
     let node = state.node_by_name(name).or_else(by_id);
     node.map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, "node", name))
 }

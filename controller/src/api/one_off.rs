@@ -47,7 +47,11 @@ pub(super) async fn create(
     access::check_spec(&state, caller, Some(&convert::spec_to_wire(&job)), None)?;
     one_off::add_stack_settings(&state, &mut job, slot_volumes(context, &state, origin, place).await?);
 
-    let spec = convert::service_spec(&state, Some(convert::spec_to_wire(&job)), None)?;
+    let mut spec = convert::service_spec(&state, Some(convert::spec_to_wire(&job)), None)?;
+    if spec.container.exact_roles {
+        // Legacy constraints of the origin keep their meaning.
+        spec.container.choose_role_rules(Some(&origin.spec.container));
+    }
     data::check_agents(&state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let source = ImageSource { digest: origin.template.digest.clone(), login: login(context, origin, &id)? };
@@ -87,7 +91,8 @@ fn overrides(origin: &Service, request: &v1::ServiceSpec) -> Result<Overrides, A
         let name = &origin.spec.name;
         return Err(ApiError::Precondition(format!("service {name} is a one-off command itself")));
     }
-    let container = convert::container_from_wire(request.container.clone().unwrap_or_default())?;
+    let mut container = convert::container_from_wire(request.container.clone().unwrap_or_default())?;
+    container.choose_role_rules(None);
     if !container.image.is_empty() {
         let label = one_off::LABEL;
         return Err(ApiError::Precondition(format!(

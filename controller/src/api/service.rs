@@ -117,10 +117,11 @@ pub(super) fn list(context: &Context) -> v1::ListServicesResponse {
     v1::ListServicesResponse { services }
 }
 
-/// A service by name or id.
+/// A service by name, id or id prefix.
 pub(super) fn find<'a>(state: &'a State, name: &str) -> Result<&'a Service, ApiError> {
     let by_id = || name.parse().ok().and_then(|id| state.service(&id));
-    let service = state.service_by_name(name).or_else(by_id);
+    let by_prefix = || super::by_id_prefix(state.services(), name, |service| service.id.as_str());
+    let service = state.service_by_name(name).or_else(by_id).or_else(by_prefix);
     service.map(AsRef::as_ref).ok_or_else(|| ApiError::unknown(state, "service", name))
 }
 

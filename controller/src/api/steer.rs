@@ -50,7 +50,12 @@ impl Steer for SteerApi {
         let state = store.state();
         let mut request = request.into_inner();
         let service = find_service(&state, &request.service)?;
-        if let Some(revision) = service.rollback_target((request.to != 0).then_some(request.to)) {
+        if request.restore_at_version != 0 {
+            let previous = service.previous_spec.as_ref().map(|old| convert::spec_to_wire(&old.spec));
+            access::check_spec(&state, &caller, previous.as_ref(), None)?;
+            // The specification that was checked: an older version is refused anyway, and a future one must be too.
+            request.restore_at_version = request.restore_at_version.min(service.version);
+        } else if let Some(revision) = service.rollback_target((request.to != 0).then_some(request.to)) {
             let mut spec = service.spec.clone();
             revision.restore(&mut spec);
             access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
@@ -151,8 +156,12 @@ impl Steer for SteerApi {
     ) -> Result<Response<v1::RemoveNodeResponse>, Status> {
         let caller = Caller::of(request.extensions())?;
         let request = request.into_inner();
-        let id = find_node(&self.context.store.state(), &request.node)?.id;
-        let command = Command::RemoveNode { id, force: request.force, at: clock() };
+        let state = self.context.store.state();
+        let node = find_node(&state, &request.node)?;
+        state
+            .check_node_removal(node, request.force)
+            .map_err(|why| ApiError::from(ProposeError::Refused(why)))?;
+        let command = Command::RemoveNode { id: node.id, force: request.force, at: clock() };
         self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
         Ok(Response::new(v1::RemoveNodeResponse {}))
     }
@@ -192,7 +201,12 @@ impl Steer for SteerApi {
 fn roll_back(state: &State, request: &v1::RollBackServiceRequest) -> Result<(String, Command), ApiError> {
     let id = find_service(state, &request.service)?.id;
     let to = (request.to != 0).then_some(request.to);
-    Ok((id.to_string(), Command::RollBackService { id, to, trace: current_traceparent(), at: clock() }))
+    let trace = current_traceparent();
+    let command = match request.restore_at_version {
+        0 => Command::RollBackService { id, to, trace, at: clock() },
+        version => Command::RestoreService { id, version, trace, at: clock() },
+    };
+    Ok((id.to_string(), command))
 }
 
 /// Which tasks of a service are to move so that it is spread again.

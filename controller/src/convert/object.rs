@@ -20,6 +20,7 @@ pub(crate) fn service(state: &State, service: &Service, now: Timestamp) -> v1::S
     };
     let completed = state.tasks_of_service(&service.id).map(AsRef::as_ref).filter(completes).count();
     let update = &service.update;
+    let previous = service.previous_spec.as_deref();
     v1::Service {
         id: service.id.to_string(),
         version: service.version,
@@ -42,6 +43,8 @@ pub(crate) fn service(state: &State, service: &Service, now: Timestamp) -> v1::S
         next_run_ms: policy::next_run(service),
         waits: service.waits,
         convergence: Some(convergence(controller_core::convergence(state, service, service.updated_at, now))),
+        previous_spec: previous.map(|previous| Box::new(spec::to_wire(&previous.spec))),
+        previous_image_digest: previous.and_then(|previous| previous.digest.clone()).unwrap_or_default(),
     }
 }
 
@@ -69,6 +72,8 @@ pub(crate) fn revisions(service: &Service) -> Vec<v1::Revision> {
         options: options::to_wire(&revision.template.options),
         image_digest: revision.template.digest.clone().unwrap_or_default(),
         has_failed: revision.failed,
+        force: revision.template.force,
+        docker_spec: revision.docker_spec.as_deref().unwrap_or_default().to_owned(),
     };
     std::iter::once(service.revision()).chain(earlier).enumerate().map(one).collect()
 }
@@ -135,6 +140,7 @@ pub(crate) fn node(state: &State, node: &Node) -> v1::Node {
         generic_resources: generic::to_wire(&description.generic),
         free_generic_resources: generic::to_wire(&state.free_generic(node, None)),
         is_manager: node.is_manager,
+        manager: None,
     }
 }
 

@@ -32,6 +32,12 @@ pub(crate) fn service_spec(
     validate(&spec)?;
     // Every file without `restart` asks for it, and must be deployable during an upgrade.
     spec.restart.may_complete &= state.generation() >= 6;
+    // During an upgrade, services are stored as older controllers would store them.
+    if state.generation() >= 7 || before.is_some_and(|before| before.generation() >= 7) {
+        spec.container.choose_role_rules(before.map(|before| &before.container));
+    } else {
+        spec.docker_spec = None;
+    }
     if let Some(schedule) = &spec.schedule {
         calendar::check(schedule).map_err(|rule| broken("spec.schedule", rule))?;
     }
@@ -69,6 +75,7 @@ fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
         rollback: update("rollback", spec.rollback)?,
         restart: spec.restart.map(policy::restart_from_wire).transpose()?.unwrap_or_default(),
         placement: spec.placement.map(policy::placement_from_wire).transpose()?.unwrap_or_default(),
+        docker_spec: (!spec.docker_spec.is_empty()).then(|| spec.docker_spec.into()),
     })
 }
 
@@ -92,6 +99,7 @@ pub(crate) fn container_from_wire(spec: v1::ContainerSpec) -> Result<ContainerSp
         reservations: spec.reservations.map(resources_from_wire).unwrap_or_default(),
         generic: spec.generic_resources.into_iter().collect(),
         placement_constraints: spec.placement_constraints,
+        exact_roles: false,
         logging: spec.logging.map(logging_from_wire).unwrap_or_default(),
         files: files.map(|(index, one)| file::from_wire(index, one)).collect::<Result<_, _>>()?,
     })
@@ -164,6 +172,7 @@ pub(crate) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
         rollback: Some(policy::update_to_wire(&spec.rollback)),
         restart: Some(policy::restart_to_wire(&spec.restart)),
         placement: Some(policy::placement_to_wire(&spec.placement)),
+        docker_spec: spec.docker_spec.as_deref().unwrap_or_default().to_owned(),
     }
 }
 
@@ -303,7 +312,7 @@ mod tests {
                 working_dir: texts[2].clone(), hostname: texts[3].clone(),
                 entrypoint: lists[0].clone(), command: lists[1].clone(),
                 env: lists[2].clone(), placement_constraints: lists[3].clone(),
-                labels, stop_grace_seconds, limits, reservations, generic,
+                labels, stop_grace_seconds, limits, reservations, generic, exact_roles: false,
                 logging: Logging { driver: texts[4].clone(), options }, files,
             }
         }
@@ -342,6 +351,7 @@ mod tests {
             let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
             let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
             ServiceSpec {
+                docker_spec: dnsrr.then(|| "{}".into()),
                 name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
                 max_concurrent, options, force, rollback, restart, placement, schedule, routes: Vec::new(),
             }

@@ -11,7 +11,7 @@ mod update;
 
 use std::process::ExitCode;
 
-use proto::v1::{ListNodesRequest, ListTasksRequest};
+use proto::v1::{ListNodesRequest, ListTasksRequest, Node};
 
 use super::listing::Listing;
 use super::service::ps;
@@ -73,6 +73,13 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         }
         Command::Rm(args) => remove::run(global, args).await,
     }
+}
+
+/// The node with this name, else the only one whose ID begins with it.
+fn find<'a>(nodes: &'a [Node], name: &str) -> Option<&'a Node> {
+    let mut by_id = nodes.iter().filter(|node| node.id.starts_with(name));
+    let only = || by_id.next().filter(|_| by_id.next().is_none());
+    nodes.iter().find(|node| node.name == name).or_else(only)
 }
 
 async fn list(global: &Global, listing: &Listing) -> Result<ExitCode, CommandError> {

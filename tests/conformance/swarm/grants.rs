@@ -87,6 +87,9 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
 
     // Another node under the same name has only what all nodes have.
     drop(agent);
+    ctl("cluster update --lost-after 3s");
+    // The last manager can be removed only while it is down.
+    group.wait_for_nodes(0);
     ctl("node rm --force n1");
     let _agent = start();
     assert_eq!(docker.line("node ls --format {{.Hostname}}"), "n1");
@@ -94,7 +97,7 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
     assert!(data(&docker).is_null());
     ctl("user docker-socket everywhere");
     docker.refuses("service ls", "ctl user docker-socket docker-n1 n1");
-    an_admin_removes_a_node(&group, &docker, &hosts[1 - place], dir.path());
+    an_admin_removes_a_node(&group, &docker, &lan.host("swc"), dir.path());
 }
 
 fn an_admin_removes_a_node(group: &Controllers<'_>, docker: &crate::Docker, host: &Host, root: &Path) {

@@ -7,6 +7,7 @@ use agent_engine::network::spec::{AddressPool, Driver, NetworkSpec, is_foreign_o
 use serde::Deserialize;
 
 use crate::error::ApiError;
+use crate::swarm::network::INGRESS_OPTION;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -65,7 +66,7 @@ impl CreateRequest {
         for (word, is_asked) in [
             ("config-only", self.config_only),
             ("config-from", !self.config_from.network.is_empty()),
-            ("ingress", self.ingress),
+            ("ingress", self.ingress && driver != Driver::Overlay),
         ] {
             if is_asked {
                 return Err(ApiError::NotSupported(format!("{word} of a network")));
@@ -80,6 +81,8 @@ impl CreateRequest {
                 driver.name()
             )));
         }
+        let mut options = self.options;
+        options.extend(self.ingress.then(|| (INGRESS_OPTION.to_owned(), "true".to_owned())));
         // Clients send empty IPAM entries, which mean nothing.
         let pools = self.addresses.config.into_iter().filter(|pool| !pool.is_empty());
         Ok(NetworkSpec {
@@ -91,7 +94,7 @@ impl CreateRequest {
             internal: self.internal,
             attachable: self.attachable,
             labels: self.labels,
-            options: self.options,
+            options,
         })
     }
 }

@@ -37,6 +37,17 @@ pub(super) async fn service(cluster: &Cluster, name: &str) -> Result<v1::Service
     find("service", name, all, |one| (&one.id, one.spec.as_ref().map_or("", |spec| &spec.name)))
 }
 
+/// The revisions of a service, the latest first; none if it has just been removed.
+pub(super) async fn revisions(
+    cluster: &Cluster,
+    service: &v1::Service,
+) -> Result<Vec<v1::Revision>, ApiError> {
+    match call!(cluster, steer.list_revisions(v1::ListRevisionsRequest { service: service.id.clone() })) {
+        Err(error) if error.is_missing() => Ok(Vec::new()),
+        found => Ok(found?.revisions),
+    }
+}
+
 /// A task by its id or the beginning of it.
 pub(super) async fn task(cluster: &Cluster, id: &str) -> Result<v1::Task, ApiError> {
     let tasks = match cluster.tasks(v1::ListTasksRequest { id: id.to_owned(), ..Default::default() }).await {

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use agent_engine::Engine;
 use agent_engine::network::spec::{AddressPool, Driver, NetworkInfo, NetworkSpec};
+use agent_engine::{Engine, PruneFilter};
 use proto::v1;
 use tokio::time::{Instant, sleep};
 
@@ -11,12 +11,17 @@ use super::object::sorted;
 use crate::cluster::{Cluster, call};
 use crate::error::ApiError;
 
-/// The network that every cluster has.
-pub(crate) const INGRESS: &str = "ingress";
+/// The option that makes a network with another name than `ingress` the ingress network.
+pub(crate) const INGRESS_OPTION: &str = "roadstead.ingress";
 /// How long a removal waits for the tasks of removed services to stop.
 const TASK_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long an answer waits for a change to get from this host to the cluster, or back.
 const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Whether it is the cluster's default network.
+pub(crate) fn is_ingress(spec: &NetworkSpec) -> bool {
+    spec.driver == Driver::Overlay && (spec.name == "ingress" || spec.options.contains_key(INGRESS_OPTION))
+}
 
 /// All networks of the cluster; `None` when it cannot be asked, and this host's copies have to do.
 pub(crate) async fn all(cluster: &Cluster) -> Option<Vec<NetworkInfo>> {
@@ -42,8 +47,6 @@ pub(super) fn info(network: &v1::Network) -> NetworkInfo {
             reserved: reserved.collect(),
         })
     };
-    // The engine takes a network without a time for a built-in one.
-    let created_at_ms = if spec.name == INGRESS { 0 } else { network.created_at_ms };
     let spec = NetworkSpec {
         driver: Driver::Overlay,
         no_ipv4: spec.no_ipv4,
@@ -55,6 +58,8 @@ pub(super) fn info(network: &v1::Network) -> NetworkInfo {
         options: sorted(&spec.options),
         name: spec.name,
     };
+    // The engine takes a network without a time for a built-in one.
+    let created_at_ms = if is_ingress(&spec) { 0 } else { network.created_at_ms };
     NetworkInfo { id: network.id.clone(), spec, created_at_ms, endpoints: Vec::new(), interface: None }
 }
 
@@ -111,6 +116,21 @@ pub(crate) async fn remove(cluster: &Cluster, engine: &Engine, id: &str) -> Resu
     };
     wait_until(|| engine.network(id).is_err()).await;
     Ok(())
+}
+
+/// Removes the overlay networks that nothing uses, and answers their names. A node that may not do so removes none.
+pub(crate) async fn prune(cluster: &Cluster, filter: &PruneFilter) -> Vec<String> {
+    let mut removed = Vec::new();
+    for network in all(cluster).await.unwrap_or_default() {
+        let request = v1::RemoveNetworkRequest { network: network.id };
+        if !is_ingress(&network.spec)
+            && filter.admits(&network.spec.labels, network.created_at_ms)
+            && call!(cluster, control.remove_network(request)).is_ok()
+        {
+            removed.push(network.spec.name);
+        }
+    }
+    removed
 }
 
 /// Lets the client's next request, such as `docker run --network`, find the change on this host.

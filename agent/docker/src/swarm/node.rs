@@ -1,4 +1,4 @@
-//! `/nodes`. Every node is a worker: controllers are separate processes, and no nodes.
+//! `/nodes`. A node whose host runs a controller is a manager.
 
 use std::collections::BTreeMap;
 
@@ -20,13 +20,16 @@ use crate::query::{Filters, Params, flag};
 const FILTERS: [&str; 6] = ["id", "label", "membership", "name", "node.label", "role"];
 const AVAILABILITIES: [(&str, Availability); 3] =
     [("active", Availability::Active), ("pause", Availability::Pause), ("drain", Availability::Drain)];
+/// The label that stores `Spec.Name`, a second name for people beside the host name.
+const NAME_LABEL: &str = "roadstead.display-name";
 
 /// `GET /nodes`.
 pub(crate) async fn list(State(cluster): State<Cluster>, params: Params) -> Result<Json<Value>, ApiError> {
     let filters = Filters::of(&params, &FILTERS)?;
     let fits = |node: &&v1::Node| {
-        admits(&filters, &node.id, &node.name, &node.agent_labels)
-            && filters.admits("role", |role| role == "worker")
+        let mut names = node.labels.get(NAME_LABEL).into_iter().chain([&node.name]);
+        names.any(|name| admits(&filters, &node.id, name, &node.agent_labels))
+            && filters.admits("role", |wanted| wanted == role(node))
             && filters.admits("membership", |membership| membership == "accepted")
             && filters.admits_labels_by("node.label", &sorted(&node.labels))
     };
@@ -48,6 +51,23 @@ fn own_labels(node: &v1::Node) -> BTreeMap<String, String> {
     labels
 }
 
+fn role(node: &v1::Node) -> &'static str {
+    if node.is_manager { "manager" } else { "worker" }
+}
+
+fn manager_status(status: &v1::ManagerStatus) -> Value {
+    let reachability = match status.is_reachable {
+        Some(true) => "reachable",
+        Some(false) => "unreachable",
+        None => "unknown",
+    };
+    let mut shown = json!({ "Reachability": reachability, "Addr": status.address });
+    if status.is_leader {
+        shown["Leader"] = true.into();
+    }
+    shown
+}
+
 fn shown(node: &v1::Node) -> Value {
     let capacity = node.capacity.unwrap_or_default();
     let state = match node.status() {
@@ -56,8 +76,15 @@ fn shown(node: &v1::Node) -> Value {
         v1::node::Status::Down => "down",
     };
     let availability = spec::word(&AVAILABILITIES, node.availability());
+    let mut labels = own_labels(node);
+    let name = labels.remove(NAME_LABEL);
+    let mut spec = json!({ "Labels": labels, "Role": role(node), "Availability": availability });
+    if let Some(name) = name {
+        spec["Name"] = name.into();
+    }
     let fields = json!({
-        "Spec": { "Labels": own_labels(node), "Role": "worker", "Availability": availability },
+        "Spec": spec,
+        "ManagerStatus": node.manager.as_ref().map(manager_status),
         "Description": {
             "Hostname": node.name,
             "Platform": { "Architecture": node.architecture, "OS": "linux" },
@@ -90,16 +117,16 @@ pub(crate) async fn update(
     params: Params,
     bytes: Bytes,
 ) -> Result<StatusCode, ApiError> {
-    let asked: NodeSpec = body::read(&bytes)?;
+    let mut asked: NodeSpec = body::read(&bytes)?;
     let node = lookup::node(&cluster, &name).await?;
     check_version(&format!("node {}", node.name), version(&params)?, node.version)?;
-    if !matches!(asked.role.as_str(), "" | "worker") {
-        let why = "a node cannot be promoted: controllers are separate processes; add one with `ctl cluster token \
-                   --role controller`";
+    let is_manager = spec::choice("Role", &[("worker", false), ("manager", true)], &asked.role)?;
+    if !asked.role.is_empty() && is_manager != node.is_manager {
+        let why = "a node's role follows its controller; add one with `ctl cluster token --role controller`";
         return Err(ApiError::BadRequest(why.to_owned()));
     }
-    if !asked.name.is_empty() && asked.name != node.name {
-        return Err(ApiError::NotSupported("renaming a node".to_owned()));
+    if !asked.name.is_empty() {
+        asked.labels.insert(NAME_LABEL.to_owned(), asked.name);
     }
     let availability = spec::choice("Availability", &AVAILABILITIES, &asked.availability)?;
     let before = own_labels(&node);
@@ -123,10 +150,13 @@ pub(crate) async fn remove(
     Path(name): Path<String>,
     params: Params,
 ) -> Result<StatusCode, ApiError> {
-    let request = v1::RemoveNodeRequest {
-        node: lookup::node(&cluster, &name).await?.id,
-        force: flag(&params, "force"),
-    };
+    let node = lookup::node(&cluster, &name).await?;
+    if node.is_manager {
+        let why =
+            format!("node {} is a manager and must be demoted to a worker before it is removed", node.name);
+        return Err(ApiError::BadRequest(why));
+    }
+    let request = v1::RemoveNodeRequest { node: node.id, force: flag(&params, "force") };
     call!(cluster, steer.remove_node(request))?;
     Ok(StatusCode::OK)
 }

@@ -34,7 +34,8 @@ pub(super) fn check_version(object: &str, read: u64, current: u64) -> Result<(),
     if read == current {
         return Ok(());
     }
-    Err(tonic::Status::aborted(format!("{object} has changed since it was read; try again")).into())
+    Err(tonic::Status::aborted(format!("{object} has changed since it was read; read it again and retry"))
+        .into())
 }
 
 /// The filters that all lists have. Ids and names match by their beginning.

@@ -38,7 +38,7 @@ pub(crate) async fn list(State(shared): State<Shared>, params: Params) -> Result
     });
     let names = Names::of(&shared, &services).await?;
     let row = |service: &v1::Service| {
-        let mut row = shown(service, &names);
+        let mut row = shown(service, &names, false);
         if flag(&params, "status") {
             let v1::Service { running, wanted, completed, .. } = service;
             let desired = match &service.spec {
@@ -58,35 +58,29 @@ pub(crate) async fn list(State(shared): State<Shared>, params: Params) -> Result
 pub(crate) async fn inspect(
     State(shared): State<Shared>,
     Path(name): Path<String>,
+    params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let service = lookup::service(shared.cluster(), &name).await?;
-    let request = v1::ListRevisionsRequest { service: service.id.clone() };
-    let revisions = call!(shared.cluster(), steer.list_revisions(request))?.revisions;
-    // The one that a rollback returns to.
-    let previous = revisions.into_iter().find(|one| !one.is_current && !one.has_failed).map(|revision| {
-        let v1::Revision { container, ports, networks, options, image_digest, .. } = revision;
-        let spec = v1::ServiceSpec {
-            container,
-            ports,
-            networks,
-            options,
-            ..service.spec.clone().unwrap_or_default()
-        };
-        v1::Service { spec: Some(spec), image_digest, ..v1::Service::default() }
-    });
-    let both: Vec<v1::Service> = previous.iter().chain([&service]).cloned().collect();
-    let names = Names::of(&shared, &both).await?;
-    let mut answer = shown(&service, &names);
-    if let Some(v1::Service { spec: Some(spec), image_digest, .. }) = previous {
-        answer["PreviousSpec"] = json!(spec::show(&spec, &image_digest, &names));
+    let mut service = lookup::service(shared.cluster(), &name).await?;
+    if service.previous_spec.is_none() {
+        // A rollback of a service that only `ctl` manages returns to this revision.
+        let revisions = lookup::revisions(shared.cluster(), &service).await?;
+        if let Some(revision) = revisions.into_iter().find(|one| !one.is_current && !one.has_failed) {
+            service.previous_image_digest.clone_from(&revision.image_digest);
+            service.previous_spec = Some(Box::new(spec::of_revision(&service, revision)));
+        }
     }
-    Ok(Json(answer))
+    let names = Names::of(&shared, std::slice::from_ref(&service)).await?;
+    Ok(Json(shown(&service, &names, flag(&params, "insertDefaults"))))
 }
 
-fn shown(service: &v1::Service, names: &Names) -> Value {
+fn shown(service: &v1::Service, names: &Names, inserts_defaults: bool) -> Value {
     let ours = service.spec.clone().unwrap_or_default();
     let mut spec = spec::show(&ours, &service.image_digest, names);
     spec::add_label(&mut spec, &ours, names);
+    if inserts_defaults {
+        spec = spec::with_defaults(spec);
+    }
+    let previous = service.previous_spec.as_ref();
     let address =
         |held: &v1::NetworkAddress| json!({ "NetworkID": held.network_id, "Addr": names.with_prefix(held) });
     let addresses: Vec<Value> = service.addresses.iter().map(address).collect();
@@ -95,8 +89,13 @@ fn shown(service: &v1::Service, names: &Names) -> Value {
         "LastExecution": rfc3339(service.updated_at_ms),
     });
     let fields = json!({
-        "Endpoint": { "Spec": spec.endpoint_spec, "Ports": spec.endpoint_spec.ports, "VirtualIPs": addresses },
+        "Endpoint": {
+            "Spec": spec.endpoint_spec.clone().unwrap_or_default(),
+            "Ports": spec::endpoint_ports(&ours),
+            "VirtualIPs": addresses,
+        },
         "Spec": spec,
+        "PreviousSpec": previous.map(|previous| spec::show(previous, &service.previous_image_digest, names)),
         "UpdateStatus": update_status(service).filter(|_| !spec::is_job(ours.mode())),
         "JobStatus": spec::is_job(ours.mode()).then_some(job),
     });
@@ -182,7 +181,8 @@ pub(crate) async fn update(
     match text(&params, "rollback").unwrap_or_default() {
         "" | "none" => {}
         "previous" => {
-            let request = v1::RollBackServiceRequest { service: before.id, to: 0 };
+            let restore_at_version = if before.previous_spec.is_some() { before.version } else { 0 };
+            let request = v1::RollBackServiceRequest { service: before.id, to: 0, restore_at_version };
             call!(shared.cluster(), steer.roll_back_service(request))?;
             return Ok(Json(json!({ "Warnings": null })));
         }

@@ -8,6 +8,7 @@ mod mount;
 mod names;
 mod policy;
 mod port;
+mod sent;
 mod service;
 #[cfg(test)]
 mod tests;
@@ -18,5 +19,6 @@ pub(super) use self::extra::add_label;
 pub(super) use self::names::Names;
 pub(super) use self::policy::placement_warnings;
 pub(super) use self::port::choose_ports;
-pub(super) use self::service::{parse, read, show};
+pub(super) use self::sent::{show, with_defaults};
+pub(super) use self::service::{endpoint_ports, of_revision, parse, read};
 pub(super) use self::value::{choice, is_job, word};

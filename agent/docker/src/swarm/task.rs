@@ -1,6 +1,6 @@
 //! `/tasks`.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use axum::Json;
@@ -55,8 +55,49 @@ pub(crate) async fn list(State(shared): State<Shared>, params: Params) -> Result
     if !filters.values("label").is_empty() && tasks.iter().any(|task| owner(task).is_none()) {
         tokio::time::sleep(PAUSE).await;
     }
-    let names = Names::of(&shared, &services).await?;
-    Ok(Json(tasks.iter().map(|task| shown(task, owner(task), &names)).collect()))
+    let specs = Specs::of(&shared, &tasks, &services).await?;
+    Ok(Json(tasks.iter().map(|task| shown(task, owner(task), &specs)).collect()))
+}
+
+/// What some tasks run.
+#[derive(Debug, Default)]
+struct Specs {
+    names: Names,
+    /// Swarm's `TaskTemplate`, by the id of a service and the number of its revision.
+    templates: HashMap<(String, u64), Value>,
+}
+
+impl Specs {
+    async fn of(shared: &Shared, tasks: &[v1::Task], services: &[v1::Service]) -> Result<Self, ApiError> {
+        let used: HashSet<_> =
+            tasks.iter().map(|task| (task.service_id.as_str(), task.spec_version)).collect();
+        let mut revisions = Vec::new();
+        for service in services {
+            let id = service.id.as_str();
+            revisions.extend(used.contains(&(id, service.spec_version)).then(|| service.clone()));
+            if !used.iter().any(|(owner, number)| *owner == id && *number != service.spec_version) {
+                continue;
+            }
+            let all = lookup::revisions(shared.cluster(), service).await?;
+            for revision in all.into_iter().filter(|one| !one.is_current && used.contains(&(id, one.number)))
+            {
+                revisions.push(v1::Service {
+                    id: id.to_owned(),
+                    spec_version: revision.number,
+                    image_digest: revision.image_digest.clone(),
+                    spec: Some(spec::of_revision(service, revision)),
+                    ..v1::Service::default()
+                });
+            }
+        }
+        let names = Names::of(shared, &revisions).await?;
+        let template = |one: v1::Service| {
+            let shown = spec::show(&one.spec.unwrap_or_default(), &one.image_digest, &names);
+            ((one.id, one.spec_version), json!(shown.task_template))
+        };
+        let templates = revisions.into_iter().map(template).collect();
+        Ok(Self { names, templates })
+    }
 }
 
 fn admits(filters: &Filters, task: &v1::Task, service: Option<&v1::Service>) -> bool {
@@ -94,8 +135,8 @@ pub(crate) async fn inspect(
         Err(error) if error.is_missing() => None,
         found => Some(found?),
     };
-    let names = Names::of(&shared, service.as_slice()).await?;
-    Ok(Json(shown(&task, service.as_ref(), &names)))
+    let specs = Specs::of(&shared, std::slice::from_ref(&task), service.as_slice()).await?;
+    Ok(Json(shown(&task, service.as_ref(), &specs)))
 }
 
 fn mode(service: Option<&v1::Service>) -> Mode {
@@ -121,10 +162,10 @@ fn desired(task: &v1::Task, mode: Mode) -> String {
     word(if spec::is_job(mode) && is_to_complete { TaskState::Complete } else { task.desired_state() })
 }
 
-fn shown(task: &v1::Task, service: Option<&v1::Service>, names: &Names) -> Value {
-    let current = service.filter(|service| service.spec_version == task.spec_version);
-    let template = match current.and_then(|service| service.spec.as_ref()) {
-        Some(current) => json!(spec::show(current, &task.image_digest, names).task_template),
+fn shown(task: &v1::Task, service: Option<&v1::Service>, specs: &Specs) -> Value {
+    let template = match specs.templates.get(&(task.service_id.clone(), task.spec_version)) {
+        Some(template) => template.clone(),
+        // Its service was removed, or has had many revisions since.
         None => json!({ "ContainerSpec": { "Image": spec::image(&task.image, &task.image_digest) } }),
     };
     let state = word(task.state());
@@ -152,7 +193,7 @@ fn shown(task: &v1::Task, service: Option<&v1::Service>, names: &Names) -> Value
         "NodeID": (!task.node_id.is_empty()).then_some(&task.node_id),
         "Status": status,
         "DesiredState": desired(task, mode),
-        "NetworksAttachments": attachments(task, names),
+        "NetworksAttachments": attachments(task, &specs.names),
         "GenericResources": generic_resources(&task.generic_resources),
         "JobIteration": spec::is_job(mode).then(|| json!({ "Index": task.spec_version })),
     });
@@ -167,7 +208,7 @@ fn attachments(task: &v1::Task, names: &Names) -> Vec<Value> {
             "Name": network.spec.name,
             "Labels": network.spec.labels,
             "DriverConfiguration": { "Name": "overlay" },
-            "Ingress": network.spec.name == super::network::INGRESS,
+            "Ingress": super::network::is_ingress(&network.spec),
             "Scope": "swarm",
         });
         (!addresses.is_empty())
@@ -234,7 +275,7 @@ mod tests {
     #[test]
     fn a_pending_task_gives_its_reason_as_an_error() {
         let task = v1::Task { message: "no suitable node".into(), ..task(TaskState::Pending) };
-        let shown = shown(&task, Some(&service(Mode::Global)), &Names::default());
+        let shown = shown(&task, Some(&service(Mode::Global)), &Specs::default());
         assert_eq!(shown["Status"]["Err"], "no suitable node");
         assert!(shown.get("Slot").is_none() && shown.get("NodeID").is_none());
     }

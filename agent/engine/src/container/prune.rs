@@ -33,7 +33,9 @@ pub struct Pruned {
 }
 
 impl PruneFilter {
-    pub(crate) fn admits(&self, labels: &BTreeMap<String, String>, created_at_ms: u64) -> bool {
+    /// Whether an object with these labels and this age may be pruned.
+    #[must_use]
+    pub fn admits(&self, labels: &BTreeMap<String, String>, created_at_ms: u64) -> bool {
         let has = |label: &String| has_label(labels, label);
         self.until_ms.is_none_or(|until| created_at_ms < until)
             && self.labels.iter().all(has)

@@ -26,6 +26,7 @@ pub(super) fn bootstrap(
         id,
         root_der: root_der.to_vec(),
         created_at: at,
+        ingress_removed: false,
         lost_after_seconds: 0,
         absence_hours: 0,
         root_key: None,

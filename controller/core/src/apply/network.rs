@@ -1,4 +1,4 @@
-//! Networks: created and removed by people, but for the first, which takes in everything that is there already.
+//! Networks: created and removed by people. A new ingress network takes in everything that is there already.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -22,6 +22,9 @@ pub(super) fn create(
     if state.network(&id).is_some() || state.network_by_name(&spec.name).is_some() {
         return Err(Refusal::Exists { object: format!("network {}", spec.name) });
     }
+    if spec.is_ingress() && state.index.ingress().is_some() {
+        return Err(Refusal::Exists { object: "an ingress network".to_owned() });
+    }
     for range in spec.pools.iter().map(|pool| pool.subnet) {
         if let Some((taken, network)) = state.range_conflict(&range) {
             return Err(Refusal::RangeTaken { range, taken, network: network.spec.name.clone() });
@@ -30,7 +33,7 @@ pub(super) fn create(
     state.begin();
     let next = spec.pools.iter().map(|pool| pool.members().0).collect();
     state.put_network(Network { id, spec: Arc::new(spec.clone()), next, created_at: at });
-    if spec.name == INGRESS {
+    if spec.is_ingress() {
         take_in(state);
     }
     Ok(vec![Event::NetworkCreated(id)])
@@ -56,11 +59,15 @@ fn take_in(state: &mut State) {
 /// Gives a node its number and its address. A cluster that has no room for it takes it without: nothing of another
 /// node can reach its containers then.
 pub(super) fn connect_node(state: &mut State, mut node: Node) -> Node {
-    let Some(ingress) = state.network_by_name(INGRESS).map(|network| network.id) else { return node };
+    let ingress = state.index.ingress();
+    if ingress.is_none() && !lacks_ingress(state) {
+        return node;
+    }
     let taken: BTreeSet<u16> = state.nodes().map(|node| node.number).collect();
-    let free = (1..=u16::MAX).find(|number| !taken.contains(number));
+    let own = Some(node.number).filter(|number| *number != 0);
+    let free = own.or_else(|| (1..=u16::MAX).find(|number| !taken.contains(number)));
     if let Some((number, addresses)) =
-        free.and_then(|number| Some((number, state.take_addresses(&[ingress])?)))
+        free.and_then(|number| Some((number, state.take_addresses(ingress.as_slice())?)))
     {
         node.number = number;
         node.addresses = addresses;
@@ -68,14 +75,39 @@ pub(super) fn connect_node(state: &mut State, mut node: Node) -> Node {
     node
 }
 
+/// Whether the ingress network was removed, and has no successor yet.
+fn lacks_ingress(state: &State) -> bool {
+    state.index.ingress().is_none() && state.cluster().is_some_and(|cluster| cluster.ingress_removed)
+}
+
 pub(super) fn remove(state: &mut State, id: NetworkId) -> Result<Vec<Event>, Refusal> {
+    if state.index.ingress() == Some(id) {
+        return Err(Refusal::AlwaysThere { object: format!("network {INGRESS}") });
+    }
+    remove_unused(state, id)
+}
+
+/// Nodes lose their addresses on it, and keep their numbers.
+pub(super) fn remove_ingress(state: &mut State, id: NetworkId) -> Result<Vec<Event>, Refusal> {
+    if state.index.ingress() != Some(id) {
+        return Err(Refusal::NotFound { object: format!("ingress network {id}") });
+    }
+    let events = remove_unused(state, id)?;
+    let nodes: Vec<Arc<Node>> = state.nodes().cloned().collect();
+    for node in nodes {
+        state.put_node(Node { addresses: Vec::new(), ..Node::clone(&node) });
+    }
+    if let Some(cluster) = &mut state.cluster {
+        Arc::make_mut(cluster).ingress_removed = true;
+    }
+    Ok(events)
+}
+
+fn remove_unused(state: &mut State, id: NetworkId) -> Result<Vec<Event>, Refusal> {
     let Some(network) = state.network(&id) else {
         return Err(Refusal::NotFound { object: format!("network {id}") });
     };
     let object = format!("network {}", network.spec.name);
-    if network.spec.name == INGRESS {
-        return Err(Refusal::AlwaysThere { object });
-    }
     let services = state.services_on_network(&id).map(|service| format!("service {}", service.spec.name));
     let mut by: BTreeSet<String> = services.collect();
     let stopping = state.tasks_on_network(&id).filter(|task| state.service(&task.service).is_none());
@@ -114,7 +146,17 @@ pub(crate) fn resolve(state: &State, spec: &mut ServiceSpec) -> Result<Vec<Netwo
     let ingress = state.network_by_name(INGRESS);
     let mesh = spec.ports.iter().find(|port| port.is_mesh());
     let route = spec.route_to_tasks().map(container_spec::route::Route::address);
-    if let (Some(entrance), Some(first)) = (mesh.map(ToString::to_string).or(route), networks.first())
+    let entrance = mesh.map(ToString::to_string).or(route);
+    if let Some(entrance) = &entrance
+        && lacks_ingress(state)
+        && networks.first().is_none_or(|first| !first.spec.carries_mesh())
+    {
+        let rule = format!(
+            "cannot publish {entrance}: the ingress network was removed; create an overlay network named {INGRESS}"
+        );
+        return Err(Refusal::Invalid(SpecError { field: "networks".into(), rule }));
+    }
+    if let (Some(entrance), Some(first)) = (entrance, networks.first())
         && !first.spec.carries_mesh()
     {
         if first.spec.internal {

@@ -59,6 +59,10 @@ fn own_hosts(state: &State, user: Option<&User>, command: &Command) -> Result<()
         (Some(user), Command::CreateService { spec, .. } | Command::UpdateService { spec, .. }) => {
             state.check_hosts(user, spec)
         }
+        (Some(user), Command::RestoreService { id, .. }) => {
+            let previous = state.service(id).and_then(|service| service.previous_spec.as_ref());
+            previous.map_or(Ok(()), |previous| state.check_hosts(user, &previous.spec))
+        }
         _ => Ok(()),
     }
 }
@@ -99,13 +103,15 @@ fn deed(state: &State, command: &Command) -> Deed {
     match command {
         Command::CreateService { spec, .. } => service("create", spec.name.clone()),
         Command::UpdateService { id, .. } => service("update", service_name(id)),
-        Command::RollBackService { id, .. } => service("roll back", service_name(id)),
+        Command::RollBackService { id, .. } | Command::RestoreService { id, .. } => {
+            service("roll back", service_name(id))
+        }
         Command::MoveTasks { service: id, .. } => service("rebalance", service_name(id)),
         Command::RemoveService { id, .. } => service("remove", service_name(id)),
         Command::UpdateNode { id, .. } => plain("update", node(id)),
         Command::RemoveNode { id, .. } => plain("remove", node(id)),
         Command::CreateNetwork { spec, .. } => plain("create", format!("network {}", spec.name)),
-        Command::RemoveNetwork { id } => {
+        Command::RemoveNetwork { id } | Command::RemoveIngress { id } => {
             let name = state.network(id).map_or_else(|| id.to_string(), |network| network.spec.name.clone());
             plain("remove", format!("network {name}"))
         }

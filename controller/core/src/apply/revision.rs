@@ -109,6 +109,7 @@ pub(super) fn roll_back(
     let template = admitted.template(digest);
     let spec = admitted.spec;
     let mut service = Service::clone(service);
+    service.remember_spec(&spec);
     revise(state, &mut service, template, at);
     service.previous = None;
     if !spec.mode.is_job() {
@@ -123,6 +124,37 @@ pub(super) fn roll_back(
     network::address(state, &mut service)?;
     let moved = service.update.state;
     state.begin();
+    state.put_service(service);
+    Ok(vec![Event::ServiceUpdated(id), Event::UpdateMoved { service: id, state: moved }])
+}
+
+/// Swarm's rollback: an update to the whole previous specification, with the policy for rollbacks.
+pub(super) fn restore(
+    state: &mut State,
+    id: ServiceId,
+    version: u64,
+    trace: Option<&str>,
+    at: Timestamp,
+) -> Result<Vec<Event>, Refusal> {
+    let missing = || Refusal::NotFound { object: format!("service {id}") };
+    let known = state.service(&id).ok_or_else(missing)?;
+    let Some(previous) = known.previous_spec.clone() else {
+        let revision = "previous specification".to_owned();
+        return Err(Refusal::NoRevision { service: known.spec.name.clone(), revision });
+    };
+    let source = ImageSource { digest: previous.digest.clone(), login: None };
+    let events = service::update(state, id, version, &previous.spec, &source, trace, at)?;
+    if previous.spec.mode.is_job() {
+        return Ok(events);
+    }
+    let mut service = Service::clone(state.service(&id).ok_or_else(missing)?);
+    let moved = UpdateState::RollingBack;
+    let message = "returning to the previous specification, as asked".to_owned();
+    service.update = UpdateStatus { started_in: state.version, ..started(state, moved, message, at) };
+    service.previous = None;
+    service.keep_logins(None);
+    // Only releases addresses, so it cannot fail.
+    let _ = network::address(state, &mut service);
     state.put_service(service);
     Ok(vec![Event::ServiceUpdated(id), Event::UpdateMoved { service: id, state: moved }])
 }
@@ -157,6 +189,7 @@ pub(super) fn progress(
             let previous = service.previous.take()?;
             let failed = Revision { failed: true, ..service.revision() };
             previous.restore(&mut service.spec);
+            service.previous_spec = None;
             service.history.retain(|known| known.spec_version != previous.spec_version);
             service.history.push(failed);
             let surplus = service.history.len().saturating_sub(HISTORY);

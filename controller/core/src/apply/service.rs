@@ -90,6 +90,7 @@ pub(super) fn create(
         spec,
         previous: None,
         history: Vec::new(),
+        previous_spec: None,
         update: UpdateStatus::default(),
         logins: BTreeMap::new(),
         addresses: Vec::new(),
@@ -129,6 +130,7 @@ pub(super) fn update(
     }
     let admitted = admit(state, id, spec, source)?;
     let mut service = Service::clone(service);
+    service.remember_spec(&admitted.spec);
     let same_image = service.template.container.image == admitted.spec.container.image;
     let known = service.template.digest.clone().filter(|_| same_image);
     let template = admitted.template(source.digest.clone().or(known));

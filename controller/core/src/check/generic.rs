@@ -1,10 +1,10 @@
 //! Invariants of generic resources.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     check::{Found, Violation},
-    resources::Units,
+    resources::{Units, generic},
     state::State,
 };
 
@@ -21,8 +21,10 @@ pub(super) fn check(state: &State, found: &mut Found) {
         }
     }
     for task in state.tasks().filter(|task| task.holds_resources()) {
-        let given = task.generic.iter().map(|(kind, units)| (kind, units.count()));
-        if !given.eq(task.spec.container.generic.iter().map(|(kind, wanted)| (kind, *wanted))) {
+        let given = task.generic.iter().map(|(kind, units)| (kind.as_str(), units.count()));
+        let wanted = &task.spec.container.generic;
+        let kinds = wanted.keys().map(|key| generic::kind_of(key));
+        if !given.eq(kinds.map(|kind| (kind, generic::total(wanted, kind))).collect::<BTreeMap<_, _>>()) {
             let subject = format!("task {}: {:?}", task.id, task.generic);
             found.push(Violation { rule: "a task has the generic resources that it reserves", subject });
         }

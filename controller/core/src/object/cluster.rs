@@ -23,6 +23,9 @@ pub struct Cluster {
     pub root_der: Vec<u8>,
     /// When it was made.
     pub created_at: Timestamp,
+    /// Whether its ingress network was ever removed. Controllers do not create another one then.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub ingress_removed: bool,
     /// Seconds without a sign of life after which the tasks of a node are replaced; 0 means 6.
     #[serde(default)]
     pub lost_after_seconds: u32,

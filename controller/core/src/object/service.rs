@@ -73,6 +73,18 @@ pub struct Revision {
     /// Whether an update to it failed: nobody means it by "the one before".
     #[serde(default)]
     pub failed: bool,
+    /// See [`ServiceSpec::docker_spec`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub docker_spec: Option<Arc<str>>,
+}
+
+/// What a service was before its last change, which Docker's API shows and rolls back to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PreviousSpec {
+    /// The whole specification.
+    pub spec: ServiceSpec,
+    /// What its image was resolved to.
+    pub digest: Option<String>,
 }
 
 impl Revision {
@@ -83,6 +95,7 @@ impl Revision {
         spec.options = self.template.options.clone();
         spec.force = self.template.force;
         spec.networks.clone_from(&self.networks);
+        spec.docker_spec.clone_from(&self.docker_spec);
     }
 }
 
@@ -113,6 +126,9 @@ pub struct Service {
     /// What was wanted before, the latest last: at most [`HISTORY`].
     #[serde(default)]
     pub history: Vec<Revision>,
+    /// Only of a service that is managed through Docker's API.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub previous_spec: Option<Arc<PreviousSpec>>,
     /// The last update.
     pub update: UpdateStatus,
     /// Credentials by registry: of the current image, and of the one it may return to.
@@ -145,7 +161,16 @@ impl Service {
             template: Arc::clone(&self.template),
             networks: self.spec.networks.clone(),
             failed: self.update.state == UpdateState::Paused,
+            docker_spec: self.spec.docker_spec.clone(),
         }
+    }
+
+    /// Remembers the current specification before it changes to `next`.
+    pub(crate) fn remember_spec(&mut self, next: &ServiceSpec) {
+        let is_kept = self.spec.docker_spec.is_some() || next.docker_spec.is_some();
+        self.previous_spec = is_kept.then(|| {
+            Arc::new(PreviousSpec { spec: self.spec.clone(), digest: self.template.digest.clone() })
+        });
     }
 
     /// How tasks are replaced just now.

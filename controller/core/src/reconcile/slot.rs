@@ -107,9 +107,8 @@ impl View {
     pub(crate) fn must_leave(&self, task: &Task) -> bool {
         let Some(node) = task.node.and_then(|id| self.state.node(&id)) else { return false };
         let current = self.service.as_ref().is_some_and(|service| service.spec_version == task.spec_version);
-        // Roles decide only where new tasks go: they were not told apart when older ones were placed.
         let is_excluded =
-            || task.spec.container.constraints().any(|rule| !rule.is_of_role() && !rule.allows(node));
+            || task.spec.container.constraints().any(|rule| rule.evicts() && !rule.allows(node));
         task.moves
             || node.availability == Availability::Drain
             || current && self.excluded.contains(&node.id) && is_excluded()

@@ -51,10 +51,25 @@ fn size(count: u32) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }
 
-/// How much there is of a kind.
+/// The kind in a reservation's key, which is `gpu`, or `gpu=GPU-1` for the unit with that name.
+pub(crate) fn kind_of(key: &str) -> &str {
+    key.split_once('=').map_or(key, |(kind, _)| kind)
+}
+
+/// How much there is for a reservation's key.
 #[must_use]
-pub fn count(of: &GenericResources, kind: &str) -> u32 {
-    of.get(kind).map_or(0, Units::count)
+pub fn count(of: &GenericResources, key: &str) -> u32 {
+    match (of.get(kind_of(key)), key.split_once('=')) {
+        (Some(units), None) => units.count(),
+        (Some(Units::Named(names)), Some((_, unit))) => names.iter().any(|name| name == unit).into(),
+        _ => 0,
+    }
+}
+
+/// How much is wanted for a key. The named units of a kind count towards the kind.
+pub(crate) fn total(wanted: &BTreeMap<String, u32>, key: &str) -> u32 {
+    let matching = wanted.iter().filter(|(other, _)| *other == key || kind_of(other) == key);
+    matching.fold(0, |sum, (_, count)| sum.saturating_add(*count))
 }
 
 /// Takes away what somebody holds.
@@ -69,11 +84,15 @@ pub(crate) fn remove(from: &mut GenericResources, held: &GenericResources) {
 /// The units that whoever wants so many of each kind is given; `None` when there are too few.
 #[must_use]
 pub(crate) fn choose(free: &GenericResources, wanted: &BTreeMap<String, u32>) -> Option<GenericResources> {
-    let some = |(kind, wanted): (&String, &u32)| {
-        let units = free.get(kind).filter(|units| units.count() >= *wanted)?;
-        Some((kind.clone(), units.first(*wanted)))
+    let some = |key: &String| {
+        let kind = kind_of(key);
+        let mut units = free.get(kind).filter(|_| count(free, key) >= total(wanted, key))?.clone();
+        if let Units::Named(names) = &mut units {
+            names.sort_by_cached_key(|name| !wanted.contains_key(&format!("{kind}={name}")));
+        }
+        Some((kind.to_owned(), units.first(total(wanted, kind))))
     };
-    wanted.iter().map(some).collect()
+    wanted.keys().map(some).collect()
 }
 
 #[cfg(test)]
@@ -94,6 +113,20 @@ mod tests {
         remove(&mut free, &given);
         assert_eq!((count(&free, "gpu"), count(&free, "ssd"), count(&free, "tape")), (1, 2, 0));
         assert_eq!(choose(&free, &wanted), None);
+    }
+
+    #[test]
+    fn a_unit_can_be_reserved_by_its_name() {
+        let free = BTreeMap::from([("gpu".into(), named(&["a", "b", "c"])), ("ssd".into(), Units::Count(3))]);
+        let given = |wanted: &[(&str, u32)]| {
+            let wanted = wanted.iter().map(|(key, count)| ((*key).to_owned(), *count)).collect();
+            choose(&free, &wanted).map(|given| given.into_values().collect::<Vec<_>>())
+        };
+        assert_eq!(given(&[("gpu=b", 1)]), Some(vec![named(&["b"])]));
+        assert_eq!(given(&[("gpu=c", 1), ("gpu", 1)]), Some(vec![named(&["c", "a"])]));
+        assert_eq!(given(&[("gpu=a", 1), ("gpu", 3)]), None);
+        assert_eq!(given(&[("gpu=d", 1)]), None);
+        assert_eq!(given(&[("ssd=a", 1)]), None);
     }
 
     #[test]

@@ -168,7 +168,10 @@ fn memory(row: &Row<'_>, need: &Need) -> Option<Reason> {
 
 /// Which generic resource a node has too little of.
 pub(super) fn units(row: &Row<'_>, need: &Need) -> Option<Reason> {
-    let left = need.generic.iter().map(|(kind, wanted)| (kind, *wanted, generic::count(&row.generic, kind)));
+    let left = need
+        .generic
+        .keys()
+        .map(|key| (key, generic::total(&need.generic, key), generic::count(&row.generic, key)));
     let (kind, wanted, free) = left.into_iter().find(|(_, wanted, free)| wanted > free)?;
     Some(Reason::Generic { kind: kind.clone(), wanted, free })
 }

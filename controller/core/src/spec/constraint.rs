@@ -29,7 +29,7 @@ pub enum Subject {
     Hostname,
     /// The address that others reach it at.
     Ip,
-    /// `manager` if a controller runs on its host. Every node is a `worker`.
+    /// `manager` if a controller runs on its host, else `worker`.
     Role,
     /// Of its kernel.
     Os,
@@ -118,6 +118,7 @@ pub struct Constraint {
     subject: Subject,
     equal: bool,
     value: String,
+    is_legacy: bool,
 }
 
 impl Constraint {
@@ -131,15 +132,24 @@ impl Constraint {
         let subject = text[..at].trim();
         let value = text[at + 2..].trim();
         let subject = Subject::parse(subject).filter(|_| !value.is_empty()).ok_or_else(wrong)?;
-        Ok(Self { subject, equal: text[at..].starts_with("=="), value: value.to_owned() })
+        Ok(Self { subject, equal: text[at..].starts_with("=="), value: value.to_owned(), is_legacy: false })
     }
 
     /// Whether `node` may run what this constrains.
     #[must_use]
     pub fn allows(&self, node: &Node) -> bool {
-        // Controllers take no part in running tasks, so a manager is as good a worker as any.
-        let wants_worker = self.is_of_role() && self.equal && self.value.eq_ignore_ascii_case("worker");
-        wants_worker || self.subject.is_equal(self.subject.of(node), &self.value) == self.equal
+        let allows_all = self.is_legacy && self.equal && self.value.eq_ignore_ascii_case("worker");
+        allows_all || self.subject.is_equal(self.subject.of(node), &self.value) == self.equal
+    }
+
+    /// With the meaning that it had before generation 7; see [`crate::ContainerSpec::exact_roles`].
+    pub(super) fn into_legacy(self) -> Self {
+        Self { is_legacy: self.is_of_role(), ..self }
+    }
+
+    /// Whether tasks have to leave a node that does not match it any more.
+    pub(crate) fn evicts(&self) -> bool {
+        !self.is_legacy
     }
 
     /// Whether it compares `node.role`.

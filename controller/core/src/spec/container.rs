@@ -34,11 +34,15 @@ pub struct ContainerSpec {
     pub limits: Resources,
     /// Counted by the scheduler.
     pub reservations: Resources,
-    /// How many units of each generic resource it takes: `gpu` 1.
+    /// How many units of each generic resource it takes: `gpu` 1; or `gpu=GPU-1` 1 for the unit with that name.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub generic: BTreeMap<String, u32>,
     /// `node.hostname==n1`, `node.labels.zone!=a`; see [`crate::spec::constraint`].
     pub placement_constraints: Vec<String>,
+    /// Whether constraints on `node.role` work as in Swarm. Those from before generation 7 keep their meaning:
+    /// `node.role==worker` matches every node, and a change of role moves no task.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub exact_roles: bool,
     /// What of its output is kept.
     pub logging: Logging,
     /// Secrets and configs that it finds as files.
@@ -48,6 +52,15 @@ pub struct ContainerSpec {
 impl ContainerSpec {
     /// Its placement constraints. They were checked when the service was stated.
     pub fn constraints(&self) -> impl Iterator<Item = Constraint> {
-        self.placement_constraints.iter().filter_map(|text| Constraint::parse(text).ok())
+        let parsed = self.placement_constraints.iter().filter_map(|text| Constraint::parse(text).ok());
+        parsed.map(|constraint| if self.exact_roles { constraint } else { constraint.into_legacy() })
+    }
+
+    /// Sets [`Self::exact_roles`], unless the constraints on `node.role` are the legacy ones that it had `before`.
+    pub fn choose_role_rules(&mut self, before: Option<&Self>) {
+        let roles = |spec: &Self| spec.constraints().filter(Constraint::is_of_role).collect::<Vec<_>>();
+        self.exact_roles = false;
+        let legacy = roles(self);
+        self.exact_roles = !legacy.is_empty() && before.is_none_or(|before| roles(before) != legacy);
     }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use crate::object::{INGRESS, INGRESS_OPTION};
 use crate::spec::{
     SpecError, Subnet, subnet,
     validate::{broken, labels},
@@ -121,8 +122,17 @@ impl NetworkSpec {
         if self.mtu != 0 && !(least..=65_535).contains(&self.mtu) {
             return Err(broken("options.mtu", format!("must be {least} to 65535, not {}", self.mtu)));
         }
+        if self.is_ingress() && !self.carries_mesh() {
+            return Err(broken("options", "the ingress network cannot be internal or encrypted"));
+        }
         labels("labels", self.labels.iter())?;
         labels("options", self.options.iter())
+    }
+
+    /// Whether it is the network of the nodes, and of services that name no other.
+    #[must_use]
+    pub fn is_ingress(&self) -> bool {
+        self.name == INGRESS || self.options.contains_key(INGRESS_OPTION)
     }
 
     /// Whether packets from outside of the cluster can be led to its members on any node.

@@ -1,7 +1,7 @@
 //! The specification of a service: how many of which container, published where, updated how.
 
 use core::net::IpAddr;
-use std::{collections::BTreeMap, fmt};
+use std::{collections::BTreeMap, fmt, sync::Arc};
 
 use container_spec::route::Route;
 use serde::{Deserialize, Serialize};
@@ -172,6 +172,9 @@ pub struct ServiceSpec {
     /// The addresses at which routers serve it. Tasks know nothing of them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub routes: Vec<Route>,
+    /// The JSON that a client of Docker's API last sent. It is only kept for reading it back, and may be outdated.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub docker_spec: Option<Arc<str>>,
 }
 
 impl ServiceSpec {
@@ -192,6 +195,10 @@ impl ServiceSpec {
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        let has_named_unit = self.container.generic.keys().any(|key| key.contains('='));
+        if self.docker_spec.is_some() || self.container.exact_roles || has_named_unit {
+            return 7;
+        }
         if self.options.encoded().is_none() || self.restart.may_complete || self.needs_new_agents() {
             6
         } else if self.name.contains('_') || !self.routes.is_empty() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::resources::Bytes;
+use crate::resources::{Bytes, generic::kind_of};
 use crate::spec::{Constraint, ContainerSpec, Placement, ServiceSpec, file, image, placement::preference};
 
 /// The most replicas one service may have.
@@ -23,6 +23,11 @@ const MAX_PREFERENCES: usize = 8;
 /// The most bytes that options of containers may take.
 const MAX_OPTIONS: usize = 1 << 20;
 
+/// The most bytes of the JSON that a client of Docker's API sent.
+const MAX_DOCKER_SPEC: usize = 1 << 20;
+
+/// The most bytes of the name of a generic resource's unit.
+const MAX_UNIT_LEN: usize = 256;
 /// The most kinds of generic resources that one task takes.
 const MAX_KINDS: usize = 64;
 
@@ -59,6 +64,9 @@ impl ServiceSpec {
         if self.options.encoded().is_some_and(|text| text.len() > MAX_OPTIONS) {
             let rule = format!("must be at most {} as the log holds them", Bytes(MAX_OPTIONS as u64));
             return Err(broken("options", rule));
+        }
+        if self.docker_spec.as_ref().is_some_and(|text| text.len() > MAX_DOCKER_SPEC) {
+            return Err(broken("docker_spec", format!("must be at most {}", Bytes(MAX_DOCKER_SPEC as u64))));
         }
         container(&self.container)
     }
@@ -244,7 +252,15 @@ fn generic(wanted: &BTreeMap<String, u32>) -> Result<(), SpecError> {
         let rule = format!("at most {MAX_KINDS} kinds are allowed, not {}", wanted.len());
         return Err(broken("container.generic_resources", rule));
     }
-    if let Some(kind) = wanted.keys().find(|kind| !is_kind(kind)) {
+    for (key, count) in wanted {
+        if let Some((_, unit)) = key.split_once('=')
+            && (*count > 1 || !(1..=MAX_UNIT_LEN).contains(&unit.len()))
+        {
+            let rule = format!("a named unit is reserved once, and its name has 1 to {MAX_UNIT_LEN} bytes");
+            return Err(broken("container.generic_resources", rule));
+        }
+    }
+    if let Some(kind) = wanted.keys().map(|key| kind_of(key)).find(|kind| !is_kind(kind)) {
         let rule = format!("{kind:?} must be 1 to 63 letters, digits, \"-\", \"_\" and \".\"");
         return Err(broken("container.generic_resources", rule));
     }

@@ -111,6 +111,9 @@ impl Index {
 
     pub(crate) fn network_added(&mut self, network: &Network, version: u64) {
         self.network_names.insert_mut(network.spec.name.clone(), network.id);
+        if network.spec.is_ingress() {
+            self.network_names.insert_mut(INGRESS.to_owned(), network.id);
+        }
         for reserved in network.reserved() {
             self.held.hold(&reserved);
         }
@@ -123,6 +126,9 @@ impl Index {
 
     pub(crate) fn network_removed(&mut self, network: &Network, version: u64) {
         self.network_names.remove_mut(&network.spec.name);
+        if network.spec.is_ingress() {
+            self.network_names.remove_mut(INGRESS);
+        }
         for reserved in network.reserved() {
             self.held.release(&reserved);
         }

@@ -8,6 +8,7 @@ mod convergence;
 mod fabric;
 mod files;
 mod lifecycle;
+mod managers;
 mod one_off;
 mod peers;
 mod people;

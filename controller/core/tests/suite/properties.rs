@@ -63,7 +63,7 @@ fn act() -> impl Strategy<Value = Act> {
         2 => (1..20_u8).prop_map(|seconds| Act::Wait { seconds }),
         1 => Just(Act::NewLeader),
         1 => any::<bool>().prop_map(|lose| Act::LoseProposals { lose }),
-        2 => (0..3_u8, 0..5_u64).prop_map(|(name, revision)| Act::RollBack { name, revision }),
+        2 => (0..3_u8, 0..8_u64).prop_map(|(name, revision)| Act::RollBack { name, revision }),
         2 => (0..4_usize, 0..3_u8).prop_map(|(node, availability)| Act::Steer { node, availability }),
         1 => (0..4_usize).prop_map(|node| Act::Forget { node }),
         2 => (0..3_u8).prop_map(|name| Act::Balance { name }),
@@ -120,6 +120,7 @@ fn perform(cluster: &mut Cluster, act: &Act) {
             spec.ports =
                 vec![PublishedPort { published: *port, target: 80, mode, ..PublishedPort::default() }];
             spec.networks = networks(u8::try_from(memory_mib % 4).unwrap_or_default());
+            spec.docker_spec = (*number != 0).then(|| "{}".into());
             if memory_mib % 3 == 0 {
                 spec.container.generic = BTreeMap::from([("gpu".into(), 1)]);
             }
@@ -184,7 +185,11 @@ fn manage(cluster: &mut Cluster, act: &Act) {
             if let Some(id) = cluster.state.service_by_name(&name(*number)).map(|service| service.id) {
                 let to = (*revision != 0).then_some(*revision);
                 let at = cluster.now;
-                cluster.apply(&Command::RollBackService { id, to, trace: None, at });
+                let version = cluster.service(&name(*number)).version;
+                cluster.apply(&match revision {
+                    5.. => Command::RestoreService { id, version, trace: None, at },
+                    _ => Command::RollBackService { id, to, trace: None, at },
+                });
             }
         }
         Act::Steer { node, availability } => {

@@ -265,6 +265,8 @@ fn try_services(
         let follows =
             service.depends_on.iter().any(|other| other.restart && restarted.contains(&other.service));
         service.spec.force = old.map_or(0, |old| old.spec.force.wrapping_add(follows.into()));
+        // Neither is the way in which a client of Docker's API has written the service.
+        service.spec.docker_spec = old.and_then(|old| old.spec.docker_spec.clone());
         rollout::handover::assume_ports_released(&mut state, &content, &service.spec, trial.at);
         let made = stack::make(trial.context, &mut state, trial.stack, &content, service, trial.at);
         made.map_err(|error| match error {

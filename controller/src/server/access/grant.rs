@@ -20,6 +20,7 @@ pub(super) fn covers(service: &str, method: &str) -> bool {
             "GetService",
             "ListServices",
             "ServiceLogs",
+            "WatchEvents",
             "CreateNetwork",
             "ListNetworks",
             "GetNetwork",

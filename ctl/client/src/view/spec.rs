@@ -20,6 +20,8 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
         name: _,
         replicas: _,
         mode: _,
+        // It repeats the other fields in Docker's terms.
+        docker_spec: _,
         labels,
         container,
         ports: published,

@@ -73,7 +73,7 @@ impl List for OfNetwork {
             "config-only",
             "configuration-only networks are not supported; give the settings for each network",
         ),
-        switch("ingress", "the cluster's ingress network is built in"),
+        switch("ingress", "remove the network ingress, then create an overlay network with that name"),
         valued("ipam-driver", "addresses come from the built-in IPAM; there are no other IPAM drivers"),
         valued("ipam-opt", "addresses come from the built-in IPAM, which has no options"),
         valued("scope", "the driver sets the scope: overlay networks span the cluster, all others are local"),

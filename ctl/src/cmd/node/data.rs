@@ -31,7 +31,7 @@ pub(super) async fn left_behind(
     let request = ListTasksRequest { node: node.to_owned(), ..ListTasksRequest::default() };
     let tasks = control.list_tasks(request).await?.into_inner().tasks;
     let nodes = control.list_nodes(proto::v1::ListNodesRequest {}).await?.into_inner().nodes;
-    let name = nodes.iter().find(|known| known.id == node).map_or(node, |known| &known.name);
+    let name = super::find(&nodes, node).map_or(node, |known| &known.name);
     let mut pinned = records::list(global).await?;
     pinned.retain(|record| {
         record.nodes == [name] && (leaving == Leaving::Removal || !record.services.is_empty())

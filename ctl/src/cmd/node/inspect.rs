@@ -76,8 +76,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         // Refused when there is none, with what may have been meant.
         let request = ListTasksRequest { node: name.clone(), ..ListTasksRequest::default() };
         let tasks = control.list_tasks(request).await?.into_inner().tasks;
-        let is_meant = |node: &&Node| node.name == *name || node.id == *name;
-        let node = nodes.iter().find(is_meant).cloned().unwrap_or_default();
+        let node = super::find(&nodes, name).cloned().unwrap_or_default();
         found.push(Inspection {
             node: NodeRow::from(&node),
             generic_resources: node.generic_resources.iter().map(|one| GenericRow::of(&node, one)).collect(),

@@ -1,6 +1,8 @@
 //! `ctl node rm --uninstall`: drains a node, removes it, and removes the agent from its host over ssh.
 
-use proto::v1::{GetClusterRequest, ListNodesRequest, Node, RemoveNodeRequest, node::Status};
+use proto::v1::{
+    GetClusterRequest, ListNodesRequest, ListTasksRequest, Node, RemoveNodeRequest, node::Status,
+};
 
 use super::data::{self, Leaving};
 use super::host::{self, Facts, SSH_LABEL, Script};
@@ -59,10 +61,16 @@ pub(super) async fn run(
 ) -> Result<bool, CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let nodes = control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
-    let node = nodes.into_iter().find(|node| node.name == name || node.id == name).ok_or_else(|| {
+    // The controller refuses an ID prefix that is too short to be sure of.
+    control.list_tasks(ListTasksRequest { node: name.to_owned(), ..ListTasksRequest::default() }).await?;
+    let node = super::find(&nodes, name).cloned().ok_or_else(|| {
         CommandError::new(Kind::NotFound, format!("there is no node {name}"))
             .hint("list the nodes:  ctl node ls")
     })?;
+    if node.is_manager && nodes.iter().filter(|node| node.is_manager).count() == 1 {
+        let text = format!("node {} is the last manager and cannot be removed", node.name);
+        return Err(CommandError::new(Kind::Conflict, text).hint("promote another node first"));
+    }
     let cluster_id = control.get_cluster(GetClusterRequest {}).await?.into_inner().id;
     let host = options.ssh.clone().map_or_else(|| recorded(&node), Ok)?;
     let facts = host::run(&host, Script::Probe, &[("controllers", ""), ("from_apt", "")], "check the host")

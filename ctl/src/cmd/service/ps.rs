@@ -105,7 +105,11 @@ fn condition(filter: &Filter) -> Result<Condition<'_>, CommandError> {
             "running" => task.desired_state <= TaskState::Running as i32,
             _ => state_name(task.desired_state) == value,
         }),
-        "node" => Box::new(move |task| task.node_name == value || task.node_id == value),
+        "node" => Box::new(move |task| {
+            [&task.node_name, &task.node_id, &ctl_client::view::short(&task.node_id)]
+                .iter()
+                .any(|known| *known == value)
+        }),
         "id" => Box::new(move |task| task.id.starts_with(value)),
         "name" => Box::new(move |task| format!("{}.{}", task.service_name, task.slot).starts_with(value)),
         key => {

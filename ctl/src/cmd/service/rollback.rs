@@ -40,7 +40,7 @@ pub(super) async fn roll_back(
     waiting: &Waiting,
 ) -> Result<ExitCode, CommandError> {
     let mut steer = crate::cmd::steer(global).await?;
-    let request = RollBackServiceRequest { service, to: to.unwrap_or(0) };
+    let request = RollBackServiceRequest { service, to: to.unwrap_or(0), restore_at_version: 0 };
     let service = steer.roll_back_service(request).await?.into_inner().service.unwrap_or_default();
     let name = service.spec.clone().unwrap_or_default().name;
     if !waiting.detach {

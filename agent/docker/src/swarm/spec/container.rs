@@ -10,7 +10,7 @@ use container_spec::task::{ALLOW_OVERLAP_LABEL, TaskOptions};
 use proto::v1::{self, FileKind};
 
 use super::names::Names;
-use super::value::{MILLISECOND, SECOND, choice, invalid, whole};
+use super::value::{MILLISECOND, SECOND, choice, invalid, unless_empty, whole};
 use super::{model, mount};
 use crate::error::ApiError;
 use crate::swarm::object::sorted;
@@ -39,7 +39,7 @@ pub(super) fn show(
         options;
     let isolation = isolation.clone();
     let seconds = Some(u64::from(container.stop_grace_seconds)).filter(|seconds| *seconds > 0);
-    let ulimit = |Ulimit { name, soft, hard }| model::Ulimit { name, soft, hard };
+    let ulimit = |Ulimit { name, soft, hard }| model::Ulimit { name, soft: Some(soft), hard: Some(hard) };
     let mut labels = sorted(&container.labels);
     labels.extend(allow_overlap.then(|| (ALLOW_OVERLAP_LABEL.to_owned(), "true".to_owned())));
     model::Container {
@@ -52,7 +52,7 @@ pub(super) fn show(
         dir: container.working_dir.clone(),
         user: container.user.clone(),
         groups: isolation.groups,
-        privileges: show_privileges(&isolation.confinement),
+        privileges: unless_empty(show_privileges(&isolation.confinement)),
         init: Some(isolation.init),
         stop_signal: isolation.stop_signal,
         tty: *terminal,
@@ -62,11 +62,11 @@ pub(super) fn show(
         stop_grace_period: stop_grace.or(seconds.map(Duration::from_secs)).map(nanoseconds),
         healthcheck: health.as_ref().map(show_health),
         hosts: isolation.names.hosts.iter().map(|(name, address)| format!("{address} {name}")).collect(),
-        dns_config: model::Dns {
+        dns_config: unless_empty(model::Dns {
             nameservers: isolation.names.dns.iter().map(ToString::to_string).collect(),
             search: isolation.names.dns_search,
             options: isolation.names.dns_options,
-        },
+        }),
         secrets: mount::show_files(FileKind::Secret, &container.files, names),
         configs: mount::show_files(FileKind::Config, &container.files, names),
         isolation: "default".to_owned(),
@@ -89,8 +89,9 @@ fn show_privileges(confinement: &Confinement) -> model::Privileges {
         Seccomp::Profile(profile) => ("custom", profile.as_str()),
     };
     model::Privileges {
-        seccomp: model::Seccomp { mode: mode.to_owned(), profile: STANDARD.encode(profile) },
-        no_new_privileges: confinement.no_new_privileges == Some(true),
+        seccomp: unless_empty(model::Seccomp { mode: mode.to_owned(), profile: STANDARD.encode(profile) }),
+        no_new_privileges: confinement.no_new_privileges.filter(|is_set| *is_set),
+        ..model::Privileges::default()
     }
 }
 
@@ -120,7 +121,8 @@ pub(super) fn read(
     container.entrypoint.clone_from(&asked.command);
     container.command.clone_from(&asked.args);
     container.hostname.clone_from(&asked.hostname);
-    container.env.clone_from(&asked.env);
+    // `docker service create -e NAME` sends a bare name if the client has no such variable.
+    container.env = asked.env.iter().filter(|variable| variable.contains('=')).cloned().collect();
     container.working_dir.clone_from(&asked.dir);
     container.user.clone_from(&asked.user);
     container.stop_grace_seconds =
@@ -141,18 +143,22 @@ fn read_isolation(asked: model::Container, isolation: &mut Isolation) -> Result<
     isolation.init = asked.init.unwrap_or_default();
     isolation.stop_signal = asked.stop_signal;
     isolation.sysctls = asked.sysctls;
-    let model::Dns { nameservers, search, options } = asked.dns_config;
+    let model::Dns { nameservers, search, options } = asked.dns_config.unwrap_or_default();
     let servers = nameservers.iter().map(|text| isolation::Names::parse_server(text));
     isolation.names.dns = servers.collect::<Result<_, _>>().map_err(|error| invalid(&error))?;
     isolation.names.dns_search = search;
     isolation.names.dns_options = options;
     isolation.names.hosts = read_hosts(&asked.hosts)?;
-    let ulimit = |model::Ulimit { name, soft, hard }| Ulimit { name, soft, hard };
+    let ulimit = |model::Ulimit { name, soft, hard }| Ulimit {
+        name,
+        soft: soft.unwrap_or_default(),
+        hard: hard.unwrap_or_default(),
+    };
     isolation.resources.ulimits = asked.ulimits.into_iter().map(ulimit).collect();
     isolation.resources.oom_score_adj = (asked.oom_score_adj != 0).then_some(asked.oom_score_adj);
     isolation.confinement.cap_add = asked.capability_add;
     isolation.confinement.cap_drop = asked.capability_drop;
-    read_privileges(&asked.privileges, &mut isolation.confinement)
+    read_privileges(asked.privileges.unwrap_or_default(), &mut isolation.confinement)
 }
 
 fn read_health(check: model::Health, restart_unhealthy: bool) -> Healthcheck {
@@ -188,11 +194,11 @@ fn read_hosts(lines: &[String]) -> Result<Vec<(String, String)>, ApiError> {
     Ok(hosts)
 }
 
-fn read_privileges(asked: &model::Privileges, confinement: &mut Confinement) -> Result<(), ApiError> {
+fn read_privileges(asked: model::Privileges, confinement: &mut Confinement) -> Result<(), ApiError> {
     let modes = [("default", false), ("custom", false), ("unconfined", true)];
-    let is_unconfined = choice("seccomp mode", &modes, &asked.seccomp.mode)?;
-    let profile =
-        STANDARD.decode(&asked.seccomp.profile).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+    let seccomp = asked.seccomp.unwrap_or_default();
+    let is_unconfined = choice("seccomp mode", &modes, &seccomp.mode)?;
+    let profile = STANDARD.decode(&seccomp.profile).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let wrong = |text: &str| ApiError::BadRequest(text.to_owned());
     let profile = profile.ok_or_else(|| wrong("the seccomp profile must be JSON in base64"))?;
     confinement.seccomp = match (is_unconfined, profile.is_empty()) {
@@ -205,8 +211,8 @@ fn read_privileges(asked: &model::Privileges, confinement: &mut Confinement) -> 
     };
     // Go cannot tell false from absent, and absent means the node's default.
     confinement.no_new_privileges = match asked.no_new_privileges {
-        true => Some(true),
-        false => confinement.no_new_privileges.filter(|is_set| !is_set),
+        Some(true) => Some(true),
+        _ => confinement.no_new_privileges.filter(|is_set| !is_set),
     };
     Ok(())
 }

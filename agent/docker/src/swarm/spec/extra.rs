@@ -39,6 +39,7 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
         placement,
         schedule,
         routes,
+        docker_spec: _,
     } = spec;
     let v1::ContainerSpec {
         image: _,

@@ -1,4 +1,4 @@
-//! Swarm's `ServiceSpec` as JSON, as far as a Roadstead service can honour it. Durations are nanoseconds.
+//! Swarm's `ServiceSpec` as JSON, with every field that is read back. Durations are nanoseconds.
 
 use std::collections::BTreeMap;
 
@@ -30,7 +30,7 @@ model! {
         update_config: Option<Update>,
         rollback_config: Option<Update>,
         networks: Vec<Attachment>,
-        endpoint_spec: Endpoint,
+        endpoint_spec: Option<Endpoint>,
     }
     Template {
         container_spec: Container,
@@ -52,7 +52,7 @@ model! {
         dir: String,
         user: String,
         groups: Vec<String>,
-        privileges: Privileges,
+        privileges: Option<Privileges>,
         init: Option<bool>,
         stop_signal: String,
         #[serde(rename = "TTY")] tty: bool,
@@ -62,7 +62,7 @@ model! {
         stop_grace_period: Option<u64>,
         healthcheck: Option<Health>,
         hosts: Vec<String>,
-        #[serde(rename = "DNSConfig")] dns_config: Dns,
+        #[serde(rename = "DNSConfig")] dns_config: Option<Dns>,
         secrets: Vec<FileReference>,
         configs: Vec<FileReference>,
         isolation: String,
@@ -73,8 +73,26 @@ model! {
         oom_score_adj: i32,
     }
     Privileges {
-        seccomp: Seccomp,
-        no_new_privileges: bool,
+        credential_spec: Option<Credentials>,
+        #[serde(rename = "SELinuxContext")] selinux_context: Option<SeLinux>,
+        seccomp: Option<Seccomp>,
+        app_armor: Option<AppArmor>,
+        no_new_privileges: Option<bool>,
+    }
+    Credentials {
+        config: String,
+        file: String,
+        registry: String,
+    }
+    SeLinux {
+        disable: Option<bool>,
+        user: String,
+        role: String,
+        r#type: String,
+        level: String,
+    }
+    AppArmor {
+        mode: String,
     }
     Seccomp {
         mode: String,
@@ -85,22 +103,24 @@ model! {
         source: String,
         target: String,
         read_only: bool,
-        bind_options: BindOptions,
-        volume_options: VolumeOptions,
-        image_options: ImageOptions,
-        tmpfs_options: TmpfsOptions,
+        consistency: String,
+        bind_options: Option<BindOptions>,
+        volume_options: Option<VolumeOptions>,
+        image_options: Option<ImageOptions>,
+        tmpfs_options: Option<TmpfsOptions>,
     }
     BindOptions {
         propagation: String,
         non_recursive: bool,
         create_mountpoint: bool,
         read_only_non_recursive: bool,
+        read_only_force_recursive: bool,
     }
     VolumeOptions {
         no_copy: bool,
         labels: Map,
         subpath: String,
-        driver_config: Driver,
+        driver_config: Option<Driver>,
     }
     ImageOptions {
         subpath: String,
@@ -142,12 +162,12 @@ model! {
     }
     Ulimit {
         name: String,
-        soft: i64,
-        hard: i64,
+        soft: Option<i64>,
+        hard: Option<i64>,
     }
     Resources {
-        limits: Amounts,
-        reservations: Amounts,
+        limits: Option<Amounts>,
+        reservations: Option<Amounts>,
     }
     Amounts {
         #[serde(rename = "NanoCPUs")] nano_cpus: u64,
@@ -156,7 +176,12 @@ model! {
         generic_resources: Vec<Generic>,
     }
     Generic {
-        discrete_resource_spec: Discrete,
+        discrete_resource_spec: Option<Discrete>,
+        named_resource_spec: Option<Named>,
+    }
+    Named {
+        kind: String,
+        value: String,
     }
     Discrete {
         kind: String,
@@ -166,7 +191,7 @@ model! {
         condition: String,
         delay: Option<u64>,
         max_attempts: Option<u32>,
-        window: u64,
+        window: Option<u64>,
     }
     Placement {
         constraints: Vec<String>,
@@ -187,6 +212,7 @@ model! {
     Attachment {
         target: String,
         aliases: Vec<String>,
+        driver_opts: Map,
     }
     Mode {
         replicated: Option<Replicated>,
@@ -215,6 +241,7 @@ model! {
         ports: Vec<Port>,
     }
     Port {
+        name: String,
         protocol: String,
         target_port: u32,
         published_port: u32,

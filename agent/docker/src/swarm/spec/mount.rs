@@ -5,7 +5,7 @@ use proto::v1::{self, FileKind, MountKind};
 
 use super::model;
 use super::names::Names;
-use super::value::{choice, invalid, word};
+use super::value::{choice, invalid, unless_empty, word};
 use crate::error::ApiError;
 
 const KINDS: [(&str, MountKind); 4] = [
@@ -30,24 +30,26 @@ pub(super) fn show(mount: Mount) -> model::Mount {
         source: mount.source,
         target: mount.target,
         read_only: mount.read_only,
-        bind_options: model::BindOptions {
+        consistency: String::new(),
+        bind_options: unless_empty(model::BindOptions {
             propagation: mount.propagation,
             non_recursive: mount.non_recursive,
             create_mountpoint: mount.create_source,
             read_only_non_recursive: mount.read_only_non_recursive,
-        },
-        volume_options: model::VolumeOptions {
+            read_only_force_recursive: false,
+        }),
+        volume_options: unless_empty(model::VolumeOptions {
             no_copy: mount.no_copy,
             labels: mount.labels,
             subpath: of_volume,
-            driver_config: model::Driver { name: mount.driver, options: mount.driver_options },
-        },
-        image_options: model::ImageOptions { subpath: of_image },
-        tmpfs_options: model::TmpfsOptions {
+            driver_config: unless_empty(model::Driver { name: mount.driver, options: mount.driver_options }),
+        }),
+        image_options: unless_empty(model::ImageOptions { subpath: of_image }),
+        tmpfs_options: unless_empty(model::TmpfsOptions {
             size_bytes: mount.tmpfs_size_bytes,
             mode: mount.tmpfs_mode.unwrap_or_default(),
             options: mount.tmpfs_options.iter().map(option).collect(),
-        },
+        }),
     }
 }
 
@@ -84,23 +86,25 @@ pub(super) fn is_plain(file: &v1::ServiceFile) -> bool {
 
 fn read(mount: model::Mount) -> Result<Mount, ApiError> {
     let kind = choice("mount type", &KINDS, &mount.r#type)?;
-    let bind = mount.bind_options;
-    let volume = mount.volume_options;
-    let tmpfs = mount.tmpfs_options;
+    let bind = mount.bind_options.unwrap_or_default();
+    let volume = mount.volume_options.unwrap_or_default();
+    let driver = volume.driver_config.unwrap_or_default();
+    let image = mount.image_options.unwrap_or_default();
+    let tmpfs = mount.tmpfs_options.unwrap_or_default();
     let mount = v1::Mount {
         kind: kind.into(),
         source: mount.source,
         target: mount.target,
         read_only: mount.read_only || kind == MountKind::Image,
-        subpath: if kind == MountKind::Image { mount.image_options.subpath } else { volume.subpath },
+        subpath: if kind == MountKind::Image { image.subpath } else { volume.subpath },
         propagation: bind.propagation,
         non_recursive: bind.non_recursive,
         read_only_non_recursive: bind.read_only_non_recursive,
         create_source: bind.create_mountpoint,
         no_copy: volume.no_copy,
-        driver: volume.driver_config.name,
+        driver: driver.name,
         labels: volume.labels,
-        driver_options: volume.driver_config.options,
+        driver_options: driver.options,
         tmpfs_size_bytes: tmpfs.size_bytes,
         tmpfs_mode: (tmpfs.mode > 0).then_some(tmpfs.mode),
         tmpfs_options: tmpfs.options.iter().map(|option| option.join("=")).collect(),

@@ -19,7 +19,8 @@ impl Names {
     /// What is needed to show these services.
     pub(in crate::swarm) async fn of(shared: &Shared, services: &[v1::Service]) -> Result<Self, ApiError> {
         let networks = shared.cluster().networks().await?.iter().map(network::info).collect();
-        let containers = services.iter().filter_map(|service| service.spec.as_ref()?.container.as_ref());
+        let specs = services.iter().flat_map(|one| one.spec.iter().chain(one.previous_spec.as_deref()));
+        let containers = specs.filter_map(|spec| spec.container.as_ref());
         let used: Vec<FileKind> = containers.flat_map(|one| &one.files).map(v1::ServiceFile::kind).collect();
         let mut files = Vec::new();
         for kind in [FileKind::Secret, FileKind::Config] {

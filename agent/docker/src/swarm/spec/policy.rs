@@ -8,7 +8,7 @@ use proto::v1::service_spec::Mode;
 use proto::v1::update_policy::{FailureAction, Order};
 
 use super::model;
-use super::value::{MILLISECOND, SECOND, choice, whole, word};
+use super::value::{MILLISECOND, SECOND, choice, unless_empty, whole, word};
 use crate::error::ApiError;
 
 const ACTIONS: [(&str, FailureAction); 3] = [
@@ -24,6 +24,10 @@ const ALL_AT_ONCE: u32 = 10_000;
 /// The monitor period that the cluster uses when it is 0.
 const MONITOR_SECONDS: u32 = 5;
 const SPREAD: &str = "spread=";
+/// What tasks can be spread over: labels with these prefixes, and these properties of a node.
+const LABEL_PREFIXES: [&str; 2] = ["node.labels.", "engine.labels."];
+const NODE_PROPERTIES: [&str; 6] =
+    ["node.id", "node.hostname", "node.ip", "node.role", "node.platform.os", "node.platform.arch"];
 
 pub(super) fn show_mode(spec: &v1::ServiceSpec) -> model::Mode {
     let mut mode = model::Mode::default();
@@ -98,7 +102,7 @@ pub(super) fn show_restart(policy: v1::RestartPolicy) -> model::Restart {
         condition: word(&CONDITIONS, policy.condition()).to_owned(),
         delay: policy.delay_ms.map(|delay| u64::from(delay) * MILLISECOND),
         max_attempts: Some(policy.max_attempts),
-        window: u64::from(policy.window_seconds) * SECOND,
+        window: unless_empty(u64::from(policy.window_seconds) * SECOND),
     }
 }
 
@@ -106,20 +110,25 @@ pub(super) fn read_restart(asked: &model::Restart, policy: &mut v1::RestartPolic
     policy.set_condition(choice("restart condition", &CONDITIONS, &asked.condition)?);
     policy.delay_ms = asked.delay.map(|delay| whole("Delay", delay, MILLISECOND)).transpose()?;
     policy.max_attempts = asked.max_attempts.unwrap_or_default();
-    policy.window_seconds = whole("Window", asked.window, SECOND)?;
+    policy.window_seconds = whole("Window", asked.window.unwrap_or_default(), SECOND)?;
     Ok(())
 }
 
 pub(super) fn show_resources(container: &v1::ContainerSpec) -> model::Resources {
     let amounts = |given: Option<v1::Resources>, generic_resources| {
         let v1::Resources { nano_cpus, memory_bytes, pids } = given.unwrap_or_default();
-        model::Amounts { nano_cpus, memory_bytes, pids, generic_resources }
+        unless_empty(model::Amounts { nano_cpus, memory_bytes, pids, generic_resources })
     };
     let generic: BTreeMap<String, u32> = container.generic_resources.clone().into_iter().collect();
-    let discrete = |(kind, value)| model::Generic { discrete_resource_spec: model::Discrete { kind, value } };
+    let resource = |(key, value): (String, u32)| {
+        let named =
+            key.split_once('=').map(|(kind, unit)| model::Named { kind: kind.into(), value: unit.into() });
+        let discrete = named.is_none().then_some(model::Discrete { kind: key, value });
+        model::Generic { discrete_resource_spec: discrete, named_resource_spec: named }
+    };
     model::Resources {
         limits: amounts(container.limits, Vec::new()),
-        reservations: amounts(container.reservations, generic.into_iter().map(discrete).collect()),
+        reservations: amounts(container.reservations, generic.into_iter().map(resource).collect()),
     }
 }
 
@@ -127,10 +136,18 @@ pub(super) fn read_resources(asked: model::Resources, container: &mut v1::Contai
     let amounts = |&model::Amounts { nano_cpus, memory_bytes, pids, .. }: &model::Amounts| {
         Some(v1::Resources { nano_cpus, memory_bytes, pids })
     };
-    container.limits = amounts(&asked.limits);
-    container.reservations = amounts(&asked.reservations);
-    let generic = asked.reservations.generic_resources.into_iter().map(|one| one.discrete_resource_spec);
-    container.generic_resources = generic.map(|one| (one.kind, one.value)).collect();
+    let reservations = asked.reservations.unwrap_or_default();
+    container.limits = amounts(&asked.limits.unwrap_or_default());
+    container.reservations = amounts(&reservations);
+    container.generic_resources.clear();
+    for one in reservations.generic_resources {
+        let discrete = one.discrete_resource_spec.map(|units| (units.kind, units.value));
+        let named = one.named_resource_spec.map(|unit| (format!("{}={}", unit.kind, unit.value), 1));
+        for (key, count) in discrete.into_iter().chain(named) {
+            let sum = container.generic_resources.entry(key).or_default();
+            *sum = sum.saturating_add(count);
+        }
+    }
 }
 
 pub(super) fn show_placement(container: &v1::ContainerSpec, placement: &v1::Placement) -> model::Placement {
@@ -151,16 +168,26 @@ pub(super) fn read_placement(
     placement: &mut v1::Placement,
 ) {
     container.placement_constraints = asked.constraints;
-    let preference = |one: &model::Preference| format!("{SPREAD}{}", one.spread.spread_descriptor);
-    placement.preferences = asked.preferences.iter().map(preference).collect();
+    let subjects = asked.preferences.iter().filter_map(spread_subject);
+    placement.preferences = subjects.map(|subject| format!("{SPREAD}{subject}")).collect();
     placement.max_per_node = asked.max_replicas;
+}
+
+/// `None` for a preference that names nothing of a node; Swarm accepts and ignores it too.
+fn spread_subject(preference: &model::Preference) -> Option<String> {
+    let text = preference.spread.spread_descriptor.trim();
+    let label = |prefix: &&str| {
+        let (start, key) = text.split_at_checked(prefix.len())?;
+        (start.eq_ignore_ascii_case(prefix) && !key.is_empty()).then(|| format!("{prefix}{key}"))
+    };
+    LABEL_PREFIXES.iter().find_map(label).or_else(|| NODE_PROPERTIES.contains(&text).then(|| text.to_owned()))
 }
 
 fn is_constraint(text: &str, known: &str) -> bool {
     text.replace(' ', "").eq_ignore_ascii_case(known)
 }
 
-/// Where tasks will not be placed as Swarm would place them.
+/// Where tasks will not be placed as the client may expect.
 pub(in crate::swarm) fn placement_warnings(asked: &model::Service, nodes: &[v1::Node]) -> Vec<String> {
     let Some(placement) = &asked.task_template.placement else { return Vec::new() };
     let mut warnings = Vec::new();
@@ -168,6 +195,14 @@ pub(in crate::swarm) fn placement_warnings(asked: &model::Service, nodes: &[v1::
     if needs_manager && !nodes.iter().any(|node| node.is_manager) {
         let why = "no node matches node.role==manager, because no controller runs on a node; use a node label instead";
         warnings.push(why.to_owned());
+    }
+    let needs_worker = placement.constraints.iter().any(|text| is_constraint(text, "node.role==worker"));
+    if needs_worker && nodes.iter().all(|node| node.is_manager) {
+        warnings.push("no node matches node.role==worker, because every node is a manager".to_owned());
+    }
+    if let Some(ignored) = placement.preferences.iter().find(|one| spread_subject(one).is_none()) {
+        let text = &ignored.spread.spread_descriptor;
+        warnings.push(format!("the placement preference {text:?} has no effect; write node.labels.KEY"));
     }
     // The client fills these in from the image's manifest, so they are only worth a word when they exclude a node.
     let fits = |node: &v1::Node, platform: &model::Platform| {

@@ -19,6 +19,7 @@ const AUTOMATIC: RangeInclusive<u32> = 30_000..=32_767;
 /// Swarm has no ranges.
 pub(super) fn show(port: &v1::PublishedPort) -> impl Iterator<Item = model::Port> {
     (0..port.count.max(1)).map(|step| model::Port {
+        name: String::new(),
         protocol: word(&PROTOCOLS, port.protocol()).to_owned(),
         target_port: port.target.saturating_add(step),
         published_port: port.published.saturating_add(step),
@@ -76,12 +77,16 @@ pub(in crate::swarm) fn choose_ports(
     let old = before.and_then(|service| service.spec.as_ref()).map_or(&[][..], |spec| &spec.ports);
     let mut own = numbers(&spec.ports);
     for port in spec.ports.iter_mut().filter(|port| port.published == 0) {
-        let same = old.iter().filter(|old| (old.target, old.protocol) == (port.target, port.protocol));
-        let kept = same.map(|old| old.published).filter(|number| AUTOMATIC.contains(number));
+        let wanted = (port.target, port.protocol);
+        let same = old.iter().filter(|old| (old.target, old.protocol) == wanted);
+        let kept = same.clone().map(|old| old.published).filter(|number| AUTOMATIC.contains(number));
         let free = AUTOMATIC.filter(|number| !taken.contains(number));
         let none =
             || ApiError::Conflict("no port from 30000 to 32767 is free; name a published port".to_owned());
         port.published = kept.chain(free).find(|number| !own.contains(number)).ok_or_else(none)?;
+        if let Some(old) = same.clone().find(|old| old.published == port.published) {
+            port.address.clone_from(&old.address);
+        }
         own.insert(port.published);
     }
     Ok(())

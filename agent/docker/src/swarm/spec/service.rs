@@ -1,7 +1,7 @@
 //! Swarm's whole `ServiceSpec`, both ways.
 //!
 //! Clients update a service by sending back all that they were shown, with their changes. So [`read`] changes only the
-//! parts that differ from what [`show`] says. The rest stays exactly as it is, including what Swarm's JSON cannot express,
+//! parts that differ from what it was shown. The rest stays exactly as it is, including what Swarm's JSON cannot express,
 //! and scaling a service never replaces its tasks.
 
 use container_spec::Invalid;
@@ -13,14 +13,14 @@ use serde_json::{Value, json};
 
 use super::names::Names;
 use super::value::{choice, invalid, word};
-use super::{container, model, policy, port};
+use super::{container, model, policy, port, sent};
 use crate::body;
 use crate::error::ApiError;
 use crate::swarm::object::sorted;
 
 /// The read-only label that shows what Swarm's JSON cannot express. It is never stored.
 pub(super) const EXTRA_LABEL: &str = "roadstead.extra-options";
-const HOST: &str = "host";
+pub(super) const HOST: &str = "host";
 /// The most fields that warnings name.
 const MAX_WARNINGS: usize = 32;
 const ENDPOINT_MODES: [(&str, EndpointMode); 2] =
@@ -35,8 +35,26 @@ pub(in crate::swarm) fn parse(bytes: &[u8]) -> Result<(model::Service, Vec<Strin
     let sent: Value = body::read(bytes)?;
     let asked: model::Service = body::value_of(sent.clone())?;
     let mut warnings = Vec::new();
-    ignored("", &sent, &json!(asked), &mut warnings);
+    ignored("", &sent, &json!(honoured(asked.clone())), &mut warnings);
     Ok((asked, warnings))
+}
+
+/// Without the fields that are only stored, and that would have an effect in Swarm.
+fn honoured(mut asked: model::Service) -> model::Service {
+    let container = &mut asked.task_template.container_spec;
+    if let Some(privileges) = &mut container.privileges {
+        privileges.credential_spec = None;
+        privileges.app_armor = None;
+        // Containers get no SELinux label anyway.
+        privileges.selinux_context.take_if(|context| context.disable != Some(true));
+    }
+    for options in container.mounts.iter_mut().filter_map(|mount| mount.bind_options.as_mut()) {
+        options.read_only_force_recursive = false;
+    }
+    for attachment in asked.networks.iter_mut().chain(&mut asked.task_template.networks) {
+        attachment.driver_opts.clear();
+    }
+    asked
 }
 
 fn ignored(path: &str, sent: &Value, understood: &Value, warnings: &mut Vec<String>) {
@@ -67,17 +85,19 @@ fn ignored(path: &str, sent: &Value, understood: &Value, warnings: &mut Vec<Stri
     }
 }
 
-/// A specification in Swarm's JSON. `digest` is what the image was resolved to, if anything.
-pub(in crate::swarm) fn show(spec: &v1::ServiceSpec, digest: &str, names: &Names) -> model::Service {
+/// A specification in Swarm's JSON, whatever a client has sent. `digest` is what the image was resolved to, if anything.
+pub(super) fn translate(spec: &v1::ServiceSpec, digest: &str, names: &Names) -> model::Service {
     let container = spec.container.clone().unwrap_or_default();
     let options = options_of(spec).unwrap_or_default();
     let attachment = |on: &v1::ServiceNetwork| model::Attachment {
         target: names.network(&on.network).map_or(&on.network, |network| &network.id).clone(),
         aliases: on.aliases.clone(),
+        ..model::Attachment::default()
     };
     let mut networks: Vec<_> = spec.networks.iter().map(attachment).collect();
     if options.isolation.namespaces.network == NetworkMode::Host {
-        networks.push(model::Attachment { target: names.host_network.clone(), aliases: Vec::new() });
+        networks
+            .push(model::Attachment { target: names.host_network.clone(), ..model::Attachment::default() });
     }
     let driver =
         |log: &v1::Logging| model::Driver { name: log.driver.clone(), options: sorted(&log.options) };
@@ -98,11 +118,23 @@ pub(in crate::swarm) fn show(spec: &v1::ServiceSpec, digest: &str, names: &Names
         update_config: Some(policy::show_update(spec.update.unwrap_or_default())),
         rollback_config: Some(policy::show_update(spec.rollback.unwrap_or_default())),
         networks: Vec::new(),
-        endpoint_spec: model::Endpoint {
+        endpoint_spec: Some(model::Endpoint {
             mode: word(&ENDPOINT_MODES, spec.endpoint_mode()).to_owned(),
-            ports: spec.ports.iter().flat_map(port::show).collect(),
-        },
+            ports: endpoint_ports(spec),
+        }),
     }
+}
+
+/// The ports that a service publishes, with the numbers that were chosen for it.
+pub(in crate::swarm) fn endpoint_ports(spec: &v1::ServiceSpec) -> Vec<model::Port> {
+    spec.ports.iter().flat_map(port::show).collect()
+}
+
+/// The specification that a service would have at one of its revisions.
+pub(in crate::swarm) fn of_revision(service: &v1::Service, revision: v1::Revision) -> v1::ServiceSpec {
+    let v1::Revision { container, ports, networks, options, force, docker_spec, .. } = revision;
+    let current = service.spec.clone().unwrap_or_default();
+    v1::ServiceSpec { container, ports, networks, options, force, docker_spec, ..current }
 }
 
 /// What a new service is to be, or what `before` is to become. Ports that the client left open are 0.
@@ -111,12 +143,20 @@ pub(in crate::swarm) fn read(
     before: Option<&v1::Service>,
     names: &Names,
 ) -> Result<v1::ServiceSpec, ApiError> {
+    let docker_spec = sent::stored(asked, names);
     let Some(v1::Service { spec: Some(old), image_digest, .. }) = before else {
-        return apply(asked, v1::ServiceSpec::default(), names);
+        return apply(asked, v1::ServiceSpec { docker_spec, ..v1::ServiceSpec::default() }, names);
     };
-    let mut new = apply(asked, old.clone(), names)?;
-    // What a client that changes nothing would get.
-    let same = apply(&show(old, image_digest, names), old.clone(), names)?;
+    let mut new = apply(asked, v1::ServiceSpec { docker_spec, ..old.clone() }, names)?;
+    let shown = sent::show(old, image_digest, names);
+    for unchanged in [sent::with_defaults(shown.clone()), shown] {
+        keep_unchanged(&mut new, &apply(&unchanged, old.clone(), names)?, old);
+    }
+    Ok(new)
+}
+
+/// `same` is what a client that changes nothing would get.
+fn keep_unchanged(new: &mut v1::ServiceSpec, same: &v1::ServiceSpec, old: &v1::ServiceSpec) {
     macro_rules! keep_unchanged {
         ($new:ident, $same:ident, $old:ident: $($field:ident),*) => {$(
             if $new.$field == $same.$field {
@@ -129,7 +169,6 @@ pub(in crate::swarm) fn read(
     if let (Some(new), Some(same), Some(old)) = (&mut new.container, &same.container, &old.container) {
         keep_unchanged!(new, same, old: image, labels, files, stop_grace_seconds, logging);
     }
-    Ok(new)
 }
 
 /// Overwrites all that Swarm's JSON can express.
@@ -166,8 +205,9 @@ pub(super) fn apply(
     policy::read_update(asked.rollback_config.as_ref(), spec.rollback.get_or_insert_default())?;
     policy::read_mode(&asked.mode, &mut spec)?;
     spec.force = template.force_update.unwrap_or(spec.force);
-    spec.set_endpoint_mode(choice("endpoint mode", &ENDPOINT_MODES, &asked.endpoint_spec.mode)?);
-    spec.ports = port::read_all(&asked.endpoint_spec.ports, &spec.ports)?;
+    let endpoint = asked.endpoint_spec.clone().unwrap_or_default();
+    spec.set_endpoint_mode(choice("endpoint mode", &ENDPOINT_MODES, &endpoint.mode)?);
+    spec.ports = port::read_all(&endpoint.ports, &spec.ports)?;
     Ok(spec)
 }
 

@@ -4,7 +4,7 @@ use container_spec::isolation::NetworkMode;
 use proto::v1;
 use serde_json::{Value, json};
 
-use super::service::{EXTRA_LABEL, options_of};
+use super::service::{EXTRA_LABEL, options_of, translate};
 use super::*;
 
 const FULL: &str = r#"{"Name":"web","Labels":{"a":""},"TaskTemplate":{"ContainerSpec":{"Image":"nginx:1","Args":["x"],
@@ -36,10 +36,13 @@ fn scaling_changes_nothing_else() {
     shown["Mode"]["Replicated"]["Replicas"] = 9.into();
     let (asked, warnings) = parse(shown.to_string().as_bytes()).unwrap();
     assert_eq!(warnings, [""; 0]);
-    assert_eq!(
-        read(&asked, Some(&before), &Names::default()).unwrap(),
-        v1::ServiceSpec { replicas: 9, ..spec }
-    );
+    for asked in [with_defaults(asked.clone()), asked] {
+        let after = read(&asked, Some(&before), &Names::default()).unwrap();
+        assert_eq!(
+            after,
+            v1::ServiceSpec { replicas: 9, docker_spec: after.docker_spec.clone(), ..spec.clone() }
+        );
+    }
 }
 
 #[test]
@@ -82,7 +85,7 @@ fn an_update_keeps_what_swarm_cannot_express_and_a_label_shows_it() {
     asked.task_template.container_spec.mounts.remove(0);
     asked.task_template.container_spec.secrets.clear();
     asked.task_template.restart_policy = None;
-    asked.endpoint_spec.ports[0].target_port = 90;
+    asked.endpoint_spec.as_mut().unwrap().ports[0].target_port = 90;
     let before = v1::Service { spec: Some(spec.clone()), ..Default::default() };
     let after = read(&asked, Some(&before), &names).unwrap();
     options.mounts.remove(0);
@@ -99,13 +102,13 @@ fn an_update_keeps_what_swarm_cannot_express_and_a_label_shows_it() {
 #[test]
 fn fields_without_a_meaning_here_are_named() {
     let sent = r#"{"name":"a","TaskTemplate":{"ContainerSpec":{"Privileges":{"CredentialSpec":null,
-        "SELinuxContext":{"Disable":false,"User":"u"}}}},"EndpointSpec":{"Ports":[{"Name":"http"}]}}"#;
+        "SELinuxContext":{"Disable":false,"User":"u"}}}},"Networks":[{"DriverOpts":{"a":"b"}}],"Odd":1}"#;
     let mut warnings = parse(sent.as_bytes()).unwrap().1;
     warnings.sort();
     let fields: Vec<_> = warnings.iter().filter_map(|warning| warning.split(' ').next()).collect();
     assert_eq!(
         fields,
-        ["EndpointSpec.Ports[0].Name", "TaskTemplate.ContainerSpec.Privileges.SELinuxContext.User"]
+        ["Networks[0].DriverOpts.a", "Odd", "TaskTemplate.ContainerSpec.Privileges.SELinuxContext.User"]
     );
 }
 
@@ -147,7 +150,7 @@ fn includes(shown: &Value, sent: &Value) -> bool {
 }
 
 #[test]
-fn inspect_shows_what_service_create_sent() {
+fn what_service_create_sends_is_understood() {
     let containers = [
         r#"{"Image":"registry.example:5000/app:1","Command":["/init"],"Args":["-v"],"Env":["A=1"],"Dir":"/app","User":"1:2"}"#,
         r#"{"Hostname":"{{.Node.Hostname}}","Labels":{"a":"b"},"Groups":["audio"],"Init":true,"TTY":true,"ReadOnly":true}"#,
@@ -162,7 +165,7 @@ fn inspect_shows_what_service_create_sent() {
     ];
     let templates = [
         r#"{"Resources":{"Limits":{"NanoCPUs":500000000,"Pids":9},"Reservations":{"MemoryBytes":1048576,
-            "GenericResources":[{"DiscreteResourceSpec":{"Kind":"gpu","Value":2}}]}}}"#,
+            "GenericResources":[{"DiscreteResourceSpec":{"Kind":"gpu","Value":2}},{"NamedResourceSpec":{"Kind":"gpu","Value":"a"}}]}}}"#,
         r#"{"RestartPolicy":{"Condition":"on-failure","Delay":5000000000,"MaxAttempts":3,"Window":60000000000}}"#,
         r#"{"Placement":{"Constraints":["node.labels.a==b"],"MaxReplicas":2,
             "Preferences":[{"Spread":{"SpreadDescriptor":"node.labels.zone"}}]}}"#,
@@ -181,7 +184,8 @@ fn inspect_shows_what_service_create_sent() {
     let templates = templates.map(|text| format!(r#"{{"TaskTemplate":{text}}}"#));
     for sent in containers.iter().chain(&templates).map(String::as_str).chain(services) {
         assert_eq!(parse(sent.as_bytes()).unwrap().1, [""; 0], "{sent}");
-        let shown = json!(show(&created(sent), "", &Names::default()));
+        // Without the client's JSON, so that this shows what the cluster has understood.
+        let shown = json!(translate(&created(sent), "", &Names::default()));
         assert!(includes(&shown, &serde_json::from_str(sent).unwrap()), "sent {sent}\nshown {shown}");
     }
 }
@@ -221,4 +225,45 @@ fn an_automatic_port_is_free_and_survives_an_update() {
     let mut spec = created(sent);
     choose_ports(&mut spec, Some(&before), std::slice::from_ref(&before)).unwrap();
     assert_eq!(spec.ports[0].published, 30_002);
+}
+
+/// Has what the cluster rounds, completes, ignores or chooses.
+const UNUSUAL: &str = r#"{"Name":"web","Labels":{},"Mode":{"Replicated":{"Replicas":1}},"TaskTemplate":{"ForceUpdate":0,
+    "Runtime":"container","ContainerSpec":{"Image":"docker.io/library/alpine","Env":["UNSET"],"Isolation":"default",
+    "Privileges":{"SELinuxContext":{"Disable":true}},"Hosts":["10.0.0.1 a b"],"Healthcheck":{}},
+    "Networks":[{"Target":"back","DriverOpts":{"a":"b"}}],"Resources":{"Limits":{}},
+    "RestartPolicy":{"Condition":"any","Delay":5,"MaxAttempts":0,"Window":0},
+    "Placement":{"Preferences":[{"Spread":{"SpreadDescriptor":"rack"}}],"Platforms":[{"Architecture":"amd64","OS":"linux"}]}},
+    "UpdateConfig":{"Parallelism":1,"FailureAction":"pause","Monitor":300000000,"MaxFailureRatio":0.3333,"Order":"stop-first"},
+    "EndpointSpec":{"Mode":"vip","Ports":[{"Name":"http","Protocol":"tcp","TargetPort":80,"PublishMode":"ingress"}]}}"#;
+
+#[test]
+fn a_service_reads_back_as_it_was_sent_except_for_what_ctl_has_changed() {
+    let names = Names::default();
+    let mut spec = created(UNUSUAL);
+    choose_ports(&mut spec, None, &[]).unwrap();
+    let mut expected: Value = serde_json::from_str(UNUSUAL).unwrap();
+    assert_eq!(json!(show(&spec, "", &names)), expected);
+    assert!(spec.placement.as_ref().unwrap().preferences.is_empty());
+
+    let filled = json!(with_defaults(show(&spec, "", &names)));
+    assert!(includes(&filled, &expected));
+    assert_eq!(filled["RollbackConfig"]["Monitor"], 5_000_000_000_u64);
+    let before = v1::Service { spec: Some(spec.clone()), ..Default::default() };
+    let again = read(&parse(filled.to_string().as_bytes()).unwrap().0, Some(&before), &names).unwrap();
+    assert_eq!(again.container, spec.container, "no task is replaced");
+    assert_eq!(json!(show(&again, "", &names)), filled);
+
+    spec.replicas = 3;
+    spec.update.as_mut().unwrap().parallelism = 2;
+    spec.networks.clear();
+    spec.ports.push(v1::PublishedPort { published: 81, target: 81, protocol: 2, ..Default::default() });
+    spec.container.as_mut().unwrap().image = "busybox".into();
+    expected["Mode"]["Replicated"]["Replicas"] = 3.into();
+    expected["UpdateConfig"]["Parallelism"] = 2.into();
+    expected["TaskTemplate"].as_object_mut().unwrap().remove("Networks");
+    let port = json!({ "Protocol": "udp", "TargetPort": 81, "PublishedPort": 81, "PublishMode": "ingress" });
+    expected["EndpointSpec"]["Ports"].as_array_mut().unwrap().push(port);
+    expected["TaskTemplate"]["ContainerSpec"]["Image"] = "busybox:latest@sha256:1".into();
+    assert_eq!(json!(show(&spec, "sha256:1", &names)), expected);
 }

@@ -15,6 +15,11 @@ pub(super) fn whole(field: &str, nanoseconds: u64, unit: u64) -> Result<u32, Api
         .map_err(|_| ApiError::BadRequest(format!("{field} is too long")))
 }
 
+/// `None` for a part in which nothing is set.
+pub(super) fn unless_empty<T: Default + PartialEq>(part: T) -> Option<T> {
+    (part != T::default()).then_some(part)
+}
+
 pub(super) fn invalid(error: &Invalid) -> ApiError {
     ApiError::BadRequest(error.to_string())
 }
