@@ -1,16 +1,18 @@
 //! Monotonic time as a number, which fits in an atomic.
 
-use std::sync::LazyLock;
-use std::time::Instant;
+use rustix::time::{ClockId, clock_gettime};
 
-static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-
-/// Nanoseconds since the first call.
-pub(crate) fn nanos() -> u64 {
-    u64::try_from(START.elapsed().as_nanos()).unwrap_or(u64::MAX)
+fn read(clock: ClockId) -> u64 {
+    let time = clock_gettime(clock);
+    time.tv_sec.unsigned_abs() * 1_000_000_000 + time.tv_nsec.unsigned_abs()
 }
 
-/// Milliseconds since the first call.
+/// Nanoseconds since the host started.
+pub(crate) fn nanos() -> u64 {
+    read(ClockId::Monotonic)
+}
+
+/// Milliseconds since the host started, as of the kernel's last tick: enough for timeouts, and much cheaper to read.
 pub(crate) fn millis() -> u64 {
-    nanos() / 1_000_000
+    read(ClockId::MonotonicCoarse) / 1_000_000
 }

@@ -1,6 +1,8 @@
 //! One client connection: its PROXY header, TLS handshake, HTTP, time limits and end.
 
 mod activity;
+mod http2;
+mod interim;
 mod proxy_protocol;
 mod rewind;
 mod speak;
@@ -12,13 +14,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use self::activity::Activity;
+pub(crate) use self::interim::Interim;
 use self::rewind::Rewind;
 use self::speak::speak;
 use self::stream::Stream;
@@ -29,6 +32,9 @@ use crate::workers::Workers;
 
 /// How long to discard the body of a request that has been answered.
 pub(crate) const LINGER: Duration = Duration::from_secs(5);
+
+pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
+impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Io for S {}
 
 pub(crate) struct Accepted {
     pub(crate) stream: std::net::TcpStream,
@@ -53,13 +59,14 @@ pub(crate) struct Connection {
 pub(crate) async fn serve(accepted: Accepted, workers: Arc<Workers>, pool: Arc<Pool>) -> io::Result<()> {
     let Accepted { stream, mut peer, tls, slot, drain } = accepted;
     let mut stream = TcpStream::from_std(stream)?;
-    let activity = Activity::new();
     let deadline = Instant::now() + Duration::from_millis(workers.table.get().timeouts.handshake_ms.into());
     let mut unread = Vec::new();
-    if workers.table.get().trusts(peer) {
+    let is_trusted = |peer| workers.table.get().proxies.addresses.contains(peer);
+    if is_trusted(peer) {
         let source = timeout_at(deadline, proxy_protocol::read(&mut stream, &mut unread)).await??;
         peer = source.map_or(peer, |source| source.to_canonical());
     }
+    let activity = Activity::new(is_trusted(peer));
     let peer = Peer::new(peer, tls);
     let table = workers.table.clone();
     let connection = Arc::new(Connection { peer, table, pool, activity, drain, _slot: slot });

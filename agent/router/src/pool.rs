@@ -1,23 +1,33 @@
 //! One worker's connections to tasks.
 
+mod send;
+mod socket;
+mod tls;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::{Request, Response};
-use hyper::body::Incoming;
-use hyper::client::conn::{TrySendError, http1, http2};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use parking_lot::{Mutex, MutexGuard};
+use bytes::Bytes;
+use futures::FutureExt;
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
 
+pub(crate) use self::send::Failure;
+use self::socket::Socket;
+pub(crate) use self::tls::{Connector, Connectors};
+use crate::connection::Io;
 use crate::proxy::Upload;
+use crate::table::Task;
 use crate::{Protocol, clock};
 
-/// Shorter than servers keep an idle connection (gunicorn 2 s, Node.js and Apache 5 s). A request that meets
-/// the server's close fails, since one that was sent is never sent again.
+/// Shorter than servers keep an idle connection (gunicorn 2 s, Node.js and Apache 5 s). A POST that meets the
+/// server's close fails, since it is not safe to repeat.
 const HTTP1_IDLE_MS: u64 = 1_000;
 const HTTP2_IDLE_MS: u64 = 30_000;
 /// Idle HTTP/1.1 connections per task.
@@ -28,8 +38,23 @@ const MAX_STREAMS: u32 = 100;
 pub(crate) const WINDOW: u32 = 256 << 10;
 pub(crate) const BUFFER: usize = 64 << 10;
 
+type Http2 = h2::client::SendRequest<Bytes>;
+
 #[derive(Default)]
-pub(crate) struct Pool(Mutex<BTreeMap<SocketAddr, Open>>);
+pub(crate) struct Pool(Mutex<BTreeMap<Key, Open>>);
+
+/// A connection that was checked in one way is not used for a route that checks in another.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Key {
+    address: SocketAddr,
+    connector: Option<u64>,
+}
+
+impl Key {
+    fn of(task: &Task) -> Self {
+        Self { address: task.address, connector: task.tls.as_ref().map(|tls| tls.id) }
+    }
+}
 
 /// The connections to one task, each with when it was last used.
 #[derive(Default)]
@@ -37,91 +62,88 @@ struct Open {
     /// Only the idle ones, the most recent last.
     http1: Vec<(http1::SendRequest<Upload>, u64)>,
     /// Each request in progress holds a clone of the `Arc`.
-    http2: Vec<(Arc<http2::SendRequest<Upload>>, u64)>,
+    http2: Vec<(Arc<Http2>, u64)>,
+}
+
+impl Open {
+    fn take_http1(&mut self, now: u64) -> Option<Sender> {
+        let mut fresh = self.http1.iter().rev().take_while(|(_, used)| now - used < HTTP1_IDLE_MS);
+        let from_end = fresh.position(|(sender, _)| sender.is_ready())?;
+        Some(Sender::Http1(Some(self.http1.remove(self.http1.len() - 1 - from_end).0)))
+    }
+
+    fn share_http2(&mut self, now: u64) -> Option<Sender> {
+        while let Some(index) =
+            self.http2.iter().position(|(sender, _)| Arc::strong_count(sender) <= MAX_STREAMS as usize)
+        {
+            let (sender, used) = &mut self.http2[index];
+            if is_open(sender) {
+                *used = now;
+                return Some(Sender::Http2(sender.clone()));
+            }
+            self.http2.remove(index);
+        }
+        None
+    }
+}
+
+/// Whether the connection takes new requests, which it does not after a GOAWAY.
+fn is_open(sender: &Http2) -> bool {
+    matches!(sender.clone().ready().now_or_never(), Some(Ok(_)))
 }
 
 /// The use of a connection for one request. Dropping it returns the connection to the pool.
 pub(crate) struct Lease {
     pool: Arc<Pool>,
-    address: SocketAddr,
+    key: Key,
     sender: Sender,
 }
 
 enum Sender {
     /// `None` only while it is dropped.
     Http1(Option<http1::SendRequest<Upload>>),
-    Http2(Arc<http2::SendRequest<Upload>>),
+    Http2(Arc<Http2>),
 }
 
-/// Why a request failed. It holds the request if none of it was sent.
-pub(crate) type SendError = TrySendError<Request<Upload>>;
-
 impl Pool {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Open>> {
-        self.0.lock()
-    }
-
-    /// An open connection that can take a request now.
-    pub(crate) fn reuse(self: &Arc<Self>, address: SocketAddr, protocol: Protocol) -> Option<Lease> {
-        let mut tasks = self.lock();
-        let open = tasks.get_mut(&address)?;
+    /// An open connection that can take a request now. An upgrade needs HTTP/1.1.
+    pub(crate) fn reuse(self: &Arc<Self>, task: &Task, is_upgrade: bool) -> Option<Lease> {
+        let key = Key::of(task);
+        let mut tasks = self.0.lock();
+        let open = tasks.get_mut(&key)?;
         let now = clock::millis();
-        let sender = match protocol {
-            Protocol::Http1 | Protocol::Https => {
-                let mut fresh = open.http1.iter().rev().take_while(|(_, used)| now - used < HTTP1_IDLE_MS);
-                let from_end = fresh.position(|(sender, _)| sender.is_ready())?;
-                Sender::Http1(Some(open.http1.remove(open.http1.len() - 1 - from_end).0))
-            }
-            Protocol::H2c => {
-                let has_room = |sender: &Arc<_>| Arc::strong_count(sender) <= MAX_STREAMS as usize;
-                let mut all = open.http2.iter_mut();
-                let (sender, used) = all.find(|(sender, _)| !sender.is_closed() && has_room(sender))?;
-                *used = now;
-                Sender::Http2(sender.clone())
-            }
-        };
-        Some(Lease { pool: self.clone(), address, sender })
+        let sender = match task.protocol {
+            Protocol::H2c if !is_upgrade => open.share_http2(now),
+            Protocol::Https if !is_upgrade => open.share_http2(now).or_else(|| open.take_http1(now)),
+            _ => open.take_http1(now),
+        }?;
+        Some(Lease { pool: self.clone(), key, sender })
     }
 
+    /// Fails with [`io::ErrorKind::InvalidData`] if the task's TLS or its certificate is at fault.
     pub(crate) async fn connect(
         self: &Arc<Self>,
-        address: SocketAddr,
-        protocol: Protocol,
+        task: &Task,
+        is_upgrade: bool,
         timeout: Duration,
     ) -> io::Result<Lease> {
-        let stream = tokio::time::timeout(timeout, TcpStream::connect(address)).await??;
+        let deadline = Instant::now() + timeout;
+        let stream = timeout_at(deadline, TcpStream::connect(task.address)).await??;
         crate::listener::tune(&stream)?;
-        let stream = TokioIo::new(stream);
-        let sender = match protocol {
-            Protocol::Http1 | Protocol::Https => {
-                // Most requests are one piece, for which send(2) costs less than writev(2).
-                let handshake = http1::Builder::new()
-                    .writev(false)
-                    .max_buf_size(BUFFER)
-                    // Old servers write both, and a proxy is to pass them on corrected (RFC 9112, 5.1 and 5.2).
-                    .allow_spaces_after_header_name_in_responses(true)
-                    .allow_obsolete_multiline_headers_in_responses(true)
-                    .handshake(stream);
-                let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-                tokio::spawn(connection.with_upgrades());
-                Sender::Http1(Some(sender))
-            }
-            Protocol::H2c => {
-                // The connection's window has room for all streams, so one slow client cannot hold up others.
-                let handshake = http2::Builder::new(TokioExecutor::new())
-                    .initial_stream_window_size(WINDOW)
-                    .initial_connection_window_size(WINDOW * MAX_STREAMS)
-                    .max_header_list_size(64 << 10)
-                    .max_send_buf_size(BUFFER)
-                    .handshake(stream);
-                let (sender, connection) = handshake.await.map_err(io::Error::other)?;
-                tokio::spawn(connection);
-                let sender = Arc::new(sender);
-                self.lock().entry(address).or_default().http2.push((sender.clone(), clock::millis()));
-                Sender::Http2(sender)
+        let socket = Socket(stream);
+        let sender = match &task.tls {
+            None => handshake(socket, task.protocol == Protocol::H2c && !is_upgrade).await?,
+            Some(tls) => {
+                let stream = timeout_at(deadline, Box::pin(tls.connect(socket, is_upgrade))).await??;
+                let is_http2 = stream.get_ref().1.alpn_protocol() == Some(b"h2");
+                handshake(Box::new(stream), is_http2).await?
             }
         };
-        Ok(Lease { pool: self.clone(), address, sender })
+        let key = Key::of(task);
+        if let Sender::Http2(sender) = &sender {
+            self.0.lock().entry(key).or_default().http2.push((sender.clone(), clock::millis()));
+        }
+        Ok(Lease { pool: self.clone(), key, sender })
     }
 
     /// Closes the connections that have been idle too long. Never returns.
@@ -129,22 +151,47 @@ impl Pool {
         loop {
             tokio::time::sleep(Duration::from_millis(HTTP1_IDLE_MS)).await;
             let now = clock::millis();
-            self.lock().retain(|_, open| {
+            self.0.lock().retain(|_, open| {
                 open.http1.retain(|(_, used)| now - used < HTTP1_IDLE_MS);
-                open.http2.retain(|(sender, used)| !sender.is_closed() && now - used < HTTP2_IDLE_MS);
+                open.http2.retain(|(sender, used)| is_open(sender) && now - used < HTTP2_IDLE_MS);
                 !(open.http1.is_empty() && open.http2.is_empty())
             });
         }
     }
 }
 
+async fn handshake(stream: impl Io, is_http2: bool) -> io::Result<Sender> {
+    if is_http2 {
+        // The connection's window has room for all streams, so one slow client cannot hold up others.
+        let handshake = h2::client::Builder::new()
+            .enable_push(false)
+            .initial_max_send_streams(MAX_STREAMS as usize)
+            .initial_window_size(WINDOW)
+            .initial_connection_window_size(WINDOW * MAX_STREAMS)
+            .max_header_list_size(64 << 10)
+            .max_send_buffer_size(BUFFER)
+            .handshake(stream);
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+        tokio::spawn(connection);
+        return Ok(Sender::Http2(Arc::new(sender)));
+    }
+    // Most requests are one piece, for which send(2) costs less than writev(2).
+    let handshake = http1::Builder::new()
+        .writev(false)
+        .max_buf_size(BUFFER)
+        .title_case_headers(true)
+        // Old servers write both, and a proxy is to pass them on corrected (RFC 9112, 5.1 and 5.2).
+        .allow_spaces_after_header_name_in_responses(true)
+        .allow_obsolete_multiline_headers_in_responses(true)
+        .handshake(TokioIo::new(stream));
+    let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+    tokio::spawn(connection.with_upgrades());
+    Ok(Sender::Http1(Some(sender)))
+}
+
 impl Lease {
-    pub(crate) async fn send(&mut self, request: Request<Upload>) -> Result<Response<Incoming>, SendError> {
-        match &mut self.sender {
-            Sender::Http1(Some(sender)) => sender.try_send_request(request).await,
-            Sender::Http1(None) => std::future::pending().await,
-            Sender::Http2(sender) => http2::SendRequest::clone(sender).try_send_request(request).await,
-        }
+    pub(crate) fn is_http2(&self) -> bool {
+        matches!(self.sender, Sender::Http2(_))
     }
 }
 
@@ -153,8 +200,8 @@ impl Drop for Lease {
     fn drop(&mut self) {
         let Sender::Http1(sender) = &mut self.sender else { return };
         let Some(sender) = sender.take().filter(|sender| !sender.is_closed()) else { return };
-        let mut tasks = self.pool.lock();
-        let idle = &mut tasks.entry(self.address).or_default().http1;
+        let mut tasks = self.pool.0.lock();
+        let idle = &mut tasks.entry(self.key).or_default().http1;
         if idle.len() < MAX_IDLE {
             idle.push((sender, clock::millis()));
         }

@@ -1,34 +1,49 @@
 //! One request: find its route, apply the route's rules, and answer or forward it.
 
-mod body;
+mod auth;
+mod compress;
+mod deliver;
+mod download;
 mod exchange;
 mod forward;
 mod forwarded;
 mod headers;
 mod page;
+mod relay;
 mod target;
+mod upgrade;
+mod upload;
 
-use std::convert::Infallible;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
-use hyper::body::{Body, Incoming};
 
-use self::body::Content;
-pub(crate) use self::body::{Download, Upload};
+use self::download::Content;
+pub(crate) use self::download::Download;
 use self::exchange::Exchange;
+use self::forward::Wishes;
 use self::forwarded::Origin;
 pub(crate) use self::forwarded::Peer;
 pub(crate) use self::headers::is_hop_by_hop;
 use self::page::Page;
+pub(crate) use self::relay::Relay;
 use self::target::Target;
-use crate::connection::Connection;
-use crate::table::{Route, Table};
+use self::upload::RequestBody;
+pub(crate) use self::upload::Upload;
+use crate::connection::{Connection, Interim};
+use crate::inbound::Inbound;
+use crate::table::{Closed, Found, Route, Table};
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
+/// Without a body if that is empty.
+type ClientRequest = Request<Option<Arc<RequestBody>>>;
+
 /// What is known about a request once its route is found.
+#[derive(Clone, Copy)]
 struct Routed<'a> {
     table: &'a Table,
     route: &'a Route,
@@ -38,33 +53,59 @@ struct Routed<'a> {
     path: &'a str,
 }
 
+impl Routed<'_> {
+    /// The route in a later table, for a request that has waited. It must still let in the same clients.
+    fn route_in<'t>(&self, table: &'t Table) -> Result<&'t Route, Page> {
+        match table.find(&self.target.name(), self.target.path.path()) {
+            Found::Route(route, _) if route.closed == Some(Closed::Maintenance) => Err(Page::Maintenance),
+            Found::Route(route, _) if route.admits_like(self.route) => Ok(route),
+            _ => Err(Page::RouteChanged),
+        }
+    }
+}
+
+/// The caller sends what arrives in `interim`, and in HTTP/1.1 wakes this task when it has taken that.
 pub(crate) async fn handle(
-    request: Request<Incoming>,
+    request: Request<Inbound>,
     connection: Arc<Connection>,
-) -> Result<Response<Download>, Infallible> {
+    interim: Arc<Interim>,
+) -> Response<Download> {
     let table = connection.table.get();
-    let origin = Origin::of(&connection.peer, request.headers(), &table);
+    let origin = Origin::of(&connection.peer, request.headers(), &table.proxies);
     let mut exchange = Exchange::begin(connection, &request, origin, table.log.as_ref());
     let version = request.version();
-    let is_head = request.method() == Method::HEAD;
-    let request = request.map(|body| Upload::new(body, &exchange.connection));
+    exchange.interim = (version > Version::HTTP_10).then_some(interim);
+    let mut request = request.map(|body| RequestBody::new(body, &exchange.connection));
     let mut response = match Target::of(&request) {
-        Ok(target) => answer(request, &target, origin, &table, &mut exchange).await,
-        Err(page) => page.into(),
+        Ok(target) => answer(&mut request, &target, origin, &table, &mut exchange).await,
+        // HAProxy's check has no `Host`.
+        Err(page) => without_route(request.uri().path(), page, &table),
     };
-    let is_upgrade = response.status() == StatusCode::SWITCHING_PROTOCOLS;
-    if version < Version::HTTP_2 && !is_upgrade && exchange.connection.drain.is_cancelled() {
-        response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+    if version < Version::HTTP_2 {
+        if let Some(interim) = &exchange.interim {
+            poll_fn(|_| if interim.is_waiting() { Poll::Pending } else { Poll::Ready(()) }).await;
+        }
+        if response.status() != StatusCode::SWITCHING_PROTOCOLS && exchange.connection.drain.is_cancelled() {
+            response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
     }
-    if is_head {
+    if request.method() == Method::HEAD {
         *response.body_mut() = Content::Text(Bytes::new());
     }
     exchange.note(|entry| entry.status = response.status().as_u16());
-    Ok(response.map(|content| Download::new(content, exchange)))
+    response.map(|content| Download::new(content, exchange))
+}
+
+fn without_route(path: &str, page: Page, table: &Table) -> Response<Content> {
+    if table.health_path.as_deref() == Some(path) {
+        page::text(StatusCode::OK, "OK\n".into())
+    } else {
+        page.into()
+    }
 }
 
 async fn answer(
-    request: Request<Upload>,
+    request: &mut ClientRequest,
     target: &Target,
     origin: Origin,
     table: &Table,
@@ -75,33 +116,69 @@ async fn answer(
     if let Some(proof) = path.strip_prefix(CHALLENGES).and_then(|token| table.http_challenges.get(token)) {
         return page::text(StatusCode::OK, proof.clone());
     }
-    let Some((route, rest)) = table.find(&target.name(), path) else { return Page::NoRoute.into() };
-    let routed = Routed { table, route, origin, target, path: if route.strip_prefix { rest } else { path } };
-    let result = match admit(&request, &routed) {
-        Ok(()) => forward::forward(request, &routed, exchange).await,
-        Err(page) => Err(page),
+    let (route, rest) = match table.find(&target.name(), path) {
+        Found::Route(route, rest) => (route, rest),
+        Found::Ambiguous => {
+            return Page::BadRequest("The path looks like that of a protected route, but is not the same.")
+                .into();
+        }
+        Found::Nothing => return without_route(path, Page::NoRoute, table),
     };
-    let mut response = result.unwrap_or_else(Response::from);
+    let routed = Routed { table, route, origin, target, path: if route.strip_prefix { rest } else { path } };
+    let mut response = match (serve(request, &routed, exchange).await, &route.maintenance_page) {
+        (Ok(response), _) => response,
+        (Err(Page::Maintenance | Page::NoTask), Some(html)) => page::maintenance(html.clone()),
+        (Err(page), _) => page.into(),
+    };
     route.response_headers.apply(response.headers_mut());
     response
 }
 
-/// Returns the page for a request that is not for a backend.
-fn admit(request: &Request<Upload>, routed: &Routed<'_>) -> Result<(), Page> {
-    let Routed { table, route, origin, target, path } = routed;
+async fn serve(
+    request: &mut ClientRequest,
+    routed: &Routed<'_>,
+    exchange: &mut Exchange,
+) -> Result<Response<Content>, Page> {
+    admit(routed)?;
+    if let Some(longest) = routed.route.limits.longest_ms {
+        exchange.allow_silence(longest);
+    }
+    let wishes = Wishes::of(request);
+    forward::clean(request, routed, exchange);
+    let latest;
+    let mut routed = *routed;
+    if routed.route.basic_auth.is_some() || routed.route.forward_auth.is_some() {
+        if let Some(refusal) = Box::pin(auth::check(request, &routed, exchange)).await? {
+            return Ok(refusal);
+        }
+        // That may have taken long enough for the tasks to change.
+        latest = exchange.connection.table.get();
+        routed = Routed { table: &latest, route: routed.route_in(&latest)?, ..routed };
+    }
+    if let Some((status, to)) = &routed.route.redirect {
+        return Err(Page::Redirect(*status, format!("{to}{}", routed.target.with_query(routed.path))));
+    }
+    forward::forward(request, wishes, &routed, exchange).await
+}
+
+/// Returns the page for a request that is refused by where it comes from, or by the state of the route.
+fn admit(Routed { table, route, origin, target, .. }: &Routed<'_>) -> Result<(), Page> {
+    if !route.allows(origin.client) {
+        return Err(Page::Forbidden);
+    }
     if route.redirect_to_https && !origin.is_https {
-        let port = table.https_port.filter(|&port| port != 443).map(|port| format!(":{port}"));
-        let location = format!("https://{}{}{}", target.name(), port.unwrap_or_default(), target.path);
+        // Behind a proxy, the router's own port is not the one that clients use.
+        let port = table.https_port.filter(|&port| port != 443 && !origin.is_relayed);
+        let port = port.map(|port| format!(":{port}")).unwrap_or_default();
+        let location = format!("https://{}{port}{}", target.name(), target.path);
         return Err(Page::Redirect(StatusCode::PERMANENT_REDIRECT, location));
     }
     if let Some(limiter) = &route.limiter {
         limiter.admit(origin.client).map_err(Page::TooManyRequests)?;
     }
-    if let Some((status, to)) = &route.redirect {
-        return Err(Page::Redirect(*status, format!("{to}{}", target.with_query(path))));
+    match route.closed {
+        Some(Closed::Maintenance) => Err(Page::Maintenance),
+        Some(Closed::Invalid) => Err(Page::InvalidRoute),
+        None => Ok(()),
     }
-    if request.body().size_hint().lower() > route.max_body_bytes {
-        return Err(Page::TooLarge);
-    }
-    Ok(())
 }

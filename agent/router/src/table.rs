@@ -1,23 +1,30 @@
 //! A configuration, checked and arranged for looking up requests.
 
+mod addresses;
+mod auth;
 mod balance;
+mod hash;
 mod hosts;
 pub(crate) mod path;
 mod rate;
 mod route;
+mod users;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use ipnet::IpNet;
 use parking_lot::RwLock;
 
-pub(crate) use self::balance::Task;
+pub(crate) use self::addresses::Proxies;
+pub(crate) use self::auth::{BasicAuth, ForwardAuth};
+pub(crate) use self::balance::{Balancer, Task};
 pub(crate) use self::hosts::{Hosts, is_name};
-pub(crate) use self::route::Route;
+pub(crate) use self::route::{Closed, NO_LIMIT, Route};
+use self::users::Hashing;
 use crate::access_log::Log;
+use crate::counter::Counter;
+use crate::pool::Connectors;
 use crate::tls::Keys;
 use crate::{Config, Timeouts};
 
@@ -40,7 +47,8 @@ impl Current {
 pub(crate) struct Table {
     /// For each host, the longest path first.
     routes: Hosts<Vec<Route>>,
-    trusted: Vec<IpNet>,
+    pub(crate) proxies: Proxies,
+    pub(crate) health_path: Option<String>,
     pub(crate) keys: Keys,
     pub(crate) http_challenges: BTreeMap<String, String>,
     pub(crate) https_port: Option<u16>,
@@ -48,32 +56,43 @@ pub(crate) struct Table {
     pub(crate) log: Option<Log>,
     /// Set when a request finds no task that accepts it.
     pub(crate) has_failed: AtomicBool,
+    /// The requests that wait for a task. This and the rest carry over from table to table.
+    pub(crate) held: Counter,
+    /// The responses that are being compressed.
+    pub(crate) compressing: Counter,
+    pub(crate) hashing: Arc<Hashing>,
+    connectors: Connectors,
+}
+
+/// What a host and a path lead to.
+pub(crate) enum Found<'t, 'p> {
+    /// With what follows the route's prefix in the path.
+    Route(&'t Route, &'p str),
+    /// The path is not below a restricted route, but a task might think so, as with `/Admin` or `/admin;x`.
+    Ambiguous,
+    Nothing,
 }
 
 impl Table {
-    /// Leaves out what is invalid, and says so in `problems`: one bad route must not freeze all the others.
+    /// Leaves out or closes what is invalid, and says so in `problems`: one bad route must not freeze all the others.
     pub(crate) fn new(config: &Config, previous: &Self, problems: &mut Vec<String>) -> Self {
         let mut routes = Hosts::<Vec<Route>>::default();
+        let mut connectors = previous.connectors.clone();
         for wanted in &config.routes {
+            let name = || wanted.host.clone() + &wanted.path;
+            let mut report = |why: String| problems.push(format!("cannot use the route {:?}: {why}", name()));
             let siblings = previous.routes.get(&wanted.host).map_or(&[][..], Vec::as_slice);
-            let added = Route::new(wanted, siblings).and_then(|route| {
-                let list = routes.entry(&wanted.host)?;
-                list.insert(list.partition_point(|other| other.prefix.len() >= route.prefix.len()), route);
-                Ok(())
-            });
-            if let Err(why) = added {
-                problems
-                    .push(format!("cannot use the route {:?}: {why}", wanted.host.clone() + &wanted.path));
+            let route = Route::new(wanted, siblings, &config.timeouts, &mut connectors).map_err(&mut report);
+            let Some(route) = route.ok().or_else(|| Route::invalid(wanted)) else { continue };
+            let Ok(list) = routes.entry(&wanted.host).map_err(report) else { continue };
+            if let Some(line) = route.basic_auth.as_ref().and_then(|auth| auth.users.invalid_lines.first()) {
+                problems.push(format!(
+                    "cannot use line {line} of the users of the route {:?}: it is not USER:HASH with bcrypt (cost 4 to 14), \
+                     apr1 or SHA; write it with `htpasswd -nB USER`",
+                    name()
+                ));
             }
-        }
-        let mut trusted = Vec::new();
-        for range in &config.trusted_proxies {
-            match range.parse().or_else(|_| range.parse::<IpAddr>().map(IpNet::from)) {
-                Ok(range) => trusted.push(range),
-                Err(_) => {
-                    problems.push(format!("the trusted proxy {range:?} is not an address or a CIDR range"));
-                }
-            }
+            list.insert(list.partition_point(|other| other.prefix.len() >= route.prefix.len()), route);
         }
         let log = Log::open(&config.access_log, previous.log.as_ref()).unwrap_or_else(|error| {
             problems.push(error.to_string());
@@ -81,22 +100,31 @@ impl Table {
         });
         Self {
             routes,
-            trusted,
+            proxies: Proxies::new(config, problems),
+            health_path: config.health_path.clone(),
             keys: Keys::new(config, &previous.keys, problems),
             http_challenges: config.http_challenges.clone(),
             https_port: config.https.first().map(std::net::SocketAddr::port),
             timeouts: config.timeouts,
             log,
             has_failed: AtomicBool::new(false),
+            held: previous.held.clone(),
+            compressing: previous.compressing.clone(),
+            hashing: previous.hashing.clone(),
+            connectors,
         }
     }
 
-    /// The route for a lowercase host and a path, and what follows the route's prefix in that path.
-    pub(crate) fn find<'p>(&self, host: &str, path: &'p str) -> Option<(&Route, &'p str)> {
-        self.routes.matching(host).flatten().find_map(|route| Some((route, route.prefix.strip(path)?)))
-    }
-
-    pub(crate) fn trusts(&self, address: IpAddr) -> bool {
-        self.trusted.iter().any(|range| range.contains(&address))
+    /// The route for a lowercase host and a path.
+    pub(crate) fn find<'p>(&self, host: &str, path: &'p str) -> Found<'_, 'p> {
+        for route in self.routes.matching(host).flatten() {
+            if let Some(rest) = route.prefix.strip(path) {
+                return Found::Route(route, rest);
+            }
+            if route.restrictions.is_some() && route.prefix.resembles(path) {
+                return Found::Ambiguous;
+            }
+        }
+        Found::Nothing
     }
 }

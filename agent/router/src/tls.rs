@@ -19,16 +19,28 @@ pub(crate) const ACME: &[u8] = b"acme-tls/1";
 
 /// One acceptor lasts for the life of the process, so sessions can be resumed across configurations.
 pub(crate) fn acceptor(table: Arc<Current>) -> Result<TlsAcceptor, rustls::Error> {
+    let nameless = self_signed().map_err(rustls::Error::General)?;
     let mut config = rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_no_client_auth()
-        .with_cert_resolver(Arc::new(Resolver(table)));
+        .with_cert_resolver(Arc::new(Resolver { table, nameless }));
     config.alpn_protocols = [b"h2", &b"http/1.1"[..], b"http/1.0", ACME].map(<[u8]>::to_vec).into();
     config.ticketer = ring::Ticketer::new()?;
     Ok(Arc::new(config).into())
 }
 
-struct Resolver(Arc<Current>);
+/// A certificate that names no route, so that it tells nothing to somebody who only knows the node's address.
+fn self_signed() -> Result<Arc<CertifiedKey>, String> {
+    let made =
+        rcgen::generate_simple_self_signed(["router.invalid".into()]).map_err(|error| error.to_string())?;
+    parse(&Certificate { names: Vec::new(), chain: made.cert.pem(), key: made.signing_key.serialize_pem() })
+}
+
+struct Resolver {
+    table: Arc<Current>,
+    /// For clients that ask for no name. Load balancers do so, and do not check what they get.
+    nameless: Arc<CertifiedKey>,
+}
 
 impl fmt::Debug for Resolver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -38,10 +50,11 @@ impl fmt::Debug for Resolver {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let table = self.0.get();
+        let Some(name) = hello.server_name() else { return Some(self.nameless.clone()) };
+        let table = self.table.get();
         let is_challenge = hello.alpn().is_some_and(|protocols| protocols.eq([ACME]));
         let keys = if is_challenge { &table.keys.challenges } else { &table.keys.served };
-        keys.matching(hello.server_name()?.trim_end_matches('.')).next()?.clone()
+        keys.matching(name.trim_end_matches('.')).next()?.clone()
     }
 }
 

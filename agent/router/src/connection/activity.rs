@@ -18,6 +18,11 @@ pub(crate) struct Activity {
     /// When a request last began, ended or moved a part of a body. Bytes of a head do not count, so a
     /// client gains nothing by sending one slowly.
     moved_at: AtomicU64,
+    /// How many of the requests have a limit on silence of their own, and the longest of those limits.
+    with_own_limit: AtomicUsize,
+    own_limit_ms: AtomicU64,
+    /// Whether the client is a trusted proxy.
+    is_proxy: bool,
     is_used: AtomicBool,
     is_http2: AtomicBool,
     /// Whether the client may still be sending a body that nobody reads.
@@ -27,10 +32,13 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(is_proxy: bool) -> Self {
         Self {
             requests: 0.into(),
             moved_at: clock::millis().into(),
+            with_own_limit: 0.into(),
+            own_limit_ms: 0.into(),
+            is_proxy,
             is_used: false.into(),
             is_http2: false.into(),
             has_unread_body: false.into(),
@@ -49,12 +57,11 @@ impl Activity {
         self.is_http2.load(Relaxed)
     }
 
-    /// Returns the time.
-    pub(crate) fn begin(&self, version: http::Version) -> u64 {
+    pub(crate) fn begin(&self, version: http::Version) {
         self.requests.fetch_add(1, Relaxed);
         self.is_used.store(true, Relaxed);
         self.is_http2.store(version == http::Version::HTTP_2, Relaxed);
-        self.moved()
+        self.moved();
     }
 
     /// Returns the time.
@@ -64,10 +71,18 @@ impl Activity {
         now
     }
 
-    /// Returns the time.
-    pub(crate) fn end(&self) -> u64 {
+    /// `is_first` is whether the request has not asked before.
+    pub(crate) fn extend_limit(&self, limit_ms: u64, is_first: bool) {
+        self.with_own_limit.fetch_add(is_first.into(), Relaxed);
+        self.own_limit_ms.fetch_max(limit_ms, Relaxed);
+    }
+
+    pub(crate) fn end(&self, had_own_limit: bool) {
+        if had_own_limit && self.with_own_limit.fetch_sub(1, Relaxed) == 1 {
+            self.own_limit_ms.store(0, Relaxed);
+        }
         self.requests.fetch_sub(1, Relaxed);
-        self.moved()
+        self.moved();
     }
 }
 
@@ -88,14 +103,16 @@ impl Watch {
     pub(super) fn judge(&mut self, activity: &Activity, timeouts: &Timeouts, is_draining: bool) -> Verdict {
         let now = clock::millis();
         let moved_at = activity.moved_at.load(Relaxed);
-        let idle = u64::from(timeouts.idle_ms);
+        let idle = u64::from(if activity.is_proxy { timeouts.proxy_idle_ms } else { timeouts.idle_ms });
         let stall = u64::from(timeouts.stall_ms) + STALL_GRACE_MS;
         if is_draining && now - *self.draining_since.get_or_insert(now) >= timeouts.drain_ms.into() {
             return Verdict::Abort;
         }
         let (deadline, verdict) = match self.closing_since {
             None if is_draining && activity.is_http2() => (now, Verdict::Close),
-            _ if activity.requests.load(Relaxed) > 0 => (moved_at + stall, Verdict::Abort),
+            _ if activity.requests.load(Relaxed) > 0 => {
+                (moved_at + stall.max(activity.own_limit_ms.load(Relaxed) + STALL_GRACE_MS), Verdict::Abort)
+            }
             _ if !activity.is_used.load(Relaxed) => {
                 (moved_at + u64::from(timeouts.handshake_ms), Verdict::Abort)
             }

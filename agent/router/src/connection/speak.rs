@@ -13,29 +13,25 @@ use std::time::Duration;
 
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
-use http::{Request, Response};
+use http::Request;
 use hyper::body::Incoming;
-use hyper::server::conn::{http1, http2};
-use hyper::service::{Service, service_fn};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use tokio::io::AsyncWriteExt;
 use tokio::time::{sleep, timeout};
 
 use super::activity::{Verdict, Watch};
 use super::rewind::Rewind;
-use super::{Connection, LINGER};
-use crate::pool::{BUFFER, WINDOW};
-use crate::proxy::{self, Download};
+use super::{Connection, Interim, Io, LINGER, http2};
+use crate::inbound::Inbound;
+use crate::pool::BUFFER;
+use crate::proxy;
 
-/// Requests at once on one HTTP/2 connection.
-const MAX_STREAMS: u32 = 128;
 /// How an HTTP/2 connection begins.
 const PREFACE: &[u8] = b"PRI ";
 /// How long an HTTP/1.1 connection is idle before it gives up its buffers.
 const PARK_AFTER_MS: u64 = 50;
-
-pub(super) trait Io: AsyncRead + AsyncWrite + Unpin + Send + 'static {}
-impl<S: AsyncRead + AsyncWrite + Unpin + Send + 'static> Io for S {}
 
 /// Serves the connection until it ends. The boxes keep hyper's state out of the memory of idle connections.
 pub(super) async fn speak(mut stream: Rewind<impl Io>, connection: Arc<Connection>) {
@@ -46,7 +42,7 @@ pub(super) async fn speak(mut stream: Rewind<impl Io>, connection: Arc<Connectio
         }
     }
     if stream.unread.starts_with(PREFACE) {
-        return Box::pin(speak_http2(stream, &mut watch, &connection)).await;
+        return Box::pin(http2::speak(stream, &mut watch, &connection)).await;
     }
     while let Some(idle) = Box::pin(speak_http1(stream, &mut watch, &connection)).await {
         stream = idle;
@@ -66,7 +62,7 @@ async fn await_more(stream: &mut Rewind<impl Io>, watch: &mut Watch, connection:
 }
 
 /// The result of `work`, or the verdict on the connection that comes first.
-async fn supervise<T>(
+pub(super) async fn supervise<T>(
     mut work: impl Future<Output = T> + Unpin,
     watch: &mut Watch,
     connection: &Connection,
@@ -91,37 +87,24 @@ async fn supervise<T>(
     }
 }
 
-fn service(
-    connection: Arc<Connection>,
-) -> impl Service<Request<Incoming>, Response = Response<Download>, Error = Infallible, Future: Send + 'static>
-+ Unpin {
-    service_fn(move |request| proxy::handle(request, connection.clone()))
-}
-
-async fn speak_http2(stream: impl Io, watch: &mut Watch, connection: &Arc<Connection>) {
-    let mut http = http2::Builder::new(TokioExecutor::new())
-        .max_concurrent_streams(MAX_STREAMS)
-        .initial_stream_window_size(WINDOW)
-        .initial_connection_window_size(4 * WINDOW)
-        .max_header_list_size(64 << 10)
-        .max_send_buf_size(BUFFER)
-        .serve_connection(TokioIo::new(stream), service(connection.clone()));
-    while let Err(Verdict::Close) = supervise(&mut http, watch, connection).await {
-        Pin::new(&mut http).graceful_shutdown();
-    }
-}
-
 /// Returns the stream once it is idle, or `None` at its end.
 async fn speak_http1<S: Io>(
-    stream: Rewind<S>,
+    mut stream: Rewind<S>,
     watch: &mut Watch,
     connection: &Arc<Connection>,
 ) -> Option<Rewind<S>> {
     let is_writing = stream.is_writing.clone();
+    let interim = Arc::new(Interim::default());
+    stream.interim = Some(interim.clone());
+    let shared = connection.clone();
+    let service = service_fn(move |request: Request<Incoming>| {
+        proxy::handle(request.map(Inbound::Http1), shared.clone(), interim.clone()).map(Ok::<_, Infallible>)
+    });
     let mut http = http1::Builder::new()
+        .title_case_headers(true)
         .max_buf_size(BUFFER)
         .header_read_timeout(None)
-        .serve_connection(TokioIo::new(stream), service(connection.clone()))
+        .serve_connection(TokioIo::new(stream), service)
         .with_upgrades();
     let mut timer = pin!(sleep(Duration::from_millis(PARK_AFTER_MS)));
     let mut may_park = true;
@@ -150,5 +133,6 @@ async fn speak_http1<S: Io>(
     let parts = http.into_parts()?;
     let mut stream = parts.io.into_inner();
     stream.unread = [parts.read_buf, stream.unread].concat().into();
+    stream.interim = None;
     Some(stream)
 }

@@ -6,13 +6,17 @@ use http::{HeaderValue, Request, header};
 
 use super::forwarded::Origin;
 use crate::access_log::{Entry, Log, text};
-use crate::connection::Connection;
+use crate::clock;
+use crate::connection::{Connection, Interim};
 
 /// Keeps its connection from counting as idle, and writes the access log's entry when dropped.
 pub(super) struct Exchange {
     pub(super) connection: Arc<Connection>,
-    pub(super) began_at: u64,
-    log: Option<(Log, Box<Entry>)>,
+    /// `None` for a client that cannot take 1xx responses.
+    pub(super) interim: Option<Arc<Interim>>,
+    has_own_limit: bool,
+    /// With the time at which the request began.
+    log: Option<(Log, Box<Entry>, u64)>,
 }
 
 impl Exchange {
@@ -22,7 +26,7 @@ impl Exchange {
         origin: Origin,
         log: Option<&Log>,
     ) -> Self {
-        let began_at = connection.activity.begin(request.version());
+        connection.activity.begin(request.version());
         let header = |name| request.headers().get(name).map(HeaderValue::as_bytes).unwrap_or_default();
         let entry = || Entry {
             time: format!("{:.3}", jiff::Timestamp::now()),
@@ -42,12 +46,19 @@ impl Exchange {
             backend: None,
             error: None,
         };
-        Self { connection, began_at, log: log.map(|log| (log.clone(), Box::new(entry()))) }
+        let log = log.map(|log| (log.clone(), Box::new(entry()), clock::nanos()));
+        Self { connection, interim: None, has_own_limit: false, log }
+    }
+
+    /// Keeps the connection open through this much silence, as long as this request lasts.
+    pub(super) fn allow_silence(&mut self, limit_ms: u64) {
+        let is_first = !std::mem::replace(&mut self.has_own_limit, true);
+        self.connection.activity.extend_limit(limit_ms, is_first);
     }
 
     /// Changes the entry, if there is an access log.
     pub(super) fn note(&mut self, change: impl FnOnce(&mut Entry)) {
-        if let Some((_, entry)) = &mut self.log {
+        if let Some((_, entry, _)) = &mut self.log {
             change(entry);
         }
     }
@@ -55,9 +66,9 @@ impl Exchange {
 
 impl Drop for Exchange {
     fn drop(&mut self) {
-        let now = self.connection.activity.end();
-        if let Some((log, mut entry)) = self.log.take() {
-            entry.duration_ms = now - self.began_at;
+        self.connection.activity.end(self.has_own_limit);
+        if let Some((log, mut entry, began_at)) = self.log.take() {
+            entry.duration_ms = (clock::nanos() - began_at) / 1_000_000;
             log.write(entry);
         }
     }

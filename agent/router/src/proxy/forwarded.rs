@@ -6,11 +6,13 @@ use std::sync::OnceLock;
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 
 use super::headers::{items, join};
-use crate::table::Table;
+use super::target::{is_host, port_of};
+use crate::table::Proxies;
 
 const FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
 const HOST: HeaderName = HeaderName::from_static("x-forwarded-host");
+const PORT: HeaderName = HeaderName::from_static("x-forwarded-port");
 const REAL_IP: HeaderName = HeaderName::from_static("x-real-ip");
 pub(super) const PREFIX: HeaderName = HeaderName::from_static("x-forwarded-prefix");
 
@@ -19,27 +21,34 @@ pub(crate) struct Peer {
     address: IpAddr,
     is_tls: bool,
     text: HeaderValue,
-    /// The host of the first request and its `Forwarded` element, since the next ones mostly have the same.
-    first: OnceLock<(Box<[u8]>, HeaderValue)>,
+    /// What tasks are told about the first request, since the next ones mostly have the same host.
+    first: OnceLock<Description>,
 }
 
 impl Peer {
     pub(crate) fn new(address: IpAddr, is_tls: bool) -> Self {
         Self { address, is_tls, text: value(address.to_string()), first: OnceLock::new() }
     }
+}
 
-    /// This hop in the syntax of RFC 7239.
-    fn element(&self, host: &HeaderValue) -> HeaderValue {
-        let write = || {
-            let host = host.to_str().unwrap_or_default();
-            let proto = scheme(self.is_tls);
-            value(match self.address {
-                IpAddr::V4(address) => format!("for={address};host=\"{host}\";proto={proto}"),
-                IpAddr::V6(address) => format!("for=\"[{address}]\";host=\"{host}\";proto={proto}"),
-            })
-        };
-        let (first_host, element) = self.first.get_or_init(|| (host.as_bytes().into(), write()));
-        if **first_host == *host.as_bytes() { element.clone() } else { write() }
+/// The values that depend on the client, its scheme and the host that it asked for.
+struct Description {
+    host: Box<[u8]>,
+    /// In the syntax of RFC 7239.
+    forwarded: HeaderValue,
+    port: HeaderValue,
+}
+
+impl Description {
+    fn new(origin: Origin, host: &HeaderValue) -> Self {
+        let host = host.to_str().unwrap_or_default();
+        let proto = scheme(origin.is_https);
+        let forwarded = value(match origin.client {
+            IpAddr::V4(address) => format!("for={address};host=\"{host}\";proto={proto}"),
+            IpAddr::V6(address) => format!("for=\"[{address}]\";host=\"{host}\";proto={proto}"),
+        });
+        let port = port_of(host).unwrap_or(if origin.is_https { 443 } else { 80 });
+        Self { host: host.as_bytes().into(), forwarded, port: port.into() }
     }
 }
 
@@ -57,58 +66,91 @@ fn scheme(is_https: bool) -> &'static str {
 pub(super) struct Origin {
     pub(super) client: IpAddr,
     pub(super) is_https: bool,
-    is_relayed: bool,
+    /// Whether the peer is a trusted proxy.
+    pub(super) is_relayed: bool,
 }
 
 impl Origin {
-    pub(super) fn of(peer: &Peer, headers: &HeaderMap, table: &Table) -> Self {
-        let mut origin =
-            Self { client: peer.address, is_https: peer.is_tls, is_relayed: table.trusts(peer.address) };
-        if !origin.is_relayed {
+    pub(super) fn of(peer: &Peer, headers: &HeaderMap, proxies: &Proxies) -> Self {
+        let is_relayed = proxies.addresses.contains(peer.address);
+        let mut origin = Self { client: peer.address, is_https: peer.is_tls, is_relayed };
+        if !is_relayed {
             return origin;
         }
-        // Each proxy appends its own peer, so what is left of the first stranger is that stranger's claim.
-        let is_standard = !headers.contains_key(FOR);
+        let usual = if headers.contains_key(FOR) { FOR } else { header::FORWARDED };
+        let name = proxies.client_header.as_ref().unwrap_or(&usual);
+        let is_standard = name == header::FORWARDED;
         let mut proto = items(headers, &PROTO, b',').next_back();
-        for hop in items(headers, &if is_standard { header::FORWARDED } else { FOR }, b',').rev() {
+        // Each proxy appends its own peer, so what is left of the first stranger is that stranger's claim.
+        for hop in items(headers, name, b',').rev() {
             let node = if is_standard { parameter(hop, b"for=") } else { Some(hop) };
             let Some(client) = node.and_then(address) else { break };
             origin.client = client;
-            proto = proto.or_else(|| parameter(hop, b"proto="));
-            if !table.trusts(client) {
+            proto = parameter(hop, b"proto=").or(proto);
+            if !proxies.addresses.contains(client) {
                 break;
             }
         }
-        origin.is_https = proto.map_or(peer.is_tls, |proto| proto.eq_ignore_ascii_case(b"https"));
+        // Traefik says `wss` for a WebSocket.
+        let is_secure =
+            |proto: &[u8]| proto.eq_ignore_ascii_case(b"https") || proto.eq_ignore_ascii_case(b"wss");
+        origin.is_https = proto.map_or(peer.is_tls, is_secure);
         origin
     }
 
-    /// Whether a header of the request has to go, since a backend might take it for the router's word.
-    pub(super) fn is_forged(self, name: &HeaderName) -> bool {
+    /// Whether a header of the request has to go, since a backend might take it for the router's word. A proxy passes on
+    /// whatever a visitor sends, so also from a trusted one only those stay that it is known to set.
+    pub(super) fn is_forged(self, name: &HeaderName, proxies: &Proxies) -> bool {
+        let is_listed = |name: &str| {
+            proxies.headers.iter().chain(&proxies.client_header).any(|listed| listed.as_str() == name)
+        };
         let claims = |name: &str| {
             name.starts_with("x-forwarded")
-                || matches!(name, "forwarded" | "x-real-ip" | "true-client-ip" | "x-client-ip")
+                || matches!(name, "forwarded" | "x-real-ip" | "true-client-ip" | "x-client-ip" | "client-ip")
+                || is_listed(name)
         };
         // CGI and its heirs do not tell `_` from `-`, and turn `Proxy` into the variable `HTTP_PROXY`.
-        let name = name.as_str();
-        name == "proxy"
-            || (!self.is_relayed && claims(name))
-            || (name.contains('_') && claims(&name.replace('_', "-")))
+        let text = name.as_str();
+        if claims(text) {
+            let is_client_header = proxies.client_header.as_ref() == Some(name) && name != FOR;
+            return !(self.is_relayed && (is_client_header || proxies.headers.contains(name)));
+        }
+        text == "proxy" || (text.contains('_') && claims(&text.replace('_', "-")))
     }
 
-    /// Adds this hop to headers from which the forged ones are gone.
+    /// Describes the client in headers from which the forged ones are gone. They name no proxy, so that a task finds the
+    /// client whichever header and whichever end of a list it reads.
     pub(super) fn tell(self, peer: &Peer, host: &HeaderValue, headers: &mut HeaderMap) {
-        if self.is_relayed {
-            join(headers, FOR, ", ", Some(&peer.text));
-            join(headers, header::FORWARDED, ", ", Some(&peer.element(host)));
-            headers.insert(REAL_IP, value(self.client.to_string()));
-        } else {
-            headers.insert(FOR, peer.text.clone());
-            headers.insert(header::FORWARDED, peer.element(host));
-            headers.insert(REAL_IP, peer.text.clone());
-        }
         headers.insert(PROTO, HeaderValue::from_static(scheme(self.is_https)));
-        headers.entry(HOST).or_insert_with(|| host.clone());
+        if self.is_relayed {
+            return self.tell_relayed(peer, host, headers);
+        }
+        let first = peer.first.get_or_init(|| Description::new(self, host));
+        let other = (*first.host != *host.as_bytes()).then(|| Description::new(self, host));
+        let description = other.as_ref().unwrap_or(first);
+        headers.insert(FOR, peer.text.clone());
+        headers.insert(REAL_IP, peer.text.clone());
+        headers.insert(HOST, host.clone());
+        headers.insert(PORT, description.port.clone());
+        headers.insert(header::FORWARDED, description.forwarded.clone());
+    }
+
+    fn tell_relayed(self, peer: &Peer, host: &HeaderValue, headers: &mut HeaderMap) {
+        let client = value(self.client.to_string());
+        // It is still there only if it is a trusted header, for tasks that want the whole list.
+        if headers.contains_key(FOR) {
+            join(headers, FOR, ", ", Some(&peer.text));
+        } else {
+            headers.insert(FOR, client.clone());
+        }
+        headers.insert(REAL_IP, client);
+        let outer =
+            items(headers, &HOST, b',').next_back().filter(|host| str::from_utf8(host).is_ok_and(is_host));
+        let host = outer.and_then(|host| HeaderValue::from_bytes(host).ok()).unwrap_or_else(|| host.clone());
+        let description = Description::new(self, &host);
+        headers.insert(HOST, host);
+        headers.entry(PORT).or_insert(description.port);
+        headers.insert(header::FORWARDED, description.forwarded);
     }
 }
 

@@ -47,14 +47,10 @@ pub(super) fn strip(headers: &mut HeaderMap, unwanted: impl Fn(&HeaderName) -> b
     }
 }
 
-/// Only WebSocket may pass. After an upgrade to another HTTP, such as h2c, a client's requests would bypass the routes.
-pub(super) fn is_websocket(headers: &HeaderMap) -> bool {
-    has_token(headers, &header::UPGRADE, "websocket") && has_token(headers, &header::CONNECTION, "upgrade")
-}
-
-pub(super) fn set_websocket(headers: &mut HeaderMap) {
-    headers.insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
-    headers.insert(header::UPGRADE, HeaderValue::from_static("websocket"));
+/// The `Content-Type` without its parameters.
+pub(super) fn media_type(headers: &HeaderMap) -> &str {
+    let value = headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
+    value.and_then(|value| value.split(';').next()).unwrap_or_default().trim()
 }
 
 /// The values of the cookies with this name.

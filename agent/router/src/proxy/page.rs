@@ -1,12 +1,16 @@
 //! The responses that the router gives itself. They repeat nothing from the request, and name no task.
 
+use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
 
-use super::body::Content;
+use super::download::Content;
 
 pub(super) enum Page {
     Redirect(StatusCode, String),
     BadRequest(&'static str),
+    /// With the value of `WWW-Authenticate`.
+    Unauthorized(HeaderValue),
+    Forbidden,
     NoRoute,
     SlowUpload,
     TooLarge,
@@ -14,7 +18,11 @@ pub(super) enum Page {
     TooManyRequests(u64),
     Unsupported(&'static str),
     BackendFailed,
+    AuthFailed,
     NoTask,
+    Maintenance,
+    InvalidRoute,
+    RouteChanged,
     BackendSilent,
 }
 
@@ -23,6 +31,8 @@ impl From<Page> for Response<Content> {
         let (status, reason) = match &page {
             Page::Redirect(status, _) => (*status, "The address is in the Location header."),
             Page::BadRequest(reason) => (StatusCode::BAD_REQUEST, *reason),
+            Page::Unauthorized(_) => (StatusCode::UNAUTHORIZED, "This needs a user name and a password."),
+            Page::Forbidden => (StatusCode::FORBIDDEN, "Your address may not use this route."),
             Page::NoRoute => (StatusCode::NOT_FOUND, "No route matches this host and path."),
             Page::SlowUpload => (StatusCode::REQUEST_TIMEOUT, "The request's body stopped arriving."),
             Page::TooLarge => {
@@ -32,12 +42,23 @@ impl From<Page> for Response<Content> {
             Page::Unsupported(reason) => (StatusCode::NOT_IMPLEMENTED, *reason),
             Page::BackendFailed => (StatusCode::BAD_GATEWAY, "The service gave no valid response."),
             Page::NoTask => (StatusCode::SERVICE_UNAVAILABLE, "The service has no healthy task."),
+            Page::AuthFailed => {
+                (StatusCode::BAD_GATEWAY, "The authentication server gave no valid response.")
+            }
+            Page::Maintenance => (StatusCode::SERVICE_UNAVAILABLE, "The service is down for maintenance."),
+            Page::InvalidRoute => {
+                (StatusCode::SERVICE_UNAVAILABLE, "The route is not valid. The agent's log says why.")
+            }
+            Page::RouteChanged => {
+                (StatusCode::SERVICE_UNAVAILABLE, "The route changed while the request waited. Try again.")
+            }
             Page::BackendSilent => (StatusCode::GATEWAY_TIMEOUT, "The service did not respond in time."),
         };
         let mut response = text(status, format!("{status}\n{reason}\n"));
         response.headers_mut().extend(match page {
             Page::Redirect(_, to) => HeaderValue::try_from(to).ok().map(|to| (header::LOCATION, to)),
             Page::TooManyRequests(seconds) => Some((header::RETRY_AFTER, seconds.into())),
+            Page::Unauthorized(challenge) => Some((header::WWW_AUTHENTICATE, challenge)),
             _ => None,
         });
         response
@@ -45,12 +66,21 @@ impl From<Page> for Response<Content> {
 }
 
 pub(super) fn text(status: StatusCode, text: String) -> Response<Content> {
-    let length = text.len();
-    let mut response = Response::new(Content::Text(text.into()));
-    *response.status_mut() = status;
+    document(status, "text/plain; charset=utf-8", text.into())
+}
+
+/// A route's own page for a 503.
+pub(super) fn maintenance(html: Bytes) -> Response<Content> {
+    let mut response = document(StatusCode::SERVICE_UNAVAILABLE, "text/html; charset=utf-8", html);
+    response.headers_mut().insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
-        .headers_mut()
-        .insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+}
+
+fn document(status: StatusCode, content_type: &'static str, body: Bytes) -> Response<Content> {
+    let length = body.len();
+    let mut response = Response::new(Content::Text(body));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
     response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
     response
 }

@@ -57,12 +57,17 @@ impl Target {
     }
 }
 
+/// The port that a host states.
+pub(super) fn port_of(host: &str) -> Option<u16> {
+    host.get(without_port(host).len() + 1..)?.parse().ok()
+}
+
 fn without_port(host: &str) -> &str {
     host.trim_end_matches(|c: char| c.is_ascii_digit()).strip_suffix(':').unwrap_or(host)
 }
 
 /// What passes has no quote, slash, `@` or space, so it is safe in a `Location` or `Forwarded` header.
-fn is_host(host: &str) -> bool {
+pub(super) fn is_host(host: &str) -> bool {
     let name = without_port(host);
     let literal = name.strip_prefix('[').and_then(|name| name.strip_suffix(']'));
     literal.map_or_else(|| is_name(name), |literal| literal.parse::<std::net::Ipv6Addr>().is_ok())

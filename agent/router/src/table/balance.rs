@@ -1,11 +1,14 @@
-//! Which task gets a request: a service by weight, then its tasks in turn.
+//! Which task gets a request: a service by weight, then its task with the fewest open requests. Equal ones take turns.
 
+use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 
 use ring::digest::{SHA256, digest};
 
+use crate::counter::{Counted, Counter};
+use crate::pool::Connector;
 use crate::{Backend, Protocol, clock};
 
 /// How long a task that did not accept a connection is used only as a last resort.
@@ -18,9 +21,12 @@ pub(crate) struct Task {
     pub(crate) service: Arc<str>,
     pub(crate) address: SocketAddr,
     pub(crate) protocol: Protocol,
+    pub(crate) tls: Option<Arc<Connector>>,
     /// The value of the sticky cookie. It is the same on every router.
     pub(crate) id: String,
     avoid_until: AtomicU64,
+    /// Its requests from this route and router, until their responses end. Upgraded connections do not count.
+    open: Counter,
 }
 
 impl Task {
@@ -43,17 +49,22 @@ struct Group {
 pub(crate) struct Balancer {
     groups: Vec<Group>,
     position: AtomicU64,
+    has_choice: bool,
 }
 
 impl Balancer {
-    /// Continues where `previous` was, or frequent changes would favour the first task.
-    pub(crate) fn new(backends: &[Backend], previous: Option<&Self>) -> Self {
+    /// `tls` has an item for each backend. Continues where `previous` was, or frequent changes would favour the first task.
+    pub(crate) fn new(backends: &[Backend], tls: &[Option<Arc<Connector>>], previous: Option<&Self>) -> Self {
+        let old_tasks = previous.iter().flat_map(|old| &old.groups).flat_map(|group| &group.tasks);
+        let open: HashMap<_, _> = old_tasks.map(|task| (task.address, task.open.clone())).collect();
         let group = |(index, backend): (usize, &Backend)| {
             let service: Arc<str> = backend.service.as_str().into();
             let task = |&address: &SocketAddr| Task {
                 service: service.clone(),
                 address,
                 protocol: backend.protocol,
+                tls: tls[index].clone(),
+                open: open.get(&address).cloned().unwrap_or_default(),
                 id: hex::encode(&digest(&SHA256, format!("{service} {address}").as_bytes()).as_ref()[..8]),
                 avoid_until: AtomicU64::new(0),
             };
@@ -62,7 +73,13 @@ impl Balancer {
             Group { weight: backend.weight.into(), tasks, turn: turn.into() }
         };
         let position = previous.map_or(0, |old| old.position.load(Relaxed)).into();
-        Self { groups: backends.iter().enumerate().map(group).collect(), position }
+        let has_choice = backends.iter().any(|backend| backend.addresses.len() > 1);
+        Self { groups: backends.iter().enumerate().map(group).collect(), position, has_choice }
+    }
+
+    /// Counts a request as open at `task`, where that makes a difference.
+    pub(crate) fn count(&self, task: &Task) -> Option<Counted> {
+        self.has_choice.then(|| task.open.add(usize::MAX)).flatten()
     }
 
     /// The task that a sticky cookie names, if it is still there and accepts connections.
@@ -87,10 +104,15 @@ impl Balancer {
             point = point.saturating_sub(group.weight);
             is_hit
         })?;
+        let least_busy = group.tasks.iter().filter(|task| usable(task)).min_by_key(|task| task.open.get())?;
+        if group.tasks.len() == 1 {
+            return Some(least_busy);
+        }
+        let fewest = least_busy.open.get();
         // Each skipped task uses up a turn, or its neighbour would get a double share. Other threads take
         // turns too, so these may miss the usable tasks.
-        let turns =
+        let mut turns =
             group.tasks.iter().map(|_| &group.tasks[group.turn.fetch_add(1, Relaxed) % group.tasks.len()]);
-        turns.chain(&group.tasks).find(|task| usable(task))
+        turns.find(|task| task.open.get() <= fewest && usable(task)).or(Some(least_busy))
     }
 }

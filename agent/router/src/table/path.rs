@@ -31,6 +31,16 @@ impl Prefix {
         self.0.len()
     }
 
+    /// Whether some server would take `path` to be below this prefix. Besides what [`has_dot_segment`] lists, some
+    /// ignore case.
+    pub(crate) fn resembles(&self, path: &str) -> bool {
+        let decoded: Cow<'_, [u8]> = percent_decode_str(path).into();
+        let segments = decoded.split(|byte| matches!(byte, b'/' | b'\\'));
+        let names = segments.filter_map(|segment| segment.split(|byte| matches!(byte, b';' | 0)).next());
+        let mut names = names.filter(|name| !name.is_empty());
+        self.0.iter().all(|wanted| names.next().is_some_and(|name| name.eq_ignore_ascii_case(wanted)))
+    }
+
     /// What follows this prefix in `path`: nothing, or something that starts with `/`.
     pub(crate) fn strip<'p>(&self, mut path: &'p str) -> Option<&'p str> {
         for wanted in &self.0 {

@@ -1,10 +1,11 @@
 //! The rate limit of a route, per client: the generic cell rate algorithm, with one number for each client.
 
 use std::collections::HashMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 
 use parking_lot::Mutex;
 
+use super::addresses::network_of;
 use crate::RateLimit;
 
 /// How many clients a route remembers. While that many are active, all further ones share one allowance.
@@ -37,10 +38,7 @@ impl Limiter {
 
     /// Counts a request, or returns in how many seconds the client may send one.
     pub(crate) fn admit(&self, client: IpAddr) -> Result<(), u64> {
-        let mut key = Some(match client {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            IpAddr::V4(_) => client,
-        });
+        let mut key = Some(network_of(client));
         let mut clients = self.clients.lock();
         let now = crate::clock::nanos();
         if now - clients.swept_at > 5 * SECOND {
