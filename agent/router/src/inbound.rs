@@ -76,8 +76,8 @@ pub(crate) async fn send_http2(
     }
 }
 
-async fn copy(
-    body: &mut (impl Body<Data = Bytes, Error = io::Error> + Unpin),
+async fn copy<B: Body<Data = Bytes, Error = io::Error> + Unpin>(
+    body: &mut B,
     stream: &mut SendStream<Bytes>,
 ) -> Option<()> {
     loop {

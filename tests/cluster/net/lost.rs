@@ -39,7 +39,10 @@ fn request(from: &Path, to: &str, path: &str) -> TcpStream {
         let mut stream = TcpStream::connect(to)?;
         stream.set_read_timeout(Some(SOON))?;
         let upgrade = if path == "/socket" { "Connection: upgrade\r\nUpgrade: websocket\r\n" } else { "" };
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: queue.test\r\n{upgrade}\r\n").as_bytes())?;
+        // The router would send a GET that has no response yet to the next task.
+        let method = if path == "/never" { "POST" } else { "GET" };
+        stream
+            .write_all(format!("{method} {path} HTTP/1.1\r\nHost: queue.test\r\n{upgrade}\r\n").as_bytes())?;
         let mut status = *b"HTTP/1.1 200";
         if path != "/never" {
             stream.read_exact(&mut status)?;

@@ -20,8 +20,19 @@ use tonic::{Status, Streaming};
 
 /// A server of HTTP/1.1 and h2c. Unless [`answer`] knows the path, it describes the request in JSON.
 pub(crate) async fn echo(name: &'static str) -> SocketAddr {
+    let (listener, address) = listening().await;
+    serve_echo(name, listener);
+    address
+}
+
+/// A socket on which a test plays the task itself.
+pub(crate) async fn listening() -> (TcpListener, SocketAddr) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
+    (listener, address)
+}
+
+pub(crate) fn serve_echo(name: &'static str, listener: TcpListener) {
     tokio::spawn(async move {
         while let Ok((stream, peer)) = listener.accept().await {
             stream.set_nodelay(true).unwrap();
@@ -34,7 +45,6 @@ pub(crate) async fn echo(name: &'static str) -> SocketAddr {
             });
         }
     });
-    address
 }
 
 /// An address that refuses connections until the router listens there, and that nobody else gets meanwhile.

@@ -124,16 +124,20 @@ async fn what_is_wrong_in_a_configuration_is_reported_and_the_rest_applied() {
     wrong.trusted_proxies.push("everyone".into());
     wrong.certificates.push(Certificate { key: certificate("b.test").key, ..certificate("a.test") });
     let injected = [("X-A".into(), "1\r\nX-B: 2".into())].into();
-    wrong.routes = vec![Route { request_headers: injected, ..route(&[]) }, route(&[echo("a").await])];
+    wrong.routes = vec![
+        Route { path: "/bad".into(), request_headers: injected, ..route(&[]) },
+        route(&[echo("a").await]),
+    ];
     let Err(Error::Partial(problems)) = router.client.configure(&wrong).await else { panic!("accepted") };
     let expected = [
-        "cannot use the route \"shop.test\": the header x-a has a control character",
+        "cannot use the route \"shop.test/bad\": the header x-a has a control character",
         "the trusted proxy \"everyone\" is not an address or a CIDR range",
         "cannot use the certificate for [\"a.test\"]: the key does not belong to the first certificate",
         &format!("cannot listen on {address}: Address already in use (os error 98)"),
     ];
     assert_eq!(problems, expected);
     assert_eq!(router.curl(&["https://shop.test/name"]).await, "a\n");
+    assert_eq!(router.codes(&["https://shop.test/bad"]).await, "503", "it does not go to the wider route");
     drop(taken);
     // A child that another test is just starting may hold a copy of the socket for a moment.
     router.config.http = vec![address];

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use agent_router::{Backend, Certificate, Client, Config, Error, Route, Status};
+use agent_router::{Backend, Certificate, Client, Config, Error, Route, Status, Timeouts};
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -59,7 +59,10 @@ impl Router {
         eventually("the router runs", async || client.status().await.unwrap().is_some()).await;
         let any = vec!["127.0.0.1:0".parse().unwrap()];
         let certificates = vec![certificate(HOST)];
-        let config = Config { http: any.clone(), https: any, certificates, routes, ..Config::default() };
+        // Only the tests of holding requests wait for a task.
+        let timeouts = Timeouts { hold_ms: 0, ..Timeouts::default() };
+        let config =
+            Config { http: any.clone(), https: any, certificates, routes, timeouts, ..Config::default() };
         client.configure(&config).await.unwrap();
         let Status { http, https, .. } = client.status().await.unwrap().unwrap();
         Self { dir, client, config, http: http[0], https: https[0], thread }
@@ -105,11 +108,16 @@ impl Router {
         serde_json::from_str(&text).unwrap_or_else(|_| panic!("{args:?}: {text}"))
     }
 
-    /// Sends bytes to the HTTP port, and reads until the router closes the connection.
-    pub(crate) async fn raw(&self, request: impl AsRef<[u8]>) -> String {
+    /// Sends bytes to the HTTP port.
+    pub(crate) async fn send(&self, request: impl AsRef<[u8]>) -> TcpStream {
         let mut stream = TcpStream::connect(self.http).await.unwrap();
         stream.write_all(request.as_ref()).await.unwrap();
-        rest(&mut stream).await
+        stream
+    }
+
+    /// Sends bytes to the HTTP port, and reads until the router closes the connection.
+    pub(crate) async fn raw(&self, request: impl AsRef<[u8]>) -> String {
+        rest(&mut self.send(request).await).await
     }
 }
 
@@ -118,6 +126,18 @@ pub(crate) async fn rest(stream: &mut TcpStream) -> String {
     let reading = tokio::time::timeout(Duration::from_secs(120), stream.read_to_end(&mut response));
     let _ = reading.await.expect("the router closes the connection");
     String::from_utf8_lossy(&response).into_owned()
+}
+
+/// Reads the head of a request or response, and nothing beyond it. Empty if the connection ends first.
+pub(crate) async fn head(stream: &mut TcpStream) -> String {
+    let mut head = Vec::new();
+    while !head.ends_with(b"\r\n\r\n") {
+        let byte =
+            tokio::time::timeout(Duration::from_secs(120), stream.read_u8()).await.expect("a head arrives");
+        let Ok(byte) = byte else { return String::new() };
+        head.push(byte);
+    }
+    String::from_utf8(head).unwrap()
 }
 
 /// The JSON in a raw response.

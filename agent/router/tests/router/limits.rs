@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use agent_router::{Protocol, RateLimit, Route, Timeouts};
+use agent_router::{Protocol, RateLimit, Route, RouteTimeouts, Timeouts};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
-use crate::backends::echo;
-use crate::harness::{Router, eventually, rest, route};
+use crate::backends::{echo, listening};
+use crate::harness::{Router, eventually, head, rest, route};
 
 #[tokio::test]
 async fn a_body_over_the_limit_gets_413_whether_or_not_its_length_is_declared() {
@@ -40,7 +40,7 @@ async fn each_client_has_its_own_rate_which_a_new_configuration_does_not_reset()
     assert_eq!(router.codes(&["-H", "X-Forwarded-For: 192.0.2.1", "http://shop.test/"]).await, "429");
     router.change(|config| config.trusted_proxies = vec!["127.0.0.1".into()]).await;
     let response = router.curl(&["-i", "http://shop.test/"]).await;
-    let seconds = response.lines().find_map(|line| line.strip_prefix("retry-after: ")?.parse::<u32>().ok());
+    let seconds = response.lines().find_map(|line| line.strip_prefix("Retry-After: ")?.parse::<u32>().ok());
     assert!(seconds.is_some_and(|seconds| (540..=600).contains(&seconds)), "{response}");
     for (client, codes) in
         [("2001:db8::1", "200 200"), ("2001:db8::2", "200 429"), ("2001:db8:1::1", "200 200")]
@@ -96,4 +96,60 @@ async fn slow_clients_and_silent_backends_are_given_up_on() {
     );
     eventually("all are closed", async || router.client.status().await.unwrap().unwrap().connections == 0)
         .await;
+}
+
+#[tokio::test]
+async fn a_route_has_time_limits_of_its_own_and_event_streams_have_none() {
+    let (task, address) = listening().await;
+    let limited = |path: &str, response_ms, idle_ms| Route {
+        path: path.into(),
+        timeouts: RouteTimeouts { response_ms, idle_ms, ..RouteTimeouts::default() },
+        ..route(&[address])
+    };
+    let mut router = Router::start(vec![
+        limited("/impatient", Some(100), None),
+        limited("/brief", None, Some(100)),
+        limited("/patient", Some(0), Some(0)),
+        route(&[address]),
+    ])
+    .await;
+    let ask = async |router: &Router, path: &str, answer: &str| {
+        let client = router.send(format!("GET {path} HTTP/1.0\r\nHost: shop.test\r\n\r\n")).await;
+        let mut server = task.accept().await.unwrap().0;
+        head(&mut server).await;
+        server.write_all(answer.as_bytes()).await.unwrap();
+        (client, server)
+    };
+    let stream = "HTTP/1.0 200 OK\r\nContent-Type: text/event-stream\r\n\r\n";
+    let (mut client, _server) = ask(&router, "/brief", stream).await;
+    assert!(rest(&mut client).await.starts_with("HTTP/1.0 200"));
+    let mut impatient = router.send("GET /impatient HTTP/1.0\r\nHost: shop.test\r\n\r\n").await;
+    assert!(rest(&mut impatient).await.starts_with("HTTP/1.0 504"));
+    task.accept().await.unwrap();
+
+    router.change(|config| config.timeouts.stall_ms = 2000).await;
+    let events = ask(&router, "/", stream).await;
+    let patient = ask(&router, "/patient", "").await;
+    let (mut ordinary, _server) = ask(&router, "/", "HTTP/1.0 200 OK\r\n\r\n").await;
+    // By the time that the last one is cut off, the others have been silent for longer.
+    rest(&mut ordinary).await;
+    for (mut client, mut server) in [events, patient] {
+        server.write_all(b"HTTP/1.0 200 OK\r\n\r\nlate").await.unwrap();
+        drop(server);
+        assert!(rest(&mut client).await.ends_with("late"));
+    }
+}
+
+#[tokio::test]
+async fn a_trusted_proxy_may_keep_an_idle_connection_for_longer() {
+    let mut router = Router::start(vec![route(&[echo("a").await])]).await;
+    router.change(|config| config.timeouts.idle_ms = 100).await;
+    router.change(|config| config.trusted_proxies = vec!["127.0.0.1".into()]).await;
+    let request = "HEAD /name HTTP/1.1\r\nHost: shop.test\r\n\r\n";
+    let mut proxy = router.send(request).await;
+    head(&mut proxy).await;
+    router.raw(format!("PROXY TCP4 192.0.2.9 10.0.0.1 1 80\r\n{request}")).await;
+    proxy.write_all(request.as_bytes()).await.unwrap();
+    assert!(head(&mut proxy).await.starts_with("HTTP/1.1 200"));
+    assert!(Timeouts::default().proxy_idle_ms > 600_000);
 }

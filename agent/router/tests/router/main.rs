@@ -1,11 +1,16 @@
-//! The router on loopback, between real clients (curl, tonic, tungstenite, OpenSSL) and real servers.
+//! The router on loopback, between real clients (curl, tonic, tungstenite, OpenSSL, HAProxy) and real servers (nginx, Rack).
 
+mod access;
 mod backends;
 mod changes;
 mod clients;
+mod compression;
+mod delivery;
 mod fuzz;
 mod harness;
+mod interim;
 mod limits;
+mod peers;
 mod protocols;
 mod routing;
 mod tls;

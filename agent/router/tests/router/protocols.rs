@@ -9,8 +9,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::WebSocketStream;
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint};
 
-use crate::backends::echo;
-use crate::harness::{HOST, Router, body, rest, route};
+use crate::backends::{echo, listening};
+use crate::harness::{HOST, Router, body, head, rest, route};
 
 pub(crate) async fn websocket(router: &Router) -> WebSocketStream<TcpStream> {
     let stream = TcpStream::connect(router.http).await.unwrap();
@@ -42,7 +42,10 @@ async fn every_client_protocol_reaches_every_backend_protocol_with_its_body_inta
             let uri = if protocol == Protocol::H2c { "http://shop.test/x?y=%20" } else { "/x?y=%20" };
             assert_eq!(seen["uri"], uri);
             let head = router.curl(&[flag, "-I", &format!("{scheme}://shop.test/name")]).await;
-            assert!(head.contains(" 200") && head.contains("content-length: 2\r"), "{flag}: {head}");
+            assert!(
+                head.contains(" 200") && head.to_lowercase().contains("content-length: 2\r"),
+                "{flag}: {head}"
+            );
             if flag != "--http1.0" {
                 let url = format!("{scheme}://shop.test/mirror");
                 assert_eq!(
@@ -100,6 +103,35 @@ async fn a_websocket_outlasts_the_timeouts_of_requests() {
 }
 
 #[tokio::test]
+async fn any_upgrade_passes_except_one_to_http_or_tls() {
+    let (task, address) = listening().await;
+    let router = Router::start(vec![route(&[address])]).await;
+    for (chosen, status) in [("tcp", "101"), ("h2c", "502")] {
+        let mut client = router
+            .send(
+                "POST /exec HTTP/1.1\r\nHost: shop.test\r\nConnection: Upgrade\r\nUpgrade: H2C, tcp, TLS/1.2, HTTP/2.0\r\n\
+                 Content-Length: 4\r\n\r\n\r\n\r\n",
+            )
+            .await;
+        let mut server = task.accept().await.unwrap().0;
+        let request = head(&mut server).await;
+        assert!(request.contains("\r\nUpgrade: tcp\r\n") && request.contains("\r\nHost: "), "{request}");
+        assert_eq!(head(&mut server).await, "\r\n\r\n");
+        let response =
+            format!("HTTP/1.1 101 UPGRADED\r\nConnection: Upgrade\r\nUpgrade: {chosen}\r\n\r\nout");
+        server.write_all(response.as_bytes()).await.unwrap();
+        assert_eq!(&head(&mut client).await[9..12], status);
+        if status == "101" {
+            client.write_all(b"in").await.unwrap();
+            client.shutdown().await.unwrap();
+            assert_eq!(rest(&mut server).await, "in");
+            drop(server);
+            assert_eq!(rest(&mut client).await, "out");
+        }
+    }
+}
+
+#[tokio::test]
 async fn connections_to_a_task_are_reused() {
     let router = Router::start(vec![route(&[echo("a").await])]).await;
     let ports = router.curl(&["http://shop.test/port?[1-50]"]).await;
@@ -115,11 +147,12 @@ async fn headers_of_one_connection_stay_there() {
                    Proxy: x\r\nX-Kept: 1\r\n\r\n";
     let seen = body(&router.raw(request).await);
     let names: Vec<_> = seen["headers"].as_object().unwrap().keys().map(String::as_str).collect();
-    let expected = "forwarded host x-forwarded-for x-forwarded-host x-forwarded-proto x-kept x-real-ip";
+    let expected =
+        "forwarded host x-forwarded-for x-forwarded-host x-forwarded-port x-forwarded-proto x-kept x-real-ip";
     assert_eq!(names.join(" "), expected);
     let response = router.curl(&["-i", "http://shop.test/hop"]).await;
     assert!(
-        response.contains("server: a") && !response.contains("x-private") && !response.contains("keep-alive")
+        response.contains("Server: a") && !response.contains("X-Private") && !response.contains("Keep-Alive")
     );
     let seen =
         router.seen(&["--http2", "https://shop.test/", "-H", "cookie: a=1", "-H", "cookie: b=2"]).await;
@@ -137,7 +170,7 @@ async fn headers_of_an_old_server_arrive_corrected() {
         lines.get_mut().write_all(response).await.unwrap();
     });
     let response = router.curl(&["-i", "http://shop.test/"]).await;
-    assert!(response.contains("x-spaced: a\r\n") && response.contains("x-folded: b c\r\n"), "{response}");
+    assert!(response.contains("X-Spaced: a\r\n") && response.contains("X-Folded: b c\r\n"), "{response}");
     assert!(response.ends_with("hello"), "{response}");
 }
 
@@ -183,4 +216,24 @@ async fn pauses_lose_no_byte_and_turn_no_body_into_a_request() {
     assert!(large.matches('x').count() >= 8 << 20 && large.ends_with("\r\n\r\na\n"));
     let paced = ["--http1.1", "--rate", "4/s", "-w", "%{num_connects}", "https://shop.test/name?[1-3]"];
     assert_eq!(router.curl(&paced).await, "a\n1a\n0a\n0");
+}
+
+#[tokio::test]
+async fn a_client_that_gives_up_in_http2_frees_its_task() {
+    let mut router = Router::start(vec![route(&[echo("a").await])]).await;
+    let stream = router.send("").await;
+    let (mut sender, connection) = h2::client::handshake(stream).await.unwrap();
+    tokio::spawn(connection);
+    let path = router.dir.path().join("access.log");
+    router.change(|config| config.access_log = agent_router::AccessLog::File(path.clone())).await;
+    let mut get = |path: &str| {
+        let request = http::Request::get(format!("http://shop.test{path}")).body(()).unwrap();
+        sender.send_request(request, true).unwrap().0
+    };
+    let waiting = get("/never");
+    let streaming = get("/endless").await.unwrap();
+    assert!(streaming.headers().contains_key("date"));
+    drop((waiting, streaming));
+    let have_ended = async || std::fs::read_to_string(&path).unwrap().lines().count() == 2;
+    crate::harness::eventually("both requests end", have_ended).await;
 }

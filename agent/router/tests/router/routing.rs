@@ -79,18 +79,19 @@ async fn redirects_keep_path_and_query_and_spare_acme_challenges() {
 
 #[tokio::test]
 async fn a_route_sets_and_removes_headers() {
-    let pairs = |pairs: [(&str, &str); 2]| pairs.map(|(name, value)| (name.into(), value.into())).into();
+    let pairs =
+        |pairs: &[(&str, &str)]| pairs.iter().map(|&(name, value)| (name.into(), value.into())).collect();
     let router = Router::start(vec![Route {
-        request_headers: pairs([("Host", "inner.test"), ("User-Agent", "")]),
-        response_headers: pairs([("X-Frame-Options", "DENY"), ("Server", "")]),
+        request_headers: pairs(&[("Host", "inner.test"), ("Proxy-Authorization", "own"), ("User-Agent", "")]),
+        response_headers: pairs(&[("X-Frame-Options", "DENY"), ("Server", "")]),
         ..route(&[echo("a").await])
     }])
     .await;
     let seen = &router.seen(&["http://shop.test/"]).await["headers"];
     assert_eq!([&seen["host"], &seen["x-forwarded-host"]], ["inner.test", "shop.test"]);
-    assert_eq!(seen.get("user-agent"), None);
+    assert_eq!((seen.get("user-agent"), &seen["proxy-authorization"]), (None, &"own".into()));
     let response = router.curl(&["-i", "http://shop.test/hop"]).await;
-    assert!(response.contains("x-frame-options: DENY") && !response.contains("server"), "{response}");
+    assert!(response.contains("X-Frame-Options: DENY") && !response.contains("Server"), "{response}");
 }
 
 #[tokio::test]
@@ -127,7 +128,7 @@ async fn a_cookie_keeps_a_client_with_its_task_while_that_is_there() {
 }
 
 #[tokio::test]
-async fn a_request_goes_to_another_task_only_if_nothing_was_sent() {
+async fn a_post_goes_to_another_task_only_if_nothing_was_sent() {
     let (_kept, refusing) = refusing();
     let good = echo("a").await;
     let mut router = Router::start(vec![route(&[refusing, good])]).await;

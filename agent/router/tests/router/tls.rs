@@ -20,9 +20,13 @@ async fn the_server_name_chooses_the_certificate_in_tls_1_2_and_1_3() {
         assert_eq!(router.codes(&[version[0], version[1], "https://shop.test/"]).await, "200");
         assert_eq!(router.codes(&[version[0], version[1], "https://www.shop.test/"]).await, "404");
     }
-    for args in [&["-servername", "a.b.shop.test"][..], &["-noservername"]] {
-        assert!(handshake(&router, args).await.contains("no peer certificate available"));
-    }
+    assert!(
+        handshake(&router, &["-servername", "a.b.shop.test"]).await.contains("no peer certificate available")
+    );
+    let nameless = handshake(&router, &["-noservername"]).await;
+    assert!(
+        nameless.contains("BEGIN CERTIFICATE") && !nameless.contains(&router.config.certificates[0].chain)
+    );
     router.change(|config| config.certificates[0] = certificate(HOST)).await;
     assert!(handshake(&router, &["-servername", HOST]).await.contains(&router.config.certificates[0].chain));
     assert!(!format!("{:?}", router.config).contains("PRIVATE"));
