@@ -40,7 +40,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // A password must not be printed by whoever prints a request.
     let keys = ".roadstead.v1.GetKeysResponse";
     let passphrase = ".roadstead.v1.BackupRequest";
-    let secrets = [".roadstead.v1.RegistryAuth", ".roadstead.v1.FileValue"];
+    let secrets =
+        [".roadstead.v1.RegistryAuth", ".roadstead.v1.FileValue", ".roadstead.v1.ExternalAccountBinding"];
     // Layers pass through by the gigabyte: their bytes are not copied once more.
     let layer = ".roadstead.v1.GetLayerResponse";
     // The controller compares these as bytes, which have to be the same each time.

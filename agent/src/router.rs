@@ -56,9 +56,17 @@ pub async fn stop(config: &Config) {
 
 /// Takes what the controller says that the router is to serve. Cheap to clone.
 #[derive(Debug, Clone, Default)]
-pub struct Router(watch::Sender<Option<proto::v1::Routing>>);
+pub struct Router(watch::Sender<Option<proto::v1::Routing>>, Challenges);
+
+/// The IDs of the ACME challenges that the router has taken.
+type Challenges = watch::Sender<Vec<u64>>;
 
 impl Router {
+    /// The IDs of the ACME challenges that the router can answer.
+    pub fn challenge_ids(&self) -> Vec<u64> {
+        self.1.borrow().clone()
+    }
+
     /// What the controller says. Nothing in a whole set means no routes.
     pub fn tell(&self, routing: Option<proto::v1::Routing>, is_whole: bool) {
         if routing.is_some() || is_whole {
@@ -76,6 +84,8 @@ impl Router {
             link,
             started: false,
             configured: None,
+            wanted_challenges: Vec::new(),
+            challenges: self.1.clone(),
         };
         shutdown.token().run_until_cancelled(supervisor.run(self.0.subscribe())).await;
         if shutdown.stop_containers() {
@@ -104,6 +114,9 @@ struct Supervisor<'a> {
     started: bool,
     /// The process that has all of the wanted configuration.
     configured: Option<u32>,
+    /// The IDs of the ACME challenges in the wanted configuration.
+    wanted_challenges: Vec<u64>,
+    challenges: Challenges,
 }
 
 impl Supervisor<'_> {
@@ -117,6 +130,7 @@ impl Supervisor<'_> {
             tokio::select! {
                 _ = told.changed() => {
                     let routing = told.borrow_and_update().clone();
+                    self.wanted_challenges = routing.iter().flat_map(|routing| routing.challenge_ids.clone()).collect();
                     wanted = routing.map(|routing| self.config.router.config(routing));
                     self.configured = None;
                 }
@@ -142,7 +156,12 @@ impl Supervisor<'_> {
             _ => self.start().await?,
         };
         if let Some(wanted) = wanted.filter(|_| self.configured != Some(pid)) {
-            self.client.configure(wanted).await?;
+            let configured = self.client.configure(wanted).await;
+            // A port that is in use, or one bad route, must not hold up the certificates of the whole cluster.
+            if matches!(configured, Ok(()) | Err(agent_router::Error::Partial(_))) {
+                self.challenges.send_replace(self.wanted_challenges.clone());
+            }
+            configured?;
             self.configured = Some(pid);
         } else if wanted.is_some() && self.link.borrow().connected {
             self.client.confirm().await?;

@@ -6,6 +6,7 @@ use controller_core::{NetworkPools, NodeId};
 use tokio::sync::watch;
 
 use crate::ca::{Ca, Role};
+use crate::certificates::Acknowledgements;
 use crate::error::ApiError;
 use crate::ids::SharedIds;
 use crate::leader::LeaderHandle;
@@ -25,6 +26,7 @@ pub(crate) struct Context {
     pub(crate) controllers: NodeClients,
     pub(crate) own: Own,
     pub(crate) pools: Arc<NetworkPools>,
+    pub(crate) challenges: Acknowledgements,
     pub(crate) closing: Closing,
 }
 

@@ -133,12 +133,23 @@ pub async fn serve(
     let (close, closing) = watch::channel(false);
     let roots = rotation::run(store.clone(), ca.clone(), Arc::clone(&own), admin_dir.clone());
     let renewal = tls::keep_fresh(own, ca.clone(), admin_dir);
-    let certificates = crate::certificates::run(store.clone(), ca.clone(), acme_dns_hook);
+    let challenges = crate::certificates::Acknowledgements::default();
+    let certificates = crate::certificates::run(store.clone(), ca.clone(), challenges.clone(), acme_dns_hook);
     let forget = forget_removed_nodes(store.clone(), nodes.clone());
     let links = group::keep_links(store.clone(), me.clone(), controllers.clone());
     let closing = Closing(closing);
-    let context =
-        Context { store, leader, ca, ids, nodes, controllers, own: me, pools, closing: closing.clone() };
+    let context = Context {
+        store,
+        leader,
+        ca,
+        ids,
+        nodes,
+        controllers,
+        own: me,
+        pools,
+        challenges,
+        closing: closing.clone(),
+    };
     let members = group::keep_members(context.clone());
     let deploys = crate::stack::run(context.clone());
     let server = Server::builder()

@@ -37,6 +37,12 @@ pub mod v1 {
         }
     }
 
+    impl std::fmt::Debug for ExternalAccountBinding {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.debug_struct("ExternalAccountBinding").field("key_id", &self.key_id).finish_non_exhaustive()
+        }
+    }
+
     impl std::fmt::Debug for FileValue {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
             write!(f, "FileValue({} bytes)", self.data.len())

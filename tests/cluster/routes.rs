@@ -1,6 +1,7 @@
 //! Routes: host names that every node serves over HTTPS, asked for with curl from a host outside the cluster.
 
 mod acme;
+mod authority;
 mod caddy;
 mod options;
 mod own;

@@ -58,7 +58,7 @@ const BOUNDARIES: &[Boundary] = &[
     Boundary {
         manifest: "controller/core",
         ours: &["container-spec"],
-        others: Others::Only(&["serde", "thiserror", "rpds", "prost", "hex"]),
+        others: Others::Only(&["serde", "thiserror", "rpds", "prost", "hex", "psl"]),
     },
     Boundary {
         manifest: "controller",

@@ -20,6 +20,7 @@ use tracing::{info, warn};
 use super::{Link, Session, host};
 use crate::fabric::Fabric;
 use crate::identity::Identity;
+use crate::router::Router;
 use crate::tls::{self, DialError};
 use agent_task::assignment::{AssignmentSet, ChainError};
 
@@ -151,12 +152,12 @@ async fn converse(
                 Some(SessionResponse { message: Some(Down::Assignments(assignments)) }) => {
                     told |= assignments.complete;
                     let applying = apply(session, workers, &welcome.node_id, &mut set, assignments);
-                    with_heartbeats(applying, MAX_BUSY, &mut beat, up).await?;
+                    with_heartbeats(applying, MAX_BUSY, &mut beat, up, &session.duties.router).await?;
                 }
                 Some(_) => return Err(SessionError::Protocol("expected an Assignments message")),
                 None => return Ok(()),
             },
-            _ = beat.tick() => send_heartbeat(up).await?,
+            _ = beat.tick() => send_heartbeat(up, &session.duties.router).await?,
             // Not before the whole set: until then the controller may not know the tasks.
             statuses = &mut batch, if told => {
                 batch.set(session.reports.batch());
@@ -202,13 +203,14 @@ async fn with_heartbeats(
     limit: Duration,
     beat: &mut Interval,
     up: &mpsc::Sender<SessionRequest>,
+    router: &Router,
 ) -> Result<(), SessionError> {
     let mut work = pin!(work);
     let began = Instant::now();
     while began.elapsed() < limit {
         tokio::select! {
             result = &mut work => return result,
-            _ = beat.tick() => send_heartbeat(up).await?,
+            _ = beat.tick() => send_heartbeat(up, router).await?,
         }
     }
     warn!(
@@ -217,8 +219,9 @@ async fn with_heartbeats(
     work.await
 }
 
-async fn send_heartbeat(up: &mpsc::Sender<SessionRequest>) -> Result<(), SessionError> {
-    send(up, Up::Heartbeat(Heartbeat { clock_ms: crate::clock::now_ms() })).await
+async fn send_heartbeat(up: &mpsc::Sender<SessionRequest>, router: &Router) -> Result<(), SessionError> {
+    let heartbeat = Heartbeat { clock_ms: crate::clock::now_ms(), challenge_ids: router.challenge_ids() };
+    send(up, Up::Heartbeat(heartbeat)).await
 }
 
 async fn send(up: &mpsc::Sender<SessionRequest>, message: Up) -> Result<(), SessionError> {
@@ -259,7 +262,7 @@ mod tests {
             tokio::time::sleep(30 * period).await;
             Ok(())
         };
-        with_heartbeats(work, 3 * period, &mut beat, &up).await.unwrap();
+        with_heartbeats(work, 3 * period, &mut beat, &up, &Router::default()).await.unwrap();
         assert!(sent.len() <= 5, "{} heartbeats", sent.len());
     }
 }

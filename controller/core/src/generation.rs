@@ -50,7 +50,7 @@ impl Command {
                 commands.iter().map(Self::generation).fold(step.generation(), u32::max)
             }
             Self::SetStrictDefaults { .. } | Self::LocateVolumes { .. } | Self::ForgetVolume { .. } => 6,
-            Self::Routing(_) => 5,
+            Self::Routing(change) => change.generation(),
             Self::SetAbsence { .. } => 4,
             Self::CreateFile { file } if file.is_template() => 3,
             Self::UpdateFile { value: Some(value), .. } if value.is_template => 3,

@@ -21,6 +21,7 @@
 
 pub mod apply;
 pub mod assign;
+pub mod certificates;
 pub mod check;
 pub mod command;
 pub mod control;

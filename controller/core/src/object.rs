@@ -1,5 +1,6 @@
 //! The objects a cluster is made of, as they are stored. Each carries a version that grows with every write.
 
+pub mod acme;
 mod audit;
 mod cluster;
 mod container;

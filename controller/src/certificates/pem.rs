@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime};
 use base64::Engine as _;
 use container_spec::route::covers;
 use controller_core::Timestamp;
+use instant_acme::CertificateIdentifier;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose,
     IsCa, Issuer, KeyPair, KeyUsagePurpose,
@@ -13,7 +14,7 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use sha2::{Digest as _, Sha256};
-use x509_parser::extensions::GeneralName;
+use x509_parser::extensions::{GeneralName, ParsedExtension};
 
 use super::Error;
 
@@ -29,6 +30,13 @@ const MAX_PEM: usize = 64 << 10;
 pub(super) struct Pair {
     pub(super) chain: String,
     pub(super) key: String,
+}
+
+/// The life of a certificate.
+pub(super) struct Validity {
+    pub(super) from: Timestamp,
+    pub(super) renew_at: Timestamp,
+    pub(super) expires_at: Timestamp,
 }
 
 fn other(why: impl Into<String>) -> Error {
@@ -55,8 +63,8 @@ impl Pair {
         Ok(Self { chain, key: encode(label, key.secret_der()) })
     }
 
-    /// Checks that it can be served for `host`. Returns when to renew it, and when it expires.
-    pub(super) fn check(&self, host: &str, now: Timestamp) -> Result<(Timestamp, Timestamp), Error> {
+    /// Checks that it can be served for `host`.
+    pub(super) fn check(&self, host: &str, now: Timestamp) -> Result<Validity, Error> {
         let leaf = CertificateDer::from_pem_slice(self.chain.as_bytes());
         let leaf = leaf.map_err(|_| other("there is no certificate in PEM"))?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes()).map_err(|_| other("there is no key"))?;
@@ -76,7 +84,7 @@ impl Pair {
         }
         // Never at once: a backdated certificate would be ordered again and again.
         let renew_at = from.plus(until.since(from) / 3 * 2).max(now.plus(until.since(now) / 3));
-        Ok((renew_at, until))
+        Ok(Validity { from, renew_at, expires_at: until })
     }
 }
 
@@ -128,8 +136,38 @@ pub(super) fn challenge(host: &str, digest: &[u8]) -> Result<Pair, Error> {
     Ok(Pair { chain: params.self_signed(&key)?.pem(), key: key.serialize_pem() })
 }
 
-/// A certificate request in DER, and its new key in PEM.
-pub(super) fn request(host: &str) -> Result<(Vec<u8>, String), Error> {
-    let key = KeyPair::generate()?;
-    Ok((params(&[host], 1)?.serialize_request(&key)?.der().to_vec(), key.serialize_pem()))
+/// A new private key in PEM.
+pub(super) fn new_key() -> Result<String, Error> {
+    Ok(KeyPair::generate()?.serialize_pem())
+}
+
+/// A certificate request in DER, for a key in PEM.
+pub(super) fn request(host: &str, key: &str) -> Result<Vec<u8>, Error> {
+    Ok(params(&[host], 1)?.serialize_request(&KeyPair::from_pem(key)?)?.der().to_vec())
+}
+
+/// What a directory knows the first certificate of a chain by (RFC 9773, 4.1).
+pub(super) fn identifier(chain: &str) -> Option<CertificateIdentifier<'static>> {
+    let leaf = CertificateDer::from_pem_slice(chain.as_bytes()).ok()?;
+    let (_, parsed) = x509_parser::parse_x509_certificate(&leaf).ok()?;
+    let authority = parsed.iter_extensions().find_map(|extension| match extension.parsed_extension() {
+        ParsedExtension::AuthorityKeyIdentifier(authority) => authority.key_identifier.as_ref(),
+        _ => None,
+    })?;
+    Some(CertificateIdentifier::new(authority.0.into(), parsed.raw_serial().into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_identifier_of_a_certificate_keeps_the_leading_zero_of_its_serial_number() {
+        let key = KeyPair::generate().unwrap();
+        let mut params = params(&["shop.test"], 1).unwrap();
+        params.serial_number = Some(0x8765_4321.into());
+        params.key_identifier_method = rcgen::KeyIdMethod::PreSpecified(vec![0xfb, 0xff, 0xfe]);
+        params.use_authority_key_identifier_extension = true;
+        assert_eq!(identifier(&params.self_signed(&key).unwrap().pem()).unwrap().to_string(), "-__-.AIdlQyE");
+    }
 }

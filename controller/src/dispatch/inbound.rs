@@ -25,7 +25,8 @@ pub(super) async fn run(
     while let Some(request) = requests.message().await? {
         let next = Instant::now() + PACE;
         match request.message {
-            Some(Up::Heartbeat(v1::Heartbeat { clock_ms })) => {
+            Some(Up::Heartbeat(v1::Heartbeat { clock_ms, challenge_ids })) => {
+                context.challenges.set(node, &challenge_ids);
                 context.leader.send(Input::Heartbeat { node }).await;
                 follow_clock(context, node, clock_ms).await;
             }

@@ -7,7 +7,7 @@ use proto::v1;
 use sha2::{Digest as _, Sha256};
 
 use crate::ca::Ca;
-use crate::certificates::open_key;
+use crate::certificates::{challenge_id, open_key};
 
 /// What one agent was told last.
 #[derive(Debug, Default)]
@@ -35,8 +35,8 @@ impl Told {
 fn routing(ca: &Ca, state: &State) -> v1::Routing {
     let routes = routes::addresses(state).iter().map(|shares| route(state, shares)).collect();
     let mut message = v1::Routing { routes, ..v1::Routing::default() };
-    for host in routes::secure_hosts(state).into_keys() {
-        let Some(kept) = state.routing().hosts.get(host) else { continue };
+    for (host, kept) in controller_core::certificates::in_use(state) {
+        message.challenge_ids.extend(kept.challenge.as_ref().map(challenge_id));
         message
             .certificates
             .extend(kept.issued.as_ref().and_then(|issued| certificate(ca, host, &issued.pair)));
@@ -65,7 +65,7 @@ fn route(state: &State, shares: &[Share<'_>]) -> v1::ServedRoute {
 }
 
 fn certificate(ca: &Ca, host: &str, pair: &KeyPair) -> Option<v1::ServedCertificate> {
-    let Some(data) = open_key(ca, host, pair) else {
+    let Some(data) = open_key(ca, host, &pair.key) else {
         tracing::error!(host, "cannot decrypt the key of a route's certificate");
         return None;
     };

@@ -1,6 +1,7 @@
 //! `ctl cluster`: what the cluster is, and tokens to join it.
 
 mod backup;
+mod certificates;
 mod lock;
 mod rotation;
 mod routing;
@@ -50,6 +51,8 @@ pub enum Command {
         #[arg(long)]
         root_certificate: bool,
     },
+    /// Replace the certificates of routes now, with new keys, and wait until that is done
+    RenewCertificates(certificates::Args),
     /// Rotate the root certificate and wait until all reachable nodes use the new one
     RotateRoot {
         /// Do not wait for the rotation to finish
@@ -170,6 +173,7 @@ struct Token {
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
         Command::Backup(args) => backup::run(global, args).await?,
+        Command::RenewCertificates(args) => certificates::renew(global, args).await?,
         Command::Root => rotation::show(global).await?,
         Command::RotateRoot { detach } => rotation::run(global, detach).await?,
         Command::Routing { root_certificate } => routing::show(global, root_certificate).await?,
@@ -197,6 +201,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             let mut control = super::control(global).await?;
             let cluster = control.get_cluster(GetClusterRequest {}).await?.into_inner();
             output::list(global.output, &[ClusterRow::from(cluster)]);
+            certificates::warn(global).await;
         }
         Command::Token { role, ttl } => {
             let join = match role.as_str() {

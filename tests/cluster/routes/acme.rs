@@ -1,13 +1,14 @@
 //! ACME against pebble, on the first host. Its DNS server points every name at another node.
 
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 
 use itest::controllers::Controllers;
-use itest::host::{Host, Lan};
-use itest::{dev, programs, wait};
+use itest::host::Lan;
+use itest::{programs, wait};
+use serde_json::{Value, json};
 
-use super::{Browser, HELLO, Server, certificate, ctl, refusal, self_signed};
+use super::authority::{Authority, EXTERNAL_KEY};
+use super::{Browser, HELLO, Server, certificate, ctl, refusal};
 use crate::SOON;
 use crate::net::hosts::{Cluster, text};
 
@@ -18,48 +19,13 @@ echo "$1 $2" >> "$0.log"
 exec curl -fsS --noproxy '*' -d "{\"host\":\"$2\",\"value\":\"$3\"}" "http://127.0.0.1:8055/$verb-txt"
 "#;
 
-fn directory(host: &Host) -> String {
-    format!("https://{}:14000/dir", host.address())
-}
-
-/// Starts pebble and its DNS server, and writes the root of what it issues to `acme.pem`.
-fn pebble(host: &Host, names_lead_to: &Host, dir: &Path, lifetime_seconds: u32) -> [Server; 2] {
-    programs::need("pebble", "pebble");
-    self_signed(dir, "pebble", &format!("IP:127.0.0.1,IP:{}", host.address()));
-    let config = serde_json::json!({ "pebble": {
-        "listenAddress": format!("{}:14000", host.address()), "managementListenAddress": "127.0.0.1:15000",
-        "certificate": dir.join("pebble.crt"), "privateKey": dir.join("pebble.key"),
-        "httpPort": 80, "tlsPort": 443, "certificateValidityPeriod": lifetime_seconds,
-    } });
-    std::fs::write(dir.join("pebble.json"), config.to_string()).expect("the test's directory is writable");
-    let mut dns = host.command("pebble-challtestsrv");
-    dns.args([
-        "-http01=",
-        "-https01=",
-        "-tlsalpn01=",
-        "-defaultIPv6=",
-        "-defaultIPv4",
-        names_lead_to.address(),
-    ]);
-    dns.args(["-dns01", "127.0.0.1:8053", "-management", "127.0.0.1:8055"]);
-    let mut pebble = host.command("pebble");
-    pebble.args(["-dnsserver", "127.0.0.1:8053", "-config"]).arg(dir.join("pebble.json"));
-    pebble.envs([("PEBBLE_VA_NOSLEEP", "1"), ("PEBBLE_WFE_NONCEREJECT", "0"), ("PEBBLE_AUTHZREUSE", "0")]);
-    let servers =
-        [Server::start(&mut dns, &dir.join("dns.log")), Server::start(&mut pebble, &dir.join("pebble.log"))];
-    wait::until("pebble answers", SOON, || {
-        let mut curl = host.command("curl");
-        curl.args(["-fsS", "--noproxy", "*", "--cacert", "pebble.crt", "-o", "acme.pem"]).current_dir(dir);
-        let output = programs::output(curl.arg("https://127.0.0.1:15000/roots/0"));
-        if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
-    });
-    servers
-}
-
-fn use_pebble(cluster: &Cluster<'_>, host: &Host, dir: &Path) {
-    let ca = dir.join("pebble.crt");
-    let options = format!("--acme-accept-terms --acme-email ops@shop.test --acme-ca {}", ca.display());
-    ctl(cluster, &format!("cluster update --acme-directory {} {options}", directory(host)));
+/// Waits until `ctl cluster routing` shows a field that contains `part`.
+#[track_caller]
+fn setting(cluster: &Cluster<'_>, field: &str, part: &str) -> Value {
+    wait::until(&format!("{field} contains {part}"), SOON, || {
+        let settings = cluster.controller.json(&["cluster", "routing"])[0].clone();
+        if text(&settings, field).contains(part) { Ok(settings) } else { Err(settings.to_string()) }
+    })
 }
 
 #[test]
@@ -71,18 +37,22 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     let root = dir.path();
     let mut cluster = Cluster::start(&hosts, root);
     cluster.extend_timeouts();
-    let _pebble = pebble(&hosts[0], &hosts[1], root, 86_400);
+    let authority = Authority::start(&hosts[0], &hosts[1], root, &Value::Null);
     let browser = Browser { host: &outside, roots: root.join("acme.pem") };
     let everywhere = |url: &str| hosts.iter().for_each(|node| drop(browser.sees(node, url, "HTTP/2 200")));
     ctl(&cluster, &format!("service create --name web --route http.test=80 {HELLO}"));
     certificate(&cluster, "http.test", "valid", "internal");
-    assert!(
-        refusal(&cluster, &format!("cluster update --acme-directory {}", directory(&hosts[0])))
-            .contains("terms")
-    );
-    use_pebble(&cluster, &hosts[0], root);
+
+    // The router of a node whose agent is away serves on, and would not know the challenge.
+    cluster.kill_agent(1);
+    ctl(&cluster, &authority.choice("/dir"));
+    let failed = certificate(&cluster, "http.test", "failed", "internal");
+    assert!(text(&failed, "error").contains("has not reached the router on node n1;"), "{failed}");
+    assert_eq!(authority.requests("challenge "), 0);
+    cluster.start_agent(1);
     certificate(&cluster, "http.test", "valid", "acme");
     everywhere("https://http.test/");
+    assert_eq!(authority.requests("new-order "), 1);
 
     ctl(&cluster, "cluster update --acme-challenge tls-alpn-01");
     ctl(&cluster, "service update --route-add alpn.test=80 --route-add *.dns.test=80 web");
@@ -106,9 +76,15 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     });
     certificate(&cluster, "*.dns.test", "valid", "acme");
     everywhere("https://any.dns.test/");
-    let log = |name: &str| std::fs::read_to_string(root.join(name)).unwrap_or_default();
-    assert_eq!(log("hook.log"), "present _acme-challenge.dns.test.\ncleanup _acme-challenge.dns.test.\n");
-    assert_eq!(log("pebble.log").matches("Issued certificate").count(), 3, "{}", log("pebble.log"));
+    wait::until("the hook has added and removed one record", SOON, || {
+        let log = std::fs::read_to_string(root.join("hook.log")).unwrap_or_default();
+        let calls = "present _acme-challenge.dns.test.\ncleanup _acme-challenge.dns.test.\n";
+        if log == calls { Ok(()) } else { Err(log) }
+    });
+    ctl(&cluster, "service update --route-add api.dns.test=80 web");
+    assert_eq!(certificate(&cluster, "api.dns.test", "valid", "acme")["certificate_host"], "*.dns.test");
+    everywhere("https://api.dns.test/");
+    authority.has_issued(3);
     cluster.end();
 }
 
@@ -120,11 +96,11 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
     cluster.extend_timeouts();
-    let _pebble = pebble(&hosts[0], &hosts[0], root, 15);
+    let authority = Authority::start(&hosts[0], &hosts[0], root, &json!({ "certificateValidityPeriod": 15 }));
     let mut curl = hosts[0].command("curl");
     curl.args(["-fsS", "--noproxy", "*", "-d", r#"{"host":"lost.test."}"#]);
     programs::succeed(curl.arg("http://127.0.0.1:8055/set-servfail"));
-    use_pebble(&cluster, &hosts[0], root);
+    ctl(&cluster, &format!("{} --acme-accept-terms", authority.choice("/dir")));
     ctl(&cluster, &format!("service create --name web --route shop.test=80 --route lost.test=80 {HELLO}"));
     let first = text(&certificate(&cluster, "shop.test", "valid", "acme"), "expires_at");
     wait::until("it is renewed", SOON, || {
@@ -142,40 +118,93 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
 }
 
 #[test]
-fn the_next_leader_takes_over_an_order() {
+fn a_certificate_outlasts_faults_at_every_step_and_changes_of_the_settings() {
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = [lan.host("n0")];
+    let root = dir.path();
+    let cluster = Cluster::start(&hosts, root);
+    cluster.extend_timeouts();
+    let required = json!({ "externalAccountBindingRequired": true });
+    let mut authority = Authority::start(&hosts[0], &hosts[0], root, &required);
+    let browser = Browser { host: &hosts[0], roots: root.join("acme.pem") };
+    ctl(&cluster, &authority.choice("/dir"));
+    setting(&cluster, "acme_account_error", "--acme-eab-key-id");
+    std::fs::write(root.join("eab"), EXTERNAL_KEY).expect("the test's directory is writable");
+    let binding = format!("--acme-eab-key-id customer --acme-eab-key-file {}", root.join("eab").display());
+    ctl(&cluster, &format!("cluster update {binding}"));
+    let settings = setting(&cluster, "acme_account", "/my-account/");
+    assert!(!settings.to_string().contains(EXTERNAL_KEY), "{settings}");
+    ctl(&cluster, "cluster update --acme-email ops@shop.test");
+    authority.gets(r#"account pass {"contact": ["mailto:ops@shop.test"]}"#);
+
+    authority.fail("directory", &["503"]);
+    authority.fail("nonce", &["503 1"]);
+    authority.fail("new-order", &["drop"]);
+    authority.fail("authorization", &["404"]);
+    authority.fail("challenge", &["500"]);
+    authority.fail("order", &["garbage"]);
+    authority.fail("finalize", &["drop"]);
+    authority.fail("certificate", &["503 1", "garbage"]);
+    ctl(&cluster, &format!("service create --name web --route shop.test=80 {HELLO}"));
+    authority.gets("renewal-info pass");
+    browser.sees(&hosts[0], "https://shop.test/", "HTTP/2 200");
+    authority.has_issued(1);
+
+    // The directory withdraws the renewed certificate, as it does before a revocation.
+    authority.fail("renewal-info", &["now"]);
+    ctl(&cluster, "cluster renew-certificates shop.test");
+    wait::until("the directory is asked about the third certificate", SOON, || {
+        if authority.requests("renewal-info ") == 3 { Ok(()) } else { Err(String::new()) }
+    });
+    assert!(authority.requests(r#""replaces""#) > 0);
+    let expiry = || certificate(&cluster, "shop.test", "valid", "acme")["expires_at"].clone();
+    let good = expiry();
+    ctl(&cluster, &format!("{} {binding}", authority.choice("/staging/dir")));
+    ctl(&cluster, "cluster renew-certificates --all");
+    ctl(&cluster, "service update --tls internal web");
+    certificate(&cluster, "shop.test", "valid", "internal");
+    ctl(&cluster, "service update --tls acme web");
+    assert_eq!(certificate(&cluster, "shop.test", "valid", "acme")["acme_directory"], authority.url("/dir"));
+    ctl(&cluster, &format!("{} {binding}", authority.choice("/dir")));
+    assert_eq!(expiry(), good);
+    assert_eq!(setting(&cluster, "acme_account", "")["acme_account"], settings["acme_account"]);
+    authority.has_issued(4);
+
+    authority.fail("new-order", &["429 122400"]);
+    assert!(refusal(&cluster, "cluster renew-certificates shop.test").contains("429 Too Many Requests"));
+    assert!(refusal(&cluster, "cluster renew-certificates shop.test").contains("Retry-After"));
+    assert!(programs::said(&cluster.attempt(&["cluster", "info"])).contains("shop.test cannot be renewed"));
+    browser.sees(&hosts[0], "https://shop.test/", "HTTP/2 200");
+
+    authority.reset(&required);
+    ctl(&cluster, "service update --route-add blog.test=80 web");
+    browser.sees(&hosts[0], "https://blog.test/", "HTTP/2 200");
+    authority.has_issued(1);
+    cluster.end();
+}
+
+#[test]
+fn the_next_leader_downloads_the_certificate_that_was_issued() {
     let lan = Lan::new();
     let dir = crate::scratch();
     let hosts = ["n0", "n1", "n2"].map(|name| lan.host(name));
     let root = dir.path();
     let mut group = Controllers::start(&hosts, root);
-    let leader = group.leader();
-    let node = (leader + 1) % 3;
+    let node = (group.leader() + 1) % 3;
     let listen = format!("{}:7444", hosts[node].address());
     let mut agent = itest::node::agent(&hosts[node], root, "n", &group.address(node), &listen);
     group.wait_for_nodes(1);
-    let [dns, _pebble] = pebble(&hosts[0], &hosts[node], root, 86_400);
+    let authority = Authority::start(&hosts[0], &hosts[node], root, &Value::Null);
     let ctl = |line: &str| group.ctl(&line.split(' ').collect::<Vec<_>>());
-    let directory = directory(&hosts[0]);
-    let ca = root.join("pebble.crt");
-    ctl(&format!(
-        "cluster update --acme-directory {directory} --acme-accept-terms --acme-ca {}",
-        ca.display()
-    ));
-
-    // Without DNS, pebble cannot finish its validation.
-    dev::kill(dns.0.id(), "STOP");
+    ctl(&authority.choice("/dir"));
+    authority.fail("certificate", &["hang"]);
     ctl(&format!("service create --detach --name web --route shop.test=80 {HELLO}"));
-    wait::until("the order is being validated", SOON, || {
-        let log = std::fs::read_to_string(root.join("pebble.log")).unwrap_or_default();
-        if log.contains("Attempting to validate") { Ok(()) } else { Err(log) }
-    });
-    group.kill(leader, "KILL");
-    dev::kill(dns.0.id(), "CONT");
-    Browser { host: &hosts[0], roots: root.join("acme.pem") }.sees(
-        &hosts[node],
-        "https://shop.test/",
-        "HTTP/2 200",
-    );
+    authority.gets("certificate hang");
+    group.kill(group.leader(), "KILL");
+    let browser = Browser { host: &hosts[0], roots: root.join("acme.pem") };
+    browser.sees(&hosts[node], "https://shop.test/", "HTTP/2 200");
+    authority.has_issued(1);
     drop(agent.stdin.take());
     agent.wait().expect("it was our child");
 }

@@ -40,6 +40,16 @@ fn a_certificate_from_secrets_is_served_until_a_good_one_replaces_it() {
     ctl(&cluster, &format!("secret update key {}", file("new.key")));
     sees("new.crt");
     assert_eq!(certificate(&cluster, "www.shop.test", "valid", "secret")["error"], "");
+    assert!(refusal(&cluster, "cluster renew-certificates www.shop.test").contains("ctl secret update crt"));
+
+    // A route below a wildcard is served with the wildcard's certificate.
+    ctl(&cluster, &format!("secret create any-crt {}", file("old.crt")));
+    ctl(&cluster, &format!("secret create any-key {}", file("old.key")));
+    ctl(&cluster, "service update --route-add *.shop.test=80,tls=secret:any-crt:any-key web");
+    ctl(&cluster, "service update --route-add api.shop.test=80 web");
+    assert_eq!(certificate(&cluster, "api.shop.test", "valid", "secret")["certificate_host"], "*.shop.test");
+    let browser = Browser { host: &outside, roots: root.join("old.crt") };
+    browser.sees(&hosts[0], "https://api.shop.test/", "HTTP/2 200");
     cluster.end();
 }
 

@@ -123,6 +123,9 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::UpdateUser { user } => plain("update", format!("user {} ({})", user.name, user.role)),
         Command::RemoveUser { name } => plain("remove", format!("user {name}")),
         Command::CreateToken { .. } => plain("create", "join token".to_owned()),
+        Command::Routing(crate::object::routing::RoutingChange::Renew(hosts)) => {
+            plain("renew", format!("certificates of {}", hosts.join(", ")))
+        }
         Command::Routing(_) => plain("change", "settings of routes".to_owned()),
         Command::SetAbsence { .. } => plain("change", "how long nodes may be away".to_owned()),
         Command::SetStrictDefaults { .. } => plain("change", "security defaults of stacks".to_owned()),

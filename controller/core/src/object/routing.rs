@@ -4,7 +4,13 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 
-use crate::{object::Sealed, time::Timestamp};
+use crate::{
+    object::{
+        Sealed,
+        acme::{Directory, Edit},
+    },
+    time::Timestamp,
+};
 
 /// Settings and certificates of routes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -14,10 +20,30 @@ pub struct Routing {
     pub settings: RouteSettings,
     /// The internal CA for routes, made when it is first needed. It is unrelated to the cluster's root.
     pub authority: Option<KeyPair>,
-    /// The account at the ACME directory.
+    /// The ACME account that generations before 7 kept. An entry of `directories` with its URL overrides it.
     pub account: Option<AcmeAccount>,
+    /// In the order of their first use.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub directories: Vec<Arc<Directory>>,
     /// By host name.
     pub hosts: BTreeMap<String, Arc<HostCertificate>>,
+}
+
+impl Routing {
+    /// What is kept about the directory with this URL.
+    #[must_use]
+    pub fn directory(&self, url: &str) -> Option<&Directory> {
+        self.directories.iter().find(|directory| directory.url == url).map(Arc::as_ref)
+    }
+
+    /// The account at the directory with this URL.
+    #[must_use]
+    pub fn account_at(&self, url: &str) -> Option<&AcmeAccount> {
+        match self.directory(url) {
+            Some(directory) => directory.account.as_ref(),
+            None => self.account.as_ref().filter(|account| account.directory == url),
+        }
+    }
 }
 
 /// What administrators set.
@@ -34,6 +60,21 @@ pub struct RouteSettings {
     pub acme_email: String,
     /// How to prove control of a name; `None` chooses for each order.
     pub acme_challenge: Option<ChallengeKind>,
+    /// For directories that require external account binding.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acme_binding: Option<ExternalAccount>,
+    /// Whether to keep to Let's Encrypt's rate limits; `None` chooses by the directory.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub acme_rate_limits: Option<bool>,
+}
+
+/// The credentials that bind an ACME account to a customer of the directory's operator (RFC 8555, 7.3.4).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExternalAccount {
+    /// The ID of the key.
+    pub key_id: String,
+    /// The HMAC key, encrypted.
+    pub key: Sealed,
 }
 
 /// The ACME challenges.
@@ -77,8 +118,11 @@ pub struct KeyPair {
 pub struct AcmeAccount {
     /// The directory's URL.
     pub directory: String,
-    /// The contact that it was created with.
+    /// The contact that the directory has.
     pub email: String,
+    /// The key ID of the external account that it is bound to; empty for none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub key_id: String,
     /// Its URL and key, encrypted.
     pub credentials: Sealed,
 }
@@ -99,8 +143,14 @@ pub enum Issuer {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct HostCertificate {
-    /// What routers serve. It stays until a better one is there.
+    /// What routers serve. It stays until a better one is there. Without one they serve the wildcard's.
     pub issued: Option<Issued>,
+    /// ACME certificates that are not served now, at most one for each directory.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub spares: Vec<Issued>,
+    /// Whether an administrator has asked for a new certificate.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    pub must_renew: bool,
     /// What routers answer while an order is open.
     pub challenge: Option<Challenge>,
     /// The last attempt, if it failed.
@@ -118,6 +168,23 @@ pub struct Issued {
     pub renew_at: Timestamp,
     /// When it expires.
     pub expires_at: Timestamp,
+    /// When to renew it according to its directory's renewal information (RFC 9773).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub advised_at: Option<Timestamp>,
+}
+
+impl Issued {
+    /// When it is to be renewed.
+    #[must_use]
+    pub fn due_at(&self) -> Timestamp {
+        self.advised_at.unwrap_or(self.renew_at)
+    }
+
+    /// The URL of its ACME directory, if it is from one.
+    #[must_use]
+    pub fn directory(&self) -> Option<&str> {
+        if let Issuer::Acme(url) = &self.issuer { Some(url) } else { None }
+    }
 }
 
 /// An ACME challenge that routers answer.
@@ -142,13 +209,25 @@ pub struct Failure {
     pub issuer: Issuer,
     /// What went wrong.
     pub error: String,
-    /// How many attempts in a row have failed.
+    /// How many attempts in a row were refused.
     pub count: u32,
+    /// How many attempts since the last refusal were interrupted by an error that may pass.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub interruptions: u32,
     /// When to try again; `None` if only a change can help.
     pub retry_at: Option<Timestamp>,
 }
 
+fn is_zero(number: &u32) -> bool {
+    *number == 0
+}
+
 impl HostCertificate {
+    /// The certificate that is served, and the spares.
+    pub fn all(&self) -> impl Iterator<Item = &Issued> {
+        self.issued.iter().chain(&self.spares)
+    }
+
     /// The last failure, if it is about this issuer.
     #[must_use]
     pub fn failure_of(&self, issuer: &Issuer) -> Option<&Failure> {
@@ -164,7 +243,7 @@ pub enum RoutingChange {
     Settings(RouteSettings),
     /// Sets the internal CA. Refused if there is one.
     Authority(KeyPair),
-    /// Replaces the ACME account.
+    /// Replaces the ACME account; only in logs of generations before 7.
     Account(AcmeAccount),
     /// Replaces the certificate of a host.
     Issued(String, Issued),
@@ -174,4 +253,25 @@ pub enum RoutingChange {
     Failed(String, Failure),
     /// Drops all that is kept for a host.
     Forget(String),
+    /// Asks for new certificates for these hosts now.
+    Renew(Vec<String>),
+    /// Makes these edits, then drops the orders and charges that have ended.
+    Edits {
+        /// The edits.
+        edits: Vec<Edit>,
+        /// The leader's time.
+        at: Timestamp,
+    },
+}
+
+impl RoutingChange {
+    /// The first generation that understands it.
+    #[must_use]
+    pub fn generation(&self) -> u32 {
+        match self {
+            Self::Settings(new) if new.acme_binding.is_some() || new.acme_rate_limits.is_some() => 7,
+            Self::Renew(_) | Self::Edits { .. } => 7,
+            _ => 5,
+        }
+    }
 }

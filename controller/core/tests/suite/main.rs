@@ -2,6 +2,7 @@
 //! must hold at scale. One test program, so that the cluster in memory is compiled once.
 
 mod agent;
+mod certificates;
 mod cluster;
 mod controllers;
 mod convergence;
