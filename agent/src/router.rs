@@ -12,7 +12,10 @@ use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
 use agent_router::Client;
+use rustix::process::{Pid, PidfdFlags, pidfd_open};
+use tokio::net::unix::pipe;
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tracing::{info, warn};
 
 pub use self::config::Options;
@@ -105,6 +108,19 @@ enum Error {
     Exited(PathBuf),
 }
 
+/// Returns when the process has ended; never without one, or if the kernel cannot tell.
+async fn exit_of(pid: Option<u32>) {
+    let open = |pid: u32| {
+        let handle = pidfd_open(Pid::from_raw(pid.try_into().ok()?)?, PidfdFlags::empty()).ok()?;
+        // It is no pipe, but is only polled like one.
+        pipe::Receiver::from_owned_fd_unchecked(handle).ok()
+    };
+    match pid.and_then(open) {
+        Some(handle) if handle.readable().await.is_ok() => {}
+        _ => std::future::pending().await,
+    }
+}
+
 struct Supervisor<'a> {
     client: Client,
     program: PathBuf,
@@ -124,6 +140,7 @@ impl Supervisor<'_> {
         let mut reported = None;
         // Until a controller has spoken, a router goes on with what it has.
         let mut wanted = None;
+        let mut restarted_at: Option<Instant> = None;
         told.mark_changed();
         loop {
             let is_idle = reported.is_none() && self.configured.is_none();
@@ -135,6 +152,10 @@ impl Supervisor<'_> {
                     self.configured = None;
                 }
                 () = tokio::time::sleep(CHECK_EVERY), if !is_idle => {}
+                // One that does not stay up is started again only by the next check.
+                () = exit_of(self.configured), if restarted_at.is_none_or(|at| at.elapsed() >= CHECK_EVERY) => {
+                    restarted_at = Some(Instant::now());
+                }
             }
             let problem = self.reconcile(wanted.as_ref()).await.err().map(|error| describe(&error));
             match &problem {
@@ -180,7 +201,7 @@ impl Supervisor<'_> {
         let mut child =
             command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).spawn()?;
         let pid = child.id();
-        let begun = tokio::time::Instant::now();
+        let begun = Instant::now();
         while child.try_wait()?.is_none() && begun.elapsed() < START_TIMEOUT {
             if let Ok(Some(status)) = self.client.status().await
                 && Some(status.pid) == pid

@@ -13,6 +13,7 @@ pub mod fetch;
 mod file;
 mod generic;
 mod names;
+mod probe;
 mod stack;
 pub mod supervisor;
 pub mod world;

@@ -16,6 +16,7 @@ mod node;
 mod one_off;
 mod root;
 mod route;
+mod route_check;
 mod service;
 mod stack;
 mod steer;

@@ -147,3 +147,9 @@ impl Manager {
         }
     }
 }
+
+/// Checks that a chain and a key in PEM can be served for `host`.
+pub(crate) fn check_pair(host: &str, chain: &[u8], key: &[u8]) -> Result<(), String> {
+    let checked = pem::Pair::read(chain, key).and_then(|pair| pair.check(host, clock()).map(drop));
+    checked.map_err(|error| error.to_string())
+}

@@ -19,6 +19,7 @@ mod inbound;
 mod outbound;
 mod registry;
 mod routing;
+mod served;
 mod session;
 
 use std::sync::Arc;

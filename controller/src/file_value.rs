@@ -1,10 +1,10 @@
 //! Values of secrets and configs on their way through the controller: encrypted before they are proposed, decrypted only
-//! into the message for a node whose task is about to start with them.
+//! into the message for a node whose task is about to start with them, or whose router needs them.
 
 use std::collections::BTreeSet;
 
 use controller_core::assign::{Assignment, AssignmentDiff};
-use controller_core::{File, FileId, FileKind, Sealed, SpecError};
+use controller_core::{File, FileId, FileKind, Sealed, SpecError, State};
 use proto::v1;
 
 use crate::ca::{Ca, CaError};
@@ -54,6 +54,12 @@ pub(crate) fn seal(ca: &Ca, id: &FileId, number: u64, value: &[u8]) -> Result<Se
 pub(crate) fn open(ca: &Ca, file: &File, number: u64) -> Option<Vec<u8>> {
     let Sealed(sealed) = &file.versions.get(&number)?.value;
     ca.unseal(&purpose(&file.id, number), sealed)
+}
+
+/// The newest value of a secret or config, which is the one that routes use.
+pub(crate) fn newest(ca: &Ca, state: &State, kind: FileKind, name: &str) -> Option<Vec<u8>> {
+    let file = state.file_by_name(kind, name)?;
+    open(ca, file, file.newest())
 }
 
 /// Adds to a message for a node what its tasks need to start.

@@ -8,7 +8,8 @@
 
 use std::collections::BTreeSet;
 
-use controller_core::{User, UserRole, spec::Constraint};
+use container_spec::route::Route;
+use controller_core::{User, UserRole, routes, spec::Constraint};
 use proto::v1::{self, FileKind, MountKind};
 
 /// Capabilities that every container has anyway, or may have: they reach nothing outside of it.
@@ -109,9 +110,23 @@ fn of_others(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String> {
         FileKind::Secret => ("secret", &file.source),
         FileKind::Config => ("config", &file.source),
     }));
-    let of_routes = spec.routes.iter().flat_map(|route| [&route.certificate_secret, &route.key_secret]);
-    let named = named.chain(of_routes.filter(|name| !name.is_empty()).map(|name| ("secret", name)));
     named.filter(|(_, name)| !user.may_change(name)).map(|(kind, name)| format!("{kind}={name}")).collect()
+}
+
+/// What routes need a rule for: secrets, configs and services of others, and forward authentication outside the cluster,
+/// which routers ask from the network of their hosts.
+pub(crate) fn of_routes(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String> {
+    let is_foreign = |name: &str| !user.services.is_empty() && !user.may_change(name);
+    let mut needed = BTreeSet::new();
+    for route in spec.routes.iter().filter_map(|route| Route::try_from(route.clone()).ok()) {
+        let files = routes::files(&route).filter(|(_, name)| is_foreign(name));
+        needed.extend(files.map(|(kind, name)| format!("{kind}={name}")));
+        needed.extend(match routes::auth_service(&route) {
+            Some((name, _)) => is_foreign(name).then(|| format!("service={name}")),
+            None => route.options.forward_auth.as_ref().map(|auth| format!("forward-auth={}", auth.url)),
+        });
+    }
+    needed
 }
 
 /// What of a specification a user may not ask for; nothing is refused to an administrator.
@@ -119,7 +134,9 @@ pub(crate) fn refused(spec: &v1::ServiceSpec, user: &User) -> Vec<String> {
     if user.role >= UserRole::Admin {
         return Vec::new();
     }
-    let all = asked(spec).into_iter().chain(of_others(spec, user));
+    let mut named = of_others(spec, user);
+    named.extend(of_routes(spec, user));
+    let all = asked(spec).into_iter().chain(named);
     all.filter(|one| !user.allowed.iter().any(|rule| covers(rule, one))).collect()
 }
 
@@ -305,6 +322,20 @@ mod tests {
         assert!(missing(UserRole::Operator, &["node-label=zone"], "node.labels.zone==").is_some());
         assert_eq!(missing(UserRole::Operator, &["privileged"], ""), None);
         assert_eq!(missing(UserRole::Admin, &rules, ""), None);
+    }
+
+    #[test]
+    fn a_route_names_only_what_its_user_may_use() {
+        let needs = |options: &str, services: &[&str]| {
+            let route: Route = format!("a.test=80,{options}").parse().unwrap();
+            let wanted = v1::ServiceSpec { routes: vec![route.into()], ..v1::ServiceSpec::default() };
+            refused(&wanted, &user(UserRole::Operator, services, &[])).join(" ")
+        };
+        let foreign = "basic-auth=db-users,maintenance-page=db-page,forward-auth=http://db";
+        assert_eq!(needs(foreign, &["web*"]), "config=db-page secret=db-users service=db");
+        assert_eq!(needs(foreign, &[]), "");
+        assert_eq!(needs("basic-auth=web-users,forward-auth=http://web-auth", &["web*"]), "");
+        assert_eq!(needs("forward-auth=https://auth.test/a", &[]), "forward-auth=https://auth.test/a");
     }
 
     #[test]

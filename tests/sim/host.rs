@@ -99,6 +99,7 @@ pub(crate) struct Entry {
     pub(crate) retry_at_ms: Option<u64>,
     pub(crate) failures: u32,
     pub(crate) busy: Option<Work>,
+    pub(crate) ports: agent_task::ports::Watch,
 }
 
 /// A piece of work on a container.
@@ -109,6 +110,8 @@ pub(crate) enum Work {
     Stop,
     Remove,
     Pause,
+    /// Tries the ports that routes lead to.
+    Probe,
 }
 
 impl Host {

@@ -125,6 +125,10 @@ impl World for Instant {
         Ok(())
     }
 
+    async fn probe(&self, _: &TaskAssignment, open: Vec<u32>) -> agent_task::ports::Probe {
+        agent_task::ports::Probe { open, ..Default::default() }
+    }
+
     async fn stop(&self, task_id: &str) -> Result<(), String> {
         self.running.lock().remove(task_id);
         Ok(())

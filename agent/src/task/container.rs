@@ -12,6 +12,7 @@ use agent_engine::isolation::NetworkMode;
 use agent_engine::network::spec::EndpointSpec;
 use agent_engine::{Container, ContainerState, Engine, EngineError, PortMapping};
 use agent_task::overlap::Writer;
+use agent_task::ports::Probe;
 use proto::v1::{NetworkAddress, TaskAssignment, TaskState};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -21,7 +22,7 @@ use super::fetch::Fetcher;
 use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
-use super::{archive, file, generic, stack, writers};
+use super::{archive, file, generic, probe, stack, writers};
 use crate::api::credentials;
 use crate::error::{describe, of_service_image};
 use crate::peer::Neighbours;
@@ -271,6 +272,13 @@ impl World for Containers {
             return Err(reason.into());
         }
         Ok(())
+    }
+
+    async fn probe(&self, task: &TaskAssignment, ports: Vec<u32>) -> Probe {
+        // As routers do: on its first network, and by IPv4 if that has both.
+        let first = endpoints(&task.addresses).into_iter().next();
+        let address = first.and_then(|first| first.ipv4.map(IpAddr::from).or(first.ipv6.map(IpAddr::from)));
+        probe::probe(&self.engine, &task.task_id, address, ports).await
     }
 
     async fn stop(&self, task_id: &str) -> Result<(), String> {

@@ -18,8 +18,9 @@ use crate::clock::now_ms;
 use crate::report::Reports;
 use crate::telemetry;
 use agent_task::assignment::Change;
-use agent_task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
+use agent_task::machine::{self, Action, Desired, Health, Observed, Seen, Task, retry_pause};
 use agent_task::overlap;
+use agent_task::ports::{Probe, Watch};
 use agent_task::status::Status;
 
 /// Tasks that are prepared side by side; more would only contend for disk and network.
@@ -71,6 +72,7 @@ pub fn start<W: World>(world: Arc<W>, reports: Reports, stop: CancellationToken)
         entries,
         work: JoinSet::new(),
         begun: BTreeMap::new(),
+        probes: JoinSet::new(),
         preparations,
         blocked: BTreeSet::new(),
         polled: BTreeSet::new(),
@@ -93,6 +95,10 @@ struct Entry {
     busy: Option<(Action, CancellationToken)>,
     /// Of a stack's task: its slot was given the anonymous volumes of older containers.
     has_adopted_volumes: bool,
+    /// Its ports that routes lead to.
+    ports: Watch,
+    /// Whether they are being probed, which holds up no other work.
+    is_probing: bool,
 }
 
 impl Entry {
@@ -144,6 +150,8 @@ struct Supervisor<W> {
     work: JoinSet<Result<(), Failure>>,
     /// What each piece of work under way is.
     begun: BTreeMap<tokio::task::Id, (String, Action)>,
+    /// Each with the ID of its task.
+    probes: JoinSet<(String, Probe)>,
     preparations: Arc<Semaphore>,
     /// Tasks that wait for another container to stop.
     blocked: BTreeSet<String>,
@@ -163,6 +171,10 @@ impl<W: World> Supervisor<W> {
                     Some(Message::Assigned(change)) => self.assign(change).await,
                     Some(Message::Touched(id)) => self.drive(&id),
                     None => return,
+                },
+                Some(probed) = self.probes.join_next() => match probed {
+                    Ok((id, probe)) => self.probed(&id, probe),
+                    Err(error) => warn!(%error, "the probe of a task's ports ended abnormally"),
                 },
                 Some(done) = self.work.join_next_with_id() => {
                     let (work, result) = match done {
@@ -227,7 +239,8 @@ impl<W: World> Supervisor<W> {
         }
         // What the controller has not heard was lost with the last session, and so may be news within a state.
         let may_be_lost = |status: &Status| {
-            let has_details = self.polled.contains(&id) || !status.slot_volumes.is_empty();
+            let has_details =
+                self.polled.contains(&id) || !status.slot_volumes.is_empty() || status.route_ports.is_some();
             is_new_session && status.state == heard && heard <= TaskState::Running && has_details
         };
         if let Some(status) =
@@ -269,6 +282,7 @@ impl<W: World> Supervisor<W> {
             container,
             fault: entry.fault.as_ref().map(|fault| fault.reason.clone()),
             retry_at_ms: entry.retry_at_ms,
+            ports: entry.ports.ports(&task),
         };
         let known = Task {
             state: entry.state(),
@@ -276,11 +290,43 @@ impl<W: World> Supervisor<W> {
             waits_for_health: task.stack.as_ref().is_some_and(|rules| rules.waits_for_health),
         };
         let action = machine::step(&known, desired, &observed, now_ms());
+        let is_healthy = matches!(observed.container, Seen::Running { health: Health::Good, .. });
+        if action == Action::Wait && is_healthy && entry.kept_running().is_some() {
+            self.probe(&task);
+        }
         if action == Action::Wait && is_to_start {
             self.polled.insert(id.to_owned());
             self.blocked.extend(observed.wait_reason.map(|_| id.to_owned()));
         }
         Some((task, action))
+    }
+
+    /// Begins the next probe of a task, if a port that a route leads to has not accepted a connection yet.
+    fn probe(&mut self, task: &Arc<TaskAssignment>) {
+        let Some(entry) = self.entries.get_mut(&task.task_id).filter(|entry| !entry.is_probing) else {
+            return;
+        };
+        let ports = entry.ports.missing(task);
+        if ports.is_empty() {
+            return;
+        }
+        entry.is_probing = true;
+        let pause = entry.ports.pause(task);
+        let world = Arc::clone(&self.world);
+        let task = Arc::clone(task);
+        self.probes.spawn(async move {
+            tokio::time::sleep(pause).await;
+            (task.task_id.clone(), world.probe(&task, ports).await)
+        });
+    }
+
+    fn probed(&mut self, id: &str, probe: Probe) {
+        let Some(entry) = self.entries.get_mut(id) else { return };
+        entry.is_probing = false;
+        if let Some((task, _)) = &entry.wanted {
+            entry.ports.note(task, probe, now_ms());
+        }
+        self.drive(id);
     }
 
     /// Moves one task on until it waits or works.

@@ -8,6 +8,7 @@ use tokio_util::sync::CancellationToken;
 
 use agent_task::machine::Seen;
 use agent_task::overlap::Writer;
+use agent_task::ports::Probe;
 
 /// Why a piece of work on a task's container failed.
 #[derive(Debug)]
@@ -56,6 +57,9 @@ pub trait World: Send + Sync + 'static {
 
     /// Starts the container. When this answers, its published ports lead to it.
     fn start(&self, task: Arc<TaskAssignment>) -> impl Future<Output = Result<(), Failure>> + Send;
+
+    /// Tries to connect to these ports of the running container.
+    fn probe(&self, task: &TaskAssignment, ports: Vec<u32>) -> impl Future<Output = Probe> + Send;
 
     /// Stops the container, gently first.
     fn stop(&self, task_id: &str) -> impl Future<Output = Result<(), String>> + Send;

@@ -3,6 +3,7 @@
 //! - [`assignment`] holds the tasks that the controller assigned to this node, and applies its changes.
 //! - [`machine`] decides the next step of one task.
 //! - [`overlap`] decides whether a task has to wait for another container that writes its data.
+//! - [`ports`] follows the ports of a task that routes lead to, until they accept connections.
 //! - [`status`] is what the agent reports about a task.
 //!
 //! The agent performs the steps on real containers, the simulator (`tests/sim`) on simulated ones.
@@ -11,4 +12,5 @@
 pub mod assignment;
 pub mod machine;
 pub mod overlap;
+pub mod ports;
 pub mod status;

@@ -9,6 +9,7 @@
 //! ```
 //!
 //! A container whose health is checked runs for its task once it is healthy, and has failed when it is unhealthy.
+//! One that routes lead to runs once its ports have been tried ([`crate::ports`]), and says again when they change.
 //! A task stays `Ready` while another container writes its data ([`crate::overlap`]).
 //!
 //! A move is either a step of the state, which is recorded and reported, or one
@@ -21,6 +22,7 @@ use std::time::Duration;
 
 use proto::v1::TaskState;
 
+use crate::ports::Ports;
 use crate::status::Status;
 
 /// Between two reports of what a starting task's health check says.
@@ -127,6 +129,8 @@ pub struct Observed {
     pub wait_reason: Option<String>,
     /// The volumes of its container that its slot keeps.
     pub slot_volumes: Vec<String>,
+    /// Its ports that routes lead to.
+    pub ports: Ports,
 }
 
 /// The next move.
@@ -261,18 +265,31 @@ fn up(task: &Task, desired: Desired, observed: &Observed, now: u64) -> Action {
         Seen::Running { health: Health::Bad(said), .. } => {
             Action::Advance(failure(TaskState::Failed, now, format!("unhealthy: {said}")))
         }
-        Seen::Running { .. }
-            if task.state >= TaskState::Running && reported_volumes(task) == observed.slot_volumes =>
-        {
-            Action::Wait
-        }
-        Seen::Running { address, pid, .. } => Action::Advance(Status {
-            address: address.map(|address| address.to_string()).unwrap_or_default(),
-            pid: *pid,
-            ..Status::plain(TaskState::Running, now, "running")
-        }),
+        Seen::Running { address, pid, .. } => running(task, observed, *address, *pid, now),
         Seen::Exited(ended) => Action::Advance(own_end(ended)),
     }
+}
+
+/// Reports that it runs, once, and again when its volumes or ports are others.
+fn running(task: &Task, observed: &Observed, address: Option<Ipv4Addr>, pid: u32, now: u64) -> Action {
+    let (route_ports, message) = match &observed.ports {
+        Ports::Untried => return Action::Wait,
+        Ports::None => (None, "running"),
+        Ports::Tried { state, problem } => (Some(state), problem.as_deref().unwrap_or("running")),
+    };
+    let said = task.reported.as_ref();
+    let has_said_ports = said.map_or(route_ports.is_none(), |said| {
+        said.route_ports.as_ref() == route_ports && (route_ports.is_none() || said.message == message)
+    });
+    if task.state >= TaskState::Running && reported_volumes(task) == observed.slot_volumes && has_said_ports {
+        return Action::Wait;
+    }
+    Action::Advance(Status {
+        address: address.map(|address| address.to_string()).unwrap_or_default(),
+        pid,
+        route_ports: route_ports.cloned(),
+        ..Status::plain(TaskState::Running, now, message)
+    })
 }
 
 fn absent(task: &Task, now: u64) -> Action {

@@ -1,6 +1,6 @@
 //! What the agent reports of a task: its state and what belongs to it.
 
-use proto::v1::{TaskState, TaskStatus};
+use proto::v1::{RoutePorts, TaskState, TaskStatus};
 
 /// A state with the details that go with it.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub struct Status {
     pub pid: u32,
     /// The volumes that its slot keeps, once it is prepared.
     pub slot_volumes: Vec<String>,
+    /// Of a running task that routes lead to.
+    pub route_ports: Option<RoutePorts>,
 }
 
 impl Status {
@@ -38,6 +40,7 @@ impl Status {
             address: String::new(),
             pid: 0,
             slot_volumes: Vec::new(),
+            route_ports: None,
         }
     }
 
@@ -53,6 +56,7 @@ impl Status {
             address: self.address.clone(),
             pid: self.pid,
             slot_volumes: self.slot_volumes.clone(),
+            route_ports: self.route_ports.clone(),
         }
     }
 }

@@ -5,6 +5,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
+    time::Duration,
 };
 
 use crate::{
@@ -43,6 +44,10 @@ pub struct Assignment {
     pub files: Vec<(TaskFile, Arc<FileVersion>)>,
     /// `None` unless the controllers deployed its service as part of a stack; also for a one-off command.
     pub stack: Option<StackRules>,
+    /// The ports that routes lead to; its agent says whether they accept connections.
+    pub route_ports: Vec<u16>,
+    /// How long after its start they may begin to.
+    pub port_timeout: Duration,
 }
 
 /// How a task of a stack differs from others: it behaves as its container would under Compose.
@@ -146,6 +151,10 @@ pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
         login: login(state, task),
         files: files(state, task),
         stack: stack_rules(state, task),
+        route_ports: state.route_ports(task),
+        port_timeout: state
+            .service(&task.service)
+            .map_or(Duration::ZERO, |service| service.policy().progress()),
     };
     let tasks = state.tasks_on_node(node).filter(|task| belongs(task));
     AssignmentSet { tasks: tasks.map(|task| (task.id, assignment(task))).collect() }
@@ -155,8 +164,9 @@ pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
 /// another is not sent again: the agent said so itself. One that has become part of a stack is, to keep its volumes.
 #[must_use]
 pub fn diff(old: &AssignmentSet, new: &AssignmentSet) -> AssignmentDiff {
-    let same =
-        |a: &Assignment, b: &Assignment| a.desired == b.desired && a.stack.is_some() >= b.stack.is_some();
+    let same = |a: &Assignment, b: &Assignment| {
+        a.desired == b.desired && a.stack.is_some() >= b.stack.is_some() && a.route_ports == b.route_ports
+    };
     let changed = |(id, new): (&TaskId, &Assignment)| {
         old.tasks.get(id).is_none_or(|old| !same(old, new)).then(|| new.clone())
     };

@@ -7,6 +7,7 @@ use crate::{
     ids::ServiceId,
     object::{Desired, Service, Task, TaskState, UpdateState},
     reconcile::{View, restart},
+    routes::PortState,
     state::State,
     time::Timestamp,
 };
@@ -72,6 +73,9 @@ pub fn convergence(state: &State, service: &Service, since: Timestamp, now: Time
     }
     let change = Change::of(state, service, since);
     let is_done = if service.spec.mode.is_job() { change.job_is_done() } else { change.runs() };
+    if let Some(verdict) = is_done.then(|| change.closed_port()).flatten() {
+        return verdict;
+    }
     // Another controller may have written the times, by a clock that is ahead of this one's.
     let is_near = |at: &Timestamp| *at > now && at.since(now) <= STEADY;
     match change.steady_at().filter(is_near) {
@@ -141,6 +145,19 @@ impl<'a> Change<'a> {
             && !self.tasks.iter().any(is_leaving)
     }
 
+    /// `None` once all running tasks accept connections for the service's routes.
+    fn closed_port(&self) -> Option<Convergence> {
+        let running = || self.tasks.iter().filter(|task| task.is_wanted() && self.is_running(task));
+        let first = |wanted: PortState| running().find(|task| self.state.port_state(task) == wanted);
+        if running().any(|task| self.state.has_unchecked_port(task)) {
+            return Some(Convergence::waiting("checking the ports of its routes"));
+        }
+        match first(PortState::TimedOut) {
+            Some(task) => Some(Convergence::failed(format!("its route leads nowhere: {}", task.message))),
+            None => first(PortState::Awaited).map(|task| Convergence::waiting(&task.message)),
+        }
+    }
+
     /// When its new tasks have run for long enough. `None` where tasks that ran before prove the program, or an update has
     /// monitored it for longer.
     fn steady_at(&self) -> Option<Timestamp> {
@@ -156,7 +173,10 @@ impl<'a> Change<'a> {
 
     /// What its newest task says, or what went wrong since the change.
     fn waiting(&self, otherwise: &str) -> Convergence {
-        let is_coming = |task: &&&Task| task.desired <= Desired::Running && task.state < TaskState::Running;
+        let is_coming = |task: &&&Task| {
+            task.desired <= Desired::Running
+                && (task.state < TaskState::Running || self.state.port_state(task) == PortState::Awaited)
+        };
         let newest = self.tasks.iter().filter(is_coming).max_by_key(|task| task.since);
         let failed = self.tasks.iter().filter(|task| !task.error.is_empty() && task.since >= self.since);
         let failed = failed.max_by_key(|task| task.since);

@@ -221,7 +221,8 @@ struct Sight<'a> {
 impl<'a> Sight<'a> {
     fn of(state: &'a State, node: NodeId) -> Self {
         let ingress = state.network_by_name(INGRESS).map(|network| network.id);
-        let routed = state.index.members.of_routers().filter(|_| state.is_router(&node));
+        let routed =
+            state.index.members.of_routers().chain(state.auth_networks()).filter(|_| state.is_router(&node));
         let places =
             state.index.members.of_node(node).chain(routed).chain(ingress).chain([EVERYWHERE]).collect();
         Self { state, places, knows_nodes: true }

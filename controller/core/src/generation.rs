@@ -109,6 +109,12 @@ impl State {
         self.controllers().all(|controller| !(1..6).contains(&controller.release.generation))
     }
 
+    /// The same for the ports of tasks that routes lead to.
+    #[must_use]
+    pub fn records_route_ports(&self) -> bool {
+        self.controllers().all(|controller| !(1..7).contains(&controller.release.generation))
+    }
+
     /// A controller that does not know this generation, or has not said so yet.
     #[must_use]
     pub fn behind(&self, generation: u32) -> Option<&Arc<Controller>> {

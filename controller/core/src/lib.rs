@@ -59,8 +59,8 @@ pub use self::{
     object::{
         ADMIN, AttachedContainer, AuditEntry, Availability, Cluster, Controller, DISK_FULL, Desired, File,
         FileVersion, FormerRoot, INGRESS, ImageSource, Login, Network, NetworkAddress, Node, NodeDescription,
-        NodeStatus, Role, Sealed, Service, Standing, Task, TaskFile, TaskSpec, TaskState, Token, UpdateState,
-        UpdateStatus, User, UserRole, Volume,
+        NodeStatus, Role, RoutePorts, Sealed, Service, Standing, Task, TaskFile, TaskSpec, TaskState, Token,
+        UpdateState, UpdateStatus, User, UserRole, Volume,
     },
     object::{
         Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,

@@ -31,7 +31,7 @@ pub use self::{
         Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
         StackRevision, StackService, StackState, StackStep, is_of_stack,
     },
-    task::{Attempts, Desired, Task, TaskSpec, TaskState},
+    task::{Attempts, Desired, RoutePorts, Task, TaskSpec, TaskState},
     token::{Role, Token},
     user::{ADMIN, RoleError, User, UserRole},
     volume::Volume,

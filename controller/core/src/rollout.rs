@@ -177,6 +177,10 @@ fn verdicts<'a>(
         };
         let timeout = service.spec.update.progress();
         match convergence(state, service, since, now) {
+            // The tasks that come back need the routes that they had.
+            Convergence::Waiting { .. } if returns_to_other_ports(service, rollout, since) => {
+                failed(format!("the update was rolled back: {}", service.update.message))
+            }
             Convergence::Waiting { message, .. } if now.since(moved_at) > timeout => {
                 let why = if message.is_empty() { message } else { format!(": {message}") };
                 failed(format!("it was not ready within {} s{why}", timeout.as_secs()))
@@ -191,6 +195,16 @@ fn verdicts<'a>(
         }
     };
     rollout.applied.iter().map(|(name, since)| (name.as_str(), judge(name, *since))).collect()
+}
+
+/// Whether a service is rolling back to tasks that its routes reached on other ports than now.
+fn returns_to_other_ports(live: &Service, rollout: &Rollout, since: Timestamp) -> bool {
+    let ports = live.spec.route_ports();
+    let before = rollout.before.service(&live.spec.name).map(|before| before.spec.route_ports());
+    live.update.state == UpdateState::RollingBack
+        && live.update.started_at > since
+        && !ports.is_empty()
+        && before.is_some_and(|before| !before.is_empty() && before != ports)
 }
 
 /// Whether the update of a service to what is wanted has failed and was rolled back.

@@ -1,13 +1,16 @@
 //! The cluster's routes as routers serve them: which nodes are routers, how services share an address, which tasks get
 //! requests, and where each host's certificate is to come from.
 
+mod ports;
+
 use core::net::SocketAddr;
 use std::{collections::BTreeMap, sync::Arc};
 
 use container_spec::route::{Route, Tls, covers};
 
+pub use self::ports::PortState;
 use crate::{
-    ids::NodeId,
+    ids::{NetworkId, NodeId},
     object::{
         Service, Task, User,
         routing::{Issuer, Routing},
@@ -34,7 +37,7 @@ impl State {
         &self.routing
     }
 
-    /// Changes whenever routes, their tasks, their certificates or any secret may have changed.
+    /// Changes whenever routes, their tasks, their certificates or any secret or config may have changed.
     #[must_use]
     pub fn routing_version(&self) -> u64 {
         self.index.routing
@@ -44,6 +47,19 @@ impl State {
     pub fn routes(&self) -> impl Iterator<Item = (&Service, &Route)> {
         let services = self.index.routed.iter().filter_map(|id| self.service(id)).map(Arc::as_ref);
         services.flat_map(|service| service.spec.routes.iter().map(move |route| (service, route)))
+    }
+
+    /// The networks by which routers reach the services that routes name for their forward authentication.
+    pub(crate) fn auth_networks(&self) -> impl Iterator<Item = NetworkId> {
+        let services = self.index.auth_services.keys().filter_map(|name| self.service_by_name(name));
+        let first = services.flat_map(|service| service.templates()).filter_map(|spec| spec.networks.first());
+        first.copied().filter(|id| self.is_open_to_routers(id))
+    }
+
+    /// Whether routers can reach the tasks on a network.
+    #[must_use]
+    pub fn is_open_to_routers(&self, network: &NetworkId) -> bool {
+        self.network(network).is_some_and(|network| network.spec.carries_mesh())
     }
 
     /// Whether a node serves routes.
@@ -121,22 +137,62 @@ pub fn addresses(state: &State) -> Vec<Vec<Share<'_>>> {
     addresses.into_values().collect()
 }
 
+/// The route that routers serve for the shares of an address: that of the first, with each kind of protection that only a
+/// later one asks for. Requests do not wait for services that are scaled to 0.
+#[must_use]
+pub fn served(shares: &[Share<'_>]) -> Option<Route> {
+    let mut route = shares.first()?.route.clone();
+    let options = &mut route.options;
+    for other in shares.iter().skip(1).map(|share| &share.route.options) {
+        options.basic_auth = options.basic_auth.take().or_else(|| other.basic_auth.clone());
+        options.forward_auth = options.forward_auth.take().or_else(|| other.forward_auth.clone());
+        if options.allow_ips.is_empty() {
+            options.allow_ips.clone_from(&other.allow_ips);
+        }
+        if options.deny_ips.is_empty() {
+            options.deny_ips.clone_from(&other.deny_ips);
+        }
+    }
+    if shares.iter().all(|share| share.service.spec.replicas == 0 && !share.service.spec.mode.is_global()) {
+        options.timeouts.hold_ms.get_or_insert(0);
+    }
+    Some(route)
+}
+
+/// The secrets and configs that a route names.
+pub fn files(route: &Route) -> impl Iterator<Item = (FileKind, &String)> {
+    let secrets = route.secrets().map(|name| (FileKind::Secret, name));
+    secrets.chain(route.configs().map(|name| (FileKind::Config, name)))
+}
+
+/// Name and port of the service that a route names for its forward authentication.
+#[must_use]
+pub fn auth_service(route: &Route) -> Option<(&str, u16)> {
+    route.options.forward_auth.as_ref()?.service()
+}
+
 impl Share<'_> {
-    /// Where its tasks that take connections listen: on their first network, like published ports.
+    /// Where its tasks listen.
     #[must_use]
     pub fn targets(&self, state: &State) -> Vec<SocketAddr> {
-        let target = |task: &Arc<Task>| {
-            let first = task.addresses.first()?.network;
-            let on_first = task.addresses.iter().filter(|held| held.network == first);
-            let address = on_first.map(|held| held.address).min_by_key(core::net::IpAddr::is_ipv6)?;
-            Some(SocketAddr::new(address, self.route.port?))
-        };
-        let tasks = state.tasks_of_service(&self.service.id);
-        tasks
-            .filter(|task| task.takes_connections() && !state.is_out_of_service(task))
-            .filter_map(target)
-            .collect()
+        self.route.port.map(|port| targets(state, self.service, port)).unwrap_or_default()
     }
+}
+
+/// Where the tasks of a service that take connections on `port` listen: on their first network, like published ports.
+#[must_use]
+pub fn targets(state: &State, service: &Service, port: u16) -> Vec<SocketAddr> {
+    let target = |task: &Arc<Task>| {
+        let first = task.addresses.first()?.network;
+        let on_first = task.addresses.iter().filter(|held| held.network == first);
+        let address = on_first.map(|held| held.address).min_by_key(core::net::IpAddr::is_ipv6)?;
+        Some(SocketAddr::new(address, port))
+    };
+    let tasks = state.tasks_of_service(&service.id).filter(|task| !task.route_ports.closed.contains(&port));
+    tasks
+        .filter(|task| task.takes_connections() && !state.is_out_of_service(task))
+        .filter_map(target)
+        .collect()
 }
 
 /// The hosts that need a certificate, each with the source that wins among its routes.

@@ -153,6 +153,14 @@ impl State {
 
     pub(crate) fn put_service(&mut self, mut service: Service) {
         service.version += 1;
+        let had_routes = self.index.routed.contains(&service.id);
+        if had_routes || !service.spec.routes.is_empty() {
+            // Assignments name the ports that routes lead to.
+            let nodes = self.tasks_of_service(&service.id).filter_map(|task| task.node);
+            for node in nodes.filter(|node| self.node(node).is_some()).collect::<Vec<_>>() {
+                self.index.nodes.touch(node, self.version);
+            }
+        }
         if let Some(old) = self.services.get(&service.id) {
             self.index.service_removed(old, self.version);
         }

@@ -8,7 +8,8 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{convert, host_access};
 
-/// Checks what a service is to be. A change that leaves the containers as they were `before` needs no host access.
+/// Checks what a service is to be. A change that leaves the containers as they were `before` needs no host access,
+/// except for what its routes newly name.
 pub(super) fn check_spec(
     state: &State,
     caller: &Caller,
@@ -23,8 +24,15 @@ pub(super) fn check_spec(
         )));
     }
     let refused = host_access::refused(wanted, user);
-    let is_as_before =
-        || before.is_some_and(|old| old.container == wanted.container && old.options == wanted.options);
+    let is_as_before = || {
+        before.is_some_and(|old| {
+            let had = host_access::of_routes(&old, user);
+            let is_new = |rule: &String| refused.contains(rule) && !had.contains(rule);
+            old.container == wanted.container
+                && old.options == wanted.options
+                && !host_access::of_routes(wanted, user).iter().any(is_new)
+        })
+    };
     if refused.is_empty() || is_as_before() {
         return Ok(());
     }

@@ -52,6 +52,7 @@ impl Routes for RoutesApi {
                     route: Some(share.route.clone().into()),
                     service: share.service.spec.name.clone(),
                     ready_tasks: u32::try_from(share.targets(&state).len()).unwrap_or(u32::MAX),
+                    target_error: super::route_check::target_error(&self.context.ca, &state, share),
                     percent: (share.weight * 100).checked_div(total).unwrap_or(0),
                     ..hosts.get(host).map(|host| certificate(&state, host)).unwrap_or_default()
                 });

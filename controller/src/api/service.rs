@@ -4,7 +4,7 @@ use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worke
 use proto::v1;
 
 use super::image::{self, Lookup};
-use super::{access, data, one_off};
+use super::{access, data, one_off, route_check};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -27,6 +27,7 @@ pub(super) async fn create(
     let state = context.store.state();
     let spec = convert::service_spec(&state, request.spec, None)?;
     data::check_agents(&state, &spec)?;
+    route_check::check(&context.ca, &state, &state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
@@ -34,6 +35,7 @@ pub(super) async fn create(
     let (source, mut warnings) = image::source(context, asked).await?;
     warnings.extend(port_warning(&context.store.state(), &spec));
     warnings.extend(start_first_warning(&state, &spec));
+    warnings.extend(route_check::label_warning(&state, &spec));
     let command = Command::CreateService { id, spec, source, trace: current_traceparent(), at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::CreateServiceResponse { service: Some(read(context, &id)?), warnings })
@@ -53,6 +55,7 @@ pub(super) async fn update(
     let spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
     one_off::check_update(&before.spec, &spec)?;
     data::check_agents(&state, &spec)?;
+    route_check::check(&context.ca, &state, &state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let (auth, lookup) = match (request.no_resolve_image, request.resolve_image) {
         (true, _) => (request.auth, Lookup::Never),

@@ -59,6 +59,8 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         addresses: network::addresses(&assignment.addresses),
         options: options::to_wire(&spec.options),
         generic_resources: generic::to_wire(&assignment.generic),
+        route_ports: assignment.route_ports.iter().copied().map(u32::from).collect(),
+        port_timeout_ms: u64::try_from(assignment.port_timeout.as_millis()).unwrap_or(u64::MAX),
         stack: assignment.stack.clone().map(|StackRules { strict, waits_for_health, names }| {
             v1::StackRules { strict, waits_for_health, names }
         }),

@@ -118,7 +118,17 @@ fn one_status(index: usize, status: v1::TaskStatus) -> Result<TaskStatus, SpecEr
         address: text(&field("address"), status.address)?,
         pid: status.pid,
         slot_volumes: status.slot_volumes,
+        route_ports: status.route_ports.map(route_ports).unwrap_or_default(),
     })
+}
+
+fn route_ports(said: v1::RoutePorts) -> controller_core::RoutePorts {
+    let ports = |ports: Vec<u32>| ports.into_iter().filter_map(|port| u16::try_from(port).ok()).collect();
+    controller_core::RoutePorts {
+        open: ports(said.open),
+        closed: ports(said.closed),
+        timed_out: said.timed_out,
+    }
 }
 
 fn text(field: &str, text: String) -> Result<String, SpecError> {

@@ -22,6 +22,12 @@ pub(crate) fn service_spec(
 ) -> Result<ServiceSpec, SpecError> {
     let mut given = spec.ok_or_else(|| broken("spec", "must be given"))?;
     let given_options = given.options.take();
+    // A client that does not know the options of routes sends a service back without them.
+    for route in given.routes.iter_mut().filter(|route| route.options.is_none()) {
+        let mut known = before.into_iter().flat_map(|before| &before.routes);
+        let known = known.find(|known| known.host == route.host && known.path == route.path);
+        route.options = known.map(|known| known.options.clone().into());
+    }
     let mut spec = from_wire(given)?;
     let validate = |spec: &ServiceSpec| {
         spec.validate().map_err(|error| broken(format!("spec.{}", error.field), error.rule))
@@ -418,6 +424,19 @@ mod tests {
 
     fn port_of(protocol: i32, published: u32, target: u32) -> v1::PublishedPort {
         v1::PublishedPort { protocol, published, target, ..v1::PublishedPort::default() }
+    }
+
+    #[test]
+    fn a_client_that_does_not_know_the_options_of_routes_cannot_drop_them() {
+        let route: container_spec::route::Route = "a.test=80,basic-auth=users".parse().unwrap();
+        let before = ServiceSpec { routes: vec![route.clone()], ..ServiceSpec::default() };
+        let updated = |options| {
+            let routes = vec![v1::Route { options, ..route.clone().into() }];
+            let spec = service_spec(&State::new(), Some(v1::ServiceSpec { routes, ..good() }), Some(&before));
+            spec.unwrap().routes[0].to_string()
+        };
+        assert_eq!(updated(None), "a.test=80,basic-auth=users");
+        assert_eq!(updated(Some(v1::RouteOptions::default())), "a.test=80");
     }
 
     #[test]

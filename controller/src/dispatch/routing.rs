@@ -1,11 +1,11 @@
 //! What a node's router is to serve, as its agent is told. Private keys are decrypted only into this message.
 
 use controller_core::object::routing::{Challenge, KeyPair};
-use controller_core::routes::{self, Share};
 use controller_core::{NodeId, State};
 use proto::v1;
 use sha2::{Digest as _, Sha256};
 
+use super::served;
 use crate::ca::Ca;
 use crate::certificates::{challenge_id, open_key};
 
@@ -25,16 +25,15 @@ impl Told {
         if std::mem::replace(&mut self.version, version) == version {
             return None;
         }
-        let message = version.map(|_| routing(ca, state)).unwrap_or_default();
+        let message = version.map(|_| routing(ca, state, node)).unwrap_or_default();
         let digest = (!message.routes.is_empty())
             .then(|| Sha256::digest(prost::Message::encode_to_vec(&message)).into());
         (std::mem::replace(&mut self.digest, digest) != digest).then_some(message)
     }
 }
 
-fn routing(ca: &Ca, state: &State) -> v1::Routing {
-    let routes = routes::addresses(state).iter().map(|shares| route(state, shares)).collect();
-    let mut message = v1::Routing { routes, ..v1::Routing::default() };
+fn routing(ca: &Ca, state: &State, node: &NodeId) -> v1::Routing {
+    let mut message = served::routes(ca, state, node);
     for (host, kept) in controller_core::certificates::in_use(state) {
         message.challenge_ids.extend(kept.challenge.as_ref().map(challenge_id));
         message
@@ -48,20 +47,8 @@ fn routing(ca: &Ca, state: &State) -> v1::Routing {
             None => {}
         }
     }
+    served::fit(&mut message, served::MAX_BYTES);
     message
-}
-
-fn route(state: &State, shares: &[Share<'_>]) -> v1::ServedRoute {
-    let backend = |share: &Share<'_>| v1::RouteBackend {
-        service: share.service.spec.name.clone(),
-        weight: share.weight,
-        protocol: v1::Route::from(share.route.clone()).protocol,
-        addresses: share.targets(state).iter().map(ToString::to_string).collect(),
-    };
-    v1::ServedRoute {
-        route: shares.first().map(|first| first.route.clone().into()),
-        backends: shares.iter().filter(|share| share.route.redirect.is_none()).map(backend).collect(),
-    }
 }
 
 fn certificate(ca: &Ca, host: &str, pair: &KeyPair) -> Option<v1::ServedCertificate> {

@@ -6,12 +6,13 @@ mod images;
 mod project_files;
 mod rollout;
 mod routes;
+mod traefik;
 
 use container_spec::image::familiar;
 use proto::v1::stack_change::To;
 use proto::v1::{
-    CancelDeployRequest, ChangeStackRequest, GetStackRequest, PlanStackRequest, ServiceSpec, StackChange,
-    StackDifference, StackSpec,
+    CancelDeployRequest, ChangeStackRequest, GetStackRequest, ListServicesRequest, PlanStackRequest,
+    ServiceSpec, StackChange, StackDifference, StackSpec,
 };
 use tonic::Code;
 
@@ -148,6 +149,11 @@ async fn build_and_plan(
 ) -> Result<Plan, CommandError> {
     let mut translated = project.translate()?;
     routes::add(project, &mut translated)?;
+    if traefik::has_labels(&translated) {
+        let listed = client.target.control().await?.list_services(ListServicesRequest {}).await?;
+        let cluster: Vec<_> = listed.into_inner().services.into_iter().filter_map(|one| one.spec).collect();
+        traefik::add(project, &mut translated, &cluster);
+    }
     let deployed = deployed_services(&mut stacks, project.name()).await?;
     let of_files = project_files::add(
         &client.target,

@@ -126,8 +126,8 @@ impl<'a> Stack<'a> {
     }
 }
 
-/// Makes the stack of a project, and reads the files of its secrets and configs. `build`, `develop` and `x-route` are left
-/// to the caller.
+/// Makes the stack of a project, and reads the files of its secrets and configs. `build`, `develop`, `x-route` and
+/// Traefik's labels are left to the caller.
 ///
 /// # Errors
 /// When a service's name is too long for a cluster, or two services would get the same name. Everything else is a finding.

@@ -1,15 +1,22 @@
 //! A route: a host name and path at which the cluster's routers serve a service over HTTP and HTTPS.
 
 mod notation;
+mod options;
+pub mod traefik;
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+pub use self::options::{BasicAuth, ForwardAuth, Options, TaskTls, Timeouts, check_users, network};
 use crate::Invalid;
 
 /// The most routes of one service.
 pub const MAX_ROUTES: usize = 64;
+/// The most bytes of all routes of a cluster, each with the secrets and configs that it names.
+pub const MAX_CLUSTER_BYTES: usize = 16 << 20;
+/// The largest file of users or CAs, and the largest maintenance page.
+pub const MAX_FILE_BYTES: usize = 64 << 10;
 /// The most headers that a route sets in one direction.
 const MAX_HEADERS: usize = 32;
 /// The longest path, URL, header value or name, in bytes.
@@ -17,6 +24,8 @@ const MAX_TEXT: usize = 2048;
 /// Headers that frame a message or belong to one connection.
 const RESERVED_HEADERS: [&str; 7] =
     ["connection", "content-length", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"];
+/// More of them, which routes that earlier versions stored may have. New routes cannot, and routers do not get them.
+pub const IGNORED_HEADERS: [&str; 2] = ["http2-settings", "proxy-connection"];
 
 /// Where the certificate of a route comes from. If the routes of one host differ, the greatest wins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -47,6 +56,8 @@ pub enum Protocol {
     Http,
     /// HTTP/2 without TLS, as gRPC servers do.
     H2c,
+    /// TLS, and in it HTTP/2 or HTTP/1.1.
+    Https,
 }
 
 /// How many requests one client may send to one router.
@@ -92,6 +103,9 @@ pub struct Route {
     pub weight: Option<u32>,
     /// What the tasks speak.
     pub protocol: Protocol,
+    /// Who is let in, time limits and more.
+    #[serde(skip_serializing_if = "Options::is_empty")]
+    pub options: Options,
 }
 
 fn invalid<T>(rule: impl Into<String>) -> Result<T, Invalid> {
@@ -119,12 +133,37 @@ impl Route {
 
     /// The names of the secrets that it uses.
     pub fn secrets(&self) -> impl Iterator<Item = &String> {
-        match &self.tls {
+        let pair = match &self.tls {
             Tls::Secret { certificate, key } => Some([certificate, key]),
             _ => None,
+        };
+        let users = self.options.basic_auth.as_ref().map(|auth| &auth.secret);
+        pair.into_iter().flatten().chain(users).chain(&self.options.task_tls.ca_secret)
+    }
+
+    /// The names of the configs that it uses.
+    pub fn configs(&self) -> impl Iterator<Item = &String> {
+        self.options.maintenance_page.iter()
+    }
+
+    /// Whether it has something that controllers and agents before generation 7 would drop.
+    #[must_use]
+    pub fn needs_generation_7(&self) -> bool {
+        !self.options.is_empty() || self.protocol == Protocol::Https
+    }
+
+    /// Checks what is asked only of new routes, because stored ones must stay valid.
+    ///
+    /// # Errors
+    /// If it sets one of [`IGNORED_HEADERS`], or redirects to a URL that routers cannot read.
+    pub fn check_new(&self) -> Result<(), Invalid> {
+        if self.redirect.as_ref().is_some_and(|url| !options::is_url(url)) {
+            return invalid(
+                "redirect must be a URL with a host name and a valid port, such as https://example.com",
+            );
         }
-        .into_iter()
-        .flatten()
+        let mut names = self.request_headers.keys().chain(self.response_headers.keys());
+        names.find(|name| IGNORED_HEADERS.contains(&name.as_str())).map_or(Ok(()), |name| reserved(name))
     }
 
     /// Checks a route that is to be served.
@@ -150,8 +189,9 @@ impl Route {
             return invalid("the port must be 1 to 65535");
         }
         let is_name = |name: &String| is_token(name) && name.len() <= 255;
-        if !self.secrets().all(is_name) {
-            return invalid("tls=secret:CERTIFICATE[:KEY] needs the names of secrets");
+        if let Some(name) = self.secrets().chain(self.configs()).find(|name| !is_name(name)) {
+            let shown: String = name.chars().take(80).collect();
+            return invalid(format!("{shown:?} is not the name of a secret or config"));
         }
         if self.sticky.as_ref().is_some_and(|cookie| !is_name(cookie)) {
             return invalid("sticky must be a cookie name: letters, digits, \"-\" and \"_\"");
@@ -163,6 +203,7 @@ impl Route {
             return invalid("rate must allow at least one request, in a period of 1s to 24h");
         }
         self.check_redirect()?;
+        self.options.check(self.protocol)?;
         check_headers(&self.request_headers)?;
         check_headers(&self.response_headers)
     }
@@ -241,18 +282,28 @@ fn is_token(text: &str) -> bool {
     !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
 }
 
+fn is_printable(text: &str) -> bool {
+    text.len() <= MAX_TEXT && text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+}
+
+fn reserved(name: &str) -> Result<(), Invalid> {
+    invalid(format!("the header {name} belongs to the connection and cannot be set"))
+}
+
+fn check_header_name(name: &str) -> Result<(), Invalid> {
+    if !is_token(name) || name.len() > 128 || name.bytes().any(|byte| byte.is_ascii_uppercase()) {
+        return invalid("a header's name must be 1 to 128 lower-case letters, digits, \"-\" and \"_\"");
+    }
+    if RESERVED_HEADERS.contains(&name) { reserved(name) } else { Ok(()) }
+}
+
 fn check_headers(headers: &BTreeMap<String, String>) -> Result<(), Invalid> {
     if headers.len() > MAX_HEADERS {
         return invalid(format!("at most {MAX_HEADERS} headers can be set, not {}", headers.len()));
     }
     for (name, value) in headers {
-        if !is_token(name) || name.len() > 128 || name.bytes().any(|byte| byte.is_ascii_uppercase()) {
-            return invalid("a header's name must be 1 to 128 lower-case letters, digits, \"-\" and \"_\"");
-        }
-        if RESERVED_HEADERS.contains(&name.as_str()) {
-            return invalid(format!("the header {name} belongs to the connection and cannot be set"));
-        }
-        if value.len() > MAX_TEXT || !value.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        check_header_name(name)?;
+        if !is_printable(value) {
             return invalid(format!(
                 "the header {name} must be at most {MAX_TEXT} printable ASCII characters"
             ));

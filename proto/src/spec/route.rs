@@ -1,7 +1,9 @@
 //! Routes of services.
 
 use container_spec::Invalid;
-use container_spec::route::{Protocol, RateLimit, Route, Tls};
+use container_spec::route::{
+    BasicAuth, ForwardAuth, Options, Protocol, RateLimit, Route, TaskTls, Timeouts, Tls,
+};
 
 use super::invalid;
 use crate::v1::{self, route};
@@ -17,6 +19,7 @@ impl From<Route> for v1::Route {
         let protocol = match route.protocol {
             Protocol::Http => route::Protocol::Http,
             Protocol::H2c => route::Protocol::H2c,
+            Protocol::Https => route::Protocol::Https,
         };
         let rate =
             |rate: RateLimit| v1::RouteRateLimit { requests: rate.requests, period_seconds: rate.seconds };
@@ -38,6 +41,7 @@ impl From<Route> for v1::Route {
             sticky_cookie: route.sticky,
             weight: route.weight,
             protocol: protocol.into(),
+            options: Some(route.options.into()),
         }
     }
 }
@@ -60,6 +64,7 @@ impl TryFrom<v1::Route> for Route {
         let protocol = match route::Protocol::try_from(given.protocol) {
             Ok(route::Protocol::Http) => Protocol::Http,
             Ok(route::Protocol::H2c) => Protocol::H2c,
+            Ok(route::Protocol::Https) => Protocol::Https,
             Err(_) => {
                 return invalid("route", format!("this version does not know protocol {}", given.protocol));
             }
@@ -88,7 +93,60 @@ impl TryFrom<v1::Route> for Route {
             sticky: given.sticky_cookie,
             weight: given.weight,
             protocol,
+            options: given.options.map(Into::into).unwrap_or_default(),
         })
+    }
+}
+
+impl From<Options> for v1::RouteOptions {
+    fn from(options: Options) -> Self {
+        let basic =
+            |BasicAuth { secret, realm, user_header }| v1::RouteBasicAuth { secret, realm, user_header };
+        let forward = |ForwardAuth { url, headers }| v1::RouteForwardAuth { url, headers };
+        Self {
+            allow_ips: options.allow_ips,
+            deny_ips: options.deny_ips,
+            basic_auth: options.basic_auth.map(basic),
+            forward_auth: options.forward_auth.map(forward),
+            connect_timeout_ms: options.timeouts.connect_ms,
+            response_timeout_ms: options.timeouts.response_ms,
+            idle_timeout_ms: options.timeouts.idle_ms,
+            hold_timeout_ms: options.timeouts.hold_ms,
+            task_server_name: options.task_tls.server_name,
+            task_ca_secret: options.task_tls.ca_secret,
+            task_skip_verify: options.task_tls.skip_verify,
+            compress: options.compress,
+            maintenance: options.maintenance,
+            maintenance_page_config: options.maintenance_page,
+        }
+    }
+}
+
+impl From<v1::RouteOptions> for Options {
+    fn from(given: v1::RouteOptions) -> Self {
+        let basic =
+            |v1::RouteBasicAuth { secret, realm, user_header }| BasicAuth { secret, realm, user_header };
+        let forward = |v1::RouteForwardAuth { url, headers }| ForwardAuth { url, headers };
+        Self {
+            allow_ips: given.allow_ips,
+            deny_ips: given.deny_ips,
+            basic_auth: given.basic_auth.map(basic),
+            forward_auth: given.forward_auth.map(forward),
+            timeouts: Timeouts {
+                connect_ms: given.connect_timeout_ms,
+                response_ms: given.response_timeout_ms,
+                idle_ms: given.idle_timeout_ms,
+                hold_ms: given.hold_timeout_ms,
+            },
+            task_tls: TaskTls {
+                server_name: given.task_server_name,
+                ca_secret: given.task_ca_secret,
+                skip_verify: given.task_skip_verify,
+            },
+            compress: given.compress,
+            maintenance: given.maintenance,
+            maintenance_page: given.maintenance_page_config,
+        }
     }
 }
 

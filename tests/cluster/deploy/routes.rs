@@ -54,6 +54,10 @@ fn a_certificate_from_the_stacks_secrets_is_served_renewed_and_removed() {
             if said.contains("hello from") { Ok(()) } else { Err(said) }
         });
     }
+    crate::routes::self_signed(&app.folder, "other", "DNS:www.shop.test");
+    app.edit("compose.yaml", "site.key", "other.key");
+    let (_, said) = crate::failure(&app.attempt("deploy -y"));
+    assert!(said.contains("the private key does not fit"), "{said}");
     app.ctl("stack rm app");
     assert_eq!(app.names("secret"), [""; 0]);
 }

@@ -91,4 +91,14 @@ fn a_limited_user_gets_neither_the_host_nor_the_key_of_another_service() {
     let (exit, said) = crate::failure(&dora("blog.shop.test=80,tls=secret:shop-key"));
     assert!(exit == 8 && said.contains("secret=shop-key"), "{said}");
     assert!(dora("blog.shop.test=80").status.success());
+    for (option, rule) in
+        [("basic-auth=shop-key", "secret=shop-key"), ("forward-auth=http://shop", "service=shop")]
+    {
+        let route = format!("blog.shop.test=80,{option}");
+        let mut ctl =
+            dev::ctl(&host, root, &["service", "update", "--detach", "--route-add", &route, "blog"]);
+        let (exit, said) =
+            crate::failure(&programs::output(ctl.env("ROADSTEAD_CONFIG", bundle.join("config.json"))));
+        assert!(exit == 8 && said.contains(rule), "{said}");
+    }
 }

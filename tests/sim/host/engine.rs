@@ -17,6 +17,7 @@ impl Work {
     pub(crate) fn duration(self, rng: &mut Rng) -> Time {
         match self {
             Self::Prepare => rng.between(5 * MS, 300 * MS),
+            Self::Probe => rng.between(MS, 100 * MS),
             Self::Start => rng.between(2 * MS, 30 * MS),
             Self::Stop => rng.between(5 * MS, 2 * SECOND),
             Self::Remove | Self::Pause => rng.between(MS, 10 * MS),
@@ -53,7 +54,7 @@ impl World {
                 }
                 machine.containers.insert(task.to_owned(), container);
             }
-            (Work::Prepare | Work::Pause, _) | (Work::Stop | Work::Remove, None) => {}
+            (Work::Prepare | Work::Pause | Work::Probe, _) | (Work::Stop | Work::Remove, None) => {}
             (Work::Start, None) => return Err("there is no such container".to_owned()),
             (Work::Start, Some(container)) => {
                 container.seen = Seen::Running { address: None, pid: 100, health: Health::Good };

@@ -11,6 +11,7 @@ use crate::queue::MS;
 use crate::world::World;
 use agent_task::assignment::Change;
 use agent_task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
+use agent_task::ports::Probe;
 use agent_task::status::Status;
 
 impl Entry {
@@ -28,6 +29,12 @@ impl Entry {
         self.wanted = Some((task, Desired::Forgotten));
     }
 
+    /// Whether its container runs, and a port that a route leads to has not been seen open.
+    fn awaits_port(&self, container: Option<&Container>) -> bool {
+        container.is_some_and(Container::is_running)
+            && self.kept_running().is_some_and(|task| !self.ports.missing(task).is_empty())
+    }
+
     /// Its assignment, unless it is to stop or has ended.
     pub(super) fn kept_running(&self) -> Option<&TaskAssignment> {
         let (task, desired) = self.wanted.as_ref()?;
@@ -42,12 +49,12 @@ impl Agent {
         let desired = Desired::from(task.desired_state());
         let entry = self.entries.entry(id.clone()).or_default();
         entry.wanted = Some((Arc::new(task), desired));
-        // What the controller has not heard was lost with the last session, and so may be the names of volumes.
+        // What the controller has not heard was lost with the last session, and so may be volumes and ports.
         let may_be_lost = |status: &Status| {
             is_new_session
                 && status.state == heard
                 && heard <= TaskState::Running
-                && !status.slot_volumes.is_empty()
+                && (!status.slot_volumes.is_empty() || status.route_ports.is_some())
         };
         let is_news = |status: &&Status| status.state > heard || may_be_lost(status);
         if let Some(status) = entry.status.as_ref().filter(is_news) {
@@ -68,6 +75,7 @@ impl Agent {
             retry_at_ms: entry.retry_at_ms,
             wait_reason: if is_to_start { volumes::wait_reason(self, containers, task) } else { None },
             slot_volumes: container.and_then(|known| volumes::anonymous(&known.task)).into_iter().collect(),
+            ports: entry.ports.ports(task),
         };
         let known = Task { state: entry.state(), reported: entry.status.clone(), ..Task::default() };
         let action = machine::step(&known, *desired, &observed, now);
@@ -127,6 +135,7 @@ impl World {
             let Some(action) = agent.next(&machine.containers, id, now) else { return };
             let Some(entry) = agent.entries.get_mut(id) else { return };
             let work = match action {
+                Action::Wait if entry.awaits_port(machine.containers.get(id)) => Work::Probe,
                 Action::Wait => return,
                 Action::Forget => {
                     agent.entries.remove(id);
@@ -165,6 +174,12 @@ impl World {
         entry.busy = None;
         match (work, result) {
             (Work::Pause, _) => entry.retry_at_ms = None,
+            // A program listens after a while.
+            (Work::Probe, _) => {
+                let (open, closed) =
+                    entry.ports.missing(&task).into_iter().partition(|_| self.rng.percent(30));
+                entry.ports.note(&task, Probe { open, closed, started_at_ms: now, ..Probe::default() }, now);
+            }
             (Work::Prepare | Work::Start, Err(reason)) => entry.fault = Some(reason),
             (_, Err(_)) => {
                 entry.failures += 1;

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use proto::v1::TaskStatus;
 
 use super::*;
-use agent_task::machine::{Ended, Health};
+use agent_task::machine::Ended;
 use agent_task::overlap::{Data, Writer};
 
 /// Containers that do as they are told, with a record of it.
@@ -25,6 +25,8 @@ struct Memory {
     shares_volume: bool,
     /// Starts and stops take this long.
     delay: Duration,
+    /// The port on which all containers listen.
+    port: std::sync::atomic::AtomicU32,
 }
 
 impl Memory {
@@ -88,6 +90,11 @@ impl World for Memory {
         self.note("start", &task.task_id);
         self.set(&task.task_id, Seen::Running { address: None, pid: 9, health: Health::Good });
         Ok(())
+    }
+
+    async fn probe(&self, _: &TaskAssignment, ports: Vec<u32>) -> Probe {
+        let (open, closed) = ports.into_iter().partition(|port| *port == self.port.load(Ordering::SeqCst));
+        Probe { open, closed, started_at_ms: now_ms(), ..Probe::default() }
     }
 
     async fn stop(&self, task_id: &str) -> Result<(), String> {
@@ -187,6 +194,22 @@ async fn a_task_runs_and_its_exit_is_reported() {
     bench.handle.touch("a".into()).await;
     let status = bench.reported("a", TaskState::Failed).await;
     assert_eq!((status.exit_code, status.at_ms, status.error.as_str()), (Some(3), 77, "exited with code 3"));
+}
+
+#[tokio::test]
+async fn a_task_with_a_route_says_at_once_that_its_port_is_closed_and_later_that_it_is_open() {
+    let mut bench = Bench::new(Memory::default());
+    bench
+        .whole(vec![TaskAssignment { route_ports: vec![80], port_timeout_ms: u64::MAX, ..wanted("a") }])
+        .await;
+    let first = bench.reported("a", TaskState::Running).await;
+    assert_eq!(first.message, "connection refused on port 80");
+    assert_eq!(first.route_ports.unwrap().closed, [80]);
+    bench.known.clear();
+    bench.world.port.store(80, Ordering::SeqCst);
+    let second = bench.reported("a", TaskState::Running).await;
+    assert_eq!(second.message, "running");
+    assert_eq!(second.route_ports.unwrap().open, [80]);
 }
 
 #[tokio::test]

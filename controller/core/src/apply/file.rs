@@ -94,12 +94,9 @@ fn forget(state: &mut State, id: FileId) {
 /// The services that have a file, or return to having it if their update fails.
 fn users(state: &State, id: FileId) -> impl Iterator<Item = String> + '_ {
     let uses = move |service: &&Arc<Service>| {
-        let mut of_routes = service.spec.routes.iter().flat_map(container_spec::route::Route::secrets);
-        let is_it = |name: &String| {
-            state.file_by_name(crate::FileKind::Secret, name).is_some_and(|file| file.id == id)
-        };
+        let mut of_routes = service.spec.routes.iter().flat_map(crate::routes::files);
         service.templates().flat_map(|template| &template.files).any(|has| has.file == id)
-            || of_routes.any(is_it)
+            || of_routes.any(|(kind, name)| state.file_by_name(kind, name).is_some_and(|file| file.id == id))
     };
     state.services().filter(uses).map(|service| format!("service {}", service.spec.name))
 }

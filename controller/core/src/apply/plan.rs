@@ -116,6 +116,7 @@ fn create(state: &mut State, service: ServiceId, new: &New, at: Timestamp) -> Op
         beside,
         moves: false,
         slot_volumes: Vec::new(),
+        route_ports: crate::RoutePorts::default(),
         is_done: false,
         trace: owner.trace.clone(),
     };

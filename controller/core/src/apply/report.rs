@@ -46,8 +46,11 @@ fn observed(task: &Task, status: &TaskStatus, at: Timestamp) -> Task {
         task.state = status.state;
         task.since = at;
     }
-    if status.state == TaskState::Running && task.running_since.is_none() {
-        task.running_since = Some(at);
+    if status.state == TaskState::Running {
+        task.route_ports.clone_from(&status.route_ports);
+        if task.route_ports.closed.is_empty() || task.route_ports.timed_out {
+            task.running_since.get_or_insert(at);
+        }
     }
     task.message = status.message.clone();
     task.error = status.error.clone();

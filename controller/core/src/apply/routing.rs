@@ -10,7 +10,7 @@ use crate::{
         routing::{HostCertificate, RouteSettings, Routing, RoutingChange},
     },
     refusal::Refusal,
-    spec::{FileKind, ServiceSpec, SpecError},
+    spec::{ServiceSpec, SpecError},
     state::State,
     time::Timestamp,
 };
@@ -25,9 +25,9 @@ const MAX_DIRECTORIES: usize = 16;
 /// Refuses routes whose secrets are missing, or whose address another service than `id` has without a weight.
 pub(super) fn admit(state: &State, id: ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
     for route in &spec.routes {
-        if let Some(name) = route.secrets().find(|name| state.file_by_name(FileKind::Secret, name).is_none())
-        {
-            return Err(Refusal::NotFound { object: format!("secret {name}") });
+        let mut files = crate::routes::files(route);
+        if let Some((kind, name)) = files.find(|(kind, name)| state.file_by_name(*kind, name).is_none()) {
+            return Err(Refusal::NotFound { object: format!("{kind} {name}") });
         }
         let holder = state.routes().find(|(service, other)| service.id != id && other.excludes(route));
         if let Some((service, _)) = holder {

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::{NodeId, TaskId},
-    object::TaskState,
+    object::{RoutePorts, TaskState},
 };
 
 /// What one agent observed.
@@ -41,6 +41,9 @@ pub struct TaskStatus {
     /// The anonymous volumes that its slot keeps, once it is prepared.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slot_volumes: Vec<String>,
+    /// While it runs.
+    #[serde(default, skip_serializing_if = "RoutePorts::is_empty")]
+    pub route_ports: RoutePorts,
 }
 
 /// The most bytes of a text in a status that are kept.
@@ -61,6 +64,7 @@ impl TaskStatus {
             address: String::new(),
             pid: 0,
             slot_volumes: Vec::new(),
+            route_ports: RoutePorts::default(),
         }
     }
 
@@ -76,6 +80,8 @@ impl TaskStatus {
         }
         self.slot_volumes.retain(|name| container_spec::mount::is_volume_name(name));
         self.slot_volumes.truncate(MAX_SLOT_VOLUMES);
+        self.route_ports.open.truncate(container_spec::route::MAX_ROUTES);
+        self.route_ports.closed.truncate(container_spec::route::MAX_ROUTES);
         self
     }
 }

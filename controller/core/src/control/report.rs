@@ -29,6 +29,9 @@ impl Reports {
             if !records_volumes {
                 status.slot_volumes.clear();
             }
+            if !state.records_route_ports() {
+                status.route_ports = crate::RoutePorts::default();
+            }
             if !is_news(state, node, &status) {
                 continue;
             }

@@ -141,6 +141,26 @@ pub struct Attempts {
     pub since: Timestamp,
 }
 
+/// Which of the ports that routes lead to accept connections, as the task's agent last said.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RoutePorts {
+    /// These have accepted one.
+    pub open: Vec<u16>,
+    /// These have not yet.
+    pub closed: Vec<u16>,
+    /// They are not expected to any more.
+    pub timed_out: bool,
+}
+
+impl RoutePorts {
+    /// Whether nothing was said.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
 impl TaskSpec {
     /// Whether it has ports that every node serves.
     #[must_use]
@@ -204,7 +224,7 @@ pub struct Task {
     pub created_at: Timestamp,
     /// The version of the State that made it. Orders tasks where clocks of leaders may not.
     pub made_in: u64,
-    /// When the controller heard that it runs.
+    /// When the controller heard that it runs, and waits for no port of a route.
     pub running_since: Option<Timestamp>,
     /// How many tasks of this revision failed in this slot in a row before it; paces the restarts.
     pub failures: u32,
@@ -220,6 +240,9 @@ pub struct Task {
     /// The anonymous volumes that it mounts and its slot keeps, as its agent named them.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub slot_volumes: Vec<String>,
+    /// As they were while it ran.
+    #[serde(default, skip_serializing_if = "RoutePorts::is_empty")]
+    pub route_ports: RoutePorts,
     /// It exited with code 0 as [`crate::RestartPolicy::may_complete`] allows, and is not replaced.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_done: bool,
@@ -280,5 +303,6 @@ impl Task {
             || status.exit_code.is_some() && status.exit_code != self.exit_code
             || !status.address.is_empty() && status.address != self.address
             || status.pid != 0 && status.pid != self.pid
+            || status.state == TaskState::Running && status.route_ports != self.route_ports
     }
 }

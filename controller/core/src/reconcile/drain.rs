@@ -12,6 +12,7 @@ use crate::{
         replace::{self, Stage},
         slot::Slot,
     },
+    routes::PortState,
     state::State,
     time::Timestamp,
     volume,
@@ -37,7 +38,9 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         if !slot_moves(slot, &leaves) {
             // One that has just moved counts until it runs.
             let is_starting = slot.wanted().next().is_some();
-            busy += usize::from(is_starting && !slot.wanted().any(|task| task.takes_connections()));
+            let serves =
+                |task: &Task| task.takes_connections() && view.state.port_state(task) != PortState::Awaited;
+            busy += usize::from(is_starting && !slot.wanted().any(|task| serves(task)));
             continue;
         }
         match replace::advance(view, slot, &stays, &mut outcome) {

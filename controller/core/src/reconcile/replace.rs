@@ -14,6 +14,7 @@ use crate::{
         Outcome, View, restart,
         slot::{Past, Slot, awaits_writer},
     },
+    routes::PortState,
     schedule,
     spec::Order,
     state::State,
@@ -41,11 +42,14 @@ pub(super) fn advance(
     outcome: &mut Outcome,
 ) -> Stage {
     let of = |desired| slot.wanted().filter(move |task| stays(task) && task.desired == desired);
-    let running = of(Desired::Running).max_by_key(|task| (task.takes_connections(), task.made_in));
+    let running = of(Desired::Running).max_by_key(|task| view.state.rank(task));
     let old = slot.wanted().find(|task| !stays(task));
     if let Some(new) = running {
         let staged = slot.wanted().filter(|task| task.desired == Desired::Ready);
         outcome.changes.extend(staged.map(|task| desire(task, Desired::Remove)));
+        if view.state.port_state(new) == PortState::Awaited {
+            return Stage::Busy;
+        }
         if new.state == TaskState::Running {
             let others = slot.wanted().filter(|task| task.desired == Desired::Running && task.id != new.id);
             outcome.changes.extend(others.map(|task| desire(task, Desired::Shutdown)));
@@ -130,10 +134,7 @@ pub(super) fn begin(
             || task.state >= TaskState::Ready
             || state.stack_of(&task.spec.container).is_none()
     };
-    let stays = running()
-        .filter(may_stay)
-        .max_by_key(|task| (task.takes_connections(), task.made_in))
-        .map(|task| task.id);
+    let stays = running().filter(may_stay).max_by_key(|task| state.rank(task)).map(|task| task.id);
     let surplus = running().filter(|task| Some(task.id) != stays);
     outcome.changes.extend(surplus.map(|task| desire(task, Desired::Shutdown)));
     let shares_data = slot

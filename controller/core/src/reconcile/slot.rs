@@ -217,7 +217,7 @@ impl Slot {
             }
         }
         let serving = self.wanted().filter(running).filter(|task| task.takes_connections());
-        let Some(stays) = serving.max_by_key(|task| task.made_in) else { return };
+        let Some(stays) = serving.max_by_key(|task| state.rank(task)) else { return };
         for task in self.wanted().filter(running).filter(|task| task.id != stays.id) {
             changes.push(Change::Desire { task: task.id, desired: Desired::Shutdown });
         }

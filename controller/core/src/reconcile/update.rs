@@ -1,9 +1,9 @@
 //! Replaces the tasks of a service by tasks of its current revision, a few slots at a time.
 //!
-//! A new task that ends by itself while it is monitored, or that does not come to run in time, is a failure. When there
-//! are more of them than the service allows, it returns to the revision before, or pauses, or goes on. A rollback is an
-//! update too; one that fails only pauses. All progress is in the State, so a newer specification or a newer leader
-//! just goes on from what is there.
+//! A new task that ends by itself while it is monitored, that does not come to run in time, or whose port for a route does
+//! not open in time, is a failure. When there are more of them than the service allows, it returns to the revision
+//! before, or pauses, or goes on. A rollback is an update too; one that fails only pauses. All progress is in the State,
+//! so a newer specification or a newer leader just goes on from what is there.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -16,6 +16,7 @@ use crate::{
         replace::{self, Stage},
         slot::Slot,
     },
+    routes::PortState,
     spec::{FailureAction, UpdatePolicy},
     time::Timestamp,
 };
@@ -89,7 +90,11 @@ fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome
         let runs_late = task.is_wanted() && task.state < TaskState::Running;
         let has_failed =
             is_new(service, task) && has_failed(policy, task) && !replace::has_completed(view, task);
-        if has_failed || runs_late && late <= now {
+        // Routes are no part of a revision, so a rollback may have to bring back tasks that do not fit them.
+        let is_unreachable = service.update.state == UpdateState::Updating
+            && task.is_wanted()
+            && view.state.port_state(task) == PortState::TimedOut;
+        if has_failed || is_unreachable && is_new(service, task) || runs_late && late <= now {
             failed.entry(task.slot).or_insert(task);
         } else if runs_late {
             outcome.look_again(late);
@@ -119,6 +124,9 @@ fn words(policy: &UpdatePolicy, task: &Task) -> String {
         TaskState::Rejected => "was rejected",
         TaskState::Complete => "exited",
         TaskState::Failed => "failed",
+        TaskState::Running => {
+            return format!("the task in slot {} cannot be reached: {}", task.slot, task.message);
+        }
         state => {
             let slot = task.slot;
             let seconds = policy.progress().as_secs();

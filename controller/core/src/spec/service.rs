@@ -1,7 +1,11 @@
 //! The specification of a service: how many of which container, published where, updated how.
 
 use core::net::IpAddr;
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 use container_spec::route::Route;
 use serde::{Deserialize, Serialize};
@@ -184,6 +188,15 @@ impl ServiceSpec {
         self.routes.iter().find(|route| route.redirect.is_none())
     }
 
+    /// The ports on which routers expect its tasks to listen, in ascending order.
+    #[must_use]
+    pub fn route_ports(&self) -> Vec<u16> {
+        let leads_to_tasks = |route: &&Route| route.redirect.is_none() && !route.options.maintenance;
+        let routes = self.routes.iter().filter(leads_to_tasks).filter(|_| !self.mode.is_job());
+        let ports: BTreeSet<u16> = routes.filter_map(|route| route.port).collect();
+        ports.into_iter().collect()
+    }
+
     /// Whether agents before generation 6 would run its tasks otherwise than they are meant.
     #[must_use]
     pub fn needs_new_agents(&self) -> bool {
@@ -196,7 +209,8 @@ impl ServiceSpec {
     #[must_use]
     pub fn generation(&self) -> u32 {
         let has_named_unit = self.container.generic.keys().any(|key| key.contains('='));
-        if self.docker_spec.is_some() || self.container.exact_roles || has_named_unit {
+        let has_new_routes = self.routes.iter().any(Route::needs_generation_7);
+        if self.docker_spec.is_some() || self.container.exact_roles || has_named_unit || has_new_routes {
             return 7;
         }
         if self.options.encoded().is_none() || self.restart.may_complete || self.needs_new_agents() {

@@ -49,6 +49,8 @@ pub(crate) struct Index {
     pub(crate) global: RedBlackTreeSetSync<ServiceId>,
     /// Services that have routes.
     pub(crate) routed: RedBlackTreeSetSync<ServiceId>,
+    /// How many routes name each service for their forward authentication.
+    pub(crate) auth_services: RedBlackTreeMapSync<String, u32>,
     /// See [`crate::State::routing_version`].
     pub(crate) routing: u64,
     pub(crate) service_names: RedBlackTreeMapSync<String, ServiceId>,
@@ -260,6 +262,13 @@ impl Index {
         for network in service.templates().filter_map(|template| template.networks.first()) {
             self.members.route(*network, comes);
         }
+        for (name, _) in service.spec.routes.iter().filter_map(crate::routes::auth_service) {
+            let count = self.auth_services.get(name).copied().unwrap_or(0);
+            match if comes { count + 1 } else { count.saturating_sub(1) } {
+                0 => _ = self.auth_services.remove_mut(name),
+                count => self.auth_services.insert_mut(name.to_owned(), count),
+            }
+        }
     }
 
     /// Moves a task from what it was (`None`: new) to what it is (`None`: gone).
@@ -293,7 +302,7 @@ impl Index {
                 self.node_tasks.insert_mut((node, task.id));
             }
         }
-        if self.routed.contains(&task.service) {
+        if self.routed.contains(&task.service) || self.auth_services.contains_key(&task.spec.service_name) {
             self.routing = version;
         }
         self.hold(old, new, version);

@@ -30,6 +30,7 @@ impl State {
             ("volumes of slots", have.slot_volumes == want.slot_volumes),
             ("global services", have.global == want.global),
             ("services with routes", have.routed == want.routed),
+            ("services for forward authentication", have.auth_services == want.auth_services),
             ("service names", have.service_names == want.service_names),
             ("ports", have.ports == want.ports),
             ("ports of nodes", have.host_ports == want.host_ports),

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use controller_core::{
-    Desired, NodeId, State, TaskId, TaskState, TaskStatus,
-    assign::{AssignmentSet, assignments, diff},
+    Desired, NodeId, RoutePorts, State, TaskId, TaskState, TaskStatus,
+    assign::{Assignment, AssignmentSet, assignments, diff},
 };
 
 /// What the agent does with tasks of an image.
@@ -31,6 +31,8 @@ pub(crate) struct Agent {
     known: AssignmentSet,
     tasks: BTreeMap<TaskId, TaskState>,
     stopping: BTreeMap<TaskId, u32>,
+    /// For how many turns each task that routes lead to has run.
+    probed: BTreeMap<TaskId, u32>,
     pub(crate) doomed: BTreeSet<TaskId>,
     pub(crate) connected: bool,
     /// Whether the next report holds every task: the first one of a session does, since reports that the
@@ -89,7 +91,15 @@ impl Agent {
             } else {
                 forward(*state, assignment.desired, behaviour, &mut report)
             };
-            if let Some(next) = next {
+            let is_routed =
+                next.unwrap_or(*state) == TaskState::Running && !assignment.route_ports.is_empty();
+            if is_routed {
+                let turns = self.probed.entry(*id).or_default();
+                *turns += 1;
+                report.route_ports = route_ports(assignment, *turns);
+                report.message = format!("closed: {:?}", report.route_ports.closed);
+            }
+            if let Some(next) = next.or(is_routed.then_some(*state)) {
                 *state = next;
                 report.state = next;
                 if next >= TaskState::Ready && assignment.stack.is_some() && image.starts_with("with-volume")
@@ -102,6 +112,15 @@ impl Agent {
         }
         reports
     }
+}
+
+/// A program listens on port 80 after 20 turns, or on the port that ends the name of its image (`good:81`).
+fn route_ports(assignment: &Assignment, turns: u32) -> RoutePorts {
+    let own =
+        assignment.spec.container.image.rsplit(':').next().and_then(|port| port.parse().ok()).unwrap_or(80);
+    let (open, closed): (Vec<u16>, Vec<u16>) =
+        assignment.route_ports.iter().partition(|port| **port == own && turns > 20);
+    RoutePorts { open, timed_out: turns > 40 && !closed.is_empty(), closed }
 }
 
 fn forward(

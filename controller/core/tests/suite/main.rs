@@ -16,6 +16,7 @@ mod people;
 mod plans;
 mod properties;
 mod refusals;
+mod routes;
 mod scale;
 mod scheduling;
 mod script;

@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use container_spec::route::Route;
 use container_spec::task::MAX_ARCHIVE_BYTES;
 use controller_core::spec::registry;
 use controller_core::{
     Command, Dependency, File, FileId, FileKind, STACK_LABEL, Service, StackContent, StackNetwork,
-    StackService, State, TaskFile, is_of_stack,
+    StackService, State, TaskFile, is_of_stack, routes,
 };
 use proto::v1::{self, stack_dependency::Condition};
 use tokio::task::JoinSet;
@@ -78,13 +79,16 @@ pub(super) async fn asked(
     }
     let mut content = StackContent::default();
     let mut versions = BTreeMap::new();
+    let of_routes = files_of_routes(&spec.services);
     for wanted in spec.files {
         let kind = convert::file_kind("kind", wanted.kind).map_err(about("file", &wanted.name))?;
         let key = (kind, wanted.name.clone());
         if versions.contains_key(&key) {
             return Err(Status::invalid_argument(format!("{kind} {} is in the stack twice", wanted.name)));
         }
-        let has = file(trial, before, kind, wanted)?;
+        // Routes get the newest version, so an older one with this value will not do for them.
+        let in_use = if of_routes.contains(&key) { &[][..] } else { &before.files };
+        let has = file(trial, in_use, kind, wanted)?;
         versions.insert(key, has.version);
         content.files.push(has);
     }
@@ -111,10 +115,16 @@ pub(super) async fn asked(
     Ok(content)
 }
 
+fn files_of_routes(services: &[v1::StackService]) -> BTreeSet<(FileKind, String)> {
+    let given = services.iter().flat_map(|service| &service.spec).flat_map(|spec| &spec.routes);
+    let given: Vec<Route> = given.filter_map(|route| route.clone().try_into().ok()).collect();
+    given.iter().flat_map(routes::files).map(|(kind, name)| (kind, name.clone())).collect()
+}
+
 /// The version that has this value: the one in use or the newest, if they do, else a new one.
 fn file(
     trial: &mut Trial<'_>,
-    before: &StackContent,
+    in_use: &[TaskFile],
     kind: FileKind,
     wanted: v1::StackFile,
 ) -> Result<TaskFile, Status> {
@@ -143,7 +153,7 @@ fn file(
     if !is_of_stack(&live.labels, trial.stack) {
         return Err(foreign(&noun, &name));
     }
-    let in_use = before.files.iter().find(|has| has.file == live.id).map(|has| has.version);
+    let in_use = in_use.iter().find(|has| has.file == live.id).map(|has| has.version);
     let same = in_use.into_iter().chain([live.newest()]).find(|number| {
         live.versions.get(number).is_some_and(|version| version.is_template == wanted.is_template)
             && file_value::open(&context.ca, &live, *number).is_some_and(|known| known == value)

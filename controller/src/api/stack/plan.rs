@@ -13,7 +13,7 @@ use proto::v1::{self, stack_change::To};
 use tonic::Status;
 
 use super::{content, describe};
-use crate::api::{access, data};
+use crate::api::{access, data, route_check};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -290,6 +290,13 @@ fn try_services(
             Some(_) => continue,
         };
         differences.push(describe::service(live, action, old.map(AsRef::as_ref), new));
+    }
+    // A route may name a service that comes after its own, but none that goes.
+    for removal in rollout::removals(&state, trial.stack, wanted, trial.at) {
+        controller_core::apply(&mut state, &removal);
+    }
+    for spec in wanted.services.iter().map(|service| &service.spec) {
+        route_check::check(&trial.context.ca, live, &state, spec).map_err(about("service", &spec.name))?;
     }
     Ok(differences)
 }

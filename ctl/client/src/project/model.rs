@@ -15,6 +15,13 @@ pub(crate) struct Model {
     pub(crate) name: String,
     pub(crate) services: BTreeMap<String, Service>,
     pub(crate) secrets: BTreeMap<String, Secret>,
+    pub(crate) configs: BTreeMap<String, Config>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Config {
+    pub(crate) name: String,
 }
 
 #[derive(Default, Deserialize)]

@@ -16,6 +16,9 @@ pub struct RouteRow {
     port: Option<u32>,
     redirect: Option<String>,
     ready_tasks: u32,
+    maintenance: bool,
+    /// Why requests fail; `error` is about the certificate.
+    target_error: String,
     percent: u32,
     certificate: &'static str,
     issuer: String,
@@ -55,6 +58,8 @@ impl From<&v1::RouteStatus> for RouteRow {
             renew_at: moment(status.renew_at_ms),
             expires_at: moment(status.expires_at_ms),
             error: status.error.clone(),
+            target_error: status.target_error.clone(),
+            maintenance: route.options.is_some_and(|options| options.maintenance),
             retry_at: moment(status.retry_at_ms),
             lacks_acme_directory: status.lacks_acme_directory,
         }
@@ -68,7 +73,10 @@ impl Row for RouteRow {
 
     fn cells(&self) -> Vec<String> {
         let share = if self.percent == 100 { String::new() } else { format!(", {}%", self.percent) };
-        let tasks = || format!(":{} ({} ready{share})", self.port.unwrap_or_default(), self.ready_tasks);
+        let closed = if self.maintenance { ", maintenance" } else { "" };
+        let tasks =
+            || format!(":{} ({} ready{share}{closed})", self.port.unwrap_or_default(), self.ready_tasks);
+        let between = if self.target_error.is_empty() || self.error.is_empty() { "" } else { "; " };
         let retry = self.retry_at.as_ref().map(|at| format!(" (next attempt at {at})")).unwrap_or_default();
         vec![
             self.address.clone(),
@@ -77,7 +85,7 @@ impl Row for RouteRow {
             self.certificate.to_owned(),
             self.issuer.clone(),
             self.expires_at.clone().unwrap_or_default(),
-            format!("{}{retry}", self.error),
+            format!("{}{between}{}{retry}", self.target_error, self.error),
         ]
     }
 }

@@ -138,9 +138,7 @@ pub(super) fn prune(model: &mut Node) {
     for section in SECTIONS {
         let used = model.entries_of("services").flat_map(|(_, service)| references(service, section));
         let mut used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
-        if section == "secrets" {
-            used.extend(crate::route::secrets(model));
-        }
+        used.extend(crate::route::files(model, section));
         if let Some(entries) = model.get_mut(section) {
             entries.retain(|name, _| used.contains(name));
         }

@@ -20,7 +20,7 @@ fn section(kind: FileKind) -> &'static str {
 pub(super) fn owned(kind: FileKind, stack: &Stack<'_>) -> Vec<StackFile> {
     let uses =
         stack.project.model.entries_of("services").flat_map(|(_, service)| service.items_of(section(kind)));
-    let of_routes = if kind == FileKind::Secret { route::secrets(&stack.project.model) } else { Vec::new() };
+    let of_routes = route::files(&stack.project.model, section(kind));
     let names: BTreeSet<&str> =
         uses.map(|item| item.text_of("source")).chain(of_routes.iter().map(String::as_str)).collect();
     names.into_iter().filter_map(|name| file(kind, &stack.entry(section(kind), name)?, stack)).collect()

@@ -17,7 +17,10 @@ pub(super) struct Routes {
     /// Serve the service over HTTPS at an address: HOST[/PATH]=PORT[,OPTION...], where PORT is the tasks' port.
     /// Options: tls=MODE, allow-http, strip-prefix, redirect=URL, redirect-status=CODE,
     /// request-header=NAME:VALUE, response-header=NAME:VALUE, max-body=SIZE, rate=N/s, sticky[=COOKIE],
-    /// weight=PERCENT, protocol=h2c
+    /// weight=PERCENT, protocol=h2c|https, task-ca=SECRET, task-server-name=NAME, task-skip-verify, allow-ip=CIDR,
+    /// deny-ip=CIDR, basic-auth=SECRET, basic-auth-realm=TEXT, basic-auth-header=NAME, forward-auth=URL,
+    /// forward-auth-header=NAME, connect-timeout=TIME, response-timeout=TIME, idle-timeout=TIME, hold-timeout=TIME,
+    /// compress, maintenance, maintenance-page=CONFIG
     #[arg(long, value_name = "ROUTE", value_parser = read)]
     route: Vec<Route>,
     /// Where the certificates of all routes come from: acme (default), internal, off or secret:CERTIFICATE[:KEY]
@@ -114,7 +117,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     if matches!(global.output, Format::Table) && routes.iter().any(|route| route.lacks_acme_directory) {
         output::note(
             "this cluster has no ACME directory, so certificates come from its internal CA, which browsers do not \
-             trust\n  for public certificates:  ctl cluster update --acme-directory letsencrypt --acme-accept-terms\n  \
+             trust\n  for public certificates:  ctl cluster update --acme-directory letsencrypt\n  \
              to trust the internal CA:  ctl cluster routing --root-certificate",
         );
     }
