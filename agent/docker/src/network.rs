@@ -82,7 +82,9 @@ pub(crate) async fn inspect(
 ) -> Result<Json<Value>, ApiError> {
     let wanted = text(&params, "scope").filter(|scope| !scope.is_empty());
     let network = find(&engine, &cluster, &name, wanted == Some("swarm")).await?;
-    if wanted.is_some_and(|wanted| wanted != scope(&network)) {
+    // Services can use `host`, and the client looks up a service's networks in the scope `swarm`.
+    let is_in = |wanted| wanted == scope(&network) || wanted == "swarm" && network.spec.name == "host";
+    if !wanted.is_none_or(is_in) {
         return Err(ApiError::NoSuchNetwork(name));
     }
     Ok(Json(to_json(&network, &network.endpoints)))

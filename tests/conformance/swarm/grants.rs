@@ -67,7 +67,7 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
     assert!(ctl("audit ls").lines().any(|line| line.contains("docker-n1") && line.contains("service web")));
     docker
         .refuses(&format!("{CREATE} --mount type=bind,src=/,dst=/h roadstead/hello"), "may not use mount=/");
-    docker.refuses("node rm --force n1", "needs the role admin");
+    docker.refuses("node rm --force n1", "must be demoted");
     let value = dir.path().join("value");
     std::fs::write(&value, "hidden").expect("the test's directory is writable");
     docker.line(&format!("config create page {}", value.display()));
@@ -101,10 +101,12 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
 }
 
 fn an_admin_removes_a_node(group: &Controllers<'_>, docker: &crate::Docker, host: &Host, root: &Path) {
-    group.ctl(&words("user create root --role admin --docker-socket n1"));
+    group.ctl(&words("user create root --role operator --docker-socket n1"));
     let listen = format!("{}:7444", host.address());
     let _other = Agent(node::agent(host, root, "n2", &group.address(0), &listen));
     group.wait_for_nodes(2);
+    docker.refuses("node rm --force n2", "needs the role admin");
+    group.ctl(&words("user role root admin"));
     assert_eq!(docker.line("node rm --force n2"), "n2");
     assert_eq!(docker.line("node ls --format {{.Hostname}}"), "n1");
 }

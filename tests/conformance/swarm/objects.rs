@@ -22,8 +22,9 @@ fn a_manager_shows_the_cluster_s_objects_as_swarm_does() {
         a_service_reads_back(dev, docker, image);
         docker.line(&format!("node update --availability pause {node}"));
 
+        // The client rounds the end down to a second, so it is one second ahead.
         let past =
-            docker.run(&["events", "--until", "0s", "--filter", "scope=swarm", "--format", EVENT_FORMAT]);
+            docker.run(&["events", "--until=-1s", "--filter", "scope=swarm", "--format", EVENT_FORMAT]);
         for event in [
             r#"network remove {"name":"ingress"}"#,
             r#"network create {"name":"front"}"#,
