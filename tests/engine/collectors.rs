@@ -112,9 +112,46 @@ fn fluentd_gets_records_and_an_agent_that_stands_still_for_nobody() {
         said.extend(messages.try_iter());
         if said.contains("listening on") { Ok(()) } else { Err(said.clone()) }
     });
-    for word in ["container_name", "web", "stdout", "berth"] {
+    for word in ["container_name", "/web", "stdout", "berth"] {
         assert!(said.contains(word), "{word}: {said}");
     }
+    solo.ctl(&["rm", "-f", "web"]);
+}
+
+#[test]
+fn fluentd_gets_a_line_again_until_it_acknowledges_it() {
+    let host = Host::new("ack");
+    let dir = scratch();
+    let solo = Solo::start(&host, dir.path());
+    let listener = host.listen("127.0.0.1:24224");
+    let options = ["fluentd-address=127.0.0.1", "fluentd-request-ack=true", "fluentd-read-timeout=5m"];
+    let options = options.map(|option| ["--log-opt", option]);
+    let run = ["run", "-d", "--name", "web", "--log-driver", "fluentd"];
+    let id = solo.ctl(&[&run[..], options.as_flattened(), &["roadstead/hello"]].concat());
+    listener.set_nonblocking(true).expect("a socket");
+    let receive = || {
+        let (mut stream, _) =
+            wait::until("the agent connects", SOON, || listener.accept().map_err(|error| error.to_string()));
+        stream.set_read_timeout(Some(SOON)).expect("a time");
+        let mut message = Vec::new();
+        while !message.ends_with(b"\xa5chunk") {
+            let mut byte = [0];
+            stream.read_exact(&mut byte).expect("it asks for an acknowledgement");
+            message.extend(byte);
+        }
+        let mut chunk = [0; 25];
+        stream.read_exact(&mut chunk).expect("a string of 24 characters");
+        (stream, message, chunk)
+    };
+    let (stream, first, _) = receive();
+    drop(stream);
+    let (mut stream, second, chunk) = receive();
+    assert_eq!(first, second);
+    stream.write_all(&[&b"\x81\xa3ack"[..], &chunk].concat()).expect("the agent listens");
+    let position = solo.root().join("data/agent/containers").join(id.trim()).join("collected");
+    wait::until("the line counts as delivered", SOON, || {
+        position.metadata().map_err(|error| error.to_string())
+    });
     solo.ctl(&["rm", "-f", "web"]);
 }
 
@@ -168,8 +205,11 @@ fn hosted_services_get_lines_with_credentials_and_again_after_an_error() {
     assert!(head.contains("authorization: splunk t0") && body["event"]["line"] == line, "{head}{body}");
     assert_eq!(refused.1, body);
 
-    let id =
-        run("awslogs", &["awslogs-endpoint=http://127.0.0.1:8088", "awslogs-region=r1", "awslogs-group=g"]);
+    let aws = ["awslogs-endpoint=http://127.0.0.1:8088", "awslogs-region=r1", "awslogs-group=g"];
+    let id = run("awslogs", &[&aws[..], &["awslogs-force-flush-interval-seconds=1"]].concat());
+    // The lines are not to blame for this, so they come again.
+    answer(&service, 400, r#"{"__type":"ResourceNotFoundException"}"#);
+    answer(&service, 400, r#"{"__type":"InvalidParameterException"}"#);
     answer(&service, 400, r#"{"__type":"ResourceNotFoundException"}"#);
     assert!(answer(&service, 200, "{}").0.contains(".createlogstream"));
     let (head, body) = answer(&service, 200, "{}");
@@ -184,4 +224,23 @@ fn hosted_services_get_lines_with_credentials_and_again_after_an_error() {
     assert_eq!(body["logName"], "projects/shop/logs/gcplogs-docker-driver");
     assert_eq!(body["entries"][0]["jsonPayload"]["message"], line);
     solo.ctl(&["rm", "-f", "splunk", "awslogs", "gcplogs"]);
+
+    let registry = Registry::start(&host, dir.path());
+    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let image = format!("{ADDRESS}/busybox:1");
+    let mut aws: Vec<&str> = aws.iter().flat_map(|option| ["--log-opt", option]).collect();
+    aws.splice(
+        ..0,
+        ["run", "--log-driver", "awslogs", "--log-opt", "awslogs-force-flush-interval-seconds=999"],
+    );
+    let (_, said) = solo.refused(&[&aws[..], &["--log-opt", "tag={{.ImageName}}", &image, "true"]].concat());
+    assert!(said.contains("is not a log stream's name"), "{said}");
+    let script = "yes € | head -n 30000 | tr -d '\\n'; echo; echo; seq 3000; printf end";
+    solo.ctl(&[&aws[..], &["--name", "long", &image, "sh", "-c", script]].concat());
+    let (_, body) = answer(&service, 200, "{}");
+    let events = body["logEvents"].as_array().expect("a list");
+    assert_eq!(events.len(), 3001, "one request, without the empty line");
+    assert!(events[0]["message"] == "€".repeat(30_000), "a long line is whole");
+    assert_eq!(answer(&service, 200, "{}").1["logEvents"][0]["message"], "end");
+    solo.ctl(&["rm", "long"]);
 }

@@ -99,7 +99,7 @@ impl Sink {
             json!({ "logName": self.log, "resource": resource, "entries": entries, "partialSuccess": true });
         let request =
             http::Request::post(&self.url).header("content-type", "application/json").body(body.to_string());
-        check(signing::send(&self.client, &self.signer, request).await?, classify).await
+        check(signing::send(&self.client, &self.signer, request).await?, classify).await.map(drop)
     }
 }
 

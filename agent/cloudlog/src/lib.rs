@@ -22,8 +22,6 @@ const MAX_ERROR_BYTES: usize = 1 << 20;
 const MAX_SHOWN_BYTES: usize = 1024;
 /// The time for one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
-/// Bytes of text in one request. Escaped and with what each record adds, that is below the limits of all three services.
-const BATCH_BYTES: usize = 128 << 10;
 /// CloudWatch refuses a request whose lines are more than a day apart.
 const BATCH_SPAN_NS: u64 = 23 * 3_600 * 1_000_000_000;
 
@@ -57,7 +55,7 @@ pub struct Line<'a> {
     pub time_ns: u64,
     /// It went to standard error.
     pub stderr: bool,
-    /// Without its line feed. Never empty: the services refuse that.
+    /// Without its line feed.
     pub text: Cow<'a, str>,
 }
 
@@ -70,9 +68,12 @@ pub enum Error {
     /// The service is unreachable, busy, or refuses the credentials. A retry may work.
     #[error("{0}")]
     Unavailable(String),
-    /// The service will never take these lines.
+    /// The service will never take these lines, or has taken only some of them.
     #[error("{0}")]
     Rejected(String),
+    /// The request is too large. One with fewer lines may work.
+    #[error("{0}")]
+    TooLarge(String),
     /// The log group or stream does not exist. A retry works once it does.
     #[error("{0}")]
     NotFound(String),
@@ -87,6 +88,62 @@ pub enum Target {
     Gcp(gcp::Target),
     /// Splunk's HTTP Event Collector.
     Splunk(splunk::Target),
+}
+
+/// What one request carries at most, and how long lines wait for it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Limits {
+    /// Lines.
+    pub lines: usize,
+    /// Bytes of text, and the `overhead` of each line.
+    pub bytes: usize,
+    /// Bytes that a line adds beside its text.
+    pub overhead: usize,
+    /// The size up to which the pieces of a long line are joined, if they are.
+    pub joined_bytes: Option<usize>,
+    /// How long a request that is not full waits for more lines.
+    pub interval: Duration,
+}
+
+impl Target {
+    /// The limits for the lines of a container. They are those of Docker's drivers.
+    #[must_use]
+    pub fn limits(&self, source: &Source) -> Limits {
+        let extra: usize = source.extra.iter().map(|(name, value)| name.len() + value.len() + 6).sum();
+        let repeated = |bytes, seconds| Limits {
+            lines: 1000,
+            bytes,
+            overhead: 512 + source.tag.len() + source.command.len() + extra,
+            joined_bytes: None,
+            interval: Duration::from_secs(seconds),
+        };
+        match self {
+            Self::Aws(target) => target.limits(),
+            Self::Gcp(_) => repeated(1 << 20, 1),
+            Self::Splunk(_) => repeated(768 << 10, 5),
+        }
+    }
+
+    /// Whether a line with this text is sent.
+    #[must_use]
+    pub fn takes(&self, text: &str) -> bool {
+        match self {
+            Self::Aws(_) => !text.is_empty(),
+            Self::Gcp(_) => true,
+            Self::Splunk(target) => target.takes(text),
+        }
+    }
+
+    /// Checks what the options mean for this container.
+    ///
+    /// # Errors
+    /// When the service would refuse all its lines.
+    pub fn check(&self, source: &Source) -> Result<(), Wrong> {
+        match self {
+            Self::Aws(target) => target.check(source),
+            Self::Gcp(_) | Self::Splunk(_) => Ok(()),
+        }
+    }
 }
 
 /// A client for one [`Target`].
@@ -127,14 +184,14 @@ impl Sink {
 }
 
 /// Cuts lines into runs that fit one request: small enough, and in the order of their times.
-pub fn batches<'a>(mut lines: &'a [Line<'a>]) -> Vec<&'a [Line<'a>]> {
+pub fn batches<'a>(mut lines: &'a [Line<'a>], limits: Limits) -> Vec<&'a [Line<'a>]> {
     let mut batches = Vec::new();
     while let [first, ..] = lines {
-        let mut bytes = first.text.len();
+        let mut bytes = first.text.len() + limits.overhead;
         let latest = first.time_ns.saturating_add(BATCH_SPAN_NS);
-        let fitting = lines.windows(2).take_while(|pair| {
-            bytes += pair[1].text.len();
-            bytes <= BATCH_BYTES && (pair[0].time_ns..latest).contains(&pair[1].time_ns)
+        let fitting = lines.windows(2).take(limits.lines.saturating_sub(1)).take_while(|pair| {
+            bytes += pair[1].text.len() + limits.overhead;
+            bytes <= limits.bytes && (pair[0].time_ns..latest).contains(&pair[1].time_ns)
         });
         let (batch, rest) = lines.split_at(1 + fitting.count());
         batches.push(batch);
@@ -144,14 +201,21 @@ pub fn batches<'a>(mut lines: &'a [Line<'a>]) -> Vec<&'a [Line<'a>]> {
 }
 
 /// A driver's options.
-struct Options<'a>(&'a BTreeMap<String, String>);
+#[derive(Debug)]
+pub struct Options<'a>(pub &'a BTreeMap<String, String>);
 
 impl Options<'_> {
-    fn text(&self, name: &str) -> Option<String> {
+    /// The value of an option, unless it is empty.
+    #[must_use]
+    pub fn text(&self, name: &str) -> Option<String> {
         self.0.get(name).filter(|value| !value.is_empty()).cloned()
     }
 
-    fn flag(&self, name: &'static str, default: bool) -> Result<bool, Wrong> {
+    /// The value of an option that is true or false.
+    ///
+    /// # Errors
+    /// When it is neither.
+    pub fn flag(&self, name: &'static str, default: bool) -> Result<bool, Wrong> {
         match self.text(name).map(|text| text.to_lowercase()).as_deref() {
             None => Ok(default),
             Some("1" | "t" | "true") => Ok(true),
@@ -183,9 +247,9 @@ fn unavailable(error: impl std::error::Error) -> Error {
     Error::Unavailable(causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}")))
 }
 
-/// Turns a response into an outcome. `classify` gets the JSON body and the message of a 400, and decides by the service's
+/// The JSON body of a successful response. `classify` gets the JSON body and the message of a 400, and decides by the service's
 /// error code.
-async fn check(mut response: Response, classify: fn(&Value, String) -> Error) -> Result<(), Error> {
+async fn check(mut response: Response, classify: fn(&Value, String) -> Error) -> Result<Value, Error> {
     let status = response.status();
     let mut body = Vec::new();
     while body.len() < MAX_ERROR_BYTES
@@ -196,8 +260,8 @@ async fn check(mut response: Response, classify: fn(&Value, String) -> Error) ->
     let shown = String::from_utf8_lossy(body.get(..MAX_SHOWN_BYTES).unwrap_or(&body));
     let message = format!("{status}: {}", shown.escape_debug());
     match status {
-        status if status.is_success() => Ok(()),
-        StatusCode::PAYLOAD_TOO_LARGE => Err(Error::Rejected(message)),
+        status if status.is_success() => Ok(serde_json::from_slice(&body).unwrap_or_default()),
+        StatusCode::PAYLOAD_TOO_LARGE => Err(Error::TooLarge(message)),
         StatusCode::BAD_REQUEST => Err(classify(&serde_json::from_slice(&body).unwrap_or_default(), message)),
         _ => Err(Error::Unavailable(message)),
     }
@@ -214,7 +278,9 @@ mod tests {
             text: "x".repeat(bytes).into(),
         };
         let lines: Vec<Line<'_>> = lines.iter().map(line).collect();
-        batches(&lines).iter().map(|batch| batch.len()).collect()
+        let limits =
+            Limits { lines: 10, bytes: 129 << 10, overhead: 26, joined_bytes: None, interval: TIMEOUT };
+        batches(&lines, limits).iter().map(|batch| batch.len()).collect()
     }
 
     #[test]
@@ -222,6 +288,7 @@ mod tests {
         assert_eq!(lengths(&[(1, 16 << 10); 20]), [8, 8, 4]);
         assert_eq!(lengths(&[(1, 1), (2, 1), (2 * BATCH_SPAN_NS, 1)]), [2, 1]);
         assert_eq!(lengths(&[(5, 1), (4, 1), (6, 1)]), [1, 2]);
-        assert_eq!(lengths(&[(1, 2 * BATCH_BYTES), (2, 1)]), [1, 1]);
+        assert_eq!(lengths(&[(1, 1 << 20), (2, 1)]), [1, 1]);
+        assert_eq!(lengths(&[(1, 1); 25]), [10, 10, 5]);
     }
 }

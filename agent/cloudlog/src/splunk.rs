@@ -72,6 +72,11 @@ impl Target {
         })
     }
 
+    /// The collector refuses a raw event that is blank.
+    pub(crate) fn takes(&self, text: &str) -> bool {
+        self.format != Format::Raw || !text.trim().is_empty()
+    }
+
     fn record(&self, source: &Source, line: &Line<'_>) -> Value {
         let mut record = json!(self.fields);
         record["host"] = json!(source.host);
@@ -114,7 +119,7 @@ impl Sink {
         let body: String = lines.iter().map(|line| self.target.record(source, line).to_string()).collect();
         let request =
             self.client.post(self.target.url.clone()).header(AUTHORIZATION, &self.target.authorization);
-        check(request.body(body).send().await.map_err(unavailable)?, classify).await
+        check(request.body(body).send().await.map_err(unavailable)?, classify).await.map(drop)
     }
 }
 

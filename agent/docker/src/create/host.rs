@@ -108,7 +108,10 @@ impl HostConfig {
         config.read_only_root = self.readonly_rootfs;
         config.restart = self.restart_policy.read()?;
         let LogConfig { r#type: named, config: options } = self.log_config;
-        config.log = Some(Logging::new(if named.is_empty() { log_driver } else { &named }, options)?);
+        // Clients compare the whole message.
+        let unknown = format!("error looking up logging plugin {named}: plugin {named:?} not found");
+        let logging = Logging::new(if named.is_empty() { log_driver } else { &named }, options);
+        config.log = Some(logging.map_err(|_| ApiError::BadRequest(unknown))?);
         config.window = self.console_size.and_then(window);
         config.volumes_from = self.volumes_from;
         let modes = Modes {

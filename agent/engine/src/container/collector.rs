@@ -1,11 +1,12 @@
 //! Collectors: where a container's output goes besides the log on this host, as Docker's drivers `syslog`, `journald`, `gelf` and
 //! `fluentd` send it. Here is what can be asked for; each form is a file of its own, from a line to bytes, and pure. Hosted services are
-//! the crate `cloudlog`'s. `delivery` carries lines, and `engine/collect.rs` decides when.
+//! the crate `cloudlog`'s. `delivery` carries lines, and `collectors.rs` decides when.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 pub(crate) use cloudlog::Source;
-use cloudlog::{Target, Wrong, aws, gcp, splunk};
+use cloudlog::{Limits, Target, Wrong, aws, gcp, splunk};
 use serde::{Deserialize, Serialize};
 
 use super::logs::LogEntry;
@@ -15,9 +16,11 @@ mod fluentd;
 mod gelf;
 mod journald;
 mod line;
+mod pieces;
 mod syslog;
 
 use line::Address;
+use pieces::Partial;
 
 /// A program that takes lines, by Docker's name of the driver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -48,7 +51,7 @@ pub(crate) enum Plan {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Form {
-    Fluentd { precise: bool },
+    Fluentd(fluentd::Style),
     Gelf(gelf::Compression),
     Journald,
     Syslog(syslog::Style),
@@ -89,6 +92,7 @@ impl Collector {
                 "fluentd-async-reconnect-interval",
                 "fluentd-buffer-limit",
                 "fluentd-max-retries",
+                "fluentd-read-timeout",
                 "fluentd-request-ack",
                 "fluentd-retry-wait",
                 "fluentd-sub-second-precision",
@@ -130,7 +134,7 @@ impl Collector {
             Self::Fluentd => Plan::Socket {
                 address: address("fluentd-address", 24224)?
                     .unwrap_or(Address::Tcp("localhost:24224".to_owned())),
-                form: Form::Fluentd { precise: given("fluentd-sub-second-precision") == Some("true") },
+                form: Form::Fluentd(fluentd::Style::new(options)?),
             },
             Self::Gelf => {
                 let wanted =
@@ -162,14 +166,47 @@ impl Collector {
     }
 }
 
+impl Plan {
+    /// How many lines are gathered for one delivery, and for how long.
+    pub(crate) fn limits(&self, source: &Source) -> Limits {
+        match self {
+            Self::Hosted(target) => target.limits(source),
+            Self::Socket { .. } => Limits {
+                lines: 256,
+                bytes: 1 << 20,
+                overhead: 0,
+                joined_bytes: None,
+                interval: Duration::ZERO,
+            },
+        }
+    }
+}
+
 impl Form {
     /// One line as the collector takes it: packets, or pieces of a stream.
-    fn encode(&self, source: &Source, entry: &LogEntry, datagrams: bool) -> Vec<Vec<u8>> {
+    fn encode(
+        &self,
+        source: &Source,
+        entry: &LogEntry,
+        partial: Option<&Partial>,
+        datagrams: bool,
+    ) -> Vec<Vec<u8>> {
         match self {
-            Form::Fluentd { precise } => vec![fluentd::encode(source, entry, *precise)],
+            // GELF requires a text, and Docker's syslog driver skips empty lines too.
+            Form::Gelf(_) | Form::Syslog(_) if text(entry).is_empty() => Vec::new(),
+            // Writing to memory does not fail.
+            Form::Fluentd(style) => vec![style.encode(source, entry, partial).unwrap_or_default()],
             Form::Gelf(compression) => gelf::encode(source, entry, *compression, datagrams),
-            Form::Journald => vec![journald::encode(source, entry)],
+            Form::Journald => vec![journald::encode(source, entry, partial)],
             Form::Syslog(style) => vec![style.encode(source, entry, datagrams)],
+        }
+    }
+
+    /// How long the collector may take to acknowledge a line, if it is asked to.
+    fn ack_timeout(&self) -> Option<Duration> {
+        match self {
+            Form::Fluentd(style) => style.ack_timeout,
+            _ => None,
         }
     }
 }
@@ -208,6 +245,16 @@ mod tests {
     }
 
     #[test]
+    fn gelf_and_syslog_get_no_empty_lines() {
+        let empty = LogEntry { time_ns: 1, stderr: false, data: b"\n".to_vec() };
+        for (collector, count) in [(Collector::Gelf, 0), (Collector::Syslog, 0), (Collector::Fluentd, 1)] {
+            let plan = collector.plan(&options(&[("gelf-address", "udp://a")]));
+            let Ok(Plan::Socket { form, .. }) = plan else { panic!("{plan:?}") };
+            assert_eq!(form.encode(&Source::default(), &empty, None, true).len(), count, "{collector:?}");
+        }
+    }
+
+    #[test]
     fn what_cannot_be_meant_names_its_option() {
         for (collector, given, option) in [
             (Collector::Gelf, &[][..], "gelf-address"),
@@ -225,6 +272,7 @@ mod tests {
                 &[("awslogs-group", "a"), ("awslogs-region", "a.example/")],
                 "awslogs-region",
             ),
+            (Collector::Fluentd, &[("fluentd-read-timeout", "soon")], "fluentd-read-timeout"),
             (Collector::Gcplogs, &[("gcp-log-cmd", "maybe")], "gcp-log-cmd"),
             (Collector::Splunk, &[("splunk-url", "hec:8088")], "splunk-url"),
             (Collector::Splunk, &[("splunk-url", "https://hec")], "splunk-token"),

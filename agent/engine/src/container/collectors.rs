@@ -3,55 +3,54 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use agent_runtime::log::MAX_PIECE;
+use cloudlog::Limits;
+use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
-use tokio::task::JoinHandle;
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::task::AbortOnDropHandle;
 
-use crate::EngineConfig;
 use crate::container::collector::delivery::Delivery;
 use crate::container::collector::{Plan, Source};
 use crate::container::logging;
-use crate::container::logs::{self, LogOptions};
+use crate::container::logs::{self, LogEntry, LogOptions};
 use crate::container::record::Entry;
 use crate::context::Context;
+use crate::{EngineConfig, EngineError};
 
-/// Lines between two notes of how far it is.
-const BATCH: usize = 256;
-/// A container that is removed waits so long for its last lines to be sent.
-const LAST_LINES: Duration = Duration::from_secs(5);
+/// A container that is removed waits for its last lines until none has been delivered for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// And this long in all.
+const MAX_WAIT: Duration = Duration::from_secs(300);
+/// The least time between two warnings about lost lines.
+const WARN_EVERY: Duration = Duration::from_secs(60);
 /// How far it is, in a container's state directory.
 const NOTE: &str = "collected";
 
-/// Who is sending for which container.
-#[derive(Debug, Default)]
-struct Collecting(Mutex<BTreeMap<String, JoinHandle<()>>>);
-
-impl Collecting {
-    fn take(&self, id: &str) -> Option<JoinHandle<()>> {
-        self.0.lock().remove(id)
-    }
-}
-
-impl Drop for Collecting {
-    fn drop(&mut self) {
-        let all = self.0.get_mut();
-        all.values().for_each(JoinHandle::abort);
-    }
+/// The task that sends for one container.
+#[derive(Debug)]
+struct Sending {
+    task: AbortOnDropHandle<()>,
+    /// Set after each delivery.
+    progressed: Arc<AtomicBool>,
 }
 
 /// Sends containers' output to log collectors.
 #[derive(Debug)]
 pub(crate) struct Collectors {
     config: Arc<EngineConfig>,
-    collecting: Collecting,
+    /// By container.
+    collecting: Mutex<BTreeMap<String, Sending>>,
 }
 
 impl Collectors {
     pub(crate) fn new(context: &Context) -> Arc<Self> {
-        Arc::new(Self { config: Arc::clone(&context.config), collecting: Collecting::default() })
+        Arc::new(Self { config: Arc::clone(&context.config), collecting: Mutex::default() })
     }
 
     /// Sends what a container writes from now on until it ends, if it has a collector.
@@ -65,27 +64,33 @@ impl Collectors {
                 return;
             }
         };
-        let sender = Sender { plan, source, note: self.config.container_dir(&entry.id).join(NOTE) };
-        let before = self.collecting.take(&entry.id);
-        let entry = Arc::clone(entry);
-        let id = entry.id.clone();
+        let before = self.collecting.lock().remove(&entry.id);
+        let progressed = before.as_ref().map(|before| Arc::clone(&before.progressed)).unwrap_or_default();
         let dir = self.config.container_dir(&entry.id);
-        let sending = tokio::spawn(async move {
+        let sender =
+            Sender { plan, source, dir, entry: Arc::clone(entry), progressed: Arc::clone(&progressed) };
+        let task = AbortOnDropHandle::new(tokio::spawn(async move {
             if let Some(before) = before {
                 // It has a last batch at most; a task that was ended has nothing to say.
-                let _ = before.await;
+                let _ = before.task.await;
             }
-            sender.follow(dir, entry).await;
-        });
-        self.collecting.0.lock().insert(id, sending);
+            if let Err(error) = sender.follow().await {
+                tracing::warn!(container = sender.source.id, %error, "cannot send logs to the log collector");
+            }
+        }));
+        self.collecting.lock().insert(entry.id.clone(), Sending { task, progressed });
     }
 
-    /// Waits a moment for the last lines of a container that has ended and is about to go.
+    /// Waits for the last lines of a container that has ended and is about to go, while its collector takes them.
     pub(crate) async fn collected(&self, id: &str) {
-        let Some(mut sending) = self.collecting.take(id) else { return };
-        if tokio::time::timeout(LAST_LINES, &mut sending).await.is_err() {
-            tracing::warn!(container = id, "timed out sending the last log lines to the log collector");
-            sending.abort();
+        let Some(mut sending) = self.collecting.lock().remove(id) else { return };
+        let began = Instant::now();
+        sending.progressed.store(false, Relaxed);
+        while timeout(STALL_TIMEOUT, &mut sending.task).await.is_err() {
+            if !sending.progressed.swap(false, Relaxed) || began.elapsed() > MAX_WAIT {
+                tracing::warn!(container = id, "timed out sending the last log lines to the log collector");
+                return;
+            }
         }
     }
 }
@@ -93,33 +98,74 @@ impl Collectors {
 struct Sender {
     plan: Plan,
     source: Source,
-    note: PathBuf,
+    /// The container's state directory.
+    dir: PathBuf,
+    entry: Arc<Entry>,
+    progressed: Arc<AtomicBool>,
 }
 
 impl Sender {
-    async fn follow(self, dir: PathBuf, entry: Arc<Entry>) {
-        let since_ns = noted(&self.note).map(|last| last + 1);
-        let lines = match logs::stream(
-            dir,
-            entry,
-            LogOptions { follow: true, since_ns, ..LogOptions::default() },
-        ) {
-            Ok(lines) => lines,
-            Err(error) => {
-                tracing::warn!(container = self.source.id, %error, "cannot send logs to the log collector");
-                return;
-            }
-        };
-        let mut batches = std::pin::pin!(lines.ready_chunks(BATCH));
+    async fn follow(&self) -> Result<(), EngineError> {
+        let since_ns = noted(&self.dir.join(NOTE)).map(|last| last.saturating_add(1));
+        let fell_behind = Arc::new(AtomicBool::new(self.begins_after(since_ns).await?));
+        let options = LogOptions { follow: true, since_ns, ..LogOptions::default() };
+        let lines = logs::stream_with_flag(
+            self.dir.clone(),
+            Arc::clone(&self.entry),
+            options,
+            Arc::clone(&fell_behind),
+        )?;
+        let mut lines = pin!(lines.fuse());
+        let limits = self.plan.limits(&self.source);
         let mut delivery = Delivery::default();
-        while let Some(batch) = batches.next().await {
-            delivery.send(&self.plan, &self.source, &batch).await;
-            let last = batch.last().map_or(0, |line| line.time_ns);
-            if let Err(error) = std::fs::write(&self.note, last.to_string()) {
-                tracing::debug!(container = self.source.id, %error, "cannot save the log collector's position");
+        let mut warned: Option<Instant> = None;
+        while let Some(batch) = gather(&mut lines, limits).await {
+            if fell_behind.swap(false, Relaxed) && warned.is_none_or(|at| at.elapsed() > WARN_EVERY) {
+                warned = Some(Instant::now());
+                tracing::warn!(
+                    container = self.source.id,
+                    "log lines may be lost: the log was rotated before the collector took them; raise max-size or max-file"
+                );
             }
+            delivery.send(&self.plan, &self.source, &batch).await;
+            self.note(&delivery);
+        }
+        if delivery.holds_text() {
+            delivery.finish(&self.plan, &self.source).await;
+            self.note(&delivery);
+        }
+        Ok(())
+    }
+
+    /// Whether the oldest line of the log is newer than the position at which the last sender stopped.
+    async fn begins_after(&self, since_ns: Option<u64>) -> Result<bool, EngineError> {
+        let Some(since_ns) = since_ns else { return Ok(false) };
+        let mut lines = pin!(logs::stream(self.dir.clone(), Arc::clone(&self.entry), LogOptions::default())?);
+        Ok(lines.next().await.is_some_and(|oldest| oldest.time_ns > since_ns))
+    }
+
+    fn note(&self, delivery: &Delivery) {
+        self.progressed.store(true, Relaxed);
+        if let Err(error) = std::fs::write(self.dir.join(NOTE), delivery.position_ns().to_string()) {
+            tracing::debug!(container = self.source.id, %error, "cannot save the log collector's position");
         }
     }
+}
+
+/// The next lines: until another might not fit into one request, the interval is over, or the log ends.
+async fn gather(lines: &mut (impl Stream<Item = LogEntry> + Unpin), limits: Limits) -> Option<Vec<LogEntry>> {
+    let first = lines.next().await?;
+    let deadline = Instant::now() + limits.interval;
+    let mut bytes = first.data.len() + limits.overhead;
+    let mut batch = vec![first];
+    while batch.len() < limits.lines
+        && bytes + MAX_PIECE + limits.overhead <= limits.bytes
+        && let Ok(Some(line)) = timeout_at(deadline, lines.next()).await
+    {
+        bytes += line.data.len() + limits.overhead;
+        batch.push(line);
+    }
+    Some(batch)
 }
 
 /// When the last line that was sent was written; no two of a log have the same time.

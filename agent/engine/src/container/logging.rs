@@ -153,6 +153,9 @@ pub(crate) fn collection(record: &Record) -> Result<Option<(Plan, Source)>, Engi
         tag: tag(if template.is_empty() { "{{.ID}}" } else { template }, record)?,
         extra: chosen(record, &logging)?,
     };
+    if let Plan::Hosted(target) = &plan {
+        target.check(&source).or_else(|(option, why)| refuse(option, why))?;
+    }
     Ok(Some((plan, source)))
 }
 
@@ -163,6 +166,7 @@ pub(crate) fn collection(record: &Record) -> Result<Option<(Plan, Source)>, Engi
 pub(crate) fn policy(record: &Record) -> Result<LogPolicy, EngineError> {
     let logging = record.config.log.clone().unwrap_or_default();
     let mut policy = logging.sizes()?;
+    collection(record)?;
     let mut attributes = chosen(record, &logging)?;
     if let Some(template) = logging.options.get("tag").filter(|template| !template.is_empty()) {
         attributes.insert("tag".to_owned(), tag(template, record)?);

@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use futures::Stream;
@@ -65,13 +66,24 @@ pub(crate) fn stream(
     entry: Arc<Entry>,
     options: LogOptions,
 ) -> Result<impl Stream<Item = LogEntry> + Send + use<>, EngineError> {
+    stream_with_flag(dir, entry, options, Arc::default())
+}
+
+/// As [`stream`], and sets `fell_behind` when lines may have been rotated away before they were read.
+pub(crate) fn stream_with_flag(
+    dir: PathBuf,
+    entry: Arc<Entry>,
+    options: LogOptions,
+    fell_behind: Arc<AtomicBool>,
+) -> Result<impl Stream<Item = LogEntry> + Send + use<>, EngineError> {
     let layout = super::logging::layout(&entry.live().record.config);
     let layout = layout.ok_or_else(|| EngineError::NoLog(entry.live().record.short_id()))?;
     // Before the first look, so that nothing is missed.
     let file = dir.join(layout.file(&entry.id, 0));
     let wake = options.follow.then(|| Wake::new(file.parent().unwrap_or(&dir).to_owned()));
     let files = files::Files::new(dir, entry.id.clone(), layout);
-    let reader = Reader::new(files, options.tail, options.since_ns.unwrap_or(0), options.follow);
+    let mut reader = Reader::new(files, options.tail, options.since_ns.unwrap_or(0), options.follow);
+    reader.fell_behind = fell_behind;
     Ok(futures::stream::unfold(Following { reader, ready: VecDeque::new(), entry, options, wake }, next))
 }
 

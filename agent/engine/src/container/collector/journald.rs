@@ -1,8 +1,9 @@
 //! Entries of systemd's journal, in its own protocol: a field a line, or a name, a length and any bytes.
 
-use super::{LogEntry, Source, is_partial, text};
+use super::pieces::Partial;
+use super::{LogEntry, Source, text};
 
-pub(super) fn encode(source: &Source, entry: &LogEntry) -> Vec<u8> {
+pub(super) fn encode(source: &Source, entry: &LogEntry, partial: Option<&Partial>) -> Vec<u8> {
     let short: String = source.id.chars().take(12).collect();
     let mut bytes = Vec::with_capacity(entry.data.len() + 512);
     let mut field = |name: &str, value: &[u8]| {
@@ -24,8 +25,13 @@ pub(super) fn encode(source: &Source, entry: &LogEntry) -> Vec<u8> {
     ] {
         field(name, value.as_bytes());
     }
-    if is_partial(entry) {
-        field("CONTAINER_PARTIAL_MESSAGE", b"true");
+    if let Some(partial) = partial {
+        field("CONTAINER_PARTIAL_ID", partial.id.as_bytes());
+        field("CONTAINER_PARTIAL_ORDINAL", partial.ordinal.to_string().as_bytes());
+        field("CONTAINER_PARTIAL_LAST", partial.is_last.to_string().as_bytes());
+        if !partial.is_last {
+            field("CONTAINER_PARTIAL_MESSAGE", b"true");
+        }
     }
     for (name, value) in &source.extra {
         if let Some(name) = allowed(name) {
@@ -56,7 +62,7 @@ mod tests {
             ..Source::default()
         };
         let entry = LogEntry { time_ns: 0, stderr: true, data: b"a\xff\nb".to_vec() };
-        let bytes = encode(&source, &entry);
+        let bytes = encode(&source, &entry, Some(&Partial { id: "p".into(), ordinal: 1, is_last: false }));
         assert!(bytes.starts_with(b"MESSAGE\n\x04\0\0\0\0\0\0\0a\xff\nb\nPRIORITY\n\x01\0\0\0\0\0\0\x003\n"));
         let said = String::from_utf8_lossy(&bytes);
         assert!(said.contains("COM_X_Y\n") && said.contains("CONTAINER_PARTIAL_MESSAGE"), "{said}");

@@ -4,11 +4,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use tokio::io::AsyncWriteExt as _;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket, UnixDatagram, UnixStream};
 
 /// Time for connecting, and for one message.
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// The most that is read in search of an acknowledgement, in bytes.
+const MAX_ANSWER: usize = 1024;
 
 /// Where a collector listens.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,6 +101,22 @@ impl Line {
             }
         };
         within(send).await
+    }
+
+    /// Reads until the collector has sent `wanted`.
+    pub(crate) async fn receive(&mut self, wanted: &[u8]) -> io::Result<()> {
+        let mut answer = Vec::with_capacity(MAX_ANSWER);
+        while !answer.windows(wanted.len()).any(|window| window == wanted) {
+            let read = match self {
+                Self::Tcp(stream) => stream.read_buf(&mut answer).await?,
+                Self::Stream(stream) => stream.read_buf(&mut answer).await?,
+                Self::Udp(_) | Self::Datagrams(_) => 0,
+            };
+            if read == 0 || answer.len() >= MAX_ANSWER {
+                return Err(io::Error::other("the collector did not acknowledge a line"));
+            }
+        }
+        Ok(())
     }
 }
 

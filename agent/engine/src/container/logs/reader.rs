@@ -3,6 +3,8 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::LogEntry;
 use super::cursor::{Cursor, Tail};
@@ -25,11 +27,13 @@ pub(super) struct Reader {
     follow: bool,
     /// Otherwise: the file that was newest then, and how long it was.
     end: Option<(Identity, u64)>,
+    /// Set when a file was rotated away while it was read, so that later ones may be gone too.
+    pub(super) fell_behind: Arc<AtomicBool>,
 }
 
 impl Reader {
     pub(super) fn new(files: Files, tail: Option<usize>, since_ns: u64, follow: bool) -> Reader {
-        Reader { files, at: None, tail, since_ns, follow, end: None }
+        Reader { files, at: None, tail, since_ns, follow, end: None, fell_behind: Arc::default() }
     }
 
     /// The next lines, none at the end of what is there.
@@ -91,6 +95,8 @@ impl Reader {
         let mut files = self.files.open()?;
         if let Some(index) = files.iter().position(|file| file.identity().is(ours.identity())) {
             files.drain(..=index);
+        } else {
+            self.fell_behind.store(true, Ordering::Relaxed);
         }
         if self.end.is_some() && !files.iter().any(is_last) {
             // Rotated away with all that was wanted.

@@ -158,7 +158,9 @@ fn a_follower_that_was_left_behind_goes_on_with_the_oldest_there_is() {
             log.rotate();
             log.append(start..start + 5);
         }
+        assert!(!reader.fell_behind.load(Ordering::Relaxed));
         assert_eq!(all(&mut reader), texts(&[20..25, 30..35, 40..45]));
+        assert!(reader.fell_behind.load(Ordering::Relaxed));
     }
 }
 
