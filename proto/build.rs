@@ -11,6 +11,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "events",
         "exec",
         "files",
+        "floating",
         "identity",
         "image",
         "info",

@@ -15,6 +15,7 @@ use crate::config::Config;
 use crate::daemon::Failure;
 use crate::duties::Duties;
 use crate::fabric::Fabric;
+use crate::floating::Floating;
 use crate::identity::again::Again;
 use crate::identity::store::Store;
 use crate::identity::{Identity, join, renew};
@@ -74,7 +75,20 @@ impl Cluster {
             services = services.add_service(PeerServer::new(share));
         }
         let told = Arc::new(Notify::new());
-        let duties = Duties { tasks: self.tasks, fabric: Some(self.fabric), router: Router::default() };
+        let floating = Floating::default();
+        services = services.add_service(floating.service(current.clone()));
+        let duties = Duties {
+            tasks: self.tasks,
+            fabric: Some(self.fabric),
+            router: Router::default(),
+            floating: floating.clone(),
+        };
+        let floating = Box::pin(floating.run(
+            self.config.clone(),
+            current.clone(),
+            self.api.shutdown.clone(),
+            self.stop.clone(),
+        ));
         let router = Box::pin(duties.router.clone().supervise(
             self.config.clone(),
             self.api.link.clone(),
@@ -103,13 +117,14 @@ impl Cluster {
                 .map_err(|error| Failure::System("cannot listen for controllers", error))?;
             Ok(server::serve_tls(listener, services, current, self.stop.clone()).await?)
         };
-        let (served, (), (), (), _, ()) = tokio::join!(
+        let (served, (), (), (), _, (), ()) = tokio::join!(
             serving,
             session.run(),
             renewal,
             members.run(self.stop.clone()),
             controllers,
-            router
+            router,
+            floating
         );
         served
     }

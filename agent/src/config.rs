@@ -52,6 +52,9 @@ pub struct Config {
     /// How routes are served.
     #[command(flatten)]
     pub router: crate::router::Options,
+    /// How floating addresses are held.
+    #[command(flatten)]
+    pub floating: crate::floating::Options,
     /// Name of this node in the cluster [default: the hostname]
     #[arg(long, value_name = "NODE")]
     pub name: Option<String>,

@@ -1,6 +1,7 @@
 //! What this node does for the cluster: tasks, its networks and the ports that lead to them.
 
 use crate::fabric::Fabric;
+use crate::floating::Floating;
 use crate::router::Router;
 use crate::task::supervisor::Handle;
 use agent_task::assignment::Change;
@@ -14,11 +15,14 @@ pub struct Duties {
     pub fabric: Option<Fabric>,
     /// Its routes.
     pub router: Router,
+    /// Its floating addresses.
+    pub floating: Floating,
 }
 
 impl Duties {
     /// Ends all of it: the cluster does not know this node any more.
     pub async fn end(&self) {
+        self.floating.tell(None, true);
         self.router.tell(None, true);
         self.tasks.assign(Change::Whole(Vec::new())).await;
         if let Some(fabric) = &self.fabric {

@@ -12,6 +12,7 @@
 //! | [`peer`] | layers of images from and for other nodes |
 //! | [`fabric`] | the cluster's networks on this host |
 //! | [`router`] | the process that serves the cluster's routes on this host |
+//! | [`floating`] | the addresses that one router holds at a time |
 //! | [`publish`], [`convert`], [`clock`] | published ports; wire and engine words; the time |
 //! | [`api`], [`server`], [`error`] | the Node API, where it is served, its errors |
 //! | [`halt`] | `agent shutdown`: ending all of it from outside |
@@ -30,6 +31,7 @@ pub mod docker;
 pub mod duties;
 pub mod error;
 pub mod fabric;
+pub mod floating;
 pub mod halt;
 pub mod hello;
 pub mod identity;

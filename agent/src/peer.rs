@@ -17,6 +17,7 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::v1::{PeerNode, ServicePeers};
 use tokio::sync::watch;
 
+pub(crate) use self::remote::dial;
 use crate::identity::Identity;
 use remote::Remote;
 

@@ -50,9 +50,14 @@ pub fn main() -> ExitCode {
     ExitCode::FAILURE
 }
 
+/// A client for the router of the agent with this configuration.
+pub fn client(config: &Config) -> Client {
+    Client::new(config.run_dir.join(SOCKET))
+}
+
 /// Stops the router of the agent with this configuration, if one runs.
 pub async fn stop(config: &Config) {
-    if let Err(error) = Client::new(config.run_dir.join(SOCKET)).stop().await {
+    if let Err(error) = client(config).stop().await {
         warn!(error = describe(&error), "cannot stop the router");
     }
 }

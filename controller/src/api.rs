@@ -8,6 +8,7 @@ mod controller;
 mod data;
 mod event;
 mod file;
+mod floating;
 mod image;
 mod key_lock;
 mod log;
@@ -27,6 +28,7 @@ mod watch;
 
 pub(crate) use self::controller::ControllersApi;
 pub(crate) use self::file::SecretsApi;
+pub(crate) use self::floating::FloatingApi;
 pub(crate) use self::key_lock::KeyLockApi;
 pub(crate) use self::network::find as find_network;
 pub(crate) use self::root::RootsApi;

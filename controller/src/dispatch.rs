@@ -15,6 +15,7 @@
 //! controller stops leading, or when it stops.
 
 mod container;
+mod floating;
 mod inbound;
 mod outbound;
 mod registry;

@@ -185,7 +185,7 @@ pub async fn serve(
 /// All gRPC services. `access.rs` says who may call them.
 fn routes(context: Context) -> Routes {
     let agents = DispatchApi::new(context.clone());
-    Routes::default()
+    crate::api::FloatingApi::add_to(Routes::default(), context.clone())
         .add_service(ControlServer::new(ControlApi::new(context.clone())))
         .add_service(SteerServer::new(SteerApi::new(context.clone())))
         .add_service(StacksServer::new(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX))

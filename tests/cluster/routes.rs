@@ -3,6 +3,7 @@
 mod acme;
 mod authority;
 mod caddy;
+mod floating;
 mod options;
 mod own;
 mod serving;

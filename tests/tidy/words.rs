@@ -31,6 +31,7 @@ const PURE: &[&str] = &[
     "agent/runtime/src/attest/expected",
     "agent/runtime/src/attest/observed",
     "agent/engine/src/container/life.rs",
+    "agent/network/src/floating/election",
     "lib/spec/src",
     "agent/task/src",
     "controller/src/consensus/driver.rs",

@@ -21,7 +21,8 @@
 //! | `watcher` | notices when somebody flushes it |
 //! | `tunnel` | encrypted ways to other nodes |
 //! | `overlay` | the cluster's networks |
-//! | `uplink` | how large packets may be |
+//! | `uplink` | the default route, and how large packets may be |
+//! | `floating` | addresses that move between hosts |
 //!
 //! Lifecycle of the default network: `open`, then `attach` and `detach` by container id in any order and as often as one likes, and
 //! `set_published` with the whole wanted set after each change. Dropping the handle changes nothing on the host:
@@ -58,6 +59,7 @@ pub mod dns;
 mod endpoint;
 pub mod entry;
 mod error;
+pub mod floating;
 mod home;
 mod inside;
 pub mod interface;

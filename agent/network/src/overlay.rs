@@ -41,6 +41,8 @@ mod reset;
 mod wanted;
 mod watcher;
 
+pub(crate) use reset::packet::checksum;
+
 pub use entry::{node_mac, return_mark};
 pub use plug::OverlayPlug;
 pub use wanted::{OverlayChange, OverlaySet, gateway};

@@ -8,10 +8,10 @@ use std::{
 
 use futures::TryStreamExt;
 use rtnetlink::{
-    RouteMessageBuilder,
+    Handle, RouteMessageBuilder,
     packet_route::{
         link::LinkAttribute,
-        route::{RouteAttribute, RouteMessage, RouteMetric},
+        route::{RouteAddress, RouteAttribute, RouteMessage, RouteMetric},
     },
 };
 
@@ -48,17 +48,7 @@ impl Links {
     }
 
     async fn mtu_towards(&self, address: IpAddr) -> Option<u32> {
-        let message = match address {
-            IpAddr::V4(address) => {
-                RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(address, 32).build()
-            }
-            IpAddr::V6(address) => {
-                RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(address, 128).build()
-            }
-        };
-        // No route there, or no such version of IP.
-        let routes: Vec<RouteMessage> =
-            self.handle().route().get(message).execute().try_collect().await.ok()?;
+        let routes = routes_towards(self.handle(), address).await?;
         let attributes = || routes.iter().flat_map(|route| &route.attributes);
         let index = attributes().find_map(|attribute| match attribute {
             RouteAttribute::Oif(index) => Some(*index),
@@ -79,4 +69,35 @@ impl Links {
         });
         [of_link, of_route].into_iter().flatten().min().filter(|mtu| *mtu <= MAX_MTU)
     }
+}
+
+/// `None` if there is no route, or no such version of IP.
+async fn routes_towards(handle: &Handle, address: IpAddr) -> Option<Vec<RouteMessage>> {
+    let message = match address {
+        IpAddr::V4(address) => RouteMessageBuilder::<Ipv4Addr>::new().destination_prefix(address, 32).build(),
+        IpAddr::V6(address) => {
+            RouteMessageBuilder::<Ipv6Addr>::new().destination_prefix(address, 128).build()
+        }
+    };
+    handle.route().get(message).execute().try_collect().await.ok()
+}
+
+/// The interface and the gateway of the default route, for IPv4 and then for IPv6.
+pub(super) async fn default_routes(handle: &Handle) -> Vec<(u32, Option<IpAddr>)> {
+    let mut found = Vec::new();
+    for address in ANYWHERE {
+        let mut index = None;
+        let mut gateway = None;
+        let routes = routes_towards(handle, address).await.unwrap_or_default();
+        for attribute in routes.into_iter().flat_map(|route| route.attributes) {
+            match attribute {
+                RouteAttribute::Oif(interface) => index = Some(interface),
+                RouteAttribute::Gateway(RouteAddress::Inet(address)) => gateway = Some(address.into()),
+                RouteAttribute::Gateway(RouteAddress::Inet6(address)) => gateway = Some(address.into()),
+                _ => {}
+            }
+        }
+        found.extend(index.map(|index| (index, gateway)));
+    }
+    found
 }

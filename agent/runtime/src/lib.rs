@@ -34,4 +34,5 @@ mod sys;
 pub mod trial;
 
 pub use sys::memory::share_arenas;
+pub use sys::packet::send_frame;
 pub use sys::tun::Tun;

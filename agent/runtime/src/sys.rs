@@ -9,6 +9,7 @@ pub(crate) mod landlock;
 pub(crate) mod link;
 pub(crate) mod memory;
 pub(crate) mod mount;
+pub(crate) mod packet;
 pub(crate) mod quota;
 pub(crate) mod seccomp;
 pub(crate) mod signal;

@@ -46,16 +46,21 @@ impl Remote {
 
     async fn dial(&self) -> Result<Channel, String> {
         let identity = Arc::clone(&self.identity.borrow());
-        let config = identity.client_config().map_err(|error| error.to_string())?;
-        let stream = tls::connect(&self.node.address, NODE_NAME, config).await;
-        let stream = stream.map_err(|error| format!("cannot reach it at {}: {error}", self.node.address))?;
-        let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-        let member = leaf.and_then(|leaf| server::member(leaf, &identity.cluster_id));
-        if member != Some(("node".to_owned(), self.node.node_id.clone())) {
-            return Err(format!("a different node answers at {}", self.node.address));
-        }
-        tls::bulk_channel(stream).await.map_err(|error| format!("HTTP/2: {error}"))
+        dial(&identity, &self.node.node_id, &self.node.address).await
     }
+}
+
+/// Connects to the node with this ID, and to no other.
+pub(crate) async fn dial(identity: &Identity, node_id: &str, address: &str) -> Result<Channel, String> {
+    let config = identity.client_config().map_err(|error| error.to_string())?;
+    let stream = tls::connect(address, NODE_NAME, config).await;
+    let stream = stream.map_err(|error| format!("cannot reach it at {address}: {error}"))?;
+    let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let member = leaf.and_then(|leaf| server::member(leaf, &identity.cluster_id));
+    if member != Some(("node".to_owned(), node_id.to_owned())) {
+        return Err(format!("a different node answers at {address}"));
+    }
+    tls::bulk_channel(stream).await.map_err(|error| format!("HTTP/2: {error}"))
 }
 
 impl Peer for Remote {

@@ -1,4 +1,4 @@
-//! Who may call what over TLS: controllers and the cluster's users the node's API, other nodes the service that nodes
+//! Who may call what over TLS: controllers and the cluster's users the node's API, other nodes the services that nodes
 //! have for each other and nothing else. The role comes from the verified certificate, never from the request.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use tracing::info;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// What nodes may call of each other.
-const OF_NODES: &str = "/roadstead.v1.Peer/";
+const OF_NODES: [&str; 2] = ["/roadstead.v1.Peer/", "/roadstead.v1.Failover/"];
 
 /// Puts the rule in front of a server.
 #[derive(Debug, Clone)]
@@ -65,7 +65,11 @@ pub(super) fn admit<T>(request: &http::Request<T>, cluster: &str) -> Result<(), 
         return Err(Status::unauthenticated("the client certificate names no role in this cluster"));
     };
     // What other users may do, only controllers know: their calls come from there.
-    match (role.as_str(), id.as_str(), request.uri().path().starts_with(OF_NODES)) {
+    match (
+        role.as_str(),
+        id.as_str(),
+        OF_NODES.iter().any(|service| request.uri().path().starts_with(service)),
+    ) {
         ("controller", _, false) | ("user", "admin", false) | ("node", _, true) => Ok(()),
         (_, _, is_of_nodes) => {
             info!(role, id, "refused a caller");

@@ -75,7 +75,10 @@ impl SessionError {
 pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), SessionError> {
     let identity = std::sync::Arc::clone(&session.identity.borrow());
     let stream = identity.dial().await?;
-    let local = stream.get_ref().0.local_addr().ok();
+    let mut local = stream.get_ref().0.local_addr().ok();
+    if let Some(local) = &mut local {
+        local.set_ip(agent_engine::network::floating::own_address(local.ip()).await);
+    }
     let peer = stream.get_ref().0.peer_addr().ok();
     let address = advertised(&session.node.address, local);
     let data_address = session.node.data_address.or_else(|| data_address(&address, local));
@@ -181,6 +184,7 @@ async fn apply(
     session.neighbours.tell(std::mem::take(&mut assignments.peers));
     let complete = assignments.complete;
     let networks = assignments.fabric.take();
+    session.duties.floating.tell(assignments.floating.take(), complete);
     let routing = assignments.routing.take();
     let change = set.apply(assignments)?;
     let duties = session.duties.clone();

@@ -176,7 +176,12 @@ impl Bench {
             identity,
             renew,
             node,
-            duties: Duties { tasks, fabric, router: crate::router::Router::default() },
+            duties: Duties {
+                tasks,
+                fabric,
+                router: crate::router::Router::default(),
+                floating: Default::default(),
+            },
             neighbours,
             reports,
             link,

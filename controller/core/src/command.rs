@@ -141,6 +141,11 @@ pub enum Command {
         /// Hours.
         hours: u32,
     },
+    /// Replaces the addresses that one router holds at a time.
+    SetFloatingAddresses {
+        /// None turns them off.
+        addresses: Vec<IpAddr>,
+    },
     /// Sets whether new tasks of stacks get the strict defaults of other containers, instead of Compose's.
     SetStrictDefaults {
         /// Whether they do.

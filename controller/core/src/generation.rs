@@ -40,6 +40,7 @@ impl Command {
         match self {
             Self::By { command, .. } => command.generation(),
             Self::LockKeys { .. } | Self::ReplaceRoot { .. } | Self::RetireRoot { .. } => 1,
+            Self::SetFloatingAddresses { .. } => 7,
             Self::MoveTasks { .. } => 2,
             Self::RestoreService { .. } | Self::RemoveIngress { .. } => 7,
             Self::CreateNetwork { spec, .. } if spec.options.contains_key(INGRESS_OPTION) => 7,

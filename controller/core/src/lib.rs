@@ -29,6 +29,7 @@ pub mod convergence;
 pub mod event;
 pub mod explain;
 pub mod fabric;
+pub mod floating;
 pub mod forecast;
 pub mod generation;
 pub mod ids;

@@ -17,6 +17,7 @@ pub fn assignments(diff: &AssignmentDiff, applies_to: Option<String>, results_in
         results_in,
         update: diff.update.iter().map(one).collect(),
         remove: diff.remove.iter().map(ToString::to_string).collect(),
+        floating: None,
         peers: Vec::new(),
         fabric: None,
         renew: false,

@@ -34,6 +34,7 @@ pub(super) async fn run(
         node,
         serial,
         count: 0,
+        floating: v1::FloatingPlan::default(),
         sent: None,
         routing: Told::default(),
     };
@@ -64,6 +65,7 @@ struct Chain {
     node: NodeId,
     serial: u64,
     count: u64,
+    floating: v1::FloatingPlan,
     /// What the agent knows, and the State that it follows from.
     sent: Option<(AssignmentSet, State)>,
     routing: Told,
@@ -72,6 +74,7 @@ struct Chain {
 impl Chain {
     /// The message that brings the agent to `state`; none when it is there.
     fn next(&mut self, state: State) -> Option<v1::Assignments> {
+        let floating = super::floating::next(&mut self.floating, &state, &self.node);
         let renew = self.renew(&state);
         let routing = self.routing.next(&self.ca, &state, &self.node);
         let id = |count: u64| format!("{}.{count}", self.serial);
@@ -91,10 +94,11 @@ impl Chain {
         };
         let is_news =
             applies_to.is_none() || !diff.is_empty() || !fabric.is_empty() || renew || routing.is_some();
-        let message = is_news.then(|| {
+        let message = (is_news || floating.is_some()).then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
             registry_login::lend(&self.ca, &diff, &mut message);
             file_value::lend(&self.ca, &diff, &mut message);
+            message.floating = floating;
             message.renew = renew;
             message.routing = routing;
             message.peers = convert::peers(image_peers(&state, &self.node, &set));

@@ -45,10 +45,12 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
         ("roadstead.v1.Identity", "Renew") | ("roadstead.v1.Dispatch" | "roadstead.v1.Membership", _) => {
             Some(Rule::Node)
         }
+        ("roadstead.v1.Failover", _) => Some(Rule::Node),
         ("roadstead.v1.Raft" | "roadstead.v1.ControllerEntry", _) => Some(Rule::Controller),
         (
             "roadstead.v1.Control"
             | "roadstead.v1.Controllers"
+            | "roadstead.v1.FloatingAddresses"
             | "roadstead.v1.KeyLock"
             | "roadstead.v1.Roots"
             | "roadstead.v1.Routes"
@@ -283,6 +285,8 @@ mod tests {
             ("/roadstead.v1.Secrets/GetFile", "admin"),
             ("/roadstead.v1.Dispatch/Session", "node"),
             ("/roadstead.v1.Membership/JoinNetwork", "node"),
+            ("/roadstead.v1.Failover/ExchangeReports", "node"),
+            ("/roadstead.v1.FloatingAddresses/SetFloatingAddresses", "admin"),
             ("/roadstead.v1.Control/CreateNetwork", "admin"),
             ("/roadstead.v1.Identity/Renew", "node"),
             ("/roadstead.v1.Identity/Issue", "- admin guest node controller"),

@@ -2,6 +2,7 @@
 
 mod backup;
 mod certificates;
+mod floating;
 mod lock;
 mod rotation;
 mod routing;
@@ -53,6 +54,8 @@ pub enum Command {
     },
     /// Replace the certificates of routes now, with new keys, and wait until that is done
     RenewCertificates(certificates::Args),
+    /// Show which node holds the floating addresses, and which could take over
+    FloatingAddress,
     /// Rotate the root certificate and wait until all reachable nodes use the new one
     RotateRoot {
         /// Do not wait for the rotation to finish
@@ -83,6 +86,10 @@ pub struct Changes {
     #[arg(group = "changes")]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     strict_defaults: Option<bool>,
+    /// IP addresses that one healthy router holds at a time, and another takes over when it fails; "" for none
+    /// (initially none)
+    #[arg(long, group = "changes", value_name = "IP,...", value_delimiter = ',')]
+    floating_address: Option<Vec<String>>,
     /// Settings for routes.
     #[command(flatten)]
     routing: routing::Settings,
@@ -174,11 +181,13 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
     match command {
         Command::Backup(args) => backup::run(global, args).await?,
         Command::RenewCertificates(args) => certificates::renew(global, args).await?,
+        Command::FloatingAddress => floating::show(global).await?,
         Command::Root => rotation::show(global).await?,
         Command::RotateRoot { detach } => rotation::run(global, detach).await?,
         Command::Routing { root_certificate } => routing::show(global, root_certificate).await?,
         Command::Update(changes) => {
-            let Changes { lost_after, cert_expiry, autolock, strict_defaults, routing } = *changes;
+            let Changes { lost_after, cert_expiry, autolock, strict_defaults, floating_address, routing } =
+                *changes;
             routing::update(global, routing).await?;
             if let Some(seconds) = lost_after {
                 let mut steer = super::steer(global).await?;
@@ -194,6 +203,9 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             }
             if let Some(locked) = autolock {
                 lock::lock(global, locked).await?;
+            }
+            if let Some(addresses) = floating_address {
+                floating::update(global, addresses).await?;
             }
         }
         Command::UnlockKey { rotate } => lock::key(global, rotate).await?,

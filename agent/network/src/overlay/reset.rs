@@ -25,7 +25,7 @@ use rustix::{
 
 use crate::nft::{Orphan, Tuple, orphans, untrack};
 
-mod packet;
+pub(super) mod packet;
 
 /// Between two reads of the connection table, however many tasks end.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -31,6 +31,7 @@ pub(super) fn bootstrap(
         absence_hours: 0,
         root_key: None,
         former: Vec::new(),
+        floating_addresses: Vec::new(),
         unlock_key: None,
         lock_changes: 0,
         strict_defaults: false,
@@ -58,6 +59,14 @@ pub(super) fn set_absence(state: &mut State, hours: u32) -> Result<Vec<Event>, R
 
 pub(super) fn set_strict_defaults(state: &mut State, strict: bool) -> Result<Vec<Event>, Refusal> {
     change(state, |cluster| cluster.strict_defaults = strict)
+}
+
+pub(super) fn set_floating_addresses(
+    state: &mut State,
+    addresses: &[core::net::IpAddr],
+) -> Result<Vec<Event>, Refusal> {
+    crate::floating::check(state, addresses).map_err(Refusal::Invalid)?;
+    change(state, |cluster| cluster.floating_addresses = addresses.to_vec())
 }
 
 pub(super) fn lock_keys(state: &mut State, unlock_key: Option<&Sealed>) -> Result<Vec<Event>, Refusal> {

@@ -38,6 +38,9 @@ pub struct Cluster {
     /// The roots before it, the oldest first, while certificates of theirs may be about.
     #[serde(default)]
     pub former: Vec<FormerRoot>,
+    /// The addresses that one router holds at a time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub floating_addresses: Vec<core::net::IpAddr>,
     /// What locks the cluster's keys on the controllers' disks, encrypted; `None` while they are not locked.
     #[serde(default)]
     pub unlock_key: Option<Sealed>,
