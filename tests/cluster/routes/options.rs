@@ -22,7 +22,7 @@ fn limits_cookies_ports_and_the_access_log_are_as_asked() {
         });
     };
     let options = format!(
-        "--router-http 127.0.0.1:8080 --router-https 127.0.0.1:8443 --router-trusted-proxy 127.0.0.0/8 \
+        "--router-http 127.0.0.1:8080 --router-https 127.0.0.1:8443 --router-trusted-proxy 127.0.0.1/32 \
          --router-access-log {}",
         root.join("access.log").display()
     );
@@ -53,7 +53,8 @@ fn limits_cookies_ports_and_the_access_log_are_as_asked() {
         |name: &str, more: &[&str]| curl(name, more).split(' ').nth(1).unwrap_or_default().to_owned();
     assert_eq!(status("a.test", &["-d", "12345"]), "413");
     assert_eq!([(); 3].map(|()| status("b.test", &[])), ["200", "200", "429"]);
-    assert!(curl("c.test", &[]).contains("location: https://c.test:8443/"));
+    assert!(curl("c.test", &["--interface", "127.0.0.2"]).contains("location: https://c.test:8443/"));
+    assert!(curl("c.test", &[]).contains("location: https://c.test/"), "a proxy's clients use its port");
     assert_eq!(status("d.test", &[]), "302");
     read("access.log", "198.51.100.7");
     drop(agent.stdin.take());
