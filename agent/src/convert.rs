@@ -197,6 +197,7 @@ mod tests {
             restart_count: 0,
             restart_at_ms: None,
             error: None,
+            failed_start_code: None,
             taken_down: false,
             address: Some(Ipv4Addr::new(10, 0, 0, last_octet)),
             endpoints: Vec::new(),

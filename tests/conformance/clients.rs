@@ -153,11 +153,13 @@ fn the_host_is_described(dev: &Dev<'_>, docker: &Docker) {
     let said = docker.run(&[
         "version",
         "--format",
-        "{{.Server.Platform.Name}} {{.Server.Version}} {{.Server.MinAPIVersion}}",
+        "{{.Server.Platform.Name}} {{.Server.Version}} {{(index .Server.Components 1).Version}} {{.Server.MinAPIVersion}}",
     ]);
-    assert_eq!(said.trim(), format!("Roadstead {release} 1.24"));
+    assert_eq!(said.trim(), format!("Roadstead 28.5.2 {release} 1.24"));
     assert!(docker.run(&["version"]).contains("API version:      1.51 (minimum version 1.24)"));
     let info = docker.json(&["info", "--format", "{{json .}}"]);
+    assert_eq!(info["ServerVersion"], "28.5.2");
+    assert_eq!(info["Labels"][0], format!("roadstead.version={release}"));
     let counts =
         ["Containers", "ContainersRunning", "ContainersStopped", "Images"].map(|name| info[name].as_u64());
     assert_eq!(counts, [Some(4), Some(3), Some(1), Some(1)]);

@@ -13,6 +13,7 @@ mod build_errors;
 mod clients;
 mod containers;
 mod engines;
+mod everyday;
 mod fuzz;
 mod images;
 mod import;

@@ -43,6 +43,8 @@ fn a_read_only_socket_only_reads() {
         (&read, vec![], "/images/roadstead/hello/json", json),
         (&read, vec![], "/images/roadstead/hello/history", json),
         (&read, vec![], "/volumes/archive", json),
+        (&read, vec![], "/containers/web/top?ps_args=aux", "409 application/json"),
+        (&read, vec![], "/containers/web/top?ps_args=auxe", refused),
         (&read, vec!["-X", "POST"], "/containers/web/start", refused),
         (&all, vec![], "/containers/web/archive?path=/", tar),
         (&read, vec![], "/containers/web/archive?path=/", refused),

@@ -237,7 +237,7 @@ fn files_become_an_image_and_its_history_is_told() {
     let foreign = ["image", "import", "--platform", "linux/wasm", text(&tree), "foreign:1"];
     solo.ctl(&foreign);
     let (code, said) = solo.refused(&["run", "--rm", "--pull", "never", "foreign:1", "true"]);
-    assert!(code != 0 && said.contains("linux/wasm only") && said.contains("no emulator"), "{code} {said}");
+    assert!(code != 0 && said.contains("linux/wasm") && said.contains("no emulator"), "{code} {said}");
     solo.ctl(&["image", "import", "--platform", "linux/386", text(&tree), "narrow:1"]);
     let run =
         |platform| ["run", "--rm", "--pull", "never", "--platform", platform, "narrow:1", "echo", "ran"];

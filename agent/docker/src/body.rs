@@ -31,12 +31,19 @@ pub(crate) async fn whole(request: Request) -> Result<Bytes, ApiError> {
     bytes.map_err(|error| ApiError::BadRequest(format!("the body cannot be read: {error}")))
 }
 
-/// Parses a JSON body. An empty body has the default of every field.
+/// Parses a JSON body. An empty body, or `null`, has the default of every field.
 pub(crate) fn read<T: DeserializeOwned + Default>(bytes: &[u8]) -> Result<T, ApiError> {
-    if bytes.iter().all(u8::is_ascii_whitespace) {
+    if matches!(bytes.trim_ascii(), b"" | b"null") {
         return Ok(T::default());
     }
-    value_of(serde_json::from_slice(bytes).map_err(|error| invalid(&error))?)
+    // Docker takes a stray closing bracket for the end of the body.
+    let mut values = serde_json::Deserializer::from_slice(bytes).into_iter();
+    let first = values.next().and_then(Result::ok);
+    let rest = bytes.get(values.byte_offset()..).unwrap_or_default().trim_ascii_start();
+    match (first, rest.first()) {
+        (Some(value), None | Some(b'}' | b']')) => value_of(value),
+        _ => value_of(serde_json::from_slice(bytes).map_err(|error| invalid(&error))?),
+    }
 }
 
 /// Converts JSON that is already parsed, by the rules of [`read`].
@@ -118,6 +125,8 @@ mod tests {
         let thing: Thing = read(br#"{"Names": null, "Inner": {"Names": null}, "Other": 1}"#).unwrap();
         assert_eq!(thing, Thing { names: Vec::new(), inner: Some(Box::default()) });
         assert_eq!(read::<Thing>(b" \n").unwrap(), Thing::default());
+        assert_eq!(read::<Thing>(b"null\n").unwrap(), Thing::default(), "older clients commit with this");
+        assert!(read::<Thing>(b"{} }").is_ok() && read::<Thing>(b"{} {}").is_err());
         assert!(read::<Thing>(b"{").is_err() && read::<Thing>(br#"{"Names": 1}"#).is_err());
     }
 

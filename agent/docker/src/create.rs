@@ -23,6 +23,7 @@ use crate::error::ApiError;
 use crate::model::{StringOrList, stop_timeout};
 use crate::query::{Params, platform, text};
 use crate::state::Settings;
+use crate::verbatim;
 
 mod confinement;
 pub(crate) mod endpoints;
@@ -92,6 +93,7 @@ pub(crate) async fn create(
 ) -> Result<(StatusCode, Json<Value>), ApiError> {
     let (mut config, mut warnings) = config(body::read(&bytes)?, &settings.log_driver)?;
     config.platform = platform(&params)?;
+    config.raw_sockets = true;
     let names_platform = config.platform.is_some();
     if let Some(name) = text(&params, "name").filter(|name| !name.is_empty()) {
         let name = name.strip_prefix('/').unwrap_or(name);
@@ -158,11 +160,22 @@ pub(crate) fn config(
     config.isolation.expose = exposed.collect::<Result<_, _>>()?;
     config.mounts = request.volumes.into_keys().map(mounts::anonymous).collect();
     let host = HostConfig::read(&request.host_config)?;
+    if request.network_disabled {
+        config.verbatim.insert(verbatim::NETWORK_DISABLED.to_owned(), String::new());
+    }
     let network = if request.network_disabled { "none" } else { host.network_mode.as_str() };
     let (network, networks) = endpoints::of(network, request.networking_config, &request.mac_address)?;
     config.isolation.namespaces.network = network;
     config.networks = networks;
     let mut warnings = host.confinement.warnings();
+    if let Some(health) = &mut config.health
+        && let Some(kind) =
+            health.test.first().filter(|kind| !["NONE", "CMD", "CMD-SHELL"].contains(&kind.as_str()))
+    {
+        warnings
+            .push(format!("No health check runs: its test begins with {kind:?}, not with CMD or CMD-SHELL"));
+        health.test = vec!["NONE".to_owned()];
+    }
     let unused = config
         .networks
         .iter()

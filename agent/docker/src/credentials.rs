@@ -94,9 +94,10 @@ pub(crate) fn of_login(body: &[u8]) -> Result<(String, Credentials), ApiError> {
     if !named.is_ok_and(|named| named.domain() == registry) {
         return Err(ApiError::BadRequest(format!("{registry:?} is not a registry")));
     }
-    let credentials = sent.credentials();
+    // Without a name it succeeds at a registry that asks for none.
+    let anonymous = (!sent.serveraddress.is_empty()).then(|| Credentials::password("", ""));
     let missing = || ApiError::BadRequest("a login needs a username and a password".to_owned());
-    Ok((registry.to_owned(), credentials.ok_or_else(missing)?))
+    Ok((registry.to_owned(), sent.credentials().or(anonymous).ok_or_else(missing)?))
 }
 
 impl Sent {

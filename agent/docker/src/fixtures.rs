@@ -28,6 +28,7 @@ pub(crate) fn container(config: ContainerConfig) -> Container {
         restart_count: 0,
         restart_at_ms: None,
         error: None,
+        failed_start_code: None,
         taken_down: false,
         address: None,
         endpoints: Vec::new(),

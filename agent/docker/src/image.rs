@@ -4,13 +4,14 @@
 use agent_engine::Engine;
 use agent_engine::image::{ImageFilter, ImageSummary};
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use serde_json::{Value, json};
 
-use self::summary::{removals, row};
+use self::summary::{removals, row, with_virtual_size};
 use crate::error::ApiError;
 use crate::query::{Filters, Params, flag};
 use crate::time;
+use crate::version::Version;
 
 pub(crate) mod archive;
 mod manifests;
@@ -20,12 +21,16 @@ pub(crate) mod summary;
 const FILTERS: [&str; 7] = ["before", "dangling", "label", "label!", "reference", "since", "until"];
 
 /// `GET /images/json`: one row for each id, with all its names; with `manifests` also what each consists of.
-pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn list(
+    State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
+    params: Params,
+) -> Result<Json<Value>, ApiError> {
     let filter = filter(&params)?;
     let with_manifests = flag(&params, "manifests");
     let images = engine.images().summaries(&filter, with_manifests).await?;
     if !with_manifests {
-        return Ok(Json(images.iter().map(row).collect()));
+        return Ok(Json(images.iter().map(|image| with_virtual_size(row(image), version)).collect()));
     }
     let containers = engine.list();
     let row = |image: &ImageSummary| {
@@ -34,8 +39,7 @@ pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result
         row["Manifests"] = manifests::of(image, &containers);
         // `docker images --tree` shows this size as "disk usage".
         row["Size"] = manifests::size(image).into();
-        row["VirtualSize"] = manifests::size(image).into();
-        row
+        with_virtual_size(row, version)
     };
     Ok(Json(images.iter().map(row).collect()))
 }

@@ -46,6 +46,7 @@ mod time;
 mod top;
 mod transfer;
 mod unserved;
+mod verbatim;
 mod version;
 mod volume;
 

@@ -44,7 +44,8 @@ impl Route {
         Self { method, path, is_readable: false, handler }
     }
 
-    /// Opens the route to read-only sockets. It must change nothing, and give out no files and no container's input.
+    /// Opens the route to read-only sockets. It must change nothing, contact no registry, and give out no files and no
+    /// container's input.
     pub(crate) fn readable(self) -> Self {
         Self { is_readable: true, ..self }
     }

@@ -73,7 +73,7 @@ fn containers() -> Vec<Route> {
 fn images() -> Vec<Route> {
     vec![
         Route::new(GET, "/images/json", image::list).readable(),
-        Route::new(GET, "/images/search", registry::search).readable(),
+        Route::new(GET, "/images/search", registry::search),
         Route::new(GET, "/images/get", image::archive::save_many),
         Route::new(POST, "/images/load", image::archive::load),
         Route::new(POST, "/images/create", image::archive::create),
@@ -84,7 +84,7 @@ fn images() -> Vec<Route> {
         Route::new(GET, "/images/{*name}/get", image::archive::save_one),
         Route::new(POST, "/images/{*name}/tag", image::one::tag),
         Route::new(POST, "/images/{*name}/push", transfer::push),
-        Route::new(GET, "/distribution/{*name}/json", registry::distribution).readable(),
+        Route::new(GET, "/distribution/{*name}/json", registry::distribution),
         Route::new(POST, "/commit", commit::commit),
         Route::new(POST, "/build", build::build),
         Route::new(POST, "/build/cancel", build::cancel),

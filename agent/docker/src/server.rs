@@ -24,6 +24,7 @@ use tower::ServiceExt;
 
 use crate::cluster::Cluster;
 use crate::error::ApiError;
+use crate::product::DOCKER_VERSION;
 use crate::quotes::Unquoted;
 use crate::router::{Route, Run, router};
 use crate::state::{Scope, Settings, Shared};
@@ -121,7 +122,8 @@ async fn respond(routers: Routers, mut request: Request) -> Response {
             let router = if is_swarm { routers.swarm } else { routers.host };
             *request.uri_mut() = target;
             request.extensions_mut().insert(version);
-            let Ok(response) = router.oneshot(request).await;
+            let Ok(mut response) = router.oneshot(request).await;
+            crate::stream::fit_content_type(&mut response, version);
             response
         }
         Err(error) => {
@@ -155,13 +157,15 @@ fn split_version(uri: &Uri) -> Result<(Version, Uri), ApiError> {
 }
 
 fn standard_headers() -> HeaderMap {
-    let server = concat!("Docker/", env!("CARGO_PKG_VERSION"), " (linux)");
     let mut headers = HeaderMap::new();
-    for (name, value) in [("ostype", "linux"), ("docker-experimental", "false"), ("server", server)] {
+    for (name, value) in [("ostype", "linux"), ("docker-experimental", "false")] {
         headers.insert(HeaderName::from_static(name), HeaderValue::from_static(value));
     }
-    if let Ok(version) = HeaderValue::from_str(&version::MAXIMUM.to_string()) {
-        headers.insert("api-version", version);
+    let server = format!("Docker/{DOCKER_VERSION} (linux)");
+    for (name, value) in [("server", server), ("api-version", version::MAXIMUM.to_string())] {
+        if let Ok(value) = HeaderValue::from_str(&value) {
+            headers.insert(name, value);
+        }
     }
     headers
 }

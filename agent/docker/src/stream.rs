@@ -14,6 +14,7 @@ use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use crate::error::ApiError;
+use crate::version::Version;
 
 /// The most that is copied at once.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -31,6 +32,14 @@ const RAW: &str = "application/vnd.docker.raw-stream";
 /// The content type for a process with or without a terminal.
 pub(crate) fn content_type(terminal: bool) -> &'static str {
     if terminal { RAW } else { MULTIPLEXED }
+}
+
+/// Before API 1.42 all streams are called raw, with or without frames.
+pub(crate) fn fit_content_type(response: &mut Response, version: Version) {
+    let is_multiplexed = response.headers().get(CONTENT_TYPE).is_some_and(|value| value == MULTIPLEXED);
+    if is_multiplexed && version < Version::new(1, 42) {
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(RAW));
+    }
 }
 
 /// Which of a process's streams a client attaches to, and how.

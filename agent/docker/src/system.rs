@@ -9,7 +9,7 @@ use axum::response::IntoResponse;
 use serde_json::{Map, Value, json};
 
 use crate::error::ApiError;
-use crate::product::{RELEASE, RUNTIME, STORAGE_DRIVER};
+use crate::product::{DEFAULT_RUNTIME, DOCKER_VERSION, RELEASE, RUNTIME, STORAGE_DRIVER};
 use crate::state::Settings;
 use crate::swarm;
 use crate::version::{MAXIMUM, MINIMUM};
@@ -46,7 +46,7 @@ pub(crate) async fn version() -> Json<Value> {
         "Platform": { "Name": "Roadstead" },
         "Components": [{
             "Name": "Engine",
-            "Version": RELEASE,
+            "Version": DOCKER_VERSION,
             "Details": {
                 "ApiVersion": MAXIMUM.to_string(),
                 "MinAPIVersion": MINIMUM.to_string(),
@@ -58,8 +58,11 @@ pub(crate) async fn version() -> Json<Value> {
                 "Experimental": "false",
                 "BuildTime": "",
             },
+        }, {
+            "Name": "Roadstead",
+            "Version": RELEASE,
         }],
-        "Version": RELEASE,
+        "Version": DOCKER_VERSION,
         "ApiVersion": MAXIMUM.to_string(),
         "MinAPIVersion": MINIMUM.to_string(),
         "GitCommit": "",
@@ -108,10 +111,10 @@ fn containers(engine: &Engine) -> Value {
 fn identity(engine: &Engine) -> Value {
     json!({
         "ID": engine.config().instance(),
-        "ServerVersion": RELEASE,
+        "ServerVersion": DOCKER_VERSION,
         "DockerRootDir": engine.config().data_dir,
         "SystemTime": jiff::Timestamp::now().to_string(),
-        "Labels": [],
+        "Labels": [format!("roadstead.version={RELEASE}")],
         "Debug": false,
         "NFd": 0,
         "NGoroutines": 0,
@@ -156,8 +159,11 @@ fn abilities(engine: &Engine, socket: &Settings) -> Value {
             "Authorization": null,
             "Log": ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "json-file", "local", "none", "splunk", "syslog"],
         },
-        "Runtimes": { RUNTIME: { "path": engine.config().keeper_program } },
-        "DefaultRuntime": RUNTIME,
+        "Runtimes": {
+            DEFAULT_RUNTIME: { "path": engine.config().keeper_program },
+            RUNTIME: { "path": engine.config().keeper_program },
+        },
+        "DefaultRuntime": DEFAULT_RUNTIME,
         // Containers keep running while the agent is down.
         "LiveRestoreEnabled": true,
         "Isolation": "",
@@ -170,7 +176,7 @@ fn abilities(engine: &Engine, socket: &Settings) -> Value {
         "GenericResources": null,
         "IndexServerAddress": "https://index.docker.io/v1/",
         "RegistryConfig": {
-            "InsecureRegistryCIDRs": ["127.0.0.0/8"],
+            "InsecureRegistryCIDRs": ["::1/128", "127.0.0.0/8"],
             "IndexConfigs": registries,
             "Mirrors": [],
         },

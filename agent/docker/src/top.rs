@@ -9,19 +9,29 @@ use tokio::process::Command;
 
 use crate::error::ApiError;
 use crate::query::{Params, text};
+use crate::state::{Scope, Settings};
 use crate::time::rfc3339;
 
 /// As in Docker.
 const DEFAULT_PS_ARGS: &str = "-ef";
+/// All that a read-only socket takes. Other options could show environments, with their secrets, or the host's processes.
+const READ_ONLY_PS_ARGS: [&str; 4] = [DEFAULT_PS_ARGS, "aux", "waux", "auxww"];
 
 /// `GET /containers/{name}/top`.
 pub(crate) async fn top(
     State(engine): State<Engine>,
+    State(settings): State<Settings>,
     Path(name): Path<String>,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
-    let processes = engine.top(name.trim_start_matches('/')).await?;
     let asked = text(&params, "ps_args").map(str::trim).filter(|text| !text.is_empty());
+    if settings.scope == Scope::Read && asked.is_some_and(|asked| !READ_ONLY_PS_ARGS.contains(&asked)) {
+        let allowed = READ_ONLY_PS_ARGS.join(", ");
+        return Err(ApiError::Forbidden(format!(
+            "this socket is read-only; ps_args must be one of {allowed}"
+        )));
+    }
+    let processes = engine.top(name.trim_start_matches('/')).await?;
     let pids: Vec<String> = processes.iter().map(|process| process.pid.to_string()).collect();
     let options = || asked.unwrap_or(DEFAULT_PS_ARGS).split_whitespace();
     let mut output = Command::new("ps").args(options()).arg(format!("-q{}", pids.join(","))).output().await;

@@ -21,15 +21,15 @@ use crate::version::Version;
 const PRUNE_SPARES_NAMED_SINCE: Version = Version::new(1, 42);
 
 /// A volume as Docker shows it.
-fn to_json(found: &VolumeInUse) -> Value {
+pub(crate) fn to_json(found: &VolumeInUse) -> Value {
     let volume = &found.volume;
     json!({
         "Name": volume.name,
         "Driver": "local",
         "Mountpoint": volume.mountpoint,
         "CreatedAt": rfc3339(volume.created_at_ms),
-        "Labels": volume.labels,
-        "Options": volume.options,
+        "Labels": (!volume.labels.is_empty()).then_some(&volume.labels),
+        "Options": (!volume.options.is_empty()).then_some(&volume.options),
         "Scope": "local",
     })
 }

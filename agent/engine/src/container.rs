@@ -17,6 +17,7 @@ pub(crate) mod connect;
 pub(crate) mod create;
 mod device_names;
 pub(crate) mod endpoint;
+pub(crate) mod etc_layer;
 pub(crate) mod event;
 pub mod exec;
 pub(crate) mod files;
@@ -36,6 +37,7 @@ pub(crate) mod mounting;
 pub(crate) mod plug;
 pub(crate) mod ports;
 pub(crate) mod probe;
+mod propagation;
 pub(crate) mod prune;
 pub(crate) mod record;
 pub(crate) mod registry;
@@ -146,6 +148,10 @@ pub struct ContainerConfig {
     pub health: Option<health::Healthcheck>,
     /// The networks it is on, in the order of its interfaces; the default one when empty.
     pub networks: Vec<EndpointSpec>,
+    /// Its `NET_RAW` takes effect without `--cap-add`, as in Docker. The engine clears this where it could not keep the
+    /// container from spoofing.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub raw_sockets: bool,
     /// How it is confined, and what it gets of the host.
     pub isolation: Box<isolation::Isolation>,
 }
@@ -249,6 +255,8 @@ pub struct Container {
     pub restart_at_ms: Option<u64>,
     /// Why the last start failed, or its end was not its own.
     pub error: Option<String>,
+    /// What a shell would exit with, if the last start failed.
+    pub failed_start_code: Option<i32>,
     /// It did not end by itself: its engine was ended with all containers, or the host was restarted.
     pub taken_down: bool,
     /// What its checks say of it, if it has any and runs.

@@ -23,6 +23,9 @@ use crate::content::{Algorithm, Digest, Expected, Hasher, Ingest};
 use crate::snapshot::DiffId;
 use agent_base::caller::Caller;
 
+/// The annotation of a manifest that names the manifest of the image below.
+pub(super) const BASE_ANNOTATION: &str = "org.opencontainers.image.base.digest";
+
 /// What an image is made of.
 #[derive(Debug, Clone)]
 pub struct NewImage {
@@ -83,12 +86,15 @@ fn build(
     let (parsed, diff_ids) = ImageConfig::parse(&config).map_err(refuse)?;
     lease.hold_all(&diff_ids);
     let config_digest = add_blob(inner.content.as_ref(), &config, lease)?;
-    let manifest = json!({
+    let mut manifest = json!({
         "schemaVersion": 2,
         "mediaType": OWN_MANIFEST,
         "config": {"mediaType": OWN_CONFIG, "digest": config_digest.to_string(), "size": config.len()},
         "layers": layers,
     });
+    if let Some(base) = &new.base {
+        manifest["annotations"] = json!({ BASE_ANNOTATION: base.to_string() });
+    }
     let manifest = manifest.to_string().into_bytes();
     let manifest_digest = add_blob(inner.content.as_ref(), &manifest, lease)?;
     let transferred = layers.iter().filter_map(|layer| layer.get("size").and_then(Value::as_u64));

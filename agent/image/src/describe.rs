@@ -8,6 +8,8 @@ use crate::content::Digest;
 use crate::snapshot::DiffId;
 
 use super::catalogue::ImageSummary;
+use super::commit::BASE_ANNOTATION;
+use super::manifest::MAX_MANIFEST;
 use super::platform::Platform;
 use super::variant;
 use super::{ImageFilter, Images, PullError, Reference};
@@ -21,6 +23,8 @@ pub struct Description {
     pub name: Option<Reference>,
     /// The variant that `config` is of.
     pub manifest: Digest,
+    /// The id of the image that it was committed on, while that is here.
+    pub parent: Option<Digest>,
     /// Its platform, if it says.
     pub platform: Option<Platform>,
     /// Its layers, base first.
@@ -54,7 +58,7 @@ impl Images {
     pub async fn describe(&self, text: &str, platform: Option<&Platform>) -> Result<Description, PullError> {
         let found = self.find(text).await?;
         let all = self.summaries(&ImageFilter::default(), true).await?;
-        let summary = all.into_iter().find(|image| image.id == found.id);
+        let summary = all.iter().find(|image| image.id == found.id).cloned();
         let summary = summary.ok_or_else(|| PullError::Absent { image: text.to_owned() })?;
         let inner = Arc::clone(&self.inner);
         let id = found.id.clone();
@@ -77,7 +81,12 @@ impl Images {
                 Some(run) => serde_json::from_str(&run.config.raw).unwrap_or_default(),
                 None => Value::Null,
             };
+            let document = inner.content.read_all(&chosen.link.digest, MAX_MANIFEST).unwrap_or_default();
+            let document: Value = serde_json::from_slice(&document).unwrap_or_default();
+            let base = document["annotations"][BASE_ANNOTATION].as_str().and_then(|text| text.parse().ok());
+            let parent = all.into_iter().find(|image| Some(&image.manifest) == base.as_ref());
             Ok(Description {
+                parent: parent.map(|image| image.id),
                 name: found.name,
                 manifest: chosen.link.digest.clone(),
                 platform: chosen.platform.clone(),

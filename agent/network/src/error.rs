@@ -67,8 +67,8 @@ pub enum NetworkError {
     Ambiguous(String, usize),
     /// The name is none.
     #[error(
-        "network name {name:?} is not allowed: 1 to 200 letters, digits, '_', '.' and '-', beginning with a letter or \
-         digit"
+        "network name {name:?} is not allowed: 1 to 200 letters, digits, '_', '.', '-' and inner spaces, beginning with \
+         a letter or digit"
     )]
     BadName {
         /// The beginning of it.

@@ -54,6 +54,7 @@ use self::{
 
 mod addresses;
 mod bridge;
+mod bridge_port;
 mod disposal;
 pub mod dns;
 mod endpoint;

@@ -102,12 +102,12 @@ pub(super) fn reached_elsewhere(spec: &NetworkSpec, host: &[IpNet]) -> Vec<(IpNe
 }
 
 fn check_name(name: &str) -> Result<(), NetworkError> {
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.-".contains(&byte);
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"_.- ".contains(&byte);
     let begins_well = name.bytes().next().is_some_and(|byte| byte.is_ascii_alphanumeric());
     if ALWAYS.contains(&name) {
         return Err(NetworkError::Exists { name: name.to_owned() });
     }
-    if begins_well && name.len() <= MAX_NAME && name.bytes().all(is_plain) {
+    if begins_well && !name.ends_with(' ') && name.len() <= MAX_NAME && name.bytes().all(is_plain) {
         return Ok(());
     }
     Err(NetworkError::BadName { name: name.chars().take(80).collect() })
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn what_cannot_work_is_refused_with_the_reason() {
-        assert!(refused(|spec| spec.name = "a b".into()).contains("a b"));
+        assert!(refused(|spec| spec.name = "a/b".into()).contains("a/b"));
         assert!(refused(|spec| spec.name = "host".into()).contains("host"));
         assert!(refused(|spec| spec.driver = Driver::Host).contains("predefined"));
         assert!(refused(|spec| spec.no_ipv4 = true).contains("IPv4 is disabled"));

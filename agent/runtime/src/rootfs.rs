@@ -16,7 +16,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Component, Path, PathBuf};
 
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags};
+use rustix::fs::{FileType, Gid, Mode, OFlags, ResolveFlags, Uid};
 use rustix::io::Errno;
 
 /// The root of a container's filesystem: a mount of its own.
@@ -215,6 +215,19 @@ impl RootFd {
             at.push(next);
         }
         at.pop().ok_or_else(|| Errno::NOENT.into())
+    }
+
+    /// Makes the directory `path` with this owner. Whatever has that name already is an error, and is not touched.
+    pub(crate) fn make_owned(&self, path: &Path, uid: Uid, gid: Gid) -> io::Result<()> {
+        let name = path.file_name().ok_or(Errno::INVAL)?;
+        let parent = match path.parent().filter(|parent| *parent != Path::new("/")) {
+            Some(parent) => self.target(parent, Target::Directory, Links::InRoot)?,
+            None => self.root.try_clone()?,
+        };
+        rustix::fs::mkdirat(&parent, name, Mode::from_raw_mode(0o755))?;
+        let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_SYMLINKS | ResolveFlags::NO_XDEV;
+        let made = openat2(parent.as_fd(), Path::new(name), OFlags::RDONLY | OFlags::DIRECTORY, resolve)?;
+        Ok(rustix::fs::fchown(made, Some(uid), Some(gid))?)
     }
 
     /// Makes the symbolic link `at`, in a directory that exists, saying `target`. It replaces a file or link of that name.

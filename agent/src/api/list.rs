@@ -76,7 +76,7 @@ fn select(
             && since.as_ref().is_none_or(|bound| made > *bound)
             && (ports.is_empty() || ports.iter().any(|port| publishes(container, *port)))
             && filters.admits("id", |wanted| matches(wanted, &container.id))
-            && filters.admits("name", |wanted| matches(wanted.trim_start_matches('/'), &container.name))
+            && filters.admits("name", |wanted| is_named(wanted, &container.name))
             && filters.admits("is-task", |wanted| (wanted == "true") == container.config.task.is_some())
             && filters.admits("network", |wanted| is_on(wanted, container))
             && filters.admits("volume", |wanted| has_volume(container, wanted))
@@ -124,6 +124,11 @@ fn publishes(container: &Container, wanted: Ports) -> bool {
         (first <= ports.last() && ports.first <= last)
             && protocol.is_none_or(|protocol| protocol == port.protocol)
     })
+}
+
+/// Docker's names begin with a slash, which expressions may or may not expect.
+fn is_named(wanted: &str, name: &str) -> bool {
+    matches(wanted, name) || matches(wanted, &format!("/{name}"))
 }
 
 /// By the name of the network, or by the beginning of its id.

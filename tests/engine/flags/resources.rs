@@ -197,7 +197,7 @@ fn refusals(bench: &Bench<'_>) {
         (&["--memory", "64m", "--memory-swap", "32m"], "memory-swap"),
         (&["--cpus", "1", "--cpu-quota", "5000"], "cpus"),
         (&["--cpuset-cpus", "4095"], "this host has no number 4095"),
-        (&["--cpu-rt-runtime", "10"], "cpu-rt-runtime"),
+        (&["--cpu-rt-runtime", "2000000"], "cpu-rt-runtime"),
         (&["--storage-opt", "size=1g"], "project quotas"),
         (&["--blkio-weight", "5"], "10 to 1000"),
         (&["--ulimit", "nofile=5:4"], "exceeds"),

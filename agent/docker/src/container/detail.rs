@@ -12,6 +12,7 @@ use super::images::labels;
 use super::{host_config, mounts, networks, ports};
 use crate::product::STORAGE_DRIVER;
 use crate::time::rfc3339;
+use crate::verbatim;
 
 /// A container as `inspect` shows it.
 pub(super) fn detail(engine: &Engine, container: &Container, image: Option<&Image>) -> Value {
@@ -60,7 +61,7 @@ fn state(container: &Container) -> Value {
         "OOMKilled": exit.is_some_and(|exit| exit.oom_killed),
         "Dead": false,
         "Pid": container.pid.unwrap_or(0),
-        "ExitCode": exit.map_or(0, |exit| exit.code),
+        "ExitCode": container.failed_start_code.or(exit.map(|exit| exit.code)).unwrap_or(0),
         "Error": container.error.as_deref().unwrap_or_default(),
         "StartedAt": rfc3339(container.started_at_ms.unwrap_or(0)),
         "FinishedAt": rfc3339(exit.map_or(0, |exit| exit.at_ms)),
@@ -118,6 +119,7 @@ fn config(container: &Container, image: Option<&Image>) -> Value {
         }
     };
     add("ExposedPorts", names(ports::exposed(container, image)));
+    add("NetworkDisabled", config.verbatim.get(verbatim::NETWORK_DISABLED).map(|_| json!(true)));
     add("StopTimeout", config.stop_grace.map(|grace| json!(grace.as_secs())));
     let own = config.isolation.stop_signal.as_str();
     let signal = if own.is_empty() { of_image.map_or("", |image| image.stop_signal.as_str()) } else { own };
@@ -205,7 +207,7 @@ fn network_settings(engine: &Engine, container: &Container, image: Option<&Image
         "SandboxID": if netns.is_some() { container.id.as_str() } else { "" },
         "SandboxKey": netns.unwrap_or_default(),
         "Ports": ports,
-        "Networks": networks::all(container),
+        "Networks": networks::all(engine, container),
     });
     if let Some(object) = value.as_object_mut() {
         object.extend(networks::legacy(container));

@@ -13,7 +13,8 @@ use container_spec::mount::{Bind, Kind, Mount, Spread, Tmpfs, VolumeOptions};
 use serde_json::{Map, Value, json};
 
 use super::{networks, ports};
-use crate::product::RUNTIME;
+use crate::product::DEFAULT_RUNTIME;
+use crate::verbatim;
 
 #[cfg(test)]
 mod tests;
@@ -51,7 +52,7 @@ pub(super) fn host_config(container: &Container) -> Value {
         "PortBindings": ports::requested(container),
         "PublishAllPorts": publish_all,
         "RestartPolicy": restart_policy(config.restart),
-        "Runtime": RUNTIME,
+        "Runtime": DEFAULT_RUNTIME,
         "Sysctls": sysctls,
     });
     let parts = [
@@ -62,7 +63,7 @@ pub(super) fn host_config(container: &Container) -> Value {
         namespaces(modes, security.privileged),
         limits(&config.limits, resources),
         devices(given),
-        json!(config.verbatim),
+        verbatim::of_host_config(config),
     ];
     let fields = parts.into_iter().filter_map(|part| match part {
         Value::Object(fields) => Some(fields),

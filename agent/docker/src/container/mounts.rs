@@ -4,6 +4,8 @@ use agent_engine::container::mount::{Kind, Mount, Spread};
 use agent_engine::{Container, Engine};
 use serde_json::{Value, json};
 
+use crate::verbatim;
+
 /// `Mounts` of the list and of `inspect`.
 pub(super) fn all(engine: &Engine, container: &Container) -> Vec<Value> {
     // As in Docker, tmpfs mounts are shown only in `HostConfig`.
@@ -12,16 +14,17 @@ pub(super) fn all(engine: &Engine, container: &Container) -> Vec<Value> {
         .mounts
         .iter()
         .filter(|mount| mount.kind != Kind::Tmpfs)
-        .map(|mount| one(engine, mount))
+        .map(|mount| one(engine, container, mount))
         .collect()
 }
 
-fn one(engine: &Engine, mount: &Mount) -> Value {
+fn one(engine: &Engine, container: &Container, mount: &Mount) -> Value {
+    let mode = container.config.verbatim.get(&verbatim::mount_mode(&mount.target));
     let mut shown = json!({
         "Type": mount.kind.name(),
         "Source": mount.source,
         "Destination": mount.target,
-        "Mode": if mount.read_only { "ro" } else { "" },
+        "Mode": mode.map_or(if mount.read_only { "ro" } else { "" }, String::as_str),
         "RW": !mount.read_only,
         "Propagation": match (mount.kind, mount.bind.propagation) {
             (Kind::Bind, None) => "rprivate",

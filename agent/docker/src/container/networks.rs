@@ -1,9 +1,11 @@
 //! A container's network endpoints in Docker's JSON.
 
-use agent_engine::Container;
 use agent_engine::isolation::NetworkMode;
 use agent_engine::network::spec::{EndpointInfo, EndpointSpec};
+use agent_engine::{Container, Engine};
 use serde_json::{Map, Value, json};
+
+use crate::verbatim;
 
 /// `HostConfig.NetworkMode`: `host`, `none`, `container:NAME`, or the name of the container's first network.
 pub(super) fn mode(container: &Container) -> String {
@@ -19,7 +21,22 @@ pub(super) fn mode(container: &Container) -> String {
 }
 
 /// `NetworkSettings.Networks`: each by its name.
-pub(super) fn all(container: &Container) -> Value {
+pub(super) fn all(engine: &Engine, container: &Container) -> Value {
+    if matches!(container.config.isolation.namespaces.network, NetworkMode::Host | NetworkMode::None)
+        && !container.config.verbatim.contains_key(verbatim::NETWORK_DISABLED)
+    {
+        let name = mode(container);
+        let network = engine.network(&name).ok().filter(|_| container.started_at_ms.is_some());
+        let mut fields = unconnected();
+        fields.insert("NetworkID".to_owned(), json!(network.map(|network| network.id).unwrap_or_default()));
+        if container.state.is_alive() {
+            fields.insert("EndpointID".to_owned(), json!(container.id));
+        }
+        for field in ["IPAMConfig", "Links", "Aliases", "DriverOpts", "DNSNames"] {
+            fields.insert(field.to_owned(), Value::Null);
+        }
+        return json!({ name: fields });
+    }
     let one = |endpoint: &EndpointInfo| {
         (endpoint.network_name.clone(), Value::Object(endpoint_settings(container, endpoint)))
     };

@@ -25,7 +25,7 @@ pub(super) fn summary(engine: &Engine, container: &Container, image: Option<&Ima
         "State": container.state.to_string(),
         "Status": status(container, now_ms),
         "HostConfig": { "NetworkMode": networks::mode(container) },
-        "NetworkSettings": { "Networks": networks::all(container) },
+        "NetworkSettings": { "Networks": networks::all(engine, container) },
         "Mounts": mounts::all(engine, container),
     })
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use agent_engine::{ContainerConfig, Logging};
 use container_spec::isolation::{Modes, Names, NamespaceModes};
-use container_spec::mount::short;
+use container_spec::mount::{Kind, short};
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -15,7 +15,8 @@ use super::{confinement, endpoints};
 use crate::body;
 use crate::error::ApiError;
 use crate::model::{RestartPolicy, window};
-use crate::product::RUNTIME;
+use crate::product::{DEFAULT_RUNTIME, RUNTIME};
+use crate::verbatim;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -82,7 +83,7 @@ impl HostConfig {
 
     /// The fields that are only stored, for `inspect` to show as they were sent.
     fn verbatim(&self) -> Result<BTreeMap<String, String>, ApiError> {
-        if !matches!(self.runtime.as_str(), "" | "runc" | RUNTIME) {
+        if !matches!(self.runtime.as_str(), "" | DEFAULT_RUNTIME | RUNTIME) {
             return Err(invalid(format!("unknown or invalid runtime name: {}", self.runtime)));
         }
         if !matches!(self.isolation.to_ascii_lowercase().as_str(), "" | "default") {
@@ -103,7 +104,7 @@ impl HostConfig {
     /// Copies all but the network mode into `config`. `log_driver` is the socket's default.
     pub(super) fn fill(self, config: &mut ContainerConfig, log_driver: &str) -> Result<(), ApiError> {
         config.isolation.names.links.extend(self.links.iter().map(|text| endpoints::link(text)));
-        config.verbatim = self.verbatim()?;
+        config.verbatim.extend(self.verbatim()?);
         config.auto_remove = self.auto_remove;
         config.read_only_root = self.readonly_rootfs;
         config.restart = self.restart_policy.read()?;
@@ -132,9 +133,13 @@ impl HostConfig {
         let binds = self.binds.iter().map(|text| mounts::bind(text)).collect::<Result<Vec<_>, _>>()?;
         // A bind replaces the anonymous volume that `Volumes` declares at the same path.
         config.mounts.retain(|volume| !binds.iter().any(|bind| bind.target == volume.target));
-        config.mounts.extend(binds);
-        for request in self.mounts {
-            config.mounts.push(request.mount()?);
+        let modes = self.binds.iter().map(|text| text.splitn(3, ':').nth(2).unwrap_or_default());
+        let long = self.mounts.into_iter().map(MountRequest::mount).collect::<Result<Vec<_>, _>>()?;
+        for (mount, mode) in binds.into_iter().chain(long).zip(modes.chain(std::iter::repeat(""))) {
+            // Docker shows `z` for a volume without a mode.
+            let mode = if mode.is_empty() && mount.kind == Kind::Volume { "z" } else { mode };
+            config.verbatim.insert(verbatim::mount_mode(&mount.target), mode.to_owned());
+            config.mounts.push(mount);
         }
         config.mounts.extend(self.tmpfs.iter().map(|(target, options)| short::tmpfs(target, options)));
         if !self.volume_driver.is_empty() {

@@ -3,24 +3,26 @@
 use agent_engine::Engine;
 use agent_engine::image::Description;
 use axum::Json;
-use axum::extract::{Path, State};
+use axum::extract::{Extension, Path, State};
 use axum::http::StatusCode;
 use serde_json::{Value, json};
 
 use super::manifests;
-use super::summary::{names, removals};
+use super::summary::{names, removals, with_virtual_size};
 use crate::error::ApiError;
 use crate::query::{Params, flag, platform, reference, text};
 use crate::router::without_suffix;
+use crate::version::Version;
 
 /// `GET /images/{name}/json`.
 pub(crate) async fn inspect(
     State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
     Path(path): Path<String>,
     params: Params,
 ) -> Result<Json<Value>, ApiError> {
     let image = engine.images().describe(without_suffix(&path), platform(&params)?.as_ref()).await?;
-    let mut detail = detail(&image);
+    let mut detail = with_virtual_size(detail(&image), version);
     detail["Descriptor"] = image.summary.descriptor.clone();
     if flag(&params, "manifests") {
         detail["Manifests"] = manifests::of(&image.summary, &engine.list());
@@ -75,7 +77,7 @@ fn detail(found: &Description) -> Value {
         "Id": found.summary.id.to_string(),
         "RepoTags": tags,
         "RepoDigests": digests,
-        "Parent": "",
+        "Parent": found.parent.as_ref().map(ToString::to_string).unwrap_or_default(),
         "Comment": comment,
         "Created": text("created"),
         "DockerVersion": "",
@@ -85,7 +87,6 @@ fn detail(found: &Description) -> Value {
         "Variant": platform.variant,
         "Os": platform.os,
         "Size": found.size,
-        "VirtualSize": found.size,
         "GraphDriver": { "Name": "overlayfs", "Data": Value::Null },
         "RootFS": {
             "Type": "layers",
@@ -103,7 +104,8 @@ pub(crate) async fn history(
 ) -> Result<Json<Value>, ApiError> {
     let name = without_suffix(&path);
     let platform = platform(&params)?;
-    let found = engine.images().find(name).await?;
+    let found = engine.images().describe(name, platform.as_ref()).await?.summary;
+    let (tags, _) = names(&found);
     let lines = engine.images().history(name, platform.as_ref()).await?;
     let row = |(index, line): (usize, agent_engine::image::HistoryLine)| {
         let created = line.created.parse::<jiff::Timestamp>().map_or(0, |moment| moment.as_second());
@@ -111,7 +113,7 @@ pub(crate) async fn history(
             "Id": if index == 0 { found.id.to_string() } else { "<missing>".to_owned() },
             "Created": created,
             "CreatedBy": line.created_by,
-            "Tags": Value::Null,
+            "Tags": (index == 0 && !tags.is_empty()).then_some(&tags),
             "Size": line.size,
             "Comment": line.comment,
         })

@@ -3,6 +3,8 @@
 use agent_engine::image::{ImageSummary, Reference, Removal};
 use serde_json::{Value, json};
 
+use crate::version::Version;
+
 /// An image as lists show it.
 pub(crate) fn row(image: &ImageSummary) -> Value {
     let (tags, digests) = names(image);
@@ -13,11 +15,18 @@ pub(crate) fn row(image: &ImageSummary) -> Value {
         "RepoDigests": digests,
         "Created": image.created_at_ms / 1000,
         "Size": image.size,
-        "VirtualSize": image.size,
         "SharedSize": -1,
         "Labels": if image.labels.is_empty() { Value::Null } else { json!(image.labels) },
         "Containers": -1,
     })
+}
+
+/// Repeats an image's `Size` as `VirtualSize` for the API versions that have it.
+pub(crate) fn with_virtual_size(mut image: Value, version: Version) -> Value {
+    if version < Version::new(1, 44) {
+        image["VirtualSize"] = image["Size"].clone();
+    }
+    image
 }
 
 /// `RepoTags` and `RepoDigests`. A name with a digest is known by that alone.

@@ -71,10 +71,8 @@ async fn every_route_is_reached_and_a_read_only_socket_serves_only_these() {
         GET /containers/{name}/changes
         GET /exec/{id}/json
         GET /images/json
-        GET /images/search
         GET /images/{*name}/json
         GET /images/{*name}/history
-        GET /distribution/{*name}/json
         GET /networks
         GET /networks/
         GET /networks/{name}

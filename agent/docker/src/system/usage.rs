@@ -4,12 +4,13 @@ use agent_engine::Engine;
 use agent_engine::content::Digest;
 use agent_engine::image::{CacheFilter, CachedStep, DraftLayer};
 use axum::Json;
-use axum::extract::State;
+use axum::extract::{Extension, State};
 use serde_json::{Value, json};
 
 use crate::error::ApiError;
 use crate::query::{Filters, Params, text};
-use crate::{container, image, time};
+use crate::version::Version;
+use crate::{container, image, time, volume};
 
 /// `POST /build/prune`: removes entries of the build cache.
 pub(crate) async fn prune_builds(
@@ -55,7 +56,10 @@ fn cache_record(key: &str, step: &CachedStep) -> Value {
 }
 
 /// `GET /system/df`.
-pub(crate) async fn df(State(engine): State<Engine>) -> Result<Json<Value>, ApiError> {
+pub(crate) async fn df(
+    State(engine): State<Engine>,
+    Extension(version): Extension<Version>,
+) -> Result<Json<Value>, ApiError> {
     let usage = engine.disk_usage().await?;
     let steps = engine.images().cached_steps().await.map_err(agent_engine::EngineError::from)?;
     let images: Vec<Value> = usage
@@ -65,28 +69,18 @@ pub(crate) async fn df(State(engine): State<Engine>) -> Result<Json<Value>, ApiE
         .map(|one| {
             let mut row = image::summary::row(&one.image);
             row["Size"] = json!(one.bytes);
-            row["VirtualSize"] = json!(one.bytes);
             row["SharedSize"] = json!(one.shared_bytes);
             row["Containers"] = json!(one.users.len());
-            row
+            image::summary::with_virtual_size(row, version)
         })
         .collect();
     let volumes: Vec<Value> = usage
         .volumes
         .iter()
         .map(|(found, bytes)| {
-            let volume = &found.volume;
-            let made = i64::try_from(volume.created_at_ms).unwrap_or_default();
-            json!({
-                "Name": volume.name,
-                "Driver": "local",
-                "Mountpoint": volume.mountpoint,
-                "CreatedAt": jiff::Timestamp::from_millisecond(made).unwrap_or_default().to_string(),
-                "Labels": volume.labels,
-                "Options": volume.options,
-                "Scope": "local",
-                "UsageData": { "Size": bytes, "RefCount": found.containers.len() },
-            })
+            let mut row = volume::to_json(found);
+            row["UsageData"] = json!({ "Size": bytes, "RefCount": found.containers.len() });
+            row
         })
         .collect();
     Ok(Json(json!({

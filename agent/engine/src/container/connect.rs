@@ -26,13 +26,17 @@ impl Networking {
         self.networks.check(&network, &endpoint)?;
         let _work = entry.work.lock().await;
         let mut networks = self.changeable(entry)?;
-        if networks.iter().any(|known| known.network == network.id) {
+        let known = networks.iter().position(|known| known.network == network.id);
+        if known.is_some() && entry.state().is_alive() {
             let container = entry.live().record.name.clone();
             let network = network.name().to_owned();
             return Err(NetworkError::Joined { container, network }.into());
         }
         endpoint.network.clone_from(&network.id);
-        networks.push(endpoint);
+        match known {
+            Some(index) => networks[index] = endpoint,
+            None => networks.push(endpoint),
+        }
         self.change_networks(entry, networks).await?;
         if entry.state().is_alive() {
             self.networks.tell("connect", &network, &[("container", &entry.id)]);
@@ -113,7 +117,15 @@ impl Networking {
         match entry.state().is_alive() {
             true => {
                 let before = self.plug_of(entry)?;
+                // A new interface is filtered from before it exists, and opened once its addresses are known.
+                let is_watched = record.has_rights_over_network();
+                if is_watched {
+                    self.ports.watch_senders().await?;
+                }
                 let after = self.plug_in(entry).await?;
+                if is_watched {
+                    self.ports.watch_senders().await?;
+                }
                 let dir = self.config.container_dir(&entry.id);
                 files::refresh(&dir, &before.named(&record), &after.named(&record))
             }

@@ -16,8 +16,8 @@ use super::record::{Entry, MountedImage, Record, short};
 use super::registry::Registry;
 use super::remove::Teardown;
 use super::{
-    ContainerConfig, ContainerEventKind, MEMORY_MINIMUM, files, fleeting, identity, restart, sharing, signal,
-    spec, user,
+    ContainerConfig, ContainerEventKind, MEMORY_MINIMUM, files, fleeting, identity, propagation, restart,
+    sharing, signal, spec, user,
 };
 use crate::EngineConfig;
 use crate::EngineError;
@@ -96,12 +96,11 @@ impl Creator {
         }
         check(&config)?;
         self.host.fit(&mut config);
+        propagation::settle(&mut config);
         config.isolation.settle(self.config.no_new_privileges);
         config.isolation.check(&config)?;
         self.host.check(&config)?;
-        if let Some(platform) = &config.platform {
-            platform.check_runnable().map_err(|rule| EngineError::invalid("platform", rule))?;
-        }
+        check_platform_early(&config)?;
         // Until the container is known by its record, what it is made of is in nobody's use.
         let mut staying = self.images.stay().await;
         let hold = self.images.hold();
@@ -168,13 +167,10 @@ impl Creator {
         config: &mut ContainerConfig,
         hold: &Hold,
     ) -> Result<Image, EngineError> {
-        let name = &config.image;
-        let platform = config.platform.get_or_insert_with(|| image.config.platform());
-        platform.check_runnable().map_err(|why| {
-            EngineError::invalid("image", format!("{name} is here for {platform} only: {why}"))
-        })?;
-        let variant = self.images.variant_for(image, platform, hold).await?;
-        variant.ok_or_else(|| EngineError::NoSuchImage(format!("{name} ({platform})")))
+        let platform = config.platform.get_or_insert_with(|| image.config.platform()).clone();
+        check_platform_early(config)?;
+        let variant = self.images.variant_for(image, &platform, hold).await?;
+        variant.ok_or_else(|| EngineError::NoSuchImage(format!("{} ({platform})", config.image)))
     }
 
     async fn prepare_record(
@@ -185,11 +181,23 @@ impl Creator {
     ) -> Result<Record, EngineError> {
         self.networking.resolve_networks(&mut config)?;
         self.ports.publish_exposed(&mut config, &image)?;
-        if let NetworkMode::Container(other) = &mut config.isolation.namespaces.network {
+        let modes = &mut config.isolation.namespaces;
+        // As in Docker, a container that shares a network goes by the hostname that is used there.
+        let shared_hostname = match &modes.network {
+            network if modes.uts_host || *network == NetworkMode::Host => {
+                Some(rustix::system::uname().nodename().to_string_lossy().into_owned())
+            }
+            NetworkMode::Container(other) => {
+                Some(self.registry.resolve(other)?.live().record.hostname.clone())
+            }
+            _ => None,
+        };
+        if let NetworkMode::Container(other) = &mut modes.network {
             // Its name may be another's by the time of a start.
             let found = self.registry.resolve(other)?.id.clone();
             *other = found;
         }
+        config.raw_sockets = config.raw_sockets && self.ports.allows_raw_sockets(&config).await;
         sharing::resolve_sharing(&self.registry, &mut config)?;
         take_from_image(&mut config, &image)?;
         config.log.get_or_insert_default();
@@ -205,15 +213,14 @@ impl Creator {
         let env = spec::merge_environment(&[&image.config.env, &config.env]);
         let is_plain = config.isolation.namespaces.network == NetworkMode::Bridge
             && config.networks.is_empty()
-            && !config.isolation.owns_network();
+            && !config.owns_network();
         let id = match is_plain.then(|| self.network.lend()).flatten() {
             Some(id) => id,
             None => agent_base::new_id().map_err(|error| EngineError::file("read", "/dev/urandom", error))?,
         };
-        let hostname = match (config.isolation.namespaces.uts_host, config.hostname.is_empty()) {
-            (true, _) => rustix::system::uname().nodename().to_string_lossy().into_owned(),
-            (false, true) => short(&id),
-            (false, false) => config.hostname.clone(),
+        let hostname = match config.hostname.as_str() {
+            "" => shared_hostname.unwrap_or_else(|| short(&id)),
+            given => given.to_owned(),
         };
         Ok(Record {
             name: config.name.clone().unwrap_or_else(|| short(&id)),
@@ -339,6 +346,20 @@ pub(super) fn check(config: &ContainerConfig) -> Result<(), EngineError> {
         }
     }
     Ok(())
+}
+
+/// Refuses a container whose programs this host cannot run.
+pub(super) fn check_platform(config: &ContainerConfig) -> Result<(), EngineError> {
+    let Some(platform) = &config.platform else { return Ok(()) };
+    let refuse = |why| EngineError::invalid("platform", format!("{} for {platform}: {why}", config.image));
+    platform.check_runnable().map_err(refuse)
+}
+
+/// A container of another architecture can be created, to copy files out of it; not one that is only there to run.
+fn check_platform_early(config: &ContainerConfig) -> Result<(), EngineError> {
+    let is_other_system = config.platform.as_ref().is_some_and(|platform| platform.os != "linux");
+    let must_run = config.task.is_some() || config.start_follows || config.is_build_step;
+    if must_run || is_other_system { check_platform(config) } else { Ok(()) }
 }
 
 fn check_restart(config: &ContainerConfig) -> Result<(), EngineError> {

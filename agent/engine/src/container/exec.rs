@@ -286,6 +286,8 @@ impl Execs {
             mounts,
             state_dir: self.config.container_dir(&record.id),
             cgroup: record.cgroup(&self.config),
+            // Only the process is taken from this specification, not the mounts.
+            has_etc_layer: false,
         };
         // What confines the container confines the process, whatever flags that came from.
         let container = spec::build(&record, place, None)?;

@@ -1,6 +1,5 @@
-//! A container's state directory and the three files bound into it:
-//! `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`. They belong to the
-//! container's own range of ids, so its root may change them.
+//! A container's state directory and the three files that it gets from there: `/etc/hosts`, `/etc/hostname` and
+//! `/etc/resolv.conf`, as a layer (`etc_layer.rs`) or as bind mounts. Its root may change them.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
@@ -8,7 +7,6 @@ use std::path::Path;
 
 use super::isolation::Names;
 use crate::EngineError;
-use crate::snapshot::IdRange;
 
 /// The files and where they appear in the container.
 pub(crate) const BOUND: [(&str, &str); 3] =
@@ -52,14 +50,14 @@ pub(crate) struct Named<'a> {
     pub(crate) names: &'a Names,
 }
 
-/// Writes the bound files anew.
-pub(crate) fn write(dir: &Path, named: &Named<'_>, ids: IdRange) -> Result<(), EngineError> {
+/// Writes the files anew, for the host's user and group `owner`.
+pub(crate) fn write(dir: &Path, named: &Named<'_>, owner: u32) -> Result<(), EngineError> {
     for ((name, _), text) in BOUND.iter().zip(texts(named)) {
         let path = dir.join(name);
         let failed = |error| EngineError::file("write", &path, error);
         std::fs::write(&path, text).map_err(failed)?;
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).map_err(failed)?;
-        chown(&path, Some(ids.base), Some(ids.base)).map_err(failed)?;
+        chown(&path, Some(owner), Some(owner)).map_err(failed)?;
     }
     Ok(())
 }

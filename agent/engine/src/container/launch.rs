@@ -17,13 +17,13 @@ use super::ports::Ports;
 use super::record::{Entry, Record};
 use super::registry::Registry;
 use super::spec::{self, Place};
-use super::{ContainerEventKind, files, memory_file, secret_env, sharing};
+use super::{ContainerEventKind, create, etc_layer, files, memory_file, secret_env, sharing};
 use crate::EngineConfig;
 use crate::EngineError;
 use crate::attestor::Attestor;
+use crate::blocking::blocking;
 use crate::context::Context;
 use crate::keeper::Keeper;
-use crate::snapshot::Mounts;
 use crate::snapshot::Snapshots;
 
 /// The steps of a start and what each took, in microseconds.
@@ -64,13 +64,21 @@ impl Launcher {
         })
     }
 
-    /// Its writable directories: those of its making for its first start.
-    async fn directories(&self, entry: &Entry, record: &Record) -> Result<Mounts, EngineError> {
+    /// Its layers and directories: those of its making for its first start.
+    async fn place(&self, entry: &Entry, record: &Record) -> Result<Place, EngineError> {
         let made = entry.live().mounts.take();
-        match made {
-            Some(mounts) => Ok(mounts),
-            None => Ok(self.snapshots.prepare(&record.id, &record.layers, record.ids()).await?),
-        }
+        let mut mounts = match made {
+            Some(mounts) => mounts,
+            None => self.snapshots.prepare(&record.id, &record.layers, record.ids()).await?,
+        };
+        let state_dir = self.config.container_dir(&record.id);
+        let cgroup = record.cgroup(&self.config);
+        let suits = etc_layer::suits(&record.config);
+        blocking(move || {
+            let has_etc_layer = etc_layer::prepare(&state_dir, suits, &mut mounts)?;
+            Ok(Place { mounts, state_dir, cgroup, has_etc_layer })
+        })
+        .await
     }
 
     /// Answers its process. What a failure leaves is for `Teardown`.
@@ -84,6 +92,7 @@ impl Launcher {
         let mut step = |name: &str, since: Instant| {
             timings.push((name.to_owned(), u64::try_from(since.elapsed().as_micros()).unwrap_or(u64::MAX)));
         };
+        create::check_platform(&entry.live().record.config)?;
         let users = self.networking.make_owned_network(entry).await?;
         let plug = self.networking.plug(entry).await?;
         step("network attach", begun);
@@ -95,13 +104,10 @@ impl Launcher {
         self.networking.add_link_variables(&mut record).await?;
         let files = std::mem::take(&mut entry.live().files);
         record.config.secret_env.extend(secret_env::remember(entry, &files));
-        let mounts = self.directories(entry, &record).await?;
+        let place = self.place(entry, &record).await?;
+        // Layers are stored with the ids that the container sees.
+        let files_owner = if place.has_etc_layer { 0 } else { record.ids().base };
         step("snapshot", since);
-        let place = Place {
-            mounts,
-            state_dir: self.config.container_dir(&record.id),
-            cgroup: record.cgroup(&self.config),
-        };
         let trace = trace.or_else(|| record.config.traceparent.clone());
         let mut spec = spec::build(&record, place, trace.clone())?;
         let since = Instant::now();
@@ -116,7 +122,7 @@ impl Launcher {
             real_time::make_room(&record.config.isolation.resources, &record.cgroup(&self.config)).await?;
         let hand_over = move |client: &mut Client| {
             // Written each time: the address is another one.
-            files::write(&spec.state_dir, &plug.named(&record), record.ids()).map_err(Failed::Engine)?;
+            files::write(&spec.state_dir, &plug.named(&record), files_owner).map_err(Failed::Engine)?;
             // Another one than a moment ago, if that was killed.
             let keeper = client.pid();
             let netns = plug.netns.as_ref().map(AsFd::as_fd);

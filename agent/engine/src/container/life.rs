@@ -57,6 +57,9 @@ pub(crate) struct Life {
     pub(crate) started_at_ms: Option<u64>,
     pub(crate) exit: Option<Exit>,
     pub(crate) error: Option<String>,
+    /// What a shell would exit with, if the last start failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) failed_start_code: Option<i32>,
     /// Its last end was that of its engine or of the host.
     #[serde(default)]
     pub(crate) taken_down: bool,
@@ -103,8 +106,8 @@ pub(crate) enum Event {
     RestartDue(u64),
     /// Its program runs, as this process.
     Launched(i32),
-    /// It could not be started, for this reason.
-    LaunchFailed(String),
+    /// It could not be started, for this reason and with this exit code.
+    LaunchFailed(String, i32),
     /// A user stops it.
     Stop(StopOptions),
     /// A user sends it a signal.
@@ -225,7 +228,7 @@ impl Life {
             Event::Start => return self.start(),
             Event::RestartDue(due) => return Ok(self.restart(due, facts)),
             Event::Launched(pid) => return Ok(self.launched(pid, facts)),
-            Event::LaunchFailed(reason) => return Ok(self.launch_failed(reason, facts)),
+            Event::LaunchFailed(reason, code) => return Ok(self.launch_failed(reason, code, facts)),
             Event::Stop(options) => return self.stop(options, facts),
             Event::Kill(signal) => return self.kill(signal, facts),
             Event::Exited(exit) => return Ok(self.exited(exit, facts)),
@@ -262,6 +265,7 @@ impl Life {
             Event::Adopted { pid, paused } => {
                 (self.phase, self.exit, self.restarts.due_at_ms) = (Phase::Started, None, None);
                 (self.pid, self.paused) = (Some(pid), paused);
+                self.failed_start_code = None;
                 self.started_at_ms.get_or_insert(facts.now_ms);
                 return Ok(vec![Action::WatchHealth, Action::Save(Durability::Volatile)]);
             }
@@ -315,8 +319,9 @@ impl Life {
         ]
     }
 
-    fn launch_failed(&mut self, reason: String, facts: &Facts) -> Vec<Action> {
+    fn launch_failed(&mut self, reason: String, code: i32, facts: &Facts) -> Vec<Action> {
         self.error = Some(reason);
+        self.failed_start_code = Some(code);
         let mut actions = vec![Action::TearDown { lazily: false }];
         match self.starting.take() {
             Some(Starter::Policy) => {

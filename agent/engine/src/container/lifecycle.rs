@@ -24,6 +24,9 @@ use super::{ContainerEventKind, ContainerState, StopOptions};
 use crate::context::Context;
 use crate::{EngineError, Exit};
 
+/// Docker's exit code for a start that failed, unless the program is missing or not executable.
+const START_FAILED: i32 = 128;
+
 /// What the actions of one event hand on to each other.
 #[derive(Debug, Default)]
 struct Run {
@@ -187,7 +190,11 @@ impl Lifecycle {
                 Ok(None) => continue,
                 Ok(Some(event)) => event,
                 Err(error) if is_starting => {
-                    let event = Event::LaunchFailed(error.to_string());
+                    let code = match error {
+                        EngineError::Start { exit_code: code @ (126 | 127), .. } => code,
+                        _ => START_FAILED,
+                    };
+                    let event = Event::LaunchFailed(error.to_string(), code);
                     outcome = Err(error);
                     event
                 }

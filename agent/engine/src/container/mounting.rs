@@ -18,7 +18,7 @@ use rustix::fs::FileType;
 use super::mount::{self, Kind, Mount, Spread};
 use super::record::{MountedImage, Record};
 use super::registry::Registry;
-use super::{ContainerConfig, source};
+use super::{ContainerConfig, propagation, source};
 use crate::EngineConfig;
 use crate::EngineError;
 use crate::blocking::blocking;
@@ -158,7 +158,8 @@ impl Mounter {
         {
             root.set_readonly(Some(true));
         }
-        let mounts: Vec<Mount> = record.config.mounts.iter().cloned().chain(more).collect();
+        let mounts = record.config.mounts.iter().cloned().chain(more);
+        let mounts: Vec<Mount> = mounts.map(|mount| propagation::effective(&record.config, mount)).collect();
         if mounts.is_empty() {
             return Ok(Vec::new());
         }

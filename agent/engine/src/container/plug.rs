@@ -85,8 +85,12 @@ impl Networking {
     /// Makes the users of a container that is to have rights over its network, and that network: it belongs to whoever
     /// makes it. The container joins both.
     pub(crate) async fn make_owned_network(&self, entry: &Entry) -> Result<Option<File>, EngineError> {
-        let record = entry.live().record.clone();
-        if !record.config.isolation.owns_network() {
+        let mut record = entry.live().record.clone();
+        if record.config.raw_sockets && self.ports.has_macvlan(&record.config.networks) {
+            // It was connected to one after its creation.
+            record = entry.change(|live| live.record.config.raw_sockets = false);
+        }
+        if !record.config.owns_network() {
             return Ok(None);
         }
         let ids = record.ids();

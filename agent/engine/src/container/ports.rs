@@ -41,6 +41,10 @@ pub(crate) struct Ports {
     /// Nobody has said yet which they are.
     awaits_services: AtomicBool,
     publishing: tokio::sync::Mutex<()>,
+    /// Held while the anti-spoofing rules change. True once this kernel is known to take them.
+    pub(super) watching: tokio::sync::Mutex<bool>,
+    /// The rules have been set once, after recovery. Until then those of the last agent protect what still runs.
+    pub(super) has_watched: AtomicBool,
     /// Held while free ports of the host are chosen for a container.
     pub(super) choosing: tokio::sync::Mutex<()>,
 }
@@ -55,6 +59,8 @@ impl Ports {
             services: Mutex::default(),
             awaits_services: AtomicBool::new(context.config.services_follow),
             publishing: tokio::sync::Mutex::default(),
+            watching: tokio::sync::Mutex::default(),
+            has_watched: AtomicBool::new(false),
             choosing: tokio::sync::Mutex::default(),
         })
     }
@@ -221,7 +227,8 @@ impl Ports {
 
     /// After a container is gone from the network.
     pub(crate) async fn release_ports(&self, entry: &Entry) {
-        let is_watched = entry.live().record.has_rights_over_network();
+        let is_watched =
+            self.has_watched.load(Ordering::Relaxed) && entry.live().record.has_rights_over_network();
         if is_watched && let Err(error) = self.watch_senders().await {
             tracing::warn!(container = entry.id, %error, "cannot remove a container's anti-spoofing rules");
         }

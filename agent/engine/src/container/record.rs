@@ -268,6 +268,7 @@ impl Entry {
             restart_count: record.life.restarts.count,
             restart_at_ms: record.life.restarts.due_at_ms,
             error: record.life.error.clone(),
+            failed_start_code: record.life.failed_start_code,
             taken_down: record.life.taken_down && state.has_ended(),
             address: live.address.filter(|_| state.is_alive()),
             endpoints: Vec::new(),

@@ -1,11 +1,24 @@
 //! Containers that have rights over their network could send as anybody: the packet filter knows who they are.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
+use super::ContainerConfig;
 use super::ports::Ports;
 use super::record::{Entry, Record};
 use crate::EngineError;
 use crate::network::Sender;
+use crate::network::spec::{Driver, EndpointSpec};
+
+/// A sender from which nothing passes.
+const NOBODY: Sender = Sender { mac: [0; 6], addresses: Vec::new() };
+
+impl ContainerConfig {
+    /// Whether its network namespace belongs to its own user namespace.
+    pub(crate) fn owns_network(&self) -> bool {
+        self.raw_sockets || self.isolation.owns_network()
+    }
+}
 
 impl Record {
     /// Whether the kernel lets it send packets that it made itself. A container with users of its own has a network
@@ -14,32 +27,80 @@ impl Record {
         let isolation = &self.config.isolation;
         isolation.confinement.privileged
             || isolation.namespaces.user_host == Some(true)
-            || isolation.owns_network()
+            || self.config.owns_network()
     }
 }
 
 impl Ports {
+    /// Whether a new container can have raw sockets that it did not ask for with `--cap-add`.
+    pub(crate) async fn allows_raw_sockets(&self, config: &ContainerConfig) -> bool {
+        let mut granted = config.isolation.clone();
+        granted.grant_compose_defaults();
+        // Older kernels hide these settings in a network namespace that is not owned by the host's users.
+        let is_hidden = |name: &String| name.starts_with("net.") && !name.starts_with("net.ipv");
+        granted.owns_network()
+            && !granted.sysctls.keys().any(is_hidden)
+            && !self.has_macvlan(&config.networks)
+            && self.can_watch().await
+    }
+
+    /// What is sent on a macvlan network passes no bridge of ours, and so no filter.
+    pub(crate) fn has_macvlan(&self, networks: &[EndpointSpec]) -> bool {
+        let mut found = networks.iter().filter_map(|endpoint| self.networks.find(&endpoint.network).ok());
+        found.any(|network| network.driver() == Driver::Macvlan)
+    }
+
+    /// Whether this kernel filters on bridges. It is tried until it has worked once.
+    async fn can_watch(&self) -> bool {
+        let mut has_worked = self.watching.lock().await;
+        if !*has_worked {
+            let mut senders = self.all_senders();
+            senders.insert("rs-trial".to_owned(), NOBODY);
+            let tried = self.set_senders(senders).await;
+            if let Err(error) = tried.and(self.set_senders(self.all_senders()).await) {
+                tracing::warn!(%error, "cannot set anti-spoofing rules, so the container gets no raw sockets");
+                return false;
+            }
+            *has_worked = true;
+        }
+        true
+    }
+
     /// Brings what is watched in line with the containers that are connected.
     pub(crate) async fn watch_senders(&self) -> Result<(), EngineError> {
-        let entries = self.registry.all();
-        let senders: BTreeMap<String, Sender> =
-            entries.iter().flat_map(|entry| self.senders(entry)).collect();
+        // One at a time, so that an older set never replaces a newer one.
+        let _turn = self.watching.lock().await;
+        self.has_watched.store(true, Ordering::Relaxed);
+        self.set_senders(self.all_senders()).await
+    }
+
+    async fn set_senders(&self, senders: BTreeMap<String, Sender>) -> Result<(), EngineError> {
         Ok(self.network.filter(move |filter| filter.set_senders(&senders)).await?)
     }
 
-    /// Who a container is on each of its interfaces, by their host ends; nobody when it needs no watching.
-    fn senders(&self, entry: &Entry) -> Vec<(String, Sender)> {
-        let is_watched = {
+    fn all_senders(&self) -> BTreeMap<String, Sender> {
+        self.registry.all().iter().flat_map(|entry| self.senders(entry)).collect()
+    }
+
+    /// Who a container is on each of its interfaces, by their host ends; nobody when it needs no watching. On an
+    /// interface that it is about to get, it may send nothing yet.
+    fn senders(&self, entry: &Entry) -> BTreeMap<String, Sender> {
+        let wanted = {
             let live = entry.live();
-            live.addresses().next().is_some() && live.record.has_rights_over_network()
+            let is_connected = live.addresses().next().is_some() || live.record.life.pid.is_some();
+            if !is_connected || !live.record.has_rights_over_network() {
+                return BTreeMap::new();
+            }
+            live.record.networks()
         };
-        if !is_watched {
-            return Vec::new();
-        }
+        let port =
+            |endpoint: &EndpointSpec| self.networks.find(&endpoint.network).ok()?.bridge_port(&entry.id);
+        let mut senders: BTreeMap<_, _> = wanted.iter().filter_map(port).map(|name| (name, NOBODY)).collect();
         let sender = |one: crate::network::interface::Interface| {
             let addresses = one.all_addresses().map(|(address, _)| address).collect();
             Some((one.host_end?, Sender { mac: one.mac, addresses }))
         };
-        self.networks.interfaces(&entry.id).into_iter().filter_map(sender).collect()
+        senders.extend(self.networks.interfaces(&entry.id).into_iter().filter_map(sender));
+        senders
     }
 }

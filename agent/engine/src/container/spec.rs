@@ -2,7 +2,7 @@
 //! the record and paths in, a value out; the runtime's defaults are Docker's
 //! and stricter, and only what the record says is changed here.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use agent_runtime::container::{ContainerSpec, Rootfs, WindowSize};
 use agent_runtime::defaults;
@@ -21,12 +21,18 @@ use crate::snapshot::Mounts;
 /// One CPU's time is shared out in periods of this many microseconds.
 const CPU_PERIOD: u64 = 100_000;
 
+/// Where a container whose `/etc/hostname` is no mount has a mount of that file. Monitoring libraries and Docker clients
+/// find the id of their own container in its source, in `/proc/self/mountinfo`.
+pub(super) const HOSTNAME_MOUNT: &str = "/dev/.hostname";
+
 /// What the caller knows about the host.
 #[derive(Debug)]
 pub(crate) struct Place {
     pub(crate) mounts: Mounts,
     pub(crate) state_dir: PathBuf,
     pub(crate) cgroup: String,
+    /// The topmost layer has `/etc/hosts` and its like, which are bind mounts otherwise.
+    pub(crate) has_etc_layer: bool,
 }
 
 /// The specification of a container.
@@ -41,7 +47,7 @@ pub(crate) fn build(
     let failed = |error: oci_spec::OciSpecError| EngineError::invalid("container", error.to_string());
     fill_process(&mut oci, record);
     oci.set_hostname(Some(record.hostname.clone()));
-    bind_files(&mut oci, &place.state_dir).map_err(failed)?;
+    bind_files(&mut oci, &place).map_err(failed)?;
     if let Some(linux) = oci.linux_mut() {
         linux.set_cgroups_path(Some(PathBuf::from(&place.cgroup)));
         let mut resources = linux.resources().clone().unwrap_or_default();
@@ -136,15 +142,17 @@ pub(crate) fn merge_environment(lists: &[&[String]]) -> Vec<String> {
     merged
 }
 
-fn bind_files(oci: &mut Spec, state_dir: &Path) -> Result<(), oci_spec::OciSpecError> {
+fn bind_files(oci: &mut Spec, place: &Place) -> Result<(), oci_spec::OciSpecError> {
     let mut mounts = oci.mounts().clone().unwrap_or_default();
-    for (name, destination) in files::BOUND {
-        let options = ["bind", "rprivate", "nosuid", "nodev"].map(str::to_owned);
+    let bound: &[_] = if place.has_etc_layer { &[("hostname", HOSTNAME_MOUNT)] } else { &files::BOUND };
+    for &(name, destination) in bound {
+        let mut options = ["bind", "rprivate", "nosuid", "nodev"].map(str::to_owned).to_vec();
+        options.extend(place.has_etc_layer.then(|| "ro".to_owned()));
         let mount = MountBuilder::default()
             .destination(destination)
             .typ("bind")
-            .source(state_dir.join(name))
-            .options(options.to_vec())
+            .source(place.state_dir.join(name))
+            .options(options)
             .build()?;
         mounts.push(mount);
     }

@@ -123,7 +123,9 @@ fn parse(pid: i32, boot_ms: u64, stat: &[u8], status: &[u8], cmdline: &[u8]) -> 
 }
 
 fn command(name: &str, cmdline: &[u8]) -> String {
-    let arguments = cmdline.strip_suffix(&[0]).unwrap_or(cmdline);
+    // Programs that overwrite their arguments fill the rest with zeros.
+    let end = cmdline.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+    let arguments = &cmdline[..end];
     if arguments.is_empty() {
         return format!("[{}]", escaped(name));
     }

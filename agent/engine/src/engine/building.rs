@@ -239,6 +239,7 @@ impl Building {
         let image = draft.image(name)?;
         config.labels.insert(STEP.to_owned(), String::new());
         config.is_build_step = true;
+        config.raw_sockets = true;
         // With copies that steps may write to.
         config.remove_volumes = true;
         let known = trees.iter().map(|(source, layers)| MountedImage {

@@ -1,9 +1,12 @@
 //! What a container changed: its overlay's writable directory beside its layers. Whiteouts are what it removed, an
 //! opaque directory hides all the layers have under its name, and everything else was added or changed.
 //!
-//! The engine mounts overlays without redirects and without metadata-only copies. Kernels may have had both on for what an
-//! earlier version mounted: then a part of it is still in the layers, and is refused rather than taken for nothing.
+//! A renamed directory of the image only names its old place (a redirect); its content is read from the layers.
+//!
+//! The engine mounts overlays without metadata-only copies. Kernels may have had them on for what an earlier version
+//! mounted: then a part of a file is still in the layers, and is refused rather than taken for nothing.
 
+use std::collections::BTreeMap;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 
@@ -14,10 +17,14 @@ use rustix::fs::{
 use rustix::io::Errno;
 
 use super::FilesError;
+use super::pack::PackError;
 use super::root::{child, place};
+use crate::container::files::BOUND;
 
 /// Directories inside each other. Each is a descriptor that is open meanwhile.
 const DEPTH: usize = 900;
+/// Bytes of a directory's path in the image, below a renamed one. With a name in it, it must fit the kernel's 4096.
+const MAX_MOVED_PATH: usize = 3800;
 
 const OPAQUE: &str = "trusted.overlay.opaque";
 /// On a directory that has another name in the layers.
@@ -48,68 +55,142 @@ pub struct Change {
     pub kind: ChangeKind,
 }
 
-/// Something in the writable directory, as a visitor sees it.
+/// Something that is not as in the image, as a visitor sees it.
 #[derive(Debug)]
 pub(super) enum Seen<'a> {
     /// A directory, file or anything else; `opaque` hides what the layers have below it.
     Here { marked: &'a OwnedFd, stat: Stat, opaque: bool },
+    /// Something of the image below a renamed directory. It has the image's ids.
+    Moved { marked: &'a OwnedFd, stat: Stat },
     /// A whiteout.
     Gone,
 }
 
-/// Goes through the writable directory, parents before what is in them. Paths have no leading slash.
-pub(super) fn walk(
-    upper: &Path,
-    mut visit: impl FnMut(&[u8], Seen<'_>) -> Result<(), super::pack::PackError>,
-) -> Result<(), super::pack::PackError> {
+type Visitor<'a> = dyn FnMut(&[u8], Seen<'_>) -> Result<(), PackError> + 'a;
+
+/// A directory of the writable one, whose entries are being visited.
+struct Level {
+    /// Its path with a trailing slash; empty at the root.
+    prefix: Vec<u8>,
+    /// The same for the directory of the image that shows through it, if any does.
+    origin: Option<Vec<u8>>,
+    /// It or a directory above it was renamed, so what shows through it is visited too.
+    is_moved: bool,
+    entries: Dir,
+    fd: OwnedFd,
+}
+
+/// Goes through the changes, parents before what is in them. Paths have no leading slash.
+pub(super) fn walk(upper: &Path, layers: &Layers, visit: &mut Visitor<'_>) -> Result<(), PackError> {
     let failed = |path: &[u8], fault| FilesError::system("read", path, fault);
-    let root = openat(CWD, upper, DIRECTORY, Mode::empty()).map_err(|fault| failed(b"/", fault))?;
-    let mut levels = vec![(Vec::new(), Dir::read_from(&root).map_err(|fault| failed(b"/", fault))?, root)];
-    while let Some((prefix, entries, fd)) = levels.last_mut() {
-        let Some(entry) = entries.read() else {
+    let fd = openat(CWD, upper, DIRECTORY, Mode::empty()).map_err(|fault| failed(b"/", fault))?;
+    let entries = Dir::read_from(&fd).map_err(|fault| failed(b"/", fault))?;
+    let mut levels =
+        vec![Level { prefix: Vec::new(), origin: Some(Vec::new()), is_moved: false, entries, fd }];
+    while let Some(level) = levels.last_mut() {
+        let Some(entry) = level.entries.read() else {
+            if let Some(origin) = level.origin.as_deref().filter(|_| level.is_moved) {
+                walk_moved(layers, origin, level, visit)?;
+            }
             levels.pop();
             continue;
         };
-        let entry = entry.map_err(|fault| failed(prefix, fault))?;
+        let entry = entry.map_err(|fault| failed(&level.prefix, fault))?;
         let name = entry.file_name().to_bytes();
         if name == b"." || name == b".." {
             continue;
         }
-        let path = [&prefix[..], name].concat();
-        let found = child(fd.as_fd(), name).and_then(|marked| fstat(&marked).map(|stat| (marked, stat)));
+        let path = [&level.prefix[..], name].concat();
+        let found =
+            child(level.fd.as_fd(), name).and_then(|marked| fstat(&marked).map(|stat| (marked, stat)));
         let (marked, stat) = match found {
             Ok(found) => found,
             Err(Errno::NOENT) => continue,
             Err(fault) => return Err(failed(&path, fault).into()),
         };
         match FileType::from_raw_mode(stat.st_mode) {
-            FileType::CharacterDevice if stat.st_rdev == 0 => visit(&path, Seen::Gone)?,
             FileType::Directory => {
-                let inside = openat(&marked, ".", DIRECTORY, Mode::empty());
-                let inside = inside.map_err(|fault| failed(&path, fault))?;
-                let opaque = is_opaque(inside.as_fd());
-                check_whole(marked.as_fd(), &path, REDIRECT)?;
-                visit(&path, Seen::Here { marked: &marked, stat, opaque })?;
+                let fd = openat(&marked, ".", DIRECTORY, Mode::empty());
+                let fd = fd.map_err(|fault| failed(&path, fault))?;
+                let opaque = is_opaque(fd.as_fd());
+                let old_name = redirect(fd.as_fd()).map_err(|fault| failed(&path, fault))?;
+                let origin = match old_name.as_deref().unwrap_or(name) {
+                    _ if opaque => None,
+                    [b'/', absolute @ ..] => Some([absolute, b"/"].concat()),
+                    relative => level.origin.as_deref().map(|above| [above, relative, b"/"].concat()),
+                };
+                let is_moved = level.is_moved || old_name.is_some();
+                visit(&path, Seen::Here { marked: &marked, stat, opaque: opaque || old_name.is_some() })?;
                 if levels.len() >= DEPTH {
                     let reason = format!("directories are nested more than {DEPTH} deep");
                     return Err(FilesError::refused(&path, reason).into());
                 }
-                let entries = Dir::read_from(&inside).map_err(|fault| failed(&path, fault))?;
-                levels.push(([&path[..], b"/"].concat(), entries, inside));
+                let entries = Dir::read_from(&fd).map_err(|fault| failed(&path, fault))?;
+                levels.push(Level { prefix: [&path[..], b"/"].concat(), origin, is_moved, entries, fd });
             }
+            // The engine writes these anew at every start.
+            _ if BOUND.iter().any(|(_, at)| at.as_bytes().strip_prefix(b"/") == Some(&path[..])) => {}
+            FileType::CharacterDevice if stat.st_rdev == 0 && level.is_moved => {}
+            FileType::CharacterDevice if stat.st_rdev == 0 => visit(&path, Seen::Gone)?,
             _ => visit(&path, Seen::Here { marked: &marked, stat, opaque: false })?,
         }
     }
     Ok(())
 }
 
-/// Refuses a file whose data is not here.
-pub(super) fn check_data(marked: BorrowedFd<'_>, path: &[u8]) -> Result<(), FilesError> {
-    check_whole(marked, path, METACOPY)
+/// Visits what the image has in `origin` and `level` does not cover, under its new name.
+fn walk_moved(
+    layers: &Layers,
+    origin: &[u8],
+    level: &Level,
+    visit: &mut Visitor<'_>,
+) -> Result<(), PackError> {
+    let mut directories = vec![Vec::new()];
+    while let Some(below) = directories.pop() {
+        let from = [origin, &below[..]].concat();
+        let to = [&level.prefix[..], &below[..]].concat();
+        if from.len() > MAX_MOVED_PATH {
+            let reason = format!("it was renamed, and its old path is longer than {MAX_MOVED_PATH} bytes");
+            return Err(FilesError::refused(&to, reason).into());
+        }
+        for name in layers.names(from.strip_suffix(b"/").unwrap_or(&from)) {
+            if below.is_empty() && statat(&level.fd, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW).is_ok() {
+                continue;
+            }
+            let path = [&to[..], &name[..]].concat();
+            let failed = |fault| FilesError::system("read", &path, fault);
+            let marked = layers.find(&[&from[..], &name[..]].concat()).ok_or_else(|| failed(Errno::NOENT))?;
+            let stat = fstat(&marked).map_err(failed)?;
+            visit(&path, Seen::Moved { marked: &marked, stat })?;
+            if FileType::from_raw_mode(stat.st_mode) == FileType::Directory {
+                directories.push([&below[..], &name[..], b"/"].concat());
+            }
+        }
+    }
+    Ok(())
 }
 
-fn check_whole(marked: BorrowedFd<'_>, path: &[u8], attribute: &str) -> Result<(), FilesError> {
-    match getxattr(place(marked), attribute, &mut [0_u8; 0]) {
+/// The old name of a renamed directory: a path from the root, or a name in the same directory.
+fn redirect(directory: BorrowedFd<'_>) -> rustix::io::Result<Option<Vec<u8>>> {
+    let mut value = [0_u8; 4096];
+    match fgetxattr(directory, REDIRECT, &mut value) {
+        Ok(length) => Ok(value.get(..length).map(<[u8]>::to_vec)),
+        Err(Errno::NODATA | Errno::NOTSUP) => Ok(None),
+        Err(fault) => Err(fault),
+    }
+}
+
+/// Whether the layers' directory of this name in the root still shows: it was not removed, replaced or renamed.
+pub(crate) fn shows_through(upper: BorrowedFd<'_>, name: &str) -> bool {
+    match openat(upper, name, DIRECTORY, Mode::empty()) {
+        Ok(directory) => !is_opaque(directory.as_fd()) && redirect(directory.as_fd()) == Ok(None),
+        Err(fault) => fault == Errno::NOENT,
+    }
+}
+
+/// Refuses a file whose data is not here.
+pub(super) fn check_data(marked: BorrowedFd<'_>, path: &[u8]) -> Result<(), FilesError> {
+    match getxattr(place(marked), METACOPY, &mut [0_u8; 0]) {
         Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
         Err(fault) if fault != Errno::RANGE => Err(FilesError::system("look at", path, fault)),
         _ => {
@@ -143,14 +224,19 @@ impl Layers {
 
     /// Whether the image has something under a path, without a leading slash.
     pub(super) fn has(&self, path: &[u8]) -> bool {
+        self.find(path).is_some()
+    }
+
+    /// Marks what the image has under a path. No link is followed.
+    pub(crate) fn find(&self, path: &[u8]) -> Option<OwnedFd> {
         for layer in &self.layers {
             match look(layer.as_fd(), path) {
-                Look::Here => return true,
-                Look::Hidden => return false,
+                Look::Here(found) => return Some(found),
+                Look::Hidden => return None,
                 Look::Below => {}
             }
         }
-        false
+        None
     }
 
     /// The names the image has in a directory.
@@ -172,7 +258,7 @@ impl Layers {
 }
 
 enum Look {
-    Here,
+    Here(OwnedFd),
     /// This layer says that there is nothing, whatever is below.
     Hidden,
     Below,
@@ -181,13 +267,13 @@ enum Look {
 /// What one layer says of a path.
 fn look(layer: BorrowedFd<'_>, path: &[u8]) -> Look {
     let whole = beneath(layer, path, OFlags::PATH);
-    match whole.and_then(|found| fstat(&found)) {
-        Ok(stat)
+    match whole.and_then(|found| Ok((fstat(&found)?, found))) {
+        Ok((stat, _))
             if FileType::from_raw_mode(stat.st_mode) == FileType::CharacterDevice && stat.st_rdev == 0 =>
         {
             return Look::Hidden;
         }
-        Ok(_) => return Look::Here,
+        Ok((_, found)) => return Look::Here(found),
         Err(_) => {}
     }
     // Not here: a parent that is opaque, no directory or a whiteout hides what is below.
@@ -213,33 +299,30 @@ fn beneath(layer: BorrowedFd<'_>, path: &[u8], flags: OFlags) -> rustix::io::Res
 
 /// All changes, in the order of their paths.
 pub(crate) fn list(upper: &Path, layers: &Layers) -> Result<Vec<Change>, FilesError> {
-    let mut changes: Vec<Change> = Vec::new();
-    let mut add = |path: &[u8], kind| changes.push(Change { path: [b"/", path].concat(), kind });
-    let walked = walk(upper, |path, seen| {
+    let mut changes = BTreeMap::new();
+    let mut add = |path: &[u8], kind| {
+        changes.insert([b"/", path].concat(), kind);
+    };
+    let walked = walk(upper, layers, &mut |path, seen| {
         let known = layers.has(path);
         match seen {
             Seen::Gone if known => add(path, ChangeKind::Deleted),
             Seen::Gone => {}
-            Seen::Here { .. } if !known => add(path, ChangeKind::Added),
-            Seen::Here { marked, opaque, .. } => {
+            _ if !known => add(path, ChangeKind::Added),
+            Seen::Here { opaque: true, .. } => {
                 add(path, ChangeKind::Changed);
-                if opaque {
-                    for name in layers.names(path) {
-                        let stays = statat(marked, name.as_slice(), AtFlags::SYMLINK_NOFOLLOW).is_ok();
-                        if !stays {
-                            add(&[path, b"/", &name].concat(), ChangeKind::Deleted);
-                        }
-                    }
+                // Those that are there again are visited later, and count as changed then.
+                for name in layers.names(path) {
+                    add(&[path, b"/", &name].concat(), ChangeKind::Deleted);
                 }
             }
+            Seen::Here { .. } | Seen::Moved { .. } => add(path, ChangeKind::Changed),
         }
         Ok(())
     });
     match walked {
-        Ok(()) => {}
-        Err(super::pack::PackError::Files(fault)) => return Err(fault),
-        Err(fault @ super::pack::PackError::Sink(_)) => return Err(FilesError::helper(fault)),
+        Ok(()) => Ok(changes.into_iter().map(|(path, kind)| Change { path, kind }).collect()),
+        Err(PackError::Files(fault)) => Err(fault),
+        Err(fault @ PackError::Sink(_)) => Err(FilesError::helper(fault)),
     }
-    changes.sort_by(|one, other| one.path.cmp(&other.path));
-    Ok(changes)
 }

@@ -22,11 +22,16 @@ pub(crate) fn write<W: Write>(
 ) -> Result<(W, Copied), PackError> {
     let mut packer = Packer::new(sink, Owners::Of(ids));
     packer.change = change;
-    walk(upper, |path, seen| match seen {
+    walk(upper, layers, &mut |path, seen| match seen {
         // Of what the image does not have there is nothing to hide.
         Seen::Gone if layers.has(path) => packer.marker(&whiteout(path)),
         Seen::Gone => Ok(()),
+        Seen::Moved { marked, stat } => {
+            packer.owners = Owners::AsSeen;
+            packer.one(marked.as_fd(), &stat, path)
+        }
         Seen::Here { marked, stat, opaque } => {
+            packer.owners = Owners::Of(ids);
             if FileType::from_raw_mode(stat.st_mode) == FileType::RegularFile {
                 check_data(marked.as_fd(), path)?;
             }
@@ -67,7 +72,6 @@ mod tests {
     fn what_overlayfs_left_in_the_image_is_refused_and_not_taken_for_nothing() {
         for (options, change, word) in [
             ("metacopy=on,redirect_dir=on", "chmod 600 merged/file", "file"),
-            ("redirect_dir=on", "mv merged/folder merged/moved", "moved"),
             (
                 "metacopy=off,redirect_dir=off,index=off",
                 "chmod 600 merged/file; mv merged/folder merged/moved || true",

@@ -97,7 +97,7 @@ impl Change {
 #[derive(Debug)]
 pub(crate) struct Packer<W: Write> {
     writer: Writer<W>,
-    owners: Owners,
+    pub(crate) owners: Owners,
     pub(crate) change: Change,
     links: HashMap<(u64, u64), Vec<u8>>,
     remembered: usize,

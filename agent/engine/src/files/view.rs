@@ -21,13 +21,13 @@ use super::{CopyStep, FilesError};
 use crate::EngineConfig;
 use crate::EngineError;
 use crate::blocking::blocking;
-use crate::container::files;
 use crate::container::isolation::Resources;
 use crate::container::mount::{Kind, Mount};
 use crate::container::mounting::Mounter;
 use crate::container::record::{Entry, Record, short};
 use crate::container::remove::end_cgroup;
 use crate::container::spec::{self, Place};
+use crate::container::{etc_layer, files};
 use crate::context::Context;
 use crate::keeper::Keeper;
 use crate::snapshot::Snapshots;
@@ -160,7 +160,7 @@ impl Copier {
     /// Answers a process in it, and where it has memory mounted.
     async fn make_view(&self, entry: &Entry, view: &View) -> Result<(i32, Vec<PathBuf>), EngineError> {
         let record = bare(entry.live().record.clone(), &view.id);
-        let mounts = self.snapshots.prepare(&entry.id, &record.layers, record.ids()).await?;
+        let mut mounts = self.snapshots.prepare(&entry.id, &record.layers, record.ids()).await?;
         let state_dir = self.config.container_dir(&view.id);
         files::make_dir(&state_dir)?;
         // The container's own, where it has run: they are part of what it shows.
@@ -180,9 +180,13 @@ impl Copier {
                 shares_host: false,
                 names: &record.config.isolation.names,
             };
-            files::write(&state_dir, &named, record.ids())?;
+            files::write(&state_dir, &named, record.ids().base)?;
         }
-        let place = Place { mounts, state_dir, cgroup: self.config.cgroup(&view.id) };
+        let has_etc_layer = etc_layer::path(&own).exists();
+        if has_etc_layer {
+            mounts.lower.insert(0, etc_layer::path(&own));
+        }
+        let place = Place { mounts, state_dir, cgroup: self.config.cgroup(&view.id), has_etc_layer };
         let mut spec = spec::build(&record, place, None)?;
         let opened = self.mounter.open_mounts(&record, Vec::new(), &mut spec).await?;
         let mounts = spec.oci.mounts().iter().flatten();

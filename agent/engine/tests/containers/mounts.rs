@@ -210,7 +210,11 @@ fn a_bind_is_written_as_the_hosts_root_and_the_engines_own_is_refused() {
         let refused = engine.start(&id).await.unwrap_err().to_string();
         assert!(refused.contains("belongs to the engine"), "{refused}");
         let shared = Bind { propagation: Some(Spread::Shared), ..Bind::default() };
-        let id = engine.create(with(&[Mount { bind: shared, ..here }], "true")).await.unwrap();
+        let mut config = with(&[Mount { bind: shared, ..here }], "true");
+        said(&engine, config.clone()).await;
+        config.isolation.confinement.cap_add = vec!["SYS_ADMIN".to_owned()];
+        config.isolation.namespaces.user_host = Some(false);
+        let id = engine.create(config).await.unwrap();
         let refused = engine.start(&id).await.unwrap_err().to_string();
         assert!(refused.contains("user namespace"), "{refused}");
         engine.shutdown(true).await.unwrap();

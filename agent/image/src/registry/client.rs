@@ -15,6 +15,7 @@ use reqwest::{Certificate, Client, Identity, Url};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
+use super::origin::Origin;
 use super::settings::{Insecure, is_local};
 use super::{RegistryOptions, self_signed};
 use crate::PullError;
@@ -68,15 +69,19 @@ impl Stamped {
 }
 
 impl Clients {
-    /// The client for a URL, whose host goes by `name` in settings. `sending`: a body goes out, which may take long.
+    /// The client for a URL that is asked on behalf of `origin`. `sending`: a body goes out, which may take long.
     pub(super) fn for_url(
         &self,
         url: &Url,
-        name: String,
+        origin: &Origin,
         sending: bool,
         options: &RegistryOptions,
     ) -> Result<Client, PullError> {
-        let profile = Profile::of(url, &name, sending, options);
+        let name = origin.name_of(url);
+        let mut profile = Profile::of(url, &name, sending, options);
+        // A registry elsewhere that points at this host gains nothing by it.
+        let is_loopback = |name: &str| options.settings.is_unconfigured_loopback(name);
+        profile.unverified |= !profile.plain && is_loopback(&origin.name) && is_loopback(&name);
         let mut made = self.made.lock();
         if let Some(client) = made.get(&profile) {
             return Ok(client.clone());

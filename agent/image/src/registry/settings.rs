@@ -183,9 +183,14 @@ impl RegistrySettings {
         }
     }
 
-    /// Whether a registry is known to be spoken to in plain http.
+    /// Whether a registry is spoken to in plain http, unless it is on this host and turns out to speak TLS.
     pub(super) fn is_plain(&self, name: &str) -> bool {
-        is_local(name) && !self.has_certificates(name) || self.insecure_of(name) == Insecure::Http
+        self.is_unconfigured_loopback(name) || self.insecure_of(name) == Insecure::Http
+    }
+
+    /// As in Docker, a registry on this host of which nothing is said may speak plain http, or TLS with any certificate.
+    pub(super) fn is_unconfigured_loopback(&self, name: &str) -> bool {
+        is_local(name) && !self.has_certificates(name) && self.insecure_of(name) == Insecure::No
     }
 
     /// A registry on this host with certificates of its own speaks TLS.

@@ -112,8 +112,8 @@ impl Transport {
         authorization: Option<&str>,
         request: &Request<'_>,
     ) -> Result<Response, Failure> {
-        let name = request.origin.name_of(url);
-        let client = self.clients.for_url(url, name, false, &self.options).map_err(Failure::Final)?;
+        let client =
+            self.clients.for_url(url, request.origin, false, &self.options).map_err(Failure::Final)?;
         let mut builder = client.request(request.method.clone(), url.clone());
         // Storage that compresses or inflates on the way would send other bytes than the digest is of.
         builder = builder.header(ACCEPT_ENCODING, "identity");

@@ -272,8 +272,8 @@ impl Upload<'_> {
     ) -> Result<Response, Failure> {
         let transport = &self.registry.transport;
         let options = self.registry.options();
-        let name = self.target.origin.name_of(place);
-        let client = transport.clients.for_url(place, name, true, options).map_err(Failure::Final)?;
+        let client =
+            transport.clients.for_url(place, &self.target.origin, true, options).map_err(Failure::Final)?;
         let (from, length) = match load {
             Load::Nothing => (self.done, 0),
             Load::All | Load::Stream => (0, self.blob.size),

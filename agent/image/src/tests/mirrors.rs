@@ -99,6 +99,8 @@ async fn tls_is_verified_unless_settings_say_otherwise() {
     let certs = tempfile::tempdir().unwrap();
     let host =
         |settings: RegistrySettings| Host::with(RegistryOptions { settings, ..RegistryOptions::default() });
+    // On loopback any certificate will do, until one is named.
+    host(RegistrySettings::default().with_certs_dir("/nonexistent".into())).await.pull(&name).await.unwrap();
     // Docker's directory of certificates.
     certificate.trust(certs.path(), &server.address);
     let trusting = RegistrySettings::default().with_certs_dir(certs.path().to_path_buf());

@@ -127,6 +127,11 @@ impl Init {
             InitStep::SetSysctl { name, value } => {
                 sysctl::write(self.root.find(Path::new("/proc/sys"), Links::Refused)?, name, value)
             }
+            InitStep::MakeOwnedDirectory(path, owner) => {
+                // Some file systems have no owners. If there is no directory at all, the next step says why.
+                let _ = self.root.make_owned(path, Uid::from_raw(owner.uid), Gid::from_raw(owner.gid));
+                Ok(())
+            }
             InitStep::Personality(persona) => sys::task::set_personality(*persona),
             InitStep::Schedule(schedule) => task::set_schedule(*schedule),
             InitStep::IoPriority(class, level) => sys::task::set_io_priority(*class, *level),

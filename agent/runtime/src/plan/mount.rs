@@ -7,7 +7,7 @@ use std::path::{Component, Path, PathBuf};
 use oci_spec::runtime::{Linux, Mount};
 
 use super::request::{Launcher, Request};
-use super::step::{Attributes, Filesystem, HostStep, InitStep, Source};
+use super::step::{Attributes, Filesystem, HostStep, InitStep, Owner, Source};
 use super::{Namespaces, Network, PlanError, Slots, device, namespace};
 use crate::container::DESCRIPTOR;
 use options::Options;
@@ -78,6 +78,11 @@ pub(super) fn plan(
     }
     let cwd = request.process.oci.cwd();
     if namespaces.mount && cwd != Path::new("/") {
+        let user = request.process.oci.user();
+        if request.process.launcher == Launcher::Keeper && user.uid() != 0 {
+            let owner = Owner { uid: user.uid(), gid: user.gid() };
+            steps.init.push(InitStep::MakeOwnedDirectory(cwd.clone(), owner));
+        }
         steps.init.push(InitStep::MakeDirectory(cwd.clone()));
     }
     steps.seal = seal(request, linux)?;

@@ -129,6 +129,7 @@ fn show_devices(f: &mut fmt::Formatter<'_>, devices: &[NewDevice]) -> fmt::Resul
 }
 
 impl fmt::Display for InitStep {
+    #[expect(clippy::too_many_lines, reason = "one arm for each step")]
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             InitStep::NewSession => f.write_str("new-session"),
@@ -174,6 +175,9 @@ impl fmt::Display for InitStep {
             InitStep::OpenTerminal { size, owner, .. } => write!(f, "open-terminal {size} owner={owner}"),
             InitStep::Mask(path) => write!(f, "mask {}", path.display()),
             InitStep::ReadOnly(path) => write!(f, "read-only {}", path.display()),
+            InitStep::MakeOwnedDirectory(path, owner) => {
+                write!(f, "make-directory {} owner={owner}", path.display())
+            }
             InitStep::MakeDirectory(path) => write!(f, "make-directory {}", path.display()),
             InitStep::ReadOnlyRoot => f.write_str("read-only-root"),
             InitStep::Pivot => f.write_str("pivot"),

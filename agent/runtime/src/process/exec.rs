@@ -41,6 +41,11 @@ impl Executable {
         })
     }
 
+    /// Its arguments as `/proc/PID/cmdline` has them.
+    pub(crate) fn command_line(&self) -> Vec<u8> {
+        self.args.iter().flat_map(|word| word.as_bytes_with_nul()).copied().collect()
+    }
+
     /// Whether the program is there to be executed, as far as can be told without doing it.
     pub(crate) fn missing(&self) -> Option<NotExecuted> {
         use rustix::fs::{Access, AtFlags, CWD, FileType, accessat, stat};

@@ -27,7 +27,7 @@ pub(super) fn run(executable: &Executable, channel: &InitEnd, terminal: bool) ->
     // SAFETY: this process is a clone of the keeper, which has one thread, and so has one itself; the child ends by
     // execve or exit.
     match unsafe { nix::unistd::fork() } {
-        Ok(ForkResult::Parent { child }) => stay(child.as_raw()),
+        Ok(ForkResult::Parent { child }) => stay(child.as_raw(), executable),
         Ok(ForkResult::Child) => program(executable, channel, terminal),
         Err(error) => {
             let _ = channel.send(&FromInit::NotExecuted { found: true, errno: error as i32 }, &[]);
@@ -51,13 +51,13 @@ fn program(executable: &Executable, channel: &InitEnd, terminal: bool) -> ! {
     exit(LOST)
 }
 
-fn stay(program: i32) -> ! {
+fn stay(program: i32, executable: &Executable) -> ! {
     if rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable).is_err()
         || close_range(0, u32::MAX).is_err()
     {
         exit(LOST);
     }
-    sys::memory::forget_arguments();
+    sys::memory::replace_arguments(&[b"init\0--\0".as_slice(), &executable.command_line()].concat());
     // Only how it is shown.
     let _ = rustix::thread::set_name(c"init");
     loop {

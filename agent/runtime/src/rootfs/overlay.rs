@@ -22,14 +22,14 @@ mod named;
 /// The most layers that the kernel stacks (`OVL_MAX_STACK`).
 const MAX_LAYERS: usize = 500;
 
-/// What is turned off so that an upper directory has whole files, and directories with their own names, as its readers
-/// take it: whatever of it this kernel was built or set to do unasked. Looked up once.
+/// The options of a container's root, looked up once. Directories of the image can be renamed. What would leave a part of a
+/// changed file out of the upper directory is turned off, if this kernel has it on by default.
 pub(crate) fn plain() -> &'static [&'static str] {
-    static TURNED_OFF: OnceLock<Vec<&str>> = OnceLock::new();
-    TURNED_OFF.get_or_init(|| {
-        let known =
-            [("metacopy", "metacopy=off"), ("redirect_dir", "redirect_dir=off"), ("index", "index=off")];
-        known.into_iter().filter(|(name, _)| is_on(name)).map(|(_, option)| option).collect()
+    static OPTIONS: OnceLock<Vec<&str>> = OnceLock::new();
+    OPTIONS.get_or_init(|| {
+        let known = [("metacopy", "metacopy=off"), ("index", "index=off")];
+        let turned_off = known.into_iter().filter(|(name, _)| is_on(name)).map(|(_, option)| option);
+        turned_off.chain(["redirect_dir=on"]).collect()
     })
 }
 

@@ -15,9 +15,10 @@ pub fn share_arenas() {
     }
 }
 
-/// Blanks the arguments this process was started with: `/proc/PID/cmdline` shows them to everybody who sees the process,
-/// whatever else of it is hidden. Nothing happens where the kernel does not say where they are.
-pub(crate) fn forget_arguments() {
+/// Overwrites the arguments this process was started with by as much of `title` as fits: `/proc/PID/cmdline` shows them
+/// to everybody who sees the process, whatever else of it is hidden. Nothing happens where the kernel does not say where
+/// they are.
+pub(crate) fn replace_arguments(title: &[u8]) {
     let opened = rustix::fs::open("/proc/self/stat", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty());
     let read = opened.map_err(std::io::Error::from).and_then(|file| crate::cgroup::read_text(&file));
     let Ok(stat) = read else { return };
@@ -28,7 +29,12 @@ pub(crate) fn forget_arguments() {
     if start == 0 || end <= start {
         return;
     }
+    // The last byte stays zero, or the kernel would go on to show the environment.
+    let mut bytes = title.to_vec();
+    bytes.truncate(end - start - 1);
+    bytes.resize(end - start, 0);
     // SAFETY: the kernel wrote this process's arguments there, to the top of its own stack, where they stay writable and
     // nothing else is. The caller is about to live without ever looking at them again, so no reference to them exists.
-    unsafe { std::ptr::with_exposed_provenance_mut::<u8>(start).write_bytes(0, end - start) };
+    // `bytes` is on the heap, and exactly as long.
+    unsafe { std::ptr::with_exposed_provenance_mut::<u8>(start).copy_from(bytes.as_ptr(), end - start) };
 }

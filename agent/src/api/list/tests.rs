@@ -33,6 +33,7 @@ fn made(number: u64, name: &str, state: ContainerState) -> Arc<Container> {
         restart_count: 0,
         restart_at_ms: None,
         error: None,
+        failed_start_code: None,
         taken_down: false,
         address: None,
         endpoints: Vec::new(),

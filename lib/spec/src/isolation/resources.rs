@@ -207,8 +207,8 @@ impl Resources {
             return Err(Invalid::new("cpu-rt-period", "must be from 1000 to 1000000 microseconds"));
         }
         match self.cpu_rt_runtime {
-            Some(runtime) if !(1_000..=period).contains(&runtime) => {
-                let rule = format!("must be from 1000 to the period of {period} microseconds, not {runtime}");
+            Some(runtime) if !(1..=period).contains(&runtime) => {
+                let rule = format!("must be from 1 to the period of {period} microseconds, not {runtime}");
                 Err(Invalid::new("cpu-rt-runtime", rule))
             }
             None if self.cpu_rt_period.is_some() => {
@@ -299,10 +299,10 @@ mod tests {
 
     #[test]
     fn a_budget_is_a_part_of_its_period() {
-        for good in [asked(None, None), asked(Some(1_000), None), asked(Some(5_000), Some(5_000))] {
+        for good in [asked(None, None), asked(Some(500), None), asked(Some(5_000), Some(5_000))] {
             assert!(good.check_real_time().is_ok(), "{good:?}");
         }
-        for bad in [asked(Some(999), None), asked(Some(6_000), Some(5_000)), asked(None, Some(5_000))] {
+        for bad in [asked(Some(0), None), asked(Some(6_000), Some(5_000)), asked(None, Some(5_000))] {
             assert!(bad.check_real_time().is_err(), "{bad:?}");
         }
         assert!(asked(Some(1_000), Some(2_000_000)).check_real_time().is_err());

@@ -34,7 +34,7 @@ fn name(value: &impl std::fmt::Debug) -> String {
 fn the_table_of_transitions() {
     let running = [Event::Made, Event::Start, Event::Launched(7)];
     let ended = [&running[..], &[Event::Exited(exit(1, 1_000))]].concat();
-    let starts = [Event::Launched(7), Event::LaunchFailed("why".to_owned()), STOP, Event::Kill(9)];
+    let starts = [Event::Launched(7), Event::LaunchFailed("why".to_owned(), 127), STOP, Event::Kill(9)];
     let asked = [
         Event::Start,
         STOP,
@@ -144,7 +144,7 @@ impl World {
                 );
                 (self.has_resources, self.has_process) = (true, !self.launches_fail);
                 self.tell(if self.launches_fail {
-                    Event::LaunchFailed(String::new())
+                    Event::LaunchFailed(String::new(), 127)
                 } else {
                     Event::Launched(7)
                 });

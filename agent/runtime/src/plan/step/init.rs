@@ -145,6 +145,8 @@ pub enum InitStep {
     Mask(PathBuf),
     /// Takes write access from a path, if it exists.
     ReadOnly(PathBuf),
+    /// Makes a missing working directory for the user who will work there. One that exists keeps its owner.
+    MakeOwnedDirectory(PathBuf, Owner),
     /// Makes the working directory if it is missing.
     MakeDirectory(PathBuf),
     /// Takes write access from the root filesystem itself.
