@@ -25,6 +25,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "secret",
         "stack",
         "steer",
+        "swarm",
         "types",
         "user",
         "volume",

@@ -1,4 +1,4 @@
-//! What an agent does only in a cluster: it joins once, then keeps up the
+//! What an agent does only in a cluster: it joins if `--join` asks for it, then keeps up the
 //! session, renews its certificate and serves its API to controllers. The engine
 //! and the unix socket never wait for any of this.
 
@@ -19,7 +19,6 @@ use crate::floating::Floating;
 use crate::identity::again::Again;
 use crate::identity::store::Store;
 use crate::identity::{Identity, join, renew};
-use crate::membership::Membership;
 use crate::peer::Neighbours;
 use crate::peer::share::Share;
 use crate::report::Reports;
@@ -30,7 +29,7 @@ use crate::session::{Link, Node, Session};
 use crate::task::supervisor::Handle;
 
 /// The part of the agent that is there only in a cluster.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub struct Cluster {
     /// The command line.
     pub config: Config,
@@ -50,7 +49,9 @@ pub struct Cluster {
     pub link: watch::Sender<Link>,
     /// Served over TLS.
     pub api: Api,
-    /// Ends all of it.
+    /// The port of this node's own controller, should it have one.
+    pub controller_port: Option<u16>,
+    /// Ends all of it: when the agent ends, or the node leaves.
     pub stop: CancellationToken,
 }
 
@@ -59,6 +60,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The cluster does not want this node, or the API cannot be served.
+    #[expect(clippy::too_many_lines, reason = "starts every part of a membership, and shows how each ends")]
     pub async fn run(
         self,
         known: Option<Identity>,
@@ -83,11 +85,21 @@ impl Cluster {
             router: Router::default(),
             floating: floating.clone(),
         };
+        // A node that leaves gives up its floating addresses; an agent that ends keeps them for the next one.
+        let floating_stop = CancellationToken::new();
+        let held = floating.clone();
+        let release = async {
+            self.stop.cancelled().await;
+            if !self.api.shutdown.token().is_cancelled() {
+                held.tell(None, true);
+            }
+            floating_stop.cancel();
+        };
         let floating = Box::pin(floating.run(
             self.config.clone(),
             current.clone(),
             self.api.shutdown.clone(),
-            self.stop.clone(),
+            floating_stop.clone(),
         ));
         let router = Box::pin(duties.router.clone().supervise(
             self.config.clone(),
@@ -106,26 +118,35 @@ impl Cluster {
             link: self.link,
             stop: self.stop.clone(),
         };
-        let members = Membership { engine: self.api.engine.clone(), identity: current.clone() };
         let controllers =
             renew::follow_controllers(identity.clone(), self.store.clone(), session.link.subscribe());
         let controllers = self.stop.clone().run_until_cancelled_owned(controllers);
         let renewal = renew::run(identity, self.store, again, told, self.stop.clone());
+        let renewal = self.stop.clone().run_until_cancelled_owned(Box::pin(renewal));
+        // When the agent ends, these two end by themselves, in good order.
+        let left = || async {
+            self.stop.cancelled().await;
+            if self.api.shutdown.token().is_cancelled() {
+                std::future::pending::<()>().await;
+            }
+        };
+        let router = async {
+            tokio::select! {
+                () = router => {}
+                () = left() => {}
+            }
+        };
         let serving = async {
             let Some(listener) = listener else { return Ok(()) };
             let listener = TcpListener::from_std(listener)
                 .map_err(|error| Failure::System("cannot listen for controllers", error))?;
-            Ok(server::serve_tls(listener, services, current, self.stop.clone()).await?)
+            tokio::select! {
+                served = server::serve_tls(listener, services, current, self.stop.clone()) => Ok(served?),
+                () = left() => Ok(()),
+            }
         };
-        let (served, (), (), (), _, (), ()) = tokio::join!(
-            serving,
-            session.run(),
-            renewal,
-            members.run(self.stop.clone()),
-            controllers,
-            router,
-            floating
-        );
+        let (served, ..) =
+            tokio::join!(serving, session.run(), renewal, controllers, router, floating, release);
         served
     }
 
@@ -133,7 +154,8 @@ impl Cluster {
     /// controller's, whose port is the same on all hosts.
     async fn close_to_containers(&self, identity: &Identity) {
         let controller = identity.controller.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
-        let ports: Vec<u16> = controller.into_iter().chain([self.config.listen.port()]).collect();
+        let ports = [controller, self.controller_port, Some(self.config.listen.port())];
+        let ports: Vec<u16> = ports.into_iter().flatten().collect();
         let network = self.api.engine.host_network();
         if let Err(error) = network.filter(move |filter| filter.set_control_ports(&ports)).await {
             warn!(
@@ -152,7 +174,10 @@ impl Cluster {
         let (Some(address), Some(token)) = (&self.config.join, &self.config.token) else { return Ok(None) };
         let mut backoff = Backoff::new();
         loop {
-            let error = match join::join(address, token, &self.node.name).await {
+            let joining =
+                self.stop.run_until_cancelled(Box::pin(join::join(address, token, &self.node.name)));
+            let Some(joined) = joining.await else { return Ok(None) };
+            let error = match joined {
                 Ok(identity) => {
                     self.store.save(&identity)?;
                     info!(node = identity.node_id, cluster = identity.cluster_id, "joined");

@@ -4,7 +4,7 @@
 mod generic;
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
@@ -22,6 +22,9 @@ use crate::identity::JoinToken;
 /// The file of registries when none is named.
 const REGISTRIES: &str = "/etc/roadstead/registries.toml";
 
+/// The address of the node's API when none is named.
+pub(crate) const DEFAULT_LISTEN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 7444);
+
 /// Run containers on this host, standalone or as a node of a cluster.
 #[derive(Debug, Clone, Parser)]
 #[command(name = "agent", version, disable_help_subcommand = true)]
@@ -36,7 +39,7 @@ pub struct Config {
     #[arg(long, value_name = "DIR", default_value = "/run/roadstead")]
     pub run_dir: PathBuf,
     /// Address on which the node's API listens for controllers, once the node has joined a cluster
-    #[arg(long, value_name = "IP:PORT", default_value = "0.0.0.0:7444")]
+    #[arg(long, value_name = "IP:PORT", default_value_t = DEFAULT_LISTEN)]
     pub listen: SocketAddr,
     /// Address that controllers and other nodes use to reach this node's API [default: --listen, or the local
     /// address that routes to the controller]
@@ -101,6 +104,10 @@ pub struct Config {
         requires = "join"
     )]
     pub token: Option<JoinToken>,
+    /// User that runs the controller while this node is a manager, after `docker swarm init`, `ctl cluster init`
+    /// or a promotion [default: root]
+    #[arg(long, value_name = "NAME")]
+    pub controller_user: Option<String>,
     /// TOML file with registry mirrors, certificates and other registry settings
     /// [default: /etc/roadstead/registries.toml, if it exists]
     #[arg(long, value_name = "FILE")]

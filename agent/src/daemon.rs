@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use agent_engine::image::SettingsError;
 use agent_engine::{Engine, EngineConfig, EngineError};
+use proto::v1::local_cluster_server::LocalClusterServer;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -21,7 +22,7 @@ use tracing::{info, warn};
 use crate::api::Api;
 use crate::cluster::Cluster;
 use crate::config::Config;
-use crate::docker::{self, DockerSockets, ThisNode};
+use crate::docker::{self, DockerSockets};
 use crate::error::describe;
 use crate::fabric::Fabric;
 use crate::hello::{self, HelloError};
@@ -33,6 +34,8 @@ use crate::report::Reports;
 use crate::server::{self, ServerError};
 use crate::session::{Link, Node, host};
 use crate::shutdown::Shutdown;
+use crate::swarm::controller::Controller;
+use crate::swarm::{Files, Swarm};
 use crate::task::container::Containers;
 use crate::task::fetch::Fetcher;
 use crate::task::supervisor::{self, Handle};
@@ -98,11 +101,14 @@ pub async fn run(config: Config) -> Result<(), Failure> {
     ended
 }
 
-async fn until_told(config: Config) -> Result<(), Failure> {
+async fn until_told(mut config: Config) -> Result<(), Failure> {
+    let files = Files::new(&config);
+    files.drop_stale_join(&mut config);
     let store = Store::new(&config.data_dir);
     let in_cluster = config.join.is_some() || store.exists();
     // Held until the last container has ended, where those are to end.
-    let preflight::Held { locks: _locks, listener } = preflight::check(&config, in_cluster)?;
+    let preflight::Held { locks: _locks, listener } =
+        preflight::check(&files.with_saved_listen(&config), in_cluster)?;
     let identity = known_identity(&config, &store)?;
     // Before a keeper runs, which nobody would expect of an agent that could not start.
     docker::make_way(&config)?;
@@ -118,12 +124,15 @@ async fn until_told(config: Config) -> Result<(), Failure> {
     for orphan in &engine.swept().removed {
         warn!("removed an orphan: {orphan}");
     }
-    let served = serve(&config, &engine, store, identity, listener, &shutdown).await;
+    let served = Box::pin(serve(&config, &engine, store, identity, listener, &shutdown)).await;
     let stopping = shutdown.stop_containers() && served.is_ok();
     if served.is_err() {
         engine.abandon().await?;
     } else {
         engine.shutdown(stopping).await?;
+    }
+    if stopping {
+        Controller::new(&config).stop().await;
     }
     info!("ended{}", if stopping { ", with all containers" } else { "; containers keep running" });
     served
@@ -201,17 +210,9 @@ async fn serve(
     parts.spawn(done(publisher.follow(stop.clone())));
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
     let builder = agent_build::Builder::new(engine.clone());
-    let this_node = ThisNode { store: store.clone(), link: link_seen.clone() };
     let api = Api { engine: engine.clone(), builder, fetcher, link: link_seen, shutdown: shutdown.clone() };
     let socket = config.agent_socket();
     let listener = server::bind_unix(&socket)?;
-    let docker = DockerSockets::open(config, this_node)?;
-    parts.spawn(done(docker.serve(engine.clone(), api.builder.clone(), stop.clone())));
-    let unix_stop = stop.clone();
-    let services = server::services(&api);
-    parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });
-    info!(socket = %socket.display(), version = env!("CARGO_PKG_VERSION"), "ready");
-    crate::systemd::ready();
     let node = node(config, name);
     let cluster = Cluster {
         config: config.clone(),
@@ -222,10 +223,20 @@ async fn serve(
         neighbours,
         reports,
         link,
-        api,
+        api: api.clone(),
+        controller_port: None,
         stop: stop.clone(),
     };
-    parts.spawn(cluster.run(identity, nodes));
+    let (swarm, membership) = Swarm::open(cluster, identity, nodes).await;
+    parts.spawn(membership);
+    let docker = DockerSockets::open(config, swarm.clone())?;
+    parts.spawn(done(docker.serve(engine.clone(), api.builder.clone(), stop.clone())));
+    let unix_stop = stop.clone();
+    // Only here: no caller over TLS takes a node out of its cluster.
+    let services = server::services(&api).add_service(LocalClusterServer::new(swarm));
+    parts.spawn(async move { Ok(server::serve_unix(listener, services, unix_stop).await?) });
+    info!(socket = %socket.display(), version = env!("CARGO_PKG_VERSION"), "ready");
+    crate::systemd::ready();
     let result = until_stopped(&mut parts, &stop).await;
     stop.cancel();
     // An attached terminal or a followed log may keep a connection open for ever.

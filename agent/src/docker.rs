@@ -1,7 +1,6 @@
 //! Where Docker's clients are answered: sockets of this host, each with all of the engine's power or only that to look, and
 //! addresses for clients with a certificate.
 
-mod controllers;
 mod remote;
 
 use std::convert::Infallible;
@@ -19,9 +18,9 @@ use tokio_stream::wrappers::UnixListenerStream;
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
 
-pub use self::controllers::ThisNode;
 use crate::config::Config;
 use crate::server::{self, ServerError};
+use crate::swarm::Swarm;
 
 /// One of them, as `--docker-socket` has it: `PATH[,scope=read][,optional]` or `tcp://IP:PORT,certs=DIR[,scope=read]`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -150,7 +149,7 @@ impl DockerSockets {
     ///
     /// # Errors
     /// When one cannot be opened that must be.
-    pub fn open(config: &Config, node: ThisNode) -> Result<Self, ServerError> {
+    pub fn open(config: &Config, node: Swarm) -> Result<Self, ServerError> {
         let group = group(&config.docker_group);
         let mut open = Vec::new();
         let mut paths = Vec::new();

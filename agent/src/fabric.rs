@@ -56,6 +56,8 @@ struct State {
     draining: Draining,
     /// This node, as the controller calls it.
     own: String,
+    /// The cluster's port for packets of containers; 0 if it leaves that to each agent.
+    port: u32,
     /// Something was refused: the next message makes the host as everything says, not only as it says.
     is_behind: bool,
 }
@@ -69,9 +71,10 @@ impl Fabric {
         let key = config.data_dir.join("identity").join(KEY);
         let inner = Inner { engine, port, names, publisher, file, key, state: tokio::sync::Mutex::default() };
         let fabric = Self { inner: Arc::new(inner) };
-        if let Some(Record { node_id, fabric: Some(message) }) = fabric.read().await {
+        if let Some(Record { node_id, fabric: Some(message), port }) = fabric.read().await {
             let mut state = fabric.inner.state.lock().await;
             (state.own, state.known) = (node_id, Known::new(message));
+            state.port = port;
             fabric.inner.renew(&mut state).await;
         }
         fabric
@@ -105,6 +108,23 @@ impl Fabric {
             });
         }
         self.inner.apply(state, message).await;
+    }
+
+    /// Uses the cluster's own port from the next whole message on.
+    pub async fn set_port(&self, port: u32) {
+        self.inner.state.lock().await.port = port;
+    }
+
+    /// Takes the cluster's networks off this host, with their interfaces.
+    pub async fn close(&self) {
+        self.tell("", None, true).await;
+        let mut state = self.inner.state.lock().await;
+        *state = State::default();
+        if let Err(error) = self.inner.engine.host_network().overlay().remove().await {
+            warn!(error = describe(&error), "cannot remove the interfaces of the cluster's networks");
+        }
+        // There is none if no controller was ever heard.
+        let _ = tokio::fs::remove_file(&self.inner.file).await;
     }
 
     /// By which other nodes know this one on encrypted networks; empty when it cannot be on any.
@@ -170,7 +190,8 @@ impl Inner {
         if let Err(error) = self.engine.set_cluster_networks(known.specs()).await {
             warn!(error = describe(&error), "cannot save the cluster's networks");
         }
-        let mut routes = known.routes(&state.own, self.port);
+        let port = u16::try_from(state.port).ok().filter(|port| *port > 0).unwrap_or(self.port);
+        let mut routes = known.routes(&state.own, port);
         routes.own_key = if routes.encrypted.is_empty() { None } else { self.key() };
         let routed = self.engine.host_network().overlay().set(routes).await;
         let rules = known.rules();
@@ -236,7 +257,8 @@ impl Inner {
 
     /// Before the host is changed: what is kept is never older than what is there.
     async fn save(&self, state: &State) {
-        let record = Record { node_id: state.own.clone(), fabric: Some(state.known.to_message()) };
+        let record =
+            Record { node_id: state.own.clone(), fabric: Some(state.known.to_message()), port: state.port };
         let new = self.file.with_extension("new");
         let written = async {
             tokio::fs::write(&new, record.encode_to_vec()).await?;
@@ -255,4 +277,6 @@ struct Record {
     node_id: String,
     #[prost(message, optional, tag = "2")]
     fabric: Option<proto::v1::Fabric>,
+    #[prost(uint32, tag = "3")]
+    port: u32,
 }

@@ -125,9 +125,11 @@ impl Floating {
     async fn follow(&self, mut member: Member, shutdown: &Shutdown, stop: &CancellationToken) {
         let mut plans = self.0.plan.subscribe();
         loop {
+            // Read first, so that a plan that was sent before the stop is followed.
+            let is_stopping = stop.is_cancelled();
             let plan = plans.borrow_and_update().clone().unwrap_or_default();
             member.set_plan(plan).await;
-            if stop.is_cancelled() {
+            if is_stopping {
                 return member.leave(!shutdown.stop_containers()).await;
             }
             let takes_part = member.step().await;

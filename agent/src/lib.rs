@@ -5,6 +5,7 @@
 //! |---|---|
 //! | [`config`], [`preflight`] | the command line; whether this host is fit |
 //! | [`daemon`], [`shutdown`] | making all parts, and ending them |
+//! | [`swarm`] | entering and leaving a cluster, and the controller of a manager |
 //! | [`cluster`] | what an agent does only as a node of a cluster |
 //! | [`identity`], [`tls`] | the node's certificate; connections to controllers |
 //! | [`session`], [`report`] | what the controller wants, what it is told |
@@ -45,6 +46,7 @@ pub mod router;
 pub mod server;
 pub mod session;
 pub mod shutdown;
+pub mod swarm;
 pub mod systemd;
 pub mod task;
 pub mod telemetry;

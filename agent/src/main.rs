@@ -82,6 +82,7 @@ fn run(config: Config) -> anyhow::Result<()> {
             Some(Command::Shutdown) => {
                 let halted = halt::run(&config).await;
                 agent::router::stop(&config).await;
+                agent::swarm::controller::Controller::new(&config).stop().await;
                 halted
             }
             None => daemon::run(config).await,

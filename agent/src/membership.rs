@@ -5,7 +5,6 @@
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use agent_engine::container::ContainerEventKind;
@@ -14,15 +13,14 @@ use agent_engine::{Container, Engine};
 use proto::v1::membership_client::MembershipClient;
 use proto::v1::{JoinNetworkRequest, LeaveNetworksRequest};
 use tokio::sync::broadcast::error::RecvError;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Channel;
 use tonic::{Response, Status};
 use tracing::debug;
 
-use crate::identity::Identity;
-use crate::tls;
+use crate::identity::store::Store;
 
 /// Removals within this time are told together.
 const MERGE: Duration = Duration::from_secs(1);
@@ -36,8 +34,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Membership {
     /// Whose containers they are.
     pub engine: Engine,
-    /// This node, for the controller.
-    pub identity: watch::Receiver<Arc<Identity>>,
+    /// Has this node's certificate, for whichever cluster it is in.
+    pub store: Store,
 }
 
 impl Membership {
@@ -106,9 +104,7 @@ impl Membership {
     }
 
     async fn client(&self) -> Result<MembershipClient<Channel>, String> {
-        let identity = Arc::clone(&self.identity.borrow());
-        let stream = identity.dial().await.map_err(|error| error.to_string())?;
-        Ok(MembershipClient::new(tls::channel(stream).await.map_err(|error| error.to_string())?))
+        self.store.connect().await.map(MembershipClient::new)
     }
 }
 

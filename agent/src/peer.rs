@@ -10,7 +10,7 @@ mod remote;
 pub mod share;
 
 use std::collections::VecDeque;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use agent_engine::image::{Peer, Peers};
 use parking_lot::{Mutex, MutexGuard};
@@ -33,7 +33,7 @@ pub struct Neighbours(Arc<Shared>);
 #[derive(Debug, Default)]
 struct Shared {
     /// With whose certificate others are asked; nobody is as long as there is none.
-    identity: OnceLock<watch::Receiver<Arc<Identity>>>,
+    identity: Mutex<Option<watch::Receiver<Arc<Identity>>>>,
     /// By service, the one heard of last at the end.
     services: Mutex<VecDeque<ServicePeers>>,
 }
@@ -41,8 +41,7 @@ struct Shared {
 impl Neighbours {
     /// Asks others from now on, as this node.
     pub fn join(&self, identity: watch::Receiver<Arc<Identity>>) {
-        // A node joins once.
-        let _ = self.0.identity.set(identity);
+        *self.0.identity.lock() = Some(identity);
     }
 
     /// Takes what the controller said.
@@ -66,7 +65,7 @@ impl Neighbours {
 
     /// These nodes, to be asked for an image.
     pub fn among(&self, nodes: &[PeerNode]) -> Peers {
-        let Some(identity) = self.0.identity.get() else { return Peers::default() };
+        let Some(identity) = self.0.identity.lock().clone() else { return Peers::default() };
         let nodes = nodes.get(..NODES).unwrap_or(nodes);
         let own = identity.borrow().node_id.clone();
         let is_own = |node: &&PeerNode| node.node_id == own;

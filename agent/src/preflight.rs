@@ -141,7 +141,7 @@ pub fn cgroup_version() -> Option<&'static str> {
     CgroupLayout::detect().ok().map(|layout| layout.version())
 }
 
-fn bind(address: SocketAddr) -> Result<TcpListener, Obstacle> {
+pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Obstacle> {
     let failed = |source| Obstacle::Listen { address, source };
     let listener = TcpListener::bind(address).map_err(failed)?;
     listener.set_nonblocking(true).map_err(failed)?;

@@ -12,7 +12,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use proto::v1::GenericResource;
+use proto::v1::{GenericResource, Managers};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, spawn_blocking};
@@ -27,7 +27,7 @@ use backoff::Backoff;
 use stream::SessionError;
 
 /// What the rest of the agent may know about the session.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Link {
     /// Empty while this node is in no cluster.
     pub node_id: String,
@@ -37,6 +37,10 @@ pub struct Link {
     pub connected: bool,
     /// `host:port` of all controllers, as the last session was told.
     pub controllers: Vec<String>,
+    /// The same in detail, with this node's role; `None` until a controller has sent it.
+    pub managers: Option<Managers>,
+    /// `host:port` of this node, as the last session registered it.
+    pub address: String,
 }
 
 /// Who this node says it is.

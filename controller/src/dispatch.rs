@@ -17,6 +17,7 @@
 mod container;
 mod floating;
 mod inbound;
+mod managers;
 mod outbound;
 mod registry;
 mod routing;

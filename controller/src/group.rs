@@ -14,18 +14,22 @@
 mod entry;
 mod link;
 mod member;
+mod node_entry;
 mod plan;
 mod serve;
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use controller_core::State;
 use tokio::task::AbortHandle;
 
 pub(crate) use self::entry::EntryApi;
+pub(crate) use self::node_entry::NodeEntryApi;
 pub use self::plan::{Step, View, is_over_for, is_safe_without, successor};
 pub(crate) use self::serve::RaftApi;
 use crate::ca::Role;
+use crate::consensus::Member;
 use crate::node_client::{Destination, NodeClients};
 use crate::own::Own;
 use crate::store::{Store, settled};
@@ -35,6 +39,9 @@ const INCARNATION: &str = "roadstead-incarnation";
 /// The metadata that says where to answer it: who joins or was away does not find that in its State yet.
 const ADDRESS: &str = "roadstead-address";
 
+/// How often is checked whether a controller that was removed has left Raft's group.
+const LEAVING_CHECK: Duration = Duration::from_secs(1);
+
 /// Keeps up a link to every other controller that the State names.
 pub(crate) async fn keep_links(store: Store, own: Own, clients: NodeClients) {
     let mut links: BTreeMap<u64, (Destination, AbortHandle)> = BTreeMap::new();
@@ -43,7 +50,9 @@ pub(crate) async fn keep_links(store: Store, own: Own, clients: NodeClients) {
     let me = store.status().id;
     loop {
         changes.borrow_and_update();
-        let wanted = others(&store.state(), &heard.borrow_and_update(), me);
+        let state = store.state();
+        let wanted = others(&state, &store.group().members, &heard.borrow_and_update(), me);
+        let is_any_leaving = wanted.keys().any(|number| state.controller_left(*number));
         links.retain(|number, (peer, link)| {
             let is_wanted = wanted.get(number) == Some(peer);
             if !is_wanted {
@@ -66,16 +75,23 @@ pub(crate) async fn keep_links(store: Store, own: Own, clients: NodeClients) {
             },
             // Never an error: `own` holds the sender.
             _ = heard.changed() => {}
+            () = tokio::time::sleep(LEAVING_CHECK), if is_any_leaving => {}
         }
     }
 }
 
-/// Where the others are: what they said themselves is newest.
-fn others(state: &State, heard: &BTreeMap<u64, String>, me: u64) -> BTreeMap<u64, Destination> {
+/// Where the others are: what they said themselves is newest. One that was removed counts until Raft's group has changed
+/// too: of two voters, neither can elect a leader or change the group without the other.
+fn others(
+    state: &State,
+    members: &[Member],
+    heard: &BTreeMap<u64, String>,
+    me: u64,
+) -> BTreeMap<u64, Destination> {
     let known =
         state.controllers().map(|controller| (controller.number, Destination::of_controller(controller)));
     let mut others: BTreeMap<_, _> = known.collect();
-    for (number, address) in heard.iter().filter(|(number, _)| !state.controller_left(**number)) {
+    for (number, address) in heard.iter().filter(|(number, _)| !is_over_for(**number, state, members)) {
         let unnamed = || Destination {
             role: Role::Controller,
             id: number.to_string(),

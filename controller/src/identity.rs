@@ -90,6 +90,9 @@ fn token_hash(context: &Context, secret: &str) -> Result<String, ApiError> {
     }
     let hash = hash_secret(secret);
     let state = context.store.state();
+    if state.cluster().is_some_and(|cluster| cluster.swarm_token_promotes(&hash).is_some()) {
+        return Ok(hash);
+    }
     let token = state.token(&hash).filter(|token| token.expires > clock()).ok_or_else(denied)?;
     match token.role {
         controller_core::Role::Agent => Ok(hash),

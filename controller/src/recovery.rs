@@ -9,7 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use controller_core::{Command, Refusal, Release, State, apply};
+use controller_core::{Command, NodeId, Refusal, Release, State, apply};
 use proto::v1::GetPositionRequest;
 use proto::v1::controller_entry_client::ControllerEntryClient;
 use tokio::time::timeout;
@@ -136,7 +136,8 @@ pub async fn recover(data_dir: &Path, unlock_key_file: Option<&Path>) -> Result<
     let number = MemberId::load(data_dir)?.map_or(FOUNDER, |member_id| member_id.number);
     let (state, term, index) = replay(&EngineLog::open(&raft)?)?;
     ask_others(&ca, number, &state, term, index).await?;
-    write_new_log(data_dir, state, term, index)
+    let node = state.controller(number).and_then(|controller| controller.node);
+    write_new_log(data_dir, state, node, term, index)
 }
 
 /// Fills an empty data directory from a backup.
@@ -155,7 +156,7 @@ pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recover
     let saved = opened.map_err(|error| RecoveryError::Backup { path: file.clone(), error })?;
     let Saved { authority, state, term, index } = saved;
     Ca::import(&data_dir.join("ca"), &authority)?;
-    write_new_log(data_dir, state, term, index)
+    write_new_log(data_dir, state, None, term, index)
 }
 
 /// The last backup of a directory by name, and so by time, as `ctl cluster backup` names them.
@@ -197,10 +198,12 @@ async fn ask_others(ca: &Ca, own: u64, state: &State, term: u64, index: u64) -> 
     if answering > voters / 2 { Err(RecoveryError::Majority { answering, voters }) } else { Ok(()) }
 }
 
-/// Writes a log that begins with `state`, as a new controller that is the only one.
+/// Writes a log that begins with `state`, as a new controller that is the only one. Of the promoted nodes only
+/// `node`, whose agent runs it, stays a manager.
 fn write_new_log(
     data_dir: &Path,
     mut state: State,
+    node: Option<NodeId>,
     term: u64,
     index: u64,
 ) -> Result<Recovered, RecoveryError> {
@@ -217,7 +220,8 @@ fn write_new_log(
         release: Release::default(),
         at,
     };
-    let commands = std::iter::once(describe).chain(leave);
+    let stay = node.map(|id| Command::PromoteNode { id, controller: Some(number) });
+    let commands = std::iter::once(describe).chain(stay).chain(leave);
     for command in commands.collect::<Vec<_>>() {
         if let Some(controller_core::Event::Refused(refusal)) = apply(&mut state, &command).pop() {
             return Err(RecoveryError::Refused(refusal));

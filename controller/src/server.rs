@@ -20,12 +20,14 @@ use proto::v1::dispatch_server::DispatchServer;
 use proto::v1::identity_server::IdentityServer;
 use proto::v1::key_lock_server::KeyLockServer;
 use proto::v1::membership_server::MembershipServer;
+use proto::v1::node_entry_server::NodeEntryServer;
 use proto::v1::raft_server::RaftServer;
 use proto::v1::roots_server::RootsServer;
 use proto::v1::routes_server::RoutesServer;
 use proto::v1::secrets_server::SecretsServer;
 use proto::v1::stacks_server::StacksServer;
 use proto::v1::steer_server::SteerServer;
+use proto::v1::swarm_server::SwarmServer;
 use proto::v1::users_server::UsersServer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -38,13 +40,14 @@ use self::caller::CallerLayer;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
 use crate::api::{
-    ControlApi, ControllersApi, KeyLockApi, RootsApi, RoutesApi, SecretsApi, StacksApi, SteerApi, UsersApi,
+    ControlApi, ControllersApi, KeyLockApi, RootsApi, RoutesApi, SecretsApi, StacksApi, SteerApi, SwarmApi,
+    UsersApi,
 };
 use crate::ca::{Ca, CaError};
 use crate::context::Closing;
 use crate::context::Context;
 use crate::dispatch::DispatchApi;
-use crate::group::{self, EntryApi, RaftApi};
+use crate::group::{self, EntryApi, NodeEntryApi, RaftApi};
 use crate::identity::IdentityApi;
 use crate::ids::SharedIds;
 use crate::leader::LeaderHandle;
@@ -197,6 +200,8 @@ fn routes(context: Context) -> Routes {
         .add_service(KeyLockServer::new(KeyLockApi::new(context.clone())))
         .add_service(RootsServer::new(RootsApi::new(context.clone())))
         .add_service(RoutesServer::new(RoutesApi::new(context.clone())))
+        .add_service(SwarmServer::new(SwarmApi(context.clone())))
+        .add_service(NodeEntryServer::new(NodeEntryApi(context.clone())))
         .add_service(UsersServer::new(UsersApi::new(context.clone())))
         .add_service(SecretsServer::new(SecretsApi::new(context.clone())))
         .add_service(IdentityServer::new(IdentityApi::new(context)))

@@ -110,9 +110,9 @@ fn unknown_paths(dev: &Dev<'_>) {
         assert_eq!((answer.status, message(&answer).as_str()), (404, "page not found"), "{method} {path}");
         assert!(answer.head.contains("api-version: 1.51"), "{}", answer.head);
     }
-    let absent = ask(dev, "POST", "/v1.43/swarm/init");
+    let absent = ask(dev, "POST", "/v1.43/plugins/pull");
     assert_eq!(absent.status, 501);
-    assert!(message(&absent).starts_with("POST /swarm/init is not supported by Roadstead: "));
+    assert!(message(&absent).starts_with("POST /plugins/pull is not supported by Roadstead"));
     assert_eq!(ask(dev, "OPTIONS", "/containers/json").status, 200);
     let missing = ask(dev, "GET", "/containers/nobody/json");
     assert_eq!((missing.status, message(&missing).as_str()), (404, "No such container: nobody"));
@@ -121,7 +121,7 @@ fn unknown_paths(dev: &Dev<'_>) {
 /// A client still sending when it is refused must come to read why.
 fn refused_bodies(dev: &Dev<'_>) {
     let body = vec![b' '; 4 << 20];
-    for (path, status) in [("/swarm/init", 501), ("/nonsense", 404), ("/v1.99/build", 400)] {
+    for (path, status) in [("/plugins/pull", 501), ("/nonsense", 404), ("/v1.99/build", 400)] {
         let head = format!(
             "POST {path} HTTP/1.1\r\nHost: api.moby.localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
             body.len()

@@ -2,6 +2,7 @@
 
 mod beside;
 mod grants;
+mod membership;
 mod objects;
 mod services;
 mod stacks;

@@ -29,10 +29,10 @@ upper=/mnt/machine$copy/upper
 export HOME=/root ROADSTEAD_CONFIG=/tmp/config.json PATH=/usr/sbin:/usr/bin:/sbin:/bin
 
 # Whatever the packages add is in the upper layer; dpkg's own books and logs don't count, nor does an empty folder that
-# `ctl dev` had left on this machine and that went with the packages.
+# `ctl dev` had left on this machine and that went with the packages. System users stay, as is Debian's custom.
 left() {
     (cd "$upper" && find . ! -type d) |
-        grep -vE '^\./(var/lib/dpkg|var/lib/systemd/deb-systemd-helper[^/]*|var/log|var/cache)/|^\./(etc/ld.so.cache|var/lib/roadstead)$' ||
+        grep -vE '^\./(var/lib/dpkg|var/lib/systemd/deb-systemd-helper[^/]*|var/log|var/cache)/|^\./(etc/ld.so.cache|etc/(passwd|group|g?shadow|sub[ug]id)-?|etc/.pwd.lock|var/lib/roadstead)$' ||
         true
 }
 [ -z "$(left)" ] || fail "the copy is not clean: $(left)"

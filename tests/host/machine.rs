@@ -100,6 +100,13 @@ impl Machine {
         self.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i /srv/ssh/*.deb");
     }
 
+    /// Installs this machine's `docker`, without an engine.
+    pub(crate) fn install_docker_client(&self) {
+        programs::need("docker", "docker.io");
+        let inside = format!("/proc/{}/root/usr/local/bin", self.first_process().expect("it runs"));
+        programs::succeed(Command::new("cp").args(["/usr/bin/docker", &inside]));
+    }
+
     /// What a shell of root says to a line.
     pub(crate) fn try_run(&self, line: &str) -> Output {
         let path = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

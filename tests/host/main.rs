@@ -7,6 +7,7 @@ mod guide;
 mod machine;
 mod node;
 mod remote;
+mod swarm;
 mod units;
 
 use std::fs;

@@ -8,8 +8,11 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use proto::v1::control_client::ControlClient;
+use proto::v1::key_lock_client::KeyLockClient;
+use proto::v1::local_cluster_server::LocalCluster;
 use proto::v1::secrets_client::SecretsClient;
 use proto::v1::steer_client::SteerClient;
+use proto::v1::swarm_client::SwarmClient;
 use proto::v1::{self, ErrorReason};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
@@ -23,6 +26,12 @@ const BEST_EFFORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Enough for all tasks of a large cluster.
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 
+/// Scripts for Swarm look for these sentences.
+pub(crate) const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it can be used. Please use \"docker \
+                                 swarm unlock\" to unlock it.";
+const WORKER: &str =
+    "This node is not a swarm manager. Worker nodes can't be used to view or modify cluster state.";
+
 /// This node's place in its cluster.
 #[derive(Debug, Clone)]
 pub struct Member {
@@ -30,12 +39,22 @@ pub struct Member {
     pub node_id: String,
     /// Whether it has a session with a controller now.
     pub connected: bool,
-    /// `host:port` of the controllers.
-    pub controllers: Vec<String>,
+    /// Its `host:port`; empty before its first session.
+    pub address: String,
+    /// The controllers.
+    pub controllers: Vec<v1::ManagerAddress>,
+    /// Whether its agent is to run a controller.
+    pub is_promoted: bool,
+    /// Whether that controller waits for the unlock key.
+    pub is_locked: bool,
+    /// Why that controller does not run; empty if it does.
+    pub problem: String,
+    /// The agent's UDP port for overlay networks, unless the cluster has its own.
+    pub data_port: u16,
 }
 
-/// How the agent reaches its cluster.
-pub trait Controllers: fmt::Debug + Send + Sync {
+/// How the agent enters, reaches and leaves its cluster.
+pub trait Controllers: LocalCluster + fmt::Debug {
     /// `None` while this node is in no cluster.
     fn member(&self) -> Option<Member>;
     /// Opens a connection to any controller, with this node's certificate. The error says why that failed.
@@ -49,7 +68,8 @@ pub struct Cluster(Arc<Shared>);
 #[derive(Debug)]
 struct Shared {
     controllers: Box<dyn Controllers>,
-    channel: Mutex<Option<Channel>>,
+    /// With the ID of the node that opened it: the host may have left that cluster since.
+    channel: Mutex<Option<(String, Channel)>>,
     /// Whether the last call was refused because this node has no grant.
     lacks_grant: AtomicBool,
 }
@@ -64,6 +84,14 @@ impl Clients {
 
     pub(crate) fn secrets(self) -> SecretsClient<Channel> {
         SecretsClient::new(self.0).max_decoding_message_size(MAX_RESPONSE_BYTES)
+    }
+
+    pub(crate) fn swarm(self) -> SwarmClient<Channel> {
+        SwarmClient::new(self.0)
+    }
+
+    pub(crate) fn key_lock(self) -> KeyLockClient<Channel> {
+        KeyLockClient::new(self.0)
     }
 
     pub(crate) fn steer(self) -> SteerClient<Channel> {
@@ -99,15 +127,24 @@ impl Cluster {
         self.0.controllers.member()
     }
 
+    /// The agent's own calls to enter and leave a cluster.
+    pub(crate) fn local(&self) -> &dyn Controllers {
+        &*self.0.controllers
+    }
+
     pub(crate) fn lacks_grant(&self) -> bool {
         self.0.lacks_grant.load(Ordering::Relaxed)
     }
 
     /// Makes a call. If an old connection turns out to be unusable, the call is repeated once on a new one.
     pub(crate) async fn call<Q: Clone, A>(&self, request: Q, call: Call<Q, A>) -> Result<A, ApiError> {
+        let node = match self.member() {
+            Some(member) if member.is_locked => return Err(ApiError::NoSwarm(LOCKED)),
+            member => member.map(|member| member.node_id).unwrap_or_default(),
+        };
         let attempts = async {
-            let known = self.channel().clone();
-            if let Some(channel) = known {
+            let known = self.channel().clone().filter(|(opened_by, _)| *opened_by == node);
+            if let Some((_, channel)) = known {
                 match call(Clients(channel), request.clone()).await {
                     // Both codes mean that nothing was done. A connection can outlive its certificate.
                     Err(status) if matches!(status.code(), Code::Unavailable | Code::Unauthenticated) => {}
@@ -116,7 +153,7 @@ impl Cluster {
             }
             let unreachable = |why| Status::unavailable(format!("cannot reach a controller: {why}"));
             let channel = self.0.controllers.connect().await.map_err(unreachable)?;
-            *self.channel() = Some(channel.clone());
+            *self.channel() = Some((node.clone(), channel.clone()));
             call(Clients(channel), request).await
         };
         let late = |_| Err(Status::unknown(format!("no controller answered within {} s", TIMEOUT.as_secs())));
@@ -132,7 +169,13 @@ impl Cluster {
         self.0.lacks_grant.store(lacks_grant, Ordering::Relaxed);
         match outcome {
             Ok(answer) => Ok(answer.into_inner()),
-            Err(status) if lacks_grant => Err(Status::unavailable(status.message()).into()),
+            Err(status) if lacks_grant => {
+                let why = format!(
+                    "{WORKER} Run this command on a manager, or promote this node ({})",
+                    status.message()
+                );
+                Err(Status::unavailable(why).into())
+            }
             Err(status) => Err(status.into()),
         }
     }
@@ -149,7 +192,7 @@ impl Cluster {
         tokio::time::timeout(BEST_EFFORT_TIMEOUT, calls).await.unwrap_or_else(|_| Err(unreachable()))
     }
 
-    fn channel(&self) -> MutexGuard<'_, Option<Channel>> {
+    fn channel(&self) -> MutexGuard<'_, Option<(String, Channel)>> {
         self.0.channel.lock()
     }
 

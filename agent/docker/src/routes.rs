@@ -19,7 +19,7 @@ const PUT: Method = Method::PUT;
 
 /// The routes that every host serves.
 pub(crate) fn of_host() -> Vec<Route> {
-    [system(), containers(), images(), networks_and_volumes()].into_iter().flatten().collect()
+    [system(), membership(), containers(), images(), networks_and_volumes()].into_iter().flatten().collect()
 }
 
 fn system() -> Vec<Route> {
@@ -32,6 +32,15 @@ fn system() -> Vec<Route> {
         Route::new(POST, "/auth", transfer::auth),
         Route::new(GET, "/plugins", system::plugins).readable(),
         Route::new(GET, "/plugins/{name}/json", system::plugin).readable(),
+    ]
+}
+
+fn membership() -> Vec<Route> {
+    vec![
+        Route::new(POST, "/swarm/init", swarm::membership::init),
+        Route::new(POST, "/swarm/join", swarm::membership::join),
+        Route::new(POST, "/swarm/leave", swarm::membership::leave),
+        Route::new(POST, "/swarm/unlock", swarm::membership::unlock),
     ]
 }
 
@@ -116,8 +125,8 @@ fn networks_and_volumes() -> Vec<Route> {
 pub(crate) fn of_swarm() -> Vec<Route> {
     vec![
         Route::new(GET, "/swarm", swarm::status::inspect).readable(),
-        Route::new(GET, "/swarm/{verb}", swarm::status::refuse).readable(),
-        Route::new(POST, "/swarm/{verb}", swarm::status::refuse),
+        Route::new(POST, "/swarm/update", swarm::status::update),
+        Route::new(GET, "/swarm/unlockkey", swarm::status::unlock_key),
         Route::new(GET, "/nodes", swarm::node::list).readable(),
         Route::new(GET, "/nodes/{name}", swarm::node::inspect).readable(),
         Route::new(DELETE, "/nodes/{name}", swarm::node::remove),
@@ -144,7 +153,11 @@ pub(crate) fn of_swarm() -> Vec<Route> {
     ]
 }
 
-/// Whether a path belongs to the Swarm API.
+/// Whether a path belongs to the part of the Swarm API that needs a cluster.
 pub(crate) fn is_swarm(path: &str) -> bool {
-    matches!(path.split('/').nth(1), Some("configs" | "nodes" | "secrets" | "services" | "swarm" | "tasks"))
+    !matches!(path, "/swarm/init" | "/swarm/join" | "/swarm/leave" | "/swarm/unlock")
+        && matches!(
+            path.split('/').nth(1),
+            Some("configs" | "nodes" | "secrets" | "services" | "swarm" | "tasks")
+        )
 }

@@ -62,6 +62,7 @@ pub mod entry;
 mod error;
 pub mod floating;
 mod home;
+pub mod host_address;
 mod inside;
 pub mod interface;
 mod join;

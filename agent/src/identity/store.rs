@@ -13,6 +13,7 @@ use base64::engine::general_purpose::STANDARD;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use serde::{Deserialize, Serialize};
+use tonic::transport::Channel;
 
 use super::{Identity, IdentityError};
 
@@ -39,7 +40,7 @@ pub enum StoreError {
     },
 }
 
-#[derive(Serialize, Deserialize)]
+#[derive(Default, Serialize, Deserialize)]
 struct Cluster {
     node_id: String,
     cluster_id: String,
@@ -105,6 +106,43 @@ impl Store {
         write(&self.cluster(), &text)?;
         write(&self.pem(), encode(identity).as_bytes())
     }
+
+    /// Forgets the cluster, the certificate first.
+    ///
+    /// # Errors
+    /// When a file cannot be removed.
+    pub fn remove(&self) -> Result<(), StoreError> {
+        let is_failure = |error: &io::Error| error.kind() != io::ErrorKind::NotFound;
+        let removed = [fs::remove_file(self.pem()), fs::remove_dir_all(&self.directory)];
+        let synced = File::open(self.directory.parent().unwrap_or(Path::new(".")))
+            .and_then(|parent| parent.sync_all());
+        match removed.into_iter().chain([synced]).filter_map(Result::err).find(is_failure) {
+            Some(source) => Err(StoreError::File { action: "remove", path: self.directory.clone(), source }),
+            None => Ok(()),
+        }
+    }
+
+    /// Connects to any controller, with the certificate that is current.
+    ///
+    /// # Errors
+    /// In words, why that failed.
+    pub async fn connect(&self) -> Result<Channel, String> {
+        let store = self.clone();
+        let loaded = tokio::task::spawn_blocking(move || store.load()).await;
+        let identity = loaded.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+        let identity = identity.ok_or("this node has not joined a cluster")?;
+        let stream = identity.dial().await.map_err(|error| error.to_string())?;
+        crate::tls::channel(stream).await.map_err(|error| error.to_string())
+    }
+}
+
+/// The administrator's certificate in a controller's bundle, for calls to the controller at this address.
+pub(crate) fn read_admin(bundle: &Path, controller: String) -> Result<Identity, StoreError> {
+    let mut pem = Vec::new();
+    for name in ["key.pem", "cert.pem", "root.pem"] {
+        pem.extend(read(&bundle.join(name))?.unwrap_or_default());
+    }
+    decode(&pem, Cluster { controller, ..Cluster::default() }).map_err(|reason| damaged(bundle, reason))
 }
 
 fn damaged(path: &Path, reason: impl std::fmt::Display) -> StoreError {
@@ -119,7 +157,8 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, StoreError> {
     }
 }
 
-fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
+/// Replaces a file, whole or not at all, durably and readable by root only.
+pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<(), StoreError> {
     let failed = |source| StoreError::File { action: "write", path: path.to_owned(), source };
     let temporary = path.with_extension("new");
     let mut file = OpenOptions::new()

@@ -1,5 +1,6 @@
 //! The join token: `RDST1-<hex sha256 of the root certificate>-<secret>`. The
-//! hash lets the agent recognise the cluster before it says the secret.
+//! hash lets the agent recognise the cluster before it says the secret. Those of
+//! `docker swarm join-token` begin with `SWMTKN-1-` instead.
 
 use std::fmt;
 use std::str::FromStr;
@@ -36,7 +37,9 @@ impl fmt::Debug for JoinToken {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum TokenError {
     /// Another kind of token, or no token.
-    #[error("a join token begins with RDST1-; get one with `ctl cluster token`")]
+    #[error(
+        "a join token begins with RDST1- or SWMTKN-1-; get one with `ctl cluster token` or `docker swarm join-token`"
+    )]
     Prefix,
     /// The part that pins the root certificate.
     #[error("the token's hash is not 64 hexadecimal digits; copy the whole token")]
@@ -50,7 +53,8 @@ impl FromStr for JoinToken {
     type Err = TokenError;
 
     fn from_str(text: &str) -> Result<Self, TokenError> {
-        let rest = text.trim().strip_prefix("RDST1-").ok_or(TokenError::Prefix)?;
+        let rest = ["RDST1-", "SWMTKN-1-"].into_iter().find_map(|prefix| text.trim().strip_prefix(prefix));
+        let rest = rest.ok_or(TokenError::Prefix)?;
         let (hash, secret) = rest.split_once('-').ok_or(TokenError::Secret)?;
         let mut root_hash = [0; 32];
         hex::decode_to_slice(hash, &mut root_hash).map_err(|_| TokenError::Hash)?;

@@ -84,7 +84,7 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     let data_address = session.node.data_address.or_else(|| data_address(&address, local));
     let mut client = DispatchClient::new(tls::channel(stream).await?).max_decoding_message_size(MESSAGE_MAX);
     let (up, waiting) = mpsc::channel(QUEUE);
-    let mut register = host::register(&session.node, address, data_address);
+    let mut register = host::register(&session.node, address.clone(), data_address);
     let disk = register.disk_percent;
     register.roots = identity.root_hashes().map(hex::encode).collect();
     register.tunnel_key = session.duties.fabric.as_ref().map(Fabric::tunnel_key).unwrap_or_default();
@@ -94,7 +94,10 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     let welcome = welcome(&mut down).await?;
     let controller = peer.map(|peer| peer.to_string());
     info!(node = welcome.node_name, controller, "in session");
+    let managers = session.link.borrow().managers.clone();
     session.link.send_replace(Link {
+        managers,
+        address,
         node_id: welcome.node_id.clone(),
         node_name: welcome.node_name.clone(),
         connected: true,
@@ -182,6 +185,15 @@ async fn apply(
         session.renew.notify_one();
     }
     session.neighbours.tell(std::mem::take(&mut assignments.peers));
+    let data_port = assignments.managers.as_ref().map(|managers| managers.data_port);
+    if let Some(managers) = assignments.managers.take() {
+        let addresses = managers.controllers.iter().map(|controller| controller.address.clone());
+        let addresses = addresses.filter(|address| !address.is_empty()).collect();
+        session.link.send_modify(|link| {
+            link.controllers = addresses;
+            link.managers = Some(managers);
+        });
+    }
     let complete = assignments.complete;
     let networks = assignments.fabric.take();
     session.duties.floating.tell(assignments.floating.take(), complete);
@@ -191,6 +203,9 @@ async fn apply(
     let node_id = node_id.to_owned();
     let applying = workers.spawn(async move {
         if let Some(fabric) = &duties.fabric {
+            if let Some(port) = data_port {
+                fabric.set_port(port).await;
+            }
             // Before the tasks: one that starts needs its network, one that is to end gets no new connections by then.
             fabric.tell(&node_id, networks, complete).await;
         }

@@ -17,6 +17,7 @@ mod root;
 mod routing;
 mod service;
 mod stack;
+mod swarm;
 mod user;
 mod volume;
 
@@ -50,6 +51,10 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         }
         Command::StandController { number, standing } => controller::stand(state, *number, *standing),
         Command::RemoveController { number } => controller::remove(state, *number),
+        Command::UpdateSwarm { change, at } => swarm::update(state, change, *at),
+        Command::PromoteNode { id, controller } => swarm::promote(state, *id, *controller),
+        Command::DemoteNode { id } => swarm::demote(state, *id),
+        Command::CreateControllerToken { node, hash } => swarm::create_controller_token(state, *node, hash),
         Command::AdmitNode { id, name, token_hash, at } => node::admit(state, *id, name, token_hash, *at),
         Command::RegisterNode { id, description, at } => node::register(state, *id, description, *at),
         Command::UpdateNode { id, availability, labels, at: _ } => {

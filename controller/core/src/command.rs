@@ -16,7 +16,7 @@ use crate::{
     ids::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     object::{
         Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep, Standing,
-        User, Volume, routing::RoutingChange,
+        SwarmChange, User, Volume, routing::RoutingChange,
     },
     spec::{NetworkSpec, ServiceSpec},
     time::Timestamp,
@@ -90,6 +90,32 @@ pub enum Command {
     RemoveController {
         /// Its number.
         number: u64,
+    },
+    /// Changes what `docker swarm update` does, and rotates the join tokens that do not expire.
+    UpdateSwarm {
+        /// What is to be different.
+        change: Box<SwarmChange>,
+        /// Now.
+        at: Timestamp,
+    },
+    /// Makes a node a manager: its agent is to run a controller.
+    PromoteNode {
+        /// The node.
+        id: NodeId,
+        /// The controller that it runs already.
+        controller: Option<u64>,
+    },
+    /// Makes a node a worker, and removes the controller that its agent runs. Refused when nobody else would vote.
+    DemoteNode {
+        /// The node.
+        id: NodeId,
+    },
+    /// Makes the token with which the controller of a promoted node joins, once. It replaces the node's last one.
+    CreateControllerToken {
+        /// The node.
+        node: NodeId,
+        /// Of the token's secret.
+        hash: String,
     },
     /// Lets a node in on the strength of a token. Answers [`crate::Event::NodeAdmitted`] with the name it got.
     AdmitNode {

@@ -44,6 +44,10 @@ impl Command {
             Self::MoveTasks { .. } => 2,
             Self::RestoreService { .. } | Self::RemoveIngress { .. } => 7,
             Self::CreateNetwork { spec, .. } if spec.options.contains_key(INGRESS_OPTION) => 7,
+            Self::UpdateSwarm { .. }
+            | Self::PromoteNode { .. }
+            | Self::DemoteNode { .. }
+            | Self::CreateControllerToken { .. } => 7,
             Self::RegisterNode { description, .. } => description.generation(),
             Self::CreateService { spec, .. } | Self::UpdateService { spec, .. } => spec.generation(),
             Self::CreateUser { user } | Self::UpdateUser { user } => user.generation(),

@@ -12,6 +12,7 @@ pub mod routing;
 mod service;
 mod source;
 mod stack;
+mod swarm;
 mod task;
 mod token;
 mod user;
@@ -31,6 +32,7 @@ pub use self::{
         Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,
         StackRevision, StackService, StackState, StackStep, is_of_stack,
     },
+    swarm::{Swarm, SwarmChange, SwarmNetworks, SwarmToken},
     task::{Attempts, Desired, RoutePorts, Task, TaskSpec, TaskState},
     token::{Role, Token},
     user::{ADMIN, RoleError, User, UserRole},

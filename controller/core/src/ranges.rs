@@ -9,6 +9,9 @@ use crate::{
     state::State,
 };
 
+/// The prefix length of a network, unless the cluster has another.
+const SUBNET_SIZE: u8 = 20;
+
 /// What ranges are cut from, and how long they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkPools {
@@ -33,6 +36,14 @@ impl NetworkPools {
         Self { ipv4, ipv6 }
     }
 
+    /// The IPv4 pools and the prefix length of networks: the cluster's own if it has them, or else this controller's.
+    #[must_use]
+    pub fn shown(&self, state: &State) -> (Vec<Subnet>, u8) {
+        let chosen = state.cluster().map(|cluster| cluster.swarm.networks.clone()).unwrap_or_default();
+        let size = u8::try_from(chosen.subnet_size).ok().filter(|size| *size > 0).unwrap_or(SUBNET_SIZE);
+        (if chosen.address_pools.is_empty() { self.ipv4.clone() } else { chosen.address_pools }, size)
+    }
+
     /// Gives a specification a free range of each of these families of which it has none.
     ///
     /// # Errors
@@ -44,9 +55,18 @@ impl NetworkPools {
         ipv4: bool,
         ipv6: bool,
     ) -> Result<(), Refusal> {
+        let (chosen, size) = self.shown(state);
+        let is_exact = state.cluster().is_some_and(|cluster| cluster.swarm.networks.subnet_size > 0);
+        // Of a pool such as Swarm's 10.0.0.0/8 the default ranges come first: the hosts' own networks are rarely there.
+        let is_inside =
+            |own: &&Subnet| chosen.iter().any(|pool| pool.prefix() < own.prefix() && pool.overlaps(own));
+        let ipv4_pools: Vec<Subnet> = self.ipv4.iter().filter(is_inside).chain(&chosen).copied().collect();
         // Everything is on the first network; the others may be many.
-        let (length, share) = if spec.is_ingress() { (16, 1) } else { (20, 4) };
-        for (wanted, pools, length) in [(ipv4, &self.ipv4, length), (ipv6, &self.ipv6, 64)] {
+        let (length, share) = match spec.is_ingress() {
+            true => (16, 1),
+            false => (size, if is_exact { 0 } else { 4 }),
+        };
+        for (wanted, pools, length) in [(ipv4, &ipv4_pools, length), (ipv6, &self.ipv6, 64)] {
             let is_family = |other: &Subnet| {
                 pools.first().map(|pool| pool.base().is_ipv4()) == Some(other.base().is_ipv4())
             };

@@ -87,7 +87,7 @@ impl State {
     }
 
     pub(crate) fn is_manager(&self, node: &Node) -> bool {
-        self.controllers().any(|controller| node.hosts(controller))
+        node.promoted || self.controllers().any(|controller| node.hosts(controller))
     }
 
     /// Other nodes may be managers now, and an upgrade may have completed: every service is looked at again.

@@ -155,7 +155,7 @@ fn find<'a>(state: &'a State, name: &str) -> Result<&'a Controller, ApiError> {
 }
 
 /// Refuses what would cost the cluster its majority.
-fn spare(context: &Context, number: u64) -> Result<(), Status> {
+pub(super) fn spare(context: &Context, number: u64) -> Result<(), Status> {
     let members = context.store.group().members;
     let votes = members.iter().any(|member| member.id == number && member.voter);
     if !votes || is_safe_without(&members, number) {

@@ -15,6 +15,8 @@ use super::{Ca, CaError};
 
 /// How its text begins.
 const PREFIX: &str = "RDUL1-";
+/// How it begins where `docker swarm unlock-key` shows it.
+const SWARM_PREFIX: &str = "SWMKEY-1-";
 /// Ties the encrypted keys to their place on the disk.
 const ON_DISK: &str = "keys of a controller";
 /// Ties the encrypted unlock key to its place in the State.
@@ -43,7 +45,8 @@ impl UnlockKey {
     /// # Errors
     /// When it is none.
     pub fn parse(text: &str) -> Result<Self, CaError> {
-        let key = text.trim().strip_prefix(PREFIX).and_then(SealingKey::from_text);
+        let key = [PREFIX, SWARM_PREFIX].iter().find_map(|prefix| text.trim().strip_prefix(*prefix));
+        let key = key.and_then(SealingKey::from_text);
         key.map(Self).ok_or(CaError::UnlockKeyForm)
     }
 

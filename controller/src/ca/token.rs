@@ -1,16 +1,23 @@
 //! Join tokens: `RDST1-<hex sha256 of the root certificate (DER)>-<secret>`.
 //! The hash lets the joining agent verify the cluster before it says anything;
 //! the secret lets the cluster verify the agent. State holds only the secret's
-//! hash, so neither a snapshot nor a stolen log admits anybody.
+//! hash, so neither a snapshot nor a stolen log admits anybody. The two
+//! tokens of `docker swarm join-token` are kept encrypted too, to be shown again.
 
 use std::fmt;
 
+use controller_core::Sealed;
+use controller_core::object::SwarmToken;
 use rustls::crypto::SecureRandom;
 use sha2::{Digest as _, Sha256};
 
-use super::CaError;
+use super::{Ca, CaError, fingerprint};
 
 const PREFIX: &str = "RDST1";
+/// Of the tokens that do not expire. Scripts for Swarm look for it in the output of `docker swarm join-token`.
+const SWARM_PREFIX: &str = "SWMTKN-1";
+/// Ties their encrypted secrets to their place in the State.
+const SWARM_PURPOSE: &str = "secret of a join token";
 /// Random bytes of a secret. With 128 bits guessing is hopeless, so a plain
 /// hash is as good as a slow one.
 const SECRET_BYTES: usize = 16;
@@ -90,6 +97,21 @@ impl JoinToken {
     #[must_use]
     pub fn secret_hash(&self) -> String {
         hash_secret(&self.secret)
+    }
+}
+
+impl Ca {
+    /// Makes a join token that does not expire.
+    pub(crate) fn make_swarm_token(&self) -> Result<SwarmToken, CaError> {
+        let token = self.make_token()?;
+        let secret = Sealed(self.seal(SWARM_PURPOSE, token.secret.as_bytes())?.into());
+        Ok(SwarmToken { hash: token.secret_hash(), secret })
+    }
+
+    /// Its text, which pins the current root.
+    pub(crate) fn show_swarm_token(&self, token: &SwarmToken) -> Option<String> {
+        let secret = String::from_utf8(self.unseal(SWARM_PURPOSE, &token.secret.0)?).ok()?;
+        Some(format!("{SWARM_PREFIX}-{}-{secret}", fingerprint(&self.root_der())))
     }
 }
 

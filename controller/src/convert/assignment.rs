@@ -20,6 +20,7 @@ pub fn assignments(diff: &AssignmentDiff, applies_to: Option<String>, results_in
         floating: None,
         peers: Vec::new(),
         fabric: None,
+        managers: None,
         renew: false,
         routing: None,
     }

@@ -35,6 +35,7 @@ pub(super) async fn run(
         serial,
         count: 0,
         floating: v1::FloatingPlan::default(),
+        managers: None,
         sent: None,
         routing: Told::default(),
     };
@@ -66,6 +67,8 @@ struct Chain {
     serial: u64,
     count: u64,
     floating: v1::FloatingPlan,
+    /// As they were last sent.
+    managers: Option<v1::Managers>,
     /// What the agent knows, and the State that it follows from.
     sent: Option<(AssignmentSet, State)>,
     routing: Told,
@@ -77,6 +80,8 @@ impl Chain {
         let floating = super::floating::next(&mut self.floating, &state, &self.node);
         let renew = self.renew(&state);
         let routing = self.routing.next(&self.ca, &state, &self.node);
+        let managers = Some(super::managers::for_node(&state, &self.node));
+        let has_other_managers = std::mem::replace(&mut self.managers, managers) != self.managers;
         let id = |count: u64| format!("{}.{count}", self.serial);
         let (set, diff, fabric, applies_to) = match self.sent.take() {
             Some((sent, old)) => {
@@ -94,12 +99,13 @@ impl Chain {
         };
         let is_news =
             applies_to.is_none() || !diff.is_empty() || !fabric.is_empty() || renew || routing.is_some();
-        let message = (is_news || floating.is_some()).then(|| {
+        let message = (is_news || floating.is_some() || has_other_managers).then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
             registry_login::lend(&self.ca, &diff, &mut message);
             file_value::lend(&self.ca, &diff, &mut message);
             message.floating = floating;
             message.renew = renew;
+            message.managers = self.managers.clone().filter(|_| has_other_managers);
             message.routing = routing;
             message.peers = convert::peers(image_peers(&state, &self.node, &set));
             message.fabric = (message.complete || !fabric.is_empty()).then(|| convert::fabric(&fabric));

@@ -42,7 +42,8 @@ enum Rule {
 fn rule(service: &str, method: &str) -> Option<Rule> {
     match (service, method) {
         ("roadstead.v1.Identity", "Issue") | ("roadstead.v1.ControllerEntry", "Admit") => Some(Rule::Anyone),
-        ("roadstead.v1.Identity", "Renew") | ("roadstead.v1.Dispatch" | "roadstead.v1.Membership", _) => {
+        ("roadstead.v1.Identity", "Renew")
+        | ("roadstead.v1.Dispatch" | "roadstead.v1.Membership" | "roadstead.v1.NodeEntry", _) => {
             Some(Rule::Node)
         }
         ("roadstead.v1.Failover", _) => Some(Rule::Node),
@@ -57,6 +58,7 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
             | "roadstead.v1.Secrets"
             | "roadstead.v1.Stacks"
             | "roadstead.v1.Steer"
+            | "roadstead.v1.Swarm"
             | "roadstead.v1.Users",
             _,
         ) => Some(Rule::Person(permission::needed(service, method))),
@@ -107,9 +109,14 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
         (Rule::Person(role), Role::User) => {
             person(&name.id, role, service, method, state).map(|()| Some(Caller::new(&name.id)))
         }
-        (Rule::Person(role), Role::Node) if grant::covers(service, method) => {
+        (Rule::Person(role), Role::Node)
+            if grant::covers(service, method) || grant::is_for_managers(service, method) =>
+        {
             let user = grant::user_of(&name.id, state)?;
-            person(user.as_str(), role, service, method, state).map(|()| Some(Caller::new(user.as_str())))
+            if grant::is_for_managers(service, method) {
+                grant::check_manager(&name.id, state)?;
+            }
+            person(&user, role, service, method, state).map(|()| Some(Caller::new(&user)))
         }
         _ => Err(Status::permission_denied(format!("{} {} may not call {path}", name.role, name.id))),
     }
@@ -289,6 +296,9 @@ mod tests {
             ("/roadstead.v1.FloatingAddresses/SetFloatingAddresses", "admin"),
             ("/roadstead.v1.Control/CreateNetwork", "admin"),
             ("/roadstead.v1.Identity/Renew", "node"),
+            ("/roadstead.v1.NodeEntry/CreateControllerToken", "node"),
+            ("/roadstead.v1.Swarm/ShowJoinTokens", "admin"),
+            ("/roadstead.v1.Swarm/SetNodeRole", "admin"),
             ("/roadstead.v1.Identity/Issue", "- admin guest node controller"),
             ("/roadstead.v1.Identity/Other", ""),
             ("/roadstead.v1.Raft/Messages", "controller"),

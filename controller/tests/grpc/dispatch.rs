@@ -65,7 +65,10 @@ impl Agent {
                 assignments.applies_to = applies_to;
                 return assignments;
             }
-            assert!(assignments.fabric.is_some(), "a message says something");
+            assert!(
+                assignments.fabric.is_some() || assignments.managers.is_some(),
+                "a message says something"
+            );
             begins_at = Some(applies_to);
         }
     }

@@ -14,6 +14,9 @@ use crate::ssh::{self, Destination};
 /// The agent's default socket.
 pub const AGENT_SOCKET: &str = "/run/roadstead/agent.sock";
 
+/// The contexts that the agent of a manager writes for root.
+const OF_MANAGER: &str = "/run/roadstead/ctl.json";
+
 /// One cluster as this user reaches it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Context {
@@ -84,6 +87,7 @@ fn found(named: Option<PathBuf>, home: Option<PathBuf>) -> Option<PathBuf> {
 impl Config {
     /// The contexts of whoever runs this. In a unit of systemd, in cron and in a container that may be somebody without a
     /// home directory, or with one that is another's: then there are none, and whatever needs none works.
+    /// Root on a manager, without contexts of its own, has that manager's cluster.
     ///
     /// # Errors
     /// When the file can't be parsed, or `$ROADSTEAD_CONFIG` names one that can't be read.
@@ -93,8 +97,15 @@ impl Config {
             Some(path) if named.is_none() && is_withheld(&path) => {
                 Ok(Self { withheld: Some(path), ..Self::default() })
             }
-            Some(path) => Self::load(&path),
-            None => Ok(Self::default()),
+            Some(path) if named.is_some() => Self::load(&path),
+            path => {
+                let own = path.map_or_else(|| Ok(Self::default()), |path| Self::load(&path))?;
+                Ok(if own.contexts.is_empty() {
+                    Self::load(Path::new(OF_MANAGER)).unwrap_or(own)
+                } else {
+                    own
+                })
+            }
         }
     }
 
@@ -159,7 +170,7 @@ impl Config {
         let wanted = name.unwrap_or(&self.current);
         if wanted.is_empty() {
             return Err(CommandError::new(Kind::Environment, "ctl does not know any cluster yet")
-                .hint("start one on this machine:  ctl dev")
+                .hint("start one on this machine:  ctl cluster init, or for a try  ctl dev")
                 .hint("or add an existing one:  ctl context create")
                 .hint(HINT));
         }

@@ -37,8 +37,8 @@ const ABSENT: &[Absent] = &[
     },
     Absent {
         names: &["node promote", "node demote"],
-        reason: "controllers are separate from nodes, so a node has no role to change",
-        instead: "add a controller with `controller join`; change its vote with `ctl controller promote` or `demote`",
+        reason: "ctl does not change the role of a node",
+        instead: "run `docker node promote` or `demote` on a manager, or add a controller of its own with `controller join`",
     },
     Absent {
         names: &["plugin"],
@@ -52,8 +52,8 @@ const ABSENT: &[Absent] = &[
     },
     Absent {
         names: &["swarm"],
-        reason: "start a controller to create a cluster, then join hosts to it with a token",
-        instead: "on one machine:  ctl dev;  a token for further hosts:  ctl cluster token",
+        reason: "these commands are under `ctl cluster`",
+        instead: "ctl cluster init;  a token for further hosts:  ctl cluster token;  on each of them:  ctl cluster join",
     },
     Absent {
         names: &["trust"],

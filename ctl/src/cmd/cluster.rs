@@ -4,6 +4,7 @@ mod backup;
 mod certificates;
 mod floating;
 mod lock;
+mod membership;
 mod rotation;
 mod routing;
 
@@ -23,6 +24,16 @@ use crate::output::{self, Format, Row, time};
 /// Manage the cluster: settings, join tokens, backups and certificates
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Create a cluster with this host as its manager, and make it the current context
+    Init(membership::Init),
+    /// Join this host to a cluster
+    Join(membership::Join),
+    /// Take this host out of its cluster; its tasks are removed, and its volumes stay
+    Leave {
+        /// Leave even as a manager; on the last one this erases the cluster
+        #[arg(long, short = 'f')]
+        force: bool,
+    },
     /// Show information about the cluster
     Info,
     /// Back up the cluster's state and keys to an encrypted file
@@ -179,6 +190,9 @@ struct Token {
 /// When the controller can't be asked.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
+        Command::Init(args) => membership::init(global, args).await?,
+        Command::Join(args) => membership::join(global, args).await?,
+        Command::Leave { force } => membership::leave(global, force).await?,
         Command::Backup(args) => backup::run(global, args).await?,
         Command::RenewCertificates(args) => certificates::renew(global, args).await?,
         Command::FloatingAddress => floating::show(global).await?,

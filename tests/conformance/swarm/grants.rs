@@ -58,7 +58,7 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
     docker.refuses("service ls", &format!("ctl {grant}"));
     docker.refuses("network create -d overlay wide", grant);
     assert_eq!(crate::beside::http::ask(&all, "GET", "/nodes", "").status, 503);
-    assert!(docker.line("info").contains(grant));
+    assert!(docker.line("info").contains("Is Manager: false"));
     docker.line("network create own");
     docker.line("network rm own");
 
@@ -68,6 +68,8 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
     docker
         .refuses(&format!("{CREATE} --mount type=bind,src=/,dst=/h roadstead/hello"), "may not use mount=/");
     docker.refuses("node rm --force n1", "must be demoted");
+    docker.refuses("swarm join-token --rotate worker", "needs the role admin");
+    assert_eq!(docker.line("swarm join-token --quiet manager"), "");
     let value = dir.path().join("value");
     std::fs::write(&value, "hidden").expect("the test's directory is writable");
     docker.line(&format!("config create page {}", value.display()));

@@ -87,8 +87,8 @@ fn nodes_jobs_and_services_of_ctl() {
             &format!("service create -d --network host --network ingress {image}"),
             "cannot be combined",
         );
-        docker.refuses("swarm init", "controller init");
-        docker.refuses("swarm leave", "ctl node drain");
+        docker.refuses("swarm init", "already part of a swarm");
+        docker.refuses("swarm leave", "participating as a manager");
     });
 }
 
@@ -103,7 +103,7 @@ fn nodes(dev: &Dev<'_>, docker: &Docker) {
     assert_eq!(docker.json(&["node", "inspect", "self"])[0]["Spec"]["Labels"], json!({}));
     assert!(docker.line("node inspect --pretty self").contains(&name));
     assert!(docker.line("info").contains("Is Manager: true"));
-    docker.refuses(&format!("node promote {name}"), "ctl cluster token --role controller");
+    docker.refuses(&format!("node demote {name}"), "last manager");
     docker.refuses(&format!("node rm {name}"), &name);
 }
 

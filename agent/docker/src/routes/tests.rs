@@ -79,7 +79,6 @@ async fn every_route_is_reached_and_a_read_only_socket_serves_only_these() {
         GET /volumes
         GET /volumes/{name}
         GET /swarm
-        GET /swarm/{verb}
         GET /nodes
         GET /nodes/{name}
         GET /services
@@ -139,8 +138,8 @@ async fn requests_without_a_route_fail_as_docker_s_clients_expect() {
         ("POST /plugins/pull", "501"),
         ("POST /plugins/sshfs/enable", "404 plugin \"sshfs\" not found"),
         ("DELETE /plugins/sshfs", "404 plugin \"sshfs\" not found"),
-        ("POST /swarm/init", "501"),
-        ("POST /swarm/leave", "503 This node is not part of a swarm"),
+        ("POST /swarm/update", "503 This node is not a swarm manager"),
+        ("GET /swarm/unlockkey", "503 This node is not a swarm manager"),
         ("GET /swarm", "503 This node is not a swarm manager"),
         ("POST /secrets/create", "503 This node is not a swarm manager"),
         ("OPTIONS /anything", "200"),

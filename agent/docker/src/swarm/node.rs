@@ -121,17 +121,13 @@ pub(crate) async fn update(
     let node = lookup::node(&cluster, &name).await?;
     check_version(&format!("node {}", node.name), version(&params)?, node.version)?;
     let is_manager = spec::choice("Role", &[("worker", false), ("manager", true)], &asked.role)?;
-    if !asked.role.is_empty() && is_manager != node.is_manager {
-        let why = "a node's role follows its controller; add one with `ctl cluster token --role controller`";
-        return Err(ApiError::BadRequest(why.to_owned()));
-    }
     if !asked.name.is_empty() {
         asked.labels.insert(NAME_LABEL.to_owned(), asked.name);
     }
     let availability = spec::choice("Availability", &AVAILABILITIES, &asked.availability)?;
     let before = own_labels(&node);
     let request = v1::UpdateNodeRequest {
-        node: node.id,
+        node: node.id.clone(),
         availability: (!asked.availability.is_empty()).then_some(availability.into()),
         remove_labels: before.keys().filter(|name| !asked.labels.contains_key(*name)).cloned().collect(),
         set_labels: asked
@@ -141,6 +137,10 @@ pub(crate) async fn update(
             .collect(),
     };
     call!(cluster, steer.update_node(request))?;
+    if !asked.role.is_empty() && is_manager != node.is_manager {
+        let role = v1::SetNodeRoleRequest { node: node.id, manager: is_manager, controller: 0 };
+        call!(cluster, swarm.set_node_role(role))?;
+    }
     Ok(StatusCode::OK)
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     event::Event,
     ids::ClusterId,
-    object::{Cluster, Role, Sealed, Token},
+    object::{Cluster, Role, Sealed, Swarm, Token},
     refusal::Refusal,
     spec::SpecError,
     state::State,
@@ -35,26 +35,37 @@ pub(super) fn bootstrap(
         unlock_key: None,
         lock_changes: 0,
         strict_defaults: false,
+        swarm: Swarm::default(),
     }));
     Ok(vec![Event::ClusterMade(id)])
 }
 
-/// Nodes say that they live every second at the most often, and a lost one is not missed for ever.
 pub(super) fn set_lost_after(state: &mut State, seconds: u32) -> Result<Vec<Event>, Refusal> {
+    check_lost_after(seconds)?;
+    change(state, |cluster| cluster.lost_after_seconds = seconds)
+}
+
+/// Nodes say that they live every second at the most often, and a lost one is not missed for ever.
+pub(super) fn check_lost_after(seconds: u32) -> Result<(), Refusal> {
     if !(3..=300).contains(&seconds) {
         let rule = format!("must be 3 to 300 seconds, not {seconds}");
         return Err(Refusal::Invalid(SpecError { field: "lost_after".into(), rule }));
     }
-    change(state, |cluster| cluster.lost_after_seconds = seconds)
+    Ok(())
+}
+
+pub(super) fn set_absence(state: &mut State, hours: u32) -> Result<Vec<Event>, Refusal> {
+    check_absence(hours)?;
+    change(state, |cluster| cluster.absence_hours = hours)
 }
 
 /// An hour to ten years: certificates of nodes live for a day beside that.
-pub(super) fn set_absence(state: &mut State, hours: u32) -> Result<Vec<Event>, Refusal> {
+pub(super) fn check_absence(hours: u32) -> Result<(), Refusal> {
     if !(1..=87_600).contains(&hours) {
         let rule = format!("must be between one hour and ten years, not {hours} hours");
         return Err(Refusal::Invalid(SpecError { field: "cert_expiry".into(), rule }));
     }
-    change(state, |cluster| cluster.absence_hours = hours)
+    Ok(())
 }
 
 pub(super) fn set_strict_defaults(state: &mut State, strict: bool) -> Result<Vec<Event>, Refusal> {
@@ -76,7 +87,7 @@ pub(super) fn lock_keys(state: &mut State, unlock_key: Option<&Sealed>) -> Resul
     })
 }
 
-fn change(state: &mut State, change: impl FnOnce(&mut Cluster)) -> Result<Vec<Event>, Refusal> {
+pub(super) fn change(state: &mut State, change: impl FnOnce(&mut Cluster)) -> Result<Vec<Event>, Refusal> {
     let missing = || Refusal::NotFound { object: "cluster yet".into() };
     let mut cluster = state.cluster().cloned().ok_or_else(missing)?;
     change(&mut cluster);

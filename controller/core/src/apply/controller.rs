@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use crate::{
+    apply::swarm,
     event::Event,
     generation::Release,
-    object::{Controller, Role, Standing},
+    object::{Controller, Node, Role, Standing},
     refusal::Refusal,
     state::State,
     time::Timestamp,
@@ -13,17 +14,20 @@ use crate::{
 
 /// The most characters of a name or an address.
 const MAX_NAME_LEN: usize = 255;
+/// What the controller of a promoted node understands at least. Roles can be changed before it has said so itself, and
+/// also if it never does.
+const GENERATION_OF_MANAGERS: u32 = 7;
 
 fn bounded(text: &str) -> String {
     text.chars().filter(|c| !c.is_control()).take(MAX_NAME_LEN).collect()
 }
 
-fn find(state: &State, number: u64) -> Result<Controller, Refusal> {
+pub(super) fn find(state: &State, number: u64) -> Result<Controller, Refusal> {
     let found = state.controller(number).map(|controller| Controller::clone(controller));
     found.ok_or_else(|| Refusal::NotFound { object: format!("controller {number}") })
 }
 
-fn put(state: &mut State, controller: Controller) {
+pub(super) fn put(state: &mut State, controller: Controller) {
     state.last_controller = state.last_controller.max(controller.number);
     state.controllers.insert_mut(controller.number, Arc::new(controller));
     state.controllers_changed();
@@ -36,10 +40,25 @@ pub(super) fn admit(
     token_hash: &str,
     at: Timestamp,
 ) -> Result<Vec<Event>, Refusal> {
-    if state.token(token_hash).is_none_or(|token| token.expires <= at || token.role != Role::Controller) {
+    let has_token =
+        state.token(token_hash).is_some_and(|token| token.expires > at && token.role == Role::Controller);
+    let manager = state.nodes().find(|node| node.controller_token.as_deref() == Some(token_hash));
+    let manager = manager.map(|node| Node::clone(node));
+    if !has_token && manager.is_none() {
         return Err(Refusal::TokenUnknown);
     }
+    let node = manager.as_ref().map(|node| node.id);
+    // A node asks again when its controller's join has failed, or its data is lost.
+    let replaced = node.and_then(|node| state.controller_run_by(&node)).map(|controller| controller.number);
+    replaced.map(|number| others_vote(state, number)).transpose()?;
     state.begin();
+    if let Some(number) = replaced {
+        state.controllers.remove_mut(&number);
+    }
+    if let Some(manager) = manager {
+        state.put_node(Node { controller_token: None, ..manager });
+    }
+    let generation = if node.is_some() { GENERATION_OF_MANAGERS } else { 0 };
     // The founder is number 1, whether it has described itself yet or not.
     let number = state.last_controller.max(1) + 1;
     let name = bounded(name);
@@ -53,7 +72,8 @@ pub(super) fn admit(
             standing: Standing::Voter,
             joined_at: at,
             root: String::new(),
-            release: Release::default(),
+            release: Release { generation, ..Release::default() },
+            node,
         },
     );
     Ok(vec![Event::ControllerAdmitted(number)])
@@ -81,9 +101,16 @@ pub(super) fn describe(
             return Ok(Vec::new());
         }
         Ok(controller) => Controller { name, address, root, release, ..controller },
-        Err(_) if number > state.last_controller => {
-            Controller { number, name, address, standing: Standing::Voter, joined_at: at, root, release }
-        }
+        Err(_) if number > state.last_controller => Controller {
+            number,
+            name,
+            address,
+            standing: Standing::Voter,
+            joined_at: at,
+            root,
+            release,
+            node: None,
+        },
         Err(refusal) => return Err(refusal),
     };
     state.begin();
@@ -105,12 +132,16 @@ pub(super) fn stand(state: &mut State, number: u64, standing: Standing) -> Resul
 }
 
 pub(super) fn remove(state: &mut State, number: u64) -> Result<Vec<Event>, Refusal> {
-    find(state, number)?;
+    let removed = find(state, number)?;
     others_vote(state, number)?;
     state.begin();
     state.controllers.remove_mut(&number);
     state.controllers_changed();
-    Ok(vec![Event::ControllerRemoved(number)])
+    // After a recovery the node runs its successor.
+    let node = removed.node.filter(|node| state.controller_run_by(node).is_none());
+    let node = node.and_then(|node| state.node(&node)).map(|node| Node::clone(node));
+    let demoted = node.map(|node| swarm::make_worker(state, node));
+    Ok([Event::ControllerRemoved(number)].into_iter().chain(demoted).collect())
 }
 
 fn others_vote(state: &State, number: u64) -> Result<(), Refusal> {

@@ -23,9 +23,14 @@ pub(super) fn admit(
     token_hash: &str,
     at: Timestamp,
 ) -> Result<Vec<Event>, Refusal> {
-    if state.token(token_hash).is_none_or(|token| token.expires <= at || token.role != Role::Agent) {
-        return Err(Refusal::TokenUnknown);
-    }
+    let expiring = state.token(token_hash).filter(|token| token.expires > at && token.role == Role::Agent);
+    let promoted = match expiring {
+        Some(_) => false,
+        None => state
+            .cluster()
+            .and_then(|cluster| cluster.swarm_token_promotes(token_hash))
+            .ok_or(Refusal::TokenUnknown)?,
+    };
     if state.node(&id).is_some() {
         return Err(Refusal::Exists { object: format!("node {id}") });
     }
@@ -44,6 +49,8 @@ pub(super) fn admit(
         joined_at: at,
         number: 0,
         addresses: Vec::new(),
+        promoted,
+        controller_token: None,
         is_manager: false,
     };
     let node = network::connect_node(state, node);
@@ -122,6 +129,10 @@ pub(super) fn remove(state: &mut State, id: NodeId, force: bool) -> Result<Vec<E
     let Some(node) = state.node(&id) else {
         return Err(Refusal::NotFound { object: format!("node {id}") });
     };
+    if let Some(controller) = state.controller_run_by(&id) {
+        let by = vec![format!("controller {}", controller.number)];
+        return Err(Refusal::InUse { object: format!("node {}", node.name), by });
+    }
     if node.is_ready() && !force {
         return Err(Refusal::NodeUp { name: node.name.clone() });
     }

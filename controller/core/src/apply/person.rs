@@ -109,6 +109,9 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::MoveTasks { service: id, .. } => service("rebalance", service_name(id)),
         Command::RemoveService { id, .. } => service("remove", service_name(id)),
         Command::UpdateNode { id, .. } => plain("update", node(id)),
+        Command::PromoteNode { id, .. } => plain("promote", node(id)),
+        Command::DemoteNode { id } => plain("demote", node(id)),
+        Command::UpdateSwarm { .. } => plain("change", "swarm settings or join tokens".to_owned()),
         Command::RemoveNode { id, .. } => plain("remove", node(id)),
         Command::CreateNetwork { spec, .. } => plain("create", format!("network {}", spec.name)),
         Command::RemoveNetwork { id } | Command::RemoveIngress { id } => {

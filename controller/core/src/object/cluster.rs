@@ -4,7 +4,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{control::LEASE, ids::ClusterId, object::Sealed, time::Timestamp};
+use crate::{
+    control::LEASE,
+    ids::ClusterId,
+    object::{Sealed, Swarm},
+    time::Timestamp,
+};
 
 /// How long a node may be away, unless the operators say otherwise.
 pub const ABSENCE: Duration = Duration::from_secs(90 * 24 * 3600);
@@ -50,6 +55,9 @@ pub struct Cluster {
     /// Tasks of stacks get the strict defaults of other containers, instead of Compose's.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub strict_defaults: bool,
+    /// What `docker swarm` has set.
+    #[serde(default, skip_serializing_if = "Swarm::is_unset")]
+    pub swarm: Swarm,
 }
 
 impl Cluster {
@@ -69,6 +77,13 @@ impl Cluster {
             0 => ABSENCE,
             hours => Duration::from_secs(u64::from(hours) * 3600),
         }
+    }
+
+    /// If this is the hash of a join token that does not expire: whether that admits managers.
+    #[must_use]
+    pub fn swarm_token_promotes(&self, hash: &str) -> Option<bool> {
+        let tokens = [(&self.swarm.worker_token, false), (&self.swarm.manager_token, true)];
+        tokens.into_iter().find_map(|(token, promotes)| (token.as_ref()?.hash == hash).then_some(promotes))
     }
 
     /// Whether the root before this one still counts.

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{generation::Release, time::Timestamp};
+use crate::{generation::Release, ids::NodeId, time::Timestamp};
 
 /// What a controller is to be in Raft's group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,4 +35,7 @@ pub struct Controller {
     /// What it runs.
     #[serde(default)]
     pub release: Release,
+    /// The promoted node whose agent runs it; `None` for one that is a service of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<NodeId>,
 }

@@ -113,7 +113,13 @@ pub struct Node {
     /// Its own on the network `ingress`.
     #[serde(default)]
     pub addresses: Vec<NetworkAddress>,
-    /// Whether a controller runs on its host. Derived from the controllers, so it is not stored.
+    /// Its agent is to run a controller, and its Docker socket acts as the administrator.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub promoted: bool,
+    /// Hash of the token with which that controller may join, until it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub controller_token: Option<String>,
+    /// Whether it is promoted, or a controller runs on its host. Derived, so it is not stored.
     #[serde(skip)]
     pub is_manager: bool,
 }
@@ -138,9 +144,13 @@ impl Node {
         self.is_ready() && self.availability == Availability::Active
     }
 
-    /// Whether this controller runs on its host: they share an address or a name, or only that host can reach it.
+    /// Whether this controller runs on its host: its agent runs it, they share an address or a name, or only that host can
+    /// reach it.
     #[must_use]
     pub fn hosts(&self, controller: &Controller) -> bool {
+        if let Some(node) = controller.node {
+            return node == self.id;
+        }
         let address = host_of(&controller.address);
         let own = [host_of(&self.description.address), &self.description.data_address, &self.name];
         let is_loopback = address.parse().is_ok_and(|address: core::net::IpAddr| address.is_loopback());

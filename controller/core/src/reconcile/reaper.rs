@@ -11,12 +11,14 @@ use crate::{
     time::Timestamp,
 };
 
-/// Finished tasks kept per slot.
+/// Finished tasks kept per slot, unless the cluster has another limit.
 pub const HISTORY: usize = 5;
 
 /// Looks for tasks of one service (or of what is left of it) that can be forgotten.
 pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
     let mut outcome = Outcome::default();
+    let limit = view.state.cluster().and_then(|cluster| cluster.swarm.task_history);
+    let limit = limit.and_then(|limit| limit.try_into().ok()).unwrap_or(HISTORY);
     for slot in view.slots() {
         let replaced = slot.wanted().next().is_some();
         let mut finished: Vec<&Arc<Task>> = Vec::new();
@@ -35,7 +37,7 @@ pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
         }
         // The newest last, as `Slot::newest` orders them: it paces the restarts and is always kept.
         finished.sort_by_key(|task| task.made_in);
-        let surplus = finished.len().saturating_sub(HISTORY);
+        let surplus = finished.len().saturating_sub(limit);
         outcome.changes.extend(finished[..surplus].iter().map(|task| Change::Forget { task: task.id }));
     }
     outcome

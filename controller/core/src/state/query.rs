@@ -57,6 +57,18 @@ impl State {
         number <= self.last_controller && self.controller(number).is_none()
     }
 
+    /// The highest number that a controller has had.
+    #[must_use]
+    pub fn last_controller(&self) -> u64 {
+        self.last_controller
+    }
+
+    /// The controller that a node's agent runs.
+    #[must_use]
+    pub fn controller_run_by(&self, node: &NodeId) -> Option<&Arc<Controller>> {
+        self.controllers().find(|controller| controller.node.as_ref() == Some(node))
+    }
+
     /// All controllers, by number.
     pub fn controllers(&self) -> impl Iterator<Item = &Arc<Controller>> {
         self.controllers.values()

@@ -73,7 +73,14 @@ fn a_leader_whose_clock_is_behind_paces_restarts_and_notices_a_failing_update() 
 
 #[test]
 fn history_is_bounded_per_slot() {
+    assert_eq!(history_after_nine_failures(None), reaper::HISTORY);
+    assert_eq!(history_after_nine_failures(Some(2)), 2);
+}
+
+fn history_after_nine_failures(task_history: Option<u32>) -> usize {
     let mut cluster = Cluster::new(1);
+    let change = Box::new(controller_core::object::SwarmChange { task_history, ..Default::default() });
+    cluster.must(&controller_core::Command::UpdateSwarm { change, at: cluster.now });
     cluster.create(spec("web", 1, 0));
     for _ in 0..9 {
         cluster.run(Duration::from_secs(40));
@@ -83,8 +90,8 @@ fn history_is_bounded_per_slot() {
         agent.doomed.insert(task.id);
     }
     cluster.settle();
-    assert_eq!(cluster.state.tasks().filter(|task| task.state.is_finished()).count(), reaper::HISTORY);
     assert_eq!(cluster.running("web"), 1);
+    cluster.state.tasks().filter(|task| task.state.is_finished()).count()
 }
 
 #[test]

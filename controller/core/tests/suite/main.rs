@@ -14,6 +14,7 @@ mod one_off;
 mod peers;
 mod people;
 mod plans;
+mod promotion;
 mod properties;
 mod refusals;
 mod routes;

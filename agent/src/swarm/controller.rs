@@ -1,0 +1,284 @@
+//! The controller process of a manager. Like the keeper it outlives the agent, which finds it again by the process ID in its
+//! data directory.
+
+use std::ffi::OsStr;
+use std::fs::{self, DirBuilder, File};
+use std::io;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, chown};
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::{Errno, retry_on_intr};
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+use tokio::io::AsyncWriteExt as _;
+use tokio::process::Command;
+use tracing::{info, warn};
+
+use super::Files;
+use super::addresses::Addresses;
+use crate::config::Config;
+
+/// Where the program is looked for, from the agent's own directory: the agent's package has a copy of the same version.
+const PROGRAMS: [&str; 2] = ["../libexec/roadstead/controller", "controller"];
+/// Replaying a long log can take longer; the controller is then left to go on.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// It hands over the leadership first.
+const STOP_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
+/// At this size the log is moved to `controller.log.1`.
+const MAX_LOG_BYTES: u64 = 16 << 20;
+/// The controller's exit code when its address is taken.
+const CANNOT_LISTEN: i32 = 3;
+
+/// Why the controller does not do what it should.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Error {
+    #[error("a manager needs the program `controller`, which is not in {}: install it there", .0.display())]
+    NoProgram(PathBuf),
+    #[error(
+        "there is no user {0} to run the controller as: create it, or change the agent's --controller-user"
+    )]
+    NoUser(String),
+    #[error("cannot run the controller: {0}")]
+    System(#[from] io::Error),
+    #[error("the controller cannot listen on {0}: the port is in use, or the address is not this host's")]
+    Listen(std::net::SocketAddr),
+    /// In its own words.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// How a controller begins.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Begin<'a> {
+    Resume,
+    Init { address_pools: &'a [String] },
+    Join { token: &'a str, controllers: &'a [String] },
+}
+
+/// The controller of one agent, whether it runs or not.
+#[derive(Debug)]
+pub struct Controller {
+    data_dir: PathBuf,
+    log: PathBuf,
+    /// The agent's directory, as of its start: once its file has been replaced, the kernel names it differently.
+    programs: PathBuf,
+    user: Option<String>,
+}
+
+impl Controller {
+    /// Nothing is touched yet.
+    pub fn new(config: &Config) -> Self {
+        let files = Files::new(config);
+        let agent = std::env::current_exe().unwrap_or_default();
+        Self {
+            data_dir: files.path("controller"),
+            log: files.path("controller.log"),
+            programs: agent.parent().map(Path::to_owned).unwrap_or_default(),
+            user: config.controller_user.clone(),
+        }
+    }
+
+    /// Whether this node has a cluster's state or keys.
+    pub(super) fn has_data(&self) -> bool {
+        ["ca/root.pem", "raft"].iter().any(|name| self.data_dir.join(name).exists())
+    }
+
+    /// Whether it waits for the unlock key.
+    pub(super) fn is_locked(&self) -> bool {
+        self.data_dir.join("unlock.sock").exists()
+    }
+
+    pub(super) fn admin_bundle(&self) -> PathBuf {
+        self.data_dir.join("admin")
+    }
+
+    /// Its number in the cluster; `None` if that cannot be read.
+    pub(super) fn number(&self) -> Option<u64> {
+        match fs::read(self.data_dir.join("controller.json")) {
+            Ok(text) => serde_json::from_slice::<serde_json::Value>(&text).ok()?["number"].as_u64(),
+            // The founder has no such file.
+            Err(error) => (error.kind() == io::ErrorKind::NotFound).then_some(1),
+        }
+    }
+
+    /// Its process, if it runs.
+    pub(super) fn pid(&self) -> Option<i32> {
+        let pid = fs::read_to_string(self.data_dir.join("lock")).ok()?.trim().parse().ok()?;
+        // After a reboot the number may be another program's.
+        let line = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+        let words: Vec<_> = line.split(|byte| *byte == 0).map(OsStr::from_bytes).collect();
+        words.windows(2).any(|pair| pair[0] == "--data-dir" && pair[1] == self.data_dir).then_some(pid)
+    }
+
+    /// Whether an upgrade has replaced the program that this process runs.
+    pub(super) fn is_outdated(&self, pid: i32) -> bool {
+        let running = fs::read_link(format!("/proc/{pid}/exe"));
+        running.is_ok_and(|path| path.as_os_str().as_bytes().ends_with(b" (deleted)"))
+            && self.program().is_ok()
+    }
+
+    fn program(&self) -> Result<PathBuf, Error> {
+        let found = PROGRAMS.iter().map(|name| self.programs.join(name)).find(|path| path.is_file());
+        found.ok_or_else(|| Error::NoProgram(self.programs.clone()))
+    }
+
+    /// The program with a subcommand, as the owner of the data directory. That is created if it is missing.
+    fn command(&self, subcommand: Option<&str>) -> Result<Command, Error> {
+        let mut command = Command::new(self.program()?);
+        if !self.data_dir.exists() {
+            let users = fs::read_to_string("/etc/passwd").unwrap_or_default();
+            let find = |name: &String| ids_of(&users, name).ok_or_else(|| Error::NoUser(name.clone()));
+            let (uid, gid) = self.user.as_ref().map(find).transpose()?.unzip();
+            DirBuilder::new().mode(0o700).create(&self.data_dir)?;
+            chown(&self.data_dir, uid, gid)?;
+        }
+        let owner = fs::metadata(&self.data_dir)?;
+        command.uid(owner.uid()).gid(owner.gid()).current_dir("/").env_remove("ROADSTEAD_JOIN_TOKEN");
+        command.args(subcommand).arg("--data-dir").arg(&self.data_dir).stdout(Stdio::null());
+        Ok(command)
+    }
+
+    /// Starts it, and waits until it serves or asks for its unlock key.
+    pub(super) async fn start(
+        &self,
+        begin: Begin<'_>,
+        addresses: &Addresses,
+        name: &str,
+    ) -> Result<(), Error> {
+        let mut command = self.command(match begin {
+            Begin::Resume => None,
+            Begin::Init { .. } => Some("init"),
+            Begin::Join { .. } => Some("join"),
+        })?;
+        let token_file = self.data_dir.join("join-token");
+        match begin {
+            Begin::Resume => {}
+            Begin::Init { address_pools } => {
+                command.args(address_pools.iter().map(|pool| format!("--network-pool={pool}")));
+            }
+            Begin::Join { token, controllers } => {
+                // Every user of the host can read a command line; only its owner can enter this directory.
+                fs::write(&token_file, token)?;
+                chown(&token_file, Some(fs::metadata(&self.data_dir)?.uid()), None)?;
+                command.arg(format!("--token=@{}", token_file.display())).args(controllers);
+            }
+        }
+        command
+            .args([format!("--listen={}", addresses.listen), format!("--advertise={}", addresses.advertise)]);
+        // As in Swarm, a manager that is away stays a manager.
+        command.args([format!("--name={name}").as_str(), "--remove-dead-after=0"]);
+        // A controller that was killed leaves it behind.
+        let _ = fs::remove_file(self.data_dir.join("unlock.sock"));
+        let started = self.spawn(command, addresses).await;
+        // There is one only after a join.
+        let _ = fs::remove_file(token_file);
+        started
+    }
+
+    async fn spawn(&self, mut command: Command, addresses: &Addresses) -> Result<(), Error> {
+        // It says that it is ready as it would to systemd.
+        let name = format!("roadstead-controller-{}-{}", std::process::id(), crate::clock::now_ms());
+        let socket = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&name)?)?;
+        socket.set_nonblocking(true)?;
+        let socket = tokio::net::UnixDatagram::from_std(socket)?;
+        let log = File::options().append(true).create(true).mode(0o600).open(&self.log)?;
+        // In a group of its own, Ctrl-C for the agent does not reach it. While the agent lives, tokio reaps it.
+        command.env("NOTIFY_SOCKET", format!("@{name}")).process_group(0).stdin(Stdio::null()).stderr(log);
+        let mut child = command.spawn()?;
+        let mut message = [0; 16];
+        let why = tokio::select! {
+            ready = socket.recv(&mut message) => {
+                ready?;
+                info!(pid = child.id(), "started the controller");
+                return Ok(());
+            }
+            status = child.wait() => match status?.code() {
+                Some(CANNOT_LISTEN) => return Err(Error::Listen(addresses.listen)),
+                _ => last_line(&fs::read(&self.log)?),
+            },
+            () = tokio::time::sleep(START_TIMEOUT) => {
+                format!("the controller is not ready after {} s; see {}", START_TIMEOUT.as_secs(), self.log.display())
+            }
+        };
+        Err(Error::Failed(why))
+    }
+
+    /// Runs `controller recover` or `controller unlock` to its end.
+    pub(super) async fn run(&self, subcommand: &str, input: &str) -> Result<(), Error> {
+        let mut child =
+            self.command(Some(subcommand))?.stdin(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+        if let Some(mut stdin) = child.stdin.take() {
+            // One that has ended says why below.
+            let _ = stdin.write_all(input.as_bytes()).await;
+        }
+        let output = child.wait_with_output().await?;
+        if output.status.success() { Ok(()) } else { Err(Error::Failed(last_line(&output.stderr))) }
+    }
+
+    /// Stops it, if it runs, and waits until it has exited.
+    pub async fn stop(&self) {
+        if self.signal(Signal::TERM).await.is_err()
+            && let Err(error) = self.signal(Signal::KILL).await
+        {
+            warn!(%error, "cannot stop the controller");
+        }
+    }
+
+    /// Fails if it has not exited in time.
+    async fn signal(&self, signal: Signal) -> io::Result<()> {
+        let Some(pid) = self.pid().and_then(Pid::from_raw) else { return Ok(()) };
+        let waited = tokio::task::spawn_blocking(move || {
+            let process = pidfd_open(pid, PidfdFlags::empty())?;
+            pidfd_send_signal(&process, signal)?;
+            retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&STOP_TIMEOUT)))
+        });
+        match waited.await? {
+            Ok(0) => Err(io::ErrorKind::TimedOut.into()),
+            Ok(_) | Err(Errno::SRCH) => Ok(()),
+            Err(errno) => Err(errno.into()),
+        }
+    }
+
+    /// Kills it, and deletes the cluster's state and keys from this host.
+    pub(super) async fn erase(&self) -> io::Result<()> {
+        self.signal(Signal::KILL).await?;
+        // Under another name first: half of a data directory must never be started.
+        let doomed = self.data_dir.with_extension("removed");
+        let unless_missing = |result: io::Result<()>| match result {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        };
+        unless_missing(tokio::fs::remove_dir_all(&doomed).await)?;
+        unless_missing(tokio::fs::rename(&self.data_dir, &doomed).await)?;
+        unless_missing(tokio::fs::remove_dir_all(&doomed).await)
+    }
+
+    /// Keeps the log bounded.
+    pub(super) fn rotate_log(&self) -> io::Result<()> {
+        if fs::metadata(&self.log).is_ok_and(|log| log.len() > MAX_LOG_BYTES) {
+            fs::copy(&self.log, self.log.with_extension("log.1"))?;
+            File::options().write(true).open(&self.log)?.set_len(0)?;
+        }
+        Ok(())
+    }
+}
+
+fn last_line(output: &[u8]) -> String {
+    String::from_utf8_lossy(output)
+        .lines()
+        .last()
+        .unwrap_or("the controller ended without a message")
+        .to_owned()
+}
+
+/// The user ID and group ID of a user in the text of `/etc/passwd`.
+fn ids_of(users: &str, name: &str) -> Option<(u32, u32)> {
+    let line = users.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?;
+    let mut numbers = line.split(':').skip(1).map(str::parse);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}

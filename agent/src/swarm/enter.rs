@@ -1,0 +1,313 @@
+//! `init` and `join`. Both end with the node ready in its cluster, or with the host as it was.
+
+use std::net::{IpAddr, TcpListener};
+use std::time::Duration;
+
+use agent_engine::network::host_address;
+use proto::v1::controllers_client::ControllersClient;
+use proto::v1::key_lock_client::KeyLockClient;
+use proto::v1::node::Availability;
+use proto::v1::node_entry_client::NodeEntryClient;
+use proto::v1::swarm_client::SwarmClient;
+use proto::v1::{self, NodeOptions};
+use tokio::time::{sleep, timeout};
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+use tracing::{info, warn};
+
+use super::addresses::{self, Addresses};
+use super::controller::Begin;
+use super::service::{connect, failed, in_time};
+use super::{Running, Shared};
+use crate::identity::store::read_admin;
+use crate::identity::{Identity, JoinError, JoinToken, join};
+use crate::tls::DialError;
+
+/// For the first session, and for a new controller to get its vote.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+const POLL: Duration = Duration::from_millis(25);
+const MAX_CONTROLLERS: usize = 16;
+/// Swarm's default pool. The network `ingress` is then taken from the controller's own default, which lies within it.
+const SWARM_POOL: &str = "10.0.0.0/8";
+
+impl Shared {
+    pub(super) async fn init(
+        &self,
+        request: v1::InitClusterRequest,
+    ) -> Result<v1::InitClusterResponse, Status> {
+        let running = &mut *self.running.lock().await;
+        let asked = request.node.clone().unwrap_or_default();
+        let is_recovery = request.force_new_cluster && self.controller.has_data();
+        if !is_recovery {
+            self.check_alone(running.as_ref())?;
+        }
+        let addresses = self.choose(&asked, None).await?;
+        let node_id = match is_recovery {
+            true => self.force_new_cluster(running, &addresses).await?,
+            false => {
+                let listener = self.begin(&addresses)?;
+                let founded = self.found(request, &addresses).await;
+                self.complete(running, founded, listener).await?
+            }
+        };
+        Ok(v1::InitClusterResponse {
+            node_id,
+            local_address: addresses.local(),
+            advertised_address: addresses.advertise,
+            admin_bundle: self.controller.admin_bundle().display().to_string(),
+        })
+    }
+
+    pub(super) async fn join(
+        &self,
+        request: v1::JoinClusterRequest,
+    ) -> Result<v1::JoinClusterResponse, Status> {
+        let running = &mut *self.running.lock().await;
+        self.check_alone(running.as_ref())?;
+        let asked = request.node.unwrap_or_default();
+        let token: JoinToken = request
+            .token
+            .parse()
+            .map_err(|why| Status::invalid_argument(format!("invalid join token: {why}")))?;
+        let controllers: Result<Vec<_>, _> =
+            request.controllers.iter().map(|text| addresses::remote(text, &asked)).collect();
+        let controllers = controllers.map_err(Status::invalid_argument)?;
+        let Some(first) = controllers.first().filter(|_| controllers.len() <= MAX_CONTROLLERS) else {
+            return Err(Status::invalid_argument(format!(
+                "joining needs the addresses of 1 to {MAX_CONTROLLERS} managers"
+            )));
+        };
+        let resolved = tokio::net::lookup_host(first.as_str()).await.ok().and_then(|mut found| found.next());
+        let addresses = self.choose(&asked, resolved.map(|address| address.ip())).await?;
+        let listener = self.begin(&addresses)?;
+        let joined = self.enter(&controllers, &token, asked.availability(), &addresses).await;
+        let node_id = self.complete(running, joined, listener).await?;
+        Ok(v1::JoinClusterResponse { node_id, is_manager: self.controller.has_data() })
+    }
+
+    fn check_alone(&self, running: Option<&Running>) -> Result<(), Status> {
+        if running.is_some() || self.controller.has_data() {
+            return Err(Status::already_exists(
+                "this node is already in a cluster; leave that first: ctl cluster leave",
+            ));
+        }
+        Ok(())
+    }
+
+    async fn choose(&self, asked: &NodeOptions, toward: Option<IpAddr>) -> Result<Addresses, Status> {
+        let host = host_address::all().await.map_err(|error| failed(crate::error::describe(&error)))?;
+        Addresses::choose(asked, &self.parts.config, &host, addresses::routed(toward))
+            .map_err(Status::invalid_argument)
+    }
+
+    /// Takes the port of the node's API.
+    fn listen(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
+        let address = addresses.node.as_ref().map_or(self.parts.config.listen, |node| node.listen);
+        crate::preflight::bind(address).map_err(failed)
+    }
+
+    fn begin(&self, addresses: &Addresses) -> Result<TcpListener, Status> {
+        let listener = self.listen(addresses)?;
+        self.files.begin().map_err(failed)?;
+        Ok(listener)
+    }
+
+    /// Starts the session of a node that has been admitted, and returns its ID. After any failure, erases all of it.
+    async fn complete(
+        &self,
+        running: &mut Option<Running>,
+        admitted: Result<Identity, Status>,
+        listener: TcpListener,
+    ) -> Result<String, Status> {
+        let outcome = async {
+            let identity = admitted?;
+            let node_id = identity.node_id.clone();
+            self.parts.store.save(&identity).map_err(failed)?;
+            *running = Some(self.start(Some(identity), Some(listener)));
+            self.wait_for_session().await?;
+            self.files.finish().map_err(failed)?;
+            info!(node = node_id, "joined");
+            Ok(node_id)
+        };
+        let outcome: Result<String, Status> = outcome.await;
+        if outcome.is_err() {
+            if running.is_some() && self.controller.has_data() {
+                self.step_down().await;
+            }
+            self.disconnect(running).await;
+            if let Err(status) = self.erase().await {
+                warn!(error = status.message(), "cannot clean up after a failed join; the next start will");
+            }
+        }
+        outcome
+    }
+
+    pub(super) async fn wait_for_session(&self) -> Result<(), Status> {
+        let mut link = self.parts.link.subscribe();
+        let waited = timeout(READY_TIMEOUT, link.wait_for(|link| link.connected)).await.map(drop);
+        waited.map_err(|_| {
+            Status::unavailable("this node got no session with a manager; its agent's log says why")
+        })
+    }
+
+    /// Starts the first controller, and has it admit this node.
+    async fn found(
+        &self,
+        request: v1::InitClusterRequest,
+        addresses: &Addresses,
+    ) -> Result<Identity, Status> {
+        self.files.save_addresses(addresses).map_err(failed)?;
+        let mut pools = request.networks.clone().unwrap_or_default().address_pools;
+        let is_range = |pool: &str| pool.parse().is_ok_and(|range: ipnet::Ipv4Net| range == range.trunc());
+        if let Some(pool) = pools.iter().find(|pool| !is_range(pool)) {
+            return Err(Status::invalid_argument(format!(
+                "invalid address pool {pool:.100?}: expected a range such as 10.20.0.0/16"
+            )));
+        }
+        pools.retain(|pool| pool != SWARM_POOL);
+        self.start_controller(Begin::Init { address_pools: &pools }, addresses).await?;
+        let admin = read_admin(&self.controller.admin_bundle(), addresses.local()).map_err(failed)?;
+        let admin = connect(&admin).await?;
+        let mut swarm = SwarmClient::new(admin.clone());
+        let settings = v1::UpdateSwarmRequest {
+            version: 0,
+            settings: request.settings,
+            networks: request.networks,
+            rotate_worker_token: true,
+            rotate_manager_token: true,
+        };
+        in_time(swarm.update_swarm(settings)).await?;
+        let token = in_time(swarm.show_join_tokens(v1::ShowJoinTokensRequest {})).await?.worker;
+        let identity = self.certificate(&[addresses.local()], &token.parse().map_err(failed)?).await?;
+        complete_join(connect(&identity).await?, request.node.unwrap_or_default().availability()).await?;
+        let role = v1::SetNodeRoleRequest { node: identity.node_id.clone(), manager: true, controller: 1 };
+        in_time(swarm.set_node_role(role)).await?;
+        if request.autolock {
+            let lock = v1::LockKeysRequest { locked: true, another_key: false };
+            in_time(KeyLockClient::new(admin).lock_keys(lock)).await?;
+        }
+        Ok(identity)
+    }
+
+    /// Has a cluster admit this node, and its controller if the token is for a manager.
+    async fn enter(
+        &self,
+        controllers: &[String],
+        token: &JoinToken,
+        availability: Availability,
+        addresses: &Addresses,
+    ) -> Result<Identity, Status> {
+        self.files.save_addresses(addresses).map_err(failed)?;
+        let identity = self.certificate(controllers, token).await?;
+        let channel = connect(&identity).await?;
+        let entered = async {
+            if complete_join(channel.clone(), availability).await? {
+                self.join_controller(&identity).await?;
+                self.wait_for_vote(channel.clone(), addresses).await?;
+            }
+            Ok::<(), Status>(())
+        };
+        let Err(status) = entered.await else { return Ok(identity) };
+        if let Err(left) = in_time(NodeEntryClient::new(channel).cancel_join(v1::CancelJoinRequest {})).await
+        {
+            warn!(
+                node = identity.node_id,
+                error = left.message(),
+                "the cluster still lists the node whose join failed"
+            );
+        }
+        Err(status)
+    }
+
+    /// The node's certificate, from the first controller that answers.
+    async fn certificate(&self, controllers: &[String], token: &JoinToken) -> Result<Identity, Status> {
+        let mut status = Status::unavailable("no manager was named");
+        for address in controllers {
+            let joining = timeout(READY_TIMEOUT, join::join(address, token, &self.parts.node.name)).await;
+            status = match joining {
+                Ok(Ok(identity)) => return Ok(identity),
+                Ok(Err(JoinError::Refused(_))) => {
+                    return Err(Status::invalid_argument(
+                        "A valid join token is necessary to join this cluster: this one is unknown, expired or was rotated",
+                    ));
+                }
+                Ok(Err(error @ JoinError::Dial(DialError::Untrusted { .. }))) => {
+                    Status::invalid_argument(error.to_string())
+                }
+                Ok(Err(error)) => Status::unavailable(error.to_string()),
+                Err(_) => Status::unavailable(format!("the manager at {address} did not answer")),
+            };
+        }
+        Err(status)
+    }
+
+    /// A controller gets its vote once the leader has reached it.
+    async fn wait_for_vote(&self, channel: Channel, addresses: &Addresses) -> Result<(), Status> {
+        let number = self.controller.number();
+        let votes = |one: &v1::Controller| {
+            Some(one.number) == number && ["voter", "leader"].contains(&one.status.as_str())
+        };
+        let mut client = ControllersClient::new(channel);
+        let polling = async {
+            while !client
+                .list_controllers(v1::ListControllersRequest {})
+                .await
+                .is_ok_and(|list| list.get_ref().controllers.iter().any(votes))
+            {
+                sleep(POLL).await;
+            }
+        };
+        timeout(READY_TIMEOUT, polling).await.map_err(|_| {
+            let address = &addresses.advertise;
+            Status::unavailable(format!("the other managers cannot reach this one at {address}: check the advertise address and the firewall"))
+        })
+    }
+
+    /// Goes on as the only manager, at new addresses. Services and tasks stay.
+    async fn force_new_cluster(
+        &self,
+        running: &mut Option<Running>,
+        addresses: &Addresses,
+    ) -> Result<String, Status> {
+        let missing =
+            || failed("this node's certificate is missing: restore the whole of the agent's data directory");
+        let mut identity = self.parts.store.load().map_err(failed)?.ok_or_else(missing)?;
+        self.controller.stop().await;
+        // After a refusal the controller is started again as it was.
+        if identity.controllers.len() > 1 {
+            self.controller
+                .run("recover", "")
+                .await
+                .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        }
+        self.disconnect(running).await;
+        identity.controller = addresses.local();
+        identity.controllers = vec![addresses.advertise.clone()];
+        let saved = self.files.save_addresses(addresses).and_then(|()| self.parts.store.save(&identity));
+        // The session's server closes its port in a task of its own.
+        sleep(POLL * 4).await;
+        let (listener, listening) = match self.listen(addresses) {
+            Ok(listener) => (Some(listener), Ok(())),
+            Err(status) => (None, Err(status)),
+        };
+        let started = self.start_controller(Begin::Resume, addresses).await;
+        *running = Some(self.start(Some(identity.clone()), listener));
+        saved.map_err(failed).and(listening).and(started)?;
+        if !self.controller.is_locked() {
+            self.wait_for_session().await?;
+        }
+        Ok(identity.node_id)
+    }
+}
+
+/// Whether the node is a manager.
+async fn complete_join(channel: Channel, availability: Availability) -> Result<bool, Status> {
+    let request = v1::CompleteJoinRequest { availability: availability.into() };
+    match in_time(NodeEntryClient::new(channel).complete_join(request)).await {
+        // An older controller has only workers.
+        Err(status) if status.code() == Code::Unimplemented && availability == Availability::Active => {
+            Ok(false)
+        }
+        answer => Ok(answer?.is_manager),
+    }
+}

@@ -1,0 +1,145 @@
+//! `ctl cluster init`, `join` and `leave`: the agent of this host enters or leaves a cluster, and on a manager runs the
+//! controller.
+
+use std::path::Path;
+
+use proto::v1::local_cluster_client::LocalClusterClient;
+use proto::v1::{
+    InitClusterRequest, InitClusterResponse, JoinClusterRequest, LeaveClusterRequest, NodeOptions,
+};
+
+use crate::context::{self, Config, Context};
+use crate::error::CommandError;
+use crate::global::Global;
+use crate::output::{self, Format};
+use crate::{client, cmd};
+
+/// The context that `init` writes.
+const CONTEXT: &str = "local";
+
+/// The addresses of this host in the cluster.
+#[derive(Debug, clap::Args)]
+pub struct Addresses {
+    /// Address or interface at which other hosts reach this one [default: the one that routes to the cluster,
+    /// or that of the default route]
+    #[arg(long, alias = "advertise-addr", value_name = "IP|INTERFACE[:PORT]")]
+    advertise: Option<String>,
+    /// Address on which the controller listens while this host is a manager [default: 0.0.0.0:7443]
+    #[arg(long, alias = "listen-addr", value_name = "IP|INTERFACE[:PORT]")]
+    listen: Option<String>,
+}
+
+impl From<Addresses> for NodeOptions {
+    fn from(addresses: Addresses) -> Self {
+        Self {
+            listen_address: addresses.listen.unwrap_or_default(),
+            advertise_address: addresses.advertise.unwrap_or_default(),
+            ..Self::default()
+        }
+    }
+}
+
+/// The options of `init`.
+#[derive(Debug, clap::Args)]
+pub struct Init {
+    #[command(flatten)]
+    addresses: Addresses,
+    /// On a manager whose cluster has lost its quorum for good: keep the cluster's state, and go on as its only
+    /// manager
+    #[arg(long)]
+    force_new_cluster: bool,
+}
+
+/// The options of `join`.
+#[derive(Debug, clap::Args)]
+pub struct Join {
+    /// Join token from `ctl cluster token` or `docker swarm join-token` (or set ROADSTEAD_JOIN_TOKEN)
+    #[arg(long, env = "ROADSTEAD_JOIN_TOKEN", hide_env = true)]
+    token: String,
+    /// Addresses of the cluster's controllers
+    #[arg(required = true, value_name = "HOST:PORT")]
+    controllers: Vec<String>,
+    #[command(flatten)]
+    addresses: Addresses,
+}
+
+async fn agent(global: &Global) -> Result<LocalClusterClient<client::Host>, CommandError> {
+    cmd::host(global).await.map(LocalClusterClient::new)
+}
+
+fn print_node(global: &Global, node_id: &str) {
+    match global.output {
+        Format::Json => output::json(&serde_json::json!({ "node_id": node_id })),
+        Format::Table => output::line(node_id),
+    }
+}
+
+pub(super) async fn init(global: &Global, args: Init) -> Result<(), CommandError> {
+    let request = InitClusterRequest {
+        node: Some(args.addresses.into()),
+        force_new_cluster: args.force_new_cluster,
+        ..InitClusterRequest::default()
+    };
+    let made = agent(global).await?.init_cluster(request).await?.into_inner();
+    print_node(global, &made.node_id);
+    let address = &made.advertised_address;
+    output::note("this host is the manager of the cluster; to add another, run there:");
+    output::note(&format!(
+        "  ctl cluster join --token TOKEN {address}   # TOKEN from `ctl cluster token` here"
+    ));
+    if let Err(error) = remember(global, &made) {
+        output::note(&format!("warning: no context was saved for the cluster: {error}"));
+    }
+    Ok(())
+}
+
+/// Makes the new cluster the current context. Over ssh, `ctl` on the manager finds it by itself.
+fn remember(global: &Global, made: &InitClusterResponse) -> Result<(), CommandError> {
+    if global.agent_socket.is_none() && Config::known()?.ssh(global.context.as_deref())?.is_some() {
+        return Ok(());
+    }
+    let bundle = Path::new(&made.admin_bundle);
+    let local = Context {
+        controllers: vec![made.local_address.clone()],
+        root: bundle.join("root.pem"),
+        cert: bundle.join("cert.pem"),
+        key: bundle.join("key.pem"),
+        agent: Some(cmd::agent_socket(global)?),
+    };
+    let path = context::path()?;
+    let mut config = Config::load(&path)?;
+    // A context of that name for another cluster is kept.
+    let is_free = |name: &String| config.contexts.get(name).is_none_or(|known| known.cert == local.cert);
+    let numbered = (2..).map(|number: u32| format!("{CONTEXT}-{number}"));
+    let name = std::iter::once(CONTEXT.to_owned()).chain(numbered).find(is_free).unwrap_or_default();
+    config.contexts.insert(name.clone(), local);
+    config.current = name;
+    config.save(&path)
+}
+
+pub(super) async fn join(global: &Global, args: Join) -> Result<(), CommandError> {
+    let node = Some(args.addresses.into());
+    let request = JoinClusterRequest { node, controllers: args.controllers, token: args.token };
+    let joined = agent(global).await?.join_cluster(request).await?.into_inner();
+    print_node(global, &joined.node_id);
+    output::note(&format!(
+        "this host joined the cluster as a {}",
+        if joined.is_manager { "manager" } else { "worker" }
+    ));
+    Ok(())
+}
+
+pub(super) async fn leave(global: &Global, force: bool) -> Result<(), CommandError> {
+    agent(global).await?.leave_cluster(LeaveClusterRequest { force }).await?;
+    output::note("this host has left the cluster; its volumes and images stay");
+    // The certificate of the context that `init` wrote went with the controller's data.
+    let Ok(path) = context::path() else { return Ok(()) };
+    let mut config = Config::load(&path)?;
+    let is_gone =
+        |known: &Context| known.cert.ends_with("swarm/controller/admin/cert.pem") && !known.cert.exists();
+    if config.contexts.get(&config.current).is_some_and(is_gone) {
+        config.contexts.remove(&std::mem::take(&mut config.current));
+        config.save(&path)?;
+    }
+    Ok(())
+}
