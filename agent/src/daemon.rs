@@ -28,6 +28,7 @@ use crate::fabric::Fabric;
 use crate::hello::{self, HelloError};
 use crate::identity::store::{Store, StoreError};
 use crate::identity::{Identity, JoinError};
+use crate::peer::copies;
 use crate::preflight::{self, Obstacle};
 use crate::publish::Publisher;
 use crate::report::Reports;
@@ -209,6 +210,7 @@ async fn serve(
     let mut parts = JoinSet::new();
     parts.spawn(done(publisher.follow(stop.clone())));
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
+    parts.spawn(done(copies::keep(engine.clone(), neighbours.clone(), link_seen.clone(), stop.clone())));
     let builder = agent_build::Builder::new(engine.clone());
     let api = Api { engine: engine.clone(), builder, fetcher, link: link_seen, shutdown: shutdown.clone() };
     let socket = config.agent_socket();

@@ -5,6 +5,7 @@
 //! session ── ServicePeers ──► Neighbours ── of a service ──► pull ──► remote ── GetLayer ──► another node's share
 //! ```
 
+pub mod copies;
 mod pace;
 mod remote;
 pub mod share;
@@ -14,7 +15,7 @@ use std::sync::Arc;
 
 use agent_engine::image::{Peer, Peers};
 use parking_lot::{Mutex, MutexGuard};
-use proto::v1::{PeerNode, ServicePeers};
+use proto::v1::{ClusterImages, PeerNode, ServicePeers};
 use tokio::sync::watch;
 
 pub(crate) use self::remote::dial;
@@ -36,6 +37,8 @@ struct Shared {
     identity: Mutex<Option<watch::Receiver<Arc<Identity>>>>,
     /// By service, the one heard of last at the end.
     services: Mutex<VecDeque<ServicePeers>>,
+    /// The distributed images that the cluster needs; `None` until a controller has said.
+    images: watch::Sender<Option<Arc<ClusterImages>>>,
 }
 
 impl Neighbours {
@@ -54,6 +57,13 @@ impl Neighbours {
         }
         let surplus = services.len().saturating_sub(SERVICES);
         services.drain(..surplus);
+    }
+
+    /// Takes what the controller said of distributed images, if anything.
+    pub fn tell_images(&self, images: Option<ClusterImages>) {
+        if let Some(images) = images {
+            self.0.images.send_replace(Some(Arc::new(images)));
+        }
     }
 
     /// Whom to ask for the image of a service. Connections are made when somebody is asked, and last for one pull.

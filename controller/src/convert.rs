@@ -21,7 +21,7 @@ use controller_core::SpecError;
 
 pub use self::{assignment::assignments, node::statuses};
 pub(crate) use self::{
-    assignment::peers,
+    assignment::{peer, peers},
     fabric::{fabric, fabric_network},
     file::{file, file_kind},
     network::{addresses, network, network_spec},

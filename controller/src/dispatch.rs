@@ -16,6 +16,7 @@
 
 mod container;
 mod floating;
+mod images;
 mod inbound;
 mod managers;
 mod outbound;

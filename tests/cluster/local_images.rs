@@ -221,17 +221,35 @@ fn a_machine_outside_the_cluster_sends_each_layer_once() {
     laptop.stop();
     rig.lose("n0");
     check_damage(&rig, &text(&second, "reference"));
-    rig.controller.ctl(&[
-        "service",
-        "create",
-        "--name",
-        "web",
-        "--replicas",
-        "2",
-        &text(&second, "reference"),
-    ]);
+    check_upkeep(&rig, &text(&first, "reference"), &text(&second, "reference"));
+    rig.controller.ctl(&["service", "scale", "web=2"]);
     rig.runs(&["n1", "n2"], "two");
     rig.controller.ctl(&["service", "rm", "web"]);
+}
+
+/// Only n1 has the two images, and no task runs. They are copied to n2 and survive a prune while `web` can return to them.
+fn check_upkeep(rig: &Rig<'_>, first: &str, second: &str) {
+    let wait_until_on_both = |image: &str, is_wanted: bool| {
+        for node in ["n1", "n2"] {
+            wait::until(&format!("{node} has {image}: {is_wanted}"), SOON, || {
+                let found = rig.controller.attempt(&["image", "inspect", "--node", node, image]);
+                if found.status.success() == is_wanted { Ok(()) } else { Err(programs::said(&found)) }
+            });
+        }
+    };
+    rig.controller.ctl(&["service", "create", "--name", "web", "--replicas", "0", first]);
+    rig.controller.ctl(&["service", "update", "--image", second, "web"]);
+    wait_until_on_both(first, true);
+    wait_until_on_both(second, true);
+    let pruned = rig.controller.json(&["image", "prune", "--all", "--force", "--node", "n2"]);
+    assert!(!pruned.to_string().contains("shop-web"), "{pruned}");
+    for revision in 0..9 {
+        rig.controller.ctl(&["service", "update", "-d", "--env-add", &format!("REVISION={revision}"), "web"]);
+    }
+    let third = format!("cluster.invalid/shop-web@sha256:{:064}", 3);
+    rig.controller.ctl(&["service", "update", "--image", &third, "web"]);
+    wait_until_on_both(first, false);
+    rig.controller.ctl(&["service", "rollback", "web"]);
 }
 
 /// An operator may distribute images, a viewer may not.

@@ -3,8 +3,8 @@
 //! shared with the other nodes.
 //!
 //! A client lists an image's blobs where it was built ([`Images::shipment`]) and has a few nodes store it (`receive.rs`).
-//! Those keep it until it is removed. Any other node pulls it from whoever has it (`pull/from_nodes.rs`), and may drop
-//! that copy when its disk fills.
+//! Any other node pulls it from whoever has it (`pull/from_nodes.rs`), and may drop that copy when its disk fills. The
+//! controller says which images are still needed (`pins.rs`), and which nodes replace lost copies (`replicate.rs`).
 
 use std::collections::BTreeSet;
 use std::io::Read as _;
@@ -17,9 +17,12 @@ use crate::content::{ContentError, Digest};
 use crate::store::{ImageRecord, Origin};
 use crate::{Images, Inner, PullError, Reference, graph};
 
+pub use self::pins::Pins;
 pub use self::receive::Receiving;
 
+mod pins;
 mod receive;
+mod replicate;
 
 /// The registry in references to images of the cluster.
 pub(crate) const DOMAIN: &str = "cluster.invalid";

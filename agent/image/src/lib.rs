@@ -44,7 +44,7 @@ use self::unpack::Unpacker;
 
 pub use self::build_cache::{CacheFilter, CachedStep};
 pub use self::catalogue::{ImageFilter, ImageSummary, VariantSummary};
-pub use self::cluster::{Blob, Receiving, Shipment};
+pub use self::cluster::{Blob, Pins, Receiving, Shipment};
 pub use self::collect::{InUse, Reclaimed};
 pub use self::commit::NewImage;
 pub use self::config::ImageConfig;
@@ -167,6 +167,8 @@ struct Parts {
     unfinished: Unfinished,
     /// What steps of builds have made.
     builds: BuildCache,
+    /// The distributed images that the cluster needs.
+    pins: Mutex<Pins>,
     /// What is relied on without a record.
     leases: Leases,
     /// When containers were last made of a manifest or removed, in milliseconds since 1970, since the agent's start.
@@ -208,6 +210,7 @@ impl Images {
             arrivals: Arrivals::default(),
             unfinished: Unfinished::new(records),
             builds: BuildCache::new(records),
+            pins: Mutex::default(),
             leases: Leases::default(),
             used: Mutex::default(),
             waits_for_containers: AtomicBool::new(false),

@@ -27,7 +27,7 @@ use super::store::{ImageRecord, Origin};
 use super::{Image, Inner, PullError, Reference};
 
 mod attestation;
-mod from_nodes;
+pub(crate) mod from_nodes;
 mod layer;
 pub(super) mod progress;
 pub(super) mod share;

@@ -127,7 +127,7 @@ impl Images {
     }
 
     /// Removes the images without a name that no container uses, with `all` those with names, too; then everything
-    /// that nothing refers to.
+    /// that nothing refers to. Distributed images that the cluster needs stay.
     ///
     /// # Errors
     /// When the store cannot be read or written; what was removed before is gone.
@@ -140,7 +140,8 @@ impl Images {
     ) -> Result<(Vec<Removal>, Reclaimed), PullError> {
         let mut removed = Vec::new();
         for image in self.summaries(filter, false).await? {
-            if all || image.names.is_empty() {
+            let is_pinned = image.names.iter().any(|name| self.is_pinned(name));
+            if (all || image.names.is_empty()) && !is_pinned {
                 removed.extend(self.forget(&image.id, all, users).await?.0);
             }
         }
@@ -207,7 +208,10 @@ impl Images {
         for record in self.inner.store.records().await? {
             let used = self.used().get(&record.manifest).copied().unwrap_or_default();
             let since = used.max(record.named_at_ms);
-            let can_go = record.origin == Origin::Registry || record.name.is_none();
+            let can_go = record
+                .name
+                .as_ref()
+                .is_none_or(|name| record.origin == Origin::Registry && !self.is_held(name));
             let entry = last.entry(record.id().clone()).or_insert(Some(0));
             *entry = entry.filter(|_| can_go).map(|other| other.max(since));
         }

@@ -185,6 +185,7 @@ async fn apply(
         session.renew.notify_one();
     }
     session.neighbours.tell(std::mem::take(&mut assignments.peers));
+    session.neighbours.tell_images(assignments.images.take());
     let data_port = assignments.managers.as_ref().map(|managers| managers.data_port);
     if let Some(managers) = assignments.managers.take() {
         let addresses = managers.controllers.iter().map(|controller| controller.address.clone());

@@ -33,6 +33,7 @@ pub mod floating;
 pub mod forecast;
 pub mod generation;
 pub mod ids;
+pub mod images;
 pub mod object;
 pub mod one_off;
 pub mod peers;

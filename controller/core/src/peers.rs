@@ -15,9 +15,9 @@ use crate::{
 /// each asks the registry no more often.
 const MAX_PEERS: usize = 32;
 /// Nodes that are named for an image of the cluster; an agent asks no more than these.
-const MAX_CLUSTER_PEERS: usize = 64;
+pub(crate) const MAX_CLUSTER_PEERS: usize = 64;
 /// The registry in references to images that were distributed to the cluster.
-const CLUSTER: &str = "cluster.invalid";
+pub(crate) const CLUSTER: &str = "cluster.invalid";
 /// Tasks of one service that are looked at, history included.
 const LOOKED_AT: usize = 1024;
 

@@ -19,6 +19,7 @@ pub fn assignments(diff: &AssignmentDiff, applies_to: Option<String>, results_in
         remove: diff.remove.iter().map(ToString::to_string).collect(),
         floating: None,
         peers: Vec::new(),
+        images: None,
         fabric: None,
         managers: None,
         renew: false,
@@ -28,16 +29,16 @@ pub fn assignments(diff: &AssignmentDiff, applies_to: Option<String>, results_in
 
 /// Who can have the images of services from each other.
 pub(crate) fn peers(services: BTreeMap<ServiceId, Vec<ImagePeer>>) -> Vec<v1::ServicePeers> {
-    let node = |peer: ImagePeer| v1::PeerNode {
-        node_id: peer.node.to_string(),
-        address: peer.address,
-        has_image: peer.has_image,
-    };
     let service = |(id, peers): (ServiceId, Vec<ImagePeer>)| v1::ServicePeers {
         service_id: id.to_string(),
-        nodes: peers.into_iter().map(node).collect(),
+        nodes: peers.into_iter().map(peer).collect(),
     };
     services.into_iter().map(service).collect()
+}
+
+/// A node that can be asked for an image.
+pub(crate) fn peer(peer: ImagePeer) -> v1::PeerNode {
+    v1::PeerNode { node_id: peer.node.to_string(), address: peer.address, has_image: peer.has_image }
 }
 
 fn one(assignment: &Assignment) -> v1::TaskAssignment {

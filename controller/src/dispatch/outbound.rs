@@ -10,6 +10,7 @@ use controller_core::peers::image_peers;
 use controller_core::{NodeId, State};
 use proto::v1::{self, session_response::Message as Down};
 
+use super::images;
 use super::routing::Told;
 use super::session::Sender;
 use crate::ca::{Ca, wanted_roots};
@@ -25,6 +26,7 @@ pub(super) async fn run(
     context: &Context,
     node: NodeId,
     serial: u64,
+    images: images::Latest,
     sender: &Sender,
 ) -> Result<(), ApiError> {
     let mut changes = context.store.changes();
@@ -37,6 +39,7 @@ pub(super) async fn run(
         floating: v1::FloatingPlan::default(),
         managers: None,
         sent: None,
+        images: images::Told::new(images),
         routing: Told::default(),
     };
     loop {
@@ -71,6 +74,7 @@ struct Chain {
     managers: Option<v1::Managers>,
     /// What the agent knows, and the State that it follows from.
     sent: Option<(AssignmentSet, State)>,
+    images: images::Told,
     routing: Told,
 }
 
@@ -78,6 +82,7 @@ impl Chain {
     /// The message that brings the agent to `state`; none when it is there.
     fn next(&mut self, state: State) -> Option<v1::Assignments> {
         let floating = super::floating::next(&mut self.floating, &state, &self.node);
+        let images = self.images.next(&state, &self.node);
         let renew = self.renew(&state);
         let routing = self.routing.next(&self.ca, &state, &self.node);
         let managers = Some(super::managers::for_node(&state, &self.node));
@@ -99,11 +104,12 @@ impl Chain {
         };
         let is_news =
             applies_to.is_none() || !diff.is_empty() || !fabric.is_empty() || renew || routing.is_some();
-        let message = (is_news || floating.is_some() || has_other_managers).then(|| {
+        let message = (is_news || floating.is_some() || images.is_some() || has_other_managers).then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
             registry_login::lend(&self.ca, &diff, &mut message);
             file_value::lend(&self.ca, &diff, &mut message);
             message.floating = floating;
+            message.images = images;
             message.renew = renew;
             message.managers = self.managers.clone().filter(|_| has_other_managers);
             message.routing = routing;

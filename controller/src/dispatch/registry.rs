@@ -7,6 +7,8 @@ use controller_core::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
+use super::images::Latest;
+
 #[derive(Debug)]
 struct Current {
     serial: u64,
@@ -22,7 +24,10 @@ struct Table {
 
 /// The sessions of this controller.
 #[derive(Debug, Default)]
-pub(super) struct Sessions(Mutex<Table>);
+pub(super) struct Sessions {
+    table: Mutex<Table>,
+    images: Latest,
+}
 
 /// A session's place in the table; leaves it when dropped.
 #[derive(Debug)]
@@ -45,7 +50,7 @@ impl Sessions {
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
-        self.0.lock()
+        self.table.lock()
     }
 }
 
@@ -53,6 +58,11 @@ impl Registration {
     /// Different for each session of this controller.
     pub(super) fn serial(&self) -> u64 {
         self.serial
+    }
+
+    /// The distributed images, which all sessions share.
+    pub(super) fn images(&self) -> Latest {
+        self.sessions.images.clone()
     }
 
     /// Whether no newer session has taken over.

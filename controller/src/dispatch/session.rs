@@ -114,9 +114,10 @@ async fn serve(
     sender: &Sender,
 ) -> Result<(), Status> {
     let serial = registration.serial();
+    let images = registration.images();
     tokio::select! {
         end = inbound::run(context, node, requests) => end,
-        end = outbound::run(context, node, serial, sender) => Ok(end?),
+        end = outbound::run(context, node, serial, images, sender) => Ok(end?),
         () = registration.superseded() => Err(ApiError::Superseded.into()),
         () = stops_leading(context) => Err(ApiError::NotLeading.into()),
     }

@@ -18,7 +18,7 @@ use crate::store::{ImageRecord, Origin};
 use crate::{Images, Platform, PullError, Reference, graph, variant};
 
 /// Blobs of one image, of all its platforms.
-const MAX_BLOBS: usize = 4096;
+pub(super) const MAX_BLOBS: usize = 4096;
 /// Bytes of one blob.
 const MAX_BLOB: u64 = 64 << 30;
 

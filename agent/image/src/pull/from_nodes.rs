@@ -21,7 +21,7 @@ use crate::{PullError, Reference, cluster};
 /// For one node to send a document.
 const ANSWER: Duration = Duration::from_secs(30);
 /// For further nodes to say that they have the image, once one has.
-const OTHERS: Duration = Duration::from_millis(200);
+pub(crate) const OTHERS: Duration = Duration::from_millis(200);
 /// For nodes that are busy to have room.
 const BUSY: Duration = Duration::from_secs(120);
 /// Before those are asked again.
@@ -46,7 +46,7 @@ impl Peer for Holder {
 }
 
 /// The same peers, of which those that `holds` chooses have the image.
-fn marked(peers: &Peers, holds: impl Fn(&str) -> bool) -> Peers {
+pub(crate) fn marked(peers: &Peers, holds: impl Fn(&str) -> bool) -> Peers {
     let mark = |peer: &Arc<dyn Peer>| match holds(peer.id()) {
         true => Arc::new(Holder(Arc::clone(peer))) as Arc<dyn Peer>,
         false => Arc::clone(peer),
@@ -89,7 +89,7 @@ pub(super) async fn rest(
 }
 
 /// Answers the blob, and the nodes that sent it until `linger` after the first one.
-async fn ask_all(
+pub(crate) async fn ask_all(
     name: &Reference,
     peers: &Peers,
     digest: &Digest,

@@ -8,6 +8,7 @@ mod controllers;
 mod convergence;
 mod fabric;
 mod files;
+mod images;
 mod lifecycle;
 mod managers;
 mod one_off;

@@ -1,0 +1,197 @@
+//! This node's copies of distributed images: pins those that the cluster needs, fetches those that it is to hold, and
+//! removes the rest.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use agent_engine::Engine;
+use agent_engine::image::{Pins, Reference};
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tokio_util::sync::CancellationToken;
+use tracing::{debug, info, warn};
+
+use super::Neighbours;
+use crate::clock::now_ms;
+use crate::session::Link;
+
+/// Between two attempts to fetch or remove an image, unless the controller has news.
+const RETRY_INTERVAL: Duration = Duration::from_secs(30);
+/// How long an image stays that no service uses yet, or whose service was removed.
+const GRACE_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// Runs until the agent ends.
+pub async fn keep(
+    engine: Engine,
+    neighbours: Neighbours,
+    link: watch::Receiver<Link>,
+    stop: CancellationToken,
+) {
+    let work = async {
+        tokio::join!(
+            follow_membership(&engine, &neighbours, link),
+            retain(&engine, &neighbours),
+            fetch(&engine, &neighbours)
+        )
+    };
+    stop.run_until_cancelled(Box::pin(work)).await;
+}
+
+/// A node that has not heard from its controller yet keeps every image; a host outside a cluster needs none.
+async fn follow_membership(engine: &Engine, neighbours: &Neighbours, mut link: watch::Receiver<Link>) {
+    while link.wait_for(|link| !link.node_id.is_empty()).await.is_ok() {
+        if neighbours.0.images.borrow().is_none() {
+            engine.images().set_pins(Pins::Everything);
+        }
+        if link.wait_for(|link| link.node_id.is_empty()).await.is_ok() {
+            neighbours.0.images.send_replace(None);
+            engine.images().set_pins(Pins::Nothing);
+        } else {
+            return;
+        }
+    }
+}
+
+/// Pins what the controller names, and removes what has expired.
+async fn retain(engine: &Engine, neighbours: &Neighbours) {
+    let images = engine.images();
+    let mut news = neighbours.0.images.subscribe();
+    let mut expiry = Expiry::default();
+    loop {
+        let told = news.borrow_and_update().clone();
+        if let Some(told) = told {
+            let hashes: BTreeSet<String> = told.pinned.iter().cloned().collect();
+            images.set_pins(Pins::Listed { hashes: hashes.clone(), is_holder: !told.hold.is_empty() });
+            let stored = images.distributed().await.unwrap_or_default();
+            for name in expiry.expired(&stored, hashes, |name| images.is_pinned(name), now_ms()) {
+                if news.has_changed().unwrap_or(true) {
+                    break;
+                }
+                match engine.remove_image(&name.full(), false).await {
+                    Ok(_) => info!(image = name.full(), "removed an image that no revision names"),
+                    Err(error) => {
+                        debug!(image = name.full(), %error, "an image that no revision names stays");
+                    }
+                }
+            }
+        }
+        // The sender lives as long as `neighbours`, so this only waits.
+        let _ = timeout(RETRY_INTERVAL, news.changed()).await;
+    }
+}
+
+/// Fetches the images that this node is to hold, one at a time.
+async fn fetch(engine: &Engine, neighbours: &Neighbours) {
+    let mut news = neighbours.0.images.subscribe();
+    let mut reported = BTreeSet::new();
+    loop {
+        let told = news.borrow_and_update().clone().unwrap_or_default();
+        let peers = neighbours.among(&told.peers);
+        let mut failed = BTreeSet::new();
+        for image in told.hold.iter().filter(|_| !peers.others.is_empty()) {
+            let Ok(name) = image.parse::<Reference>() else { continue };
+            match Box::pin(engine.images().replicate(&name, &peers)).await {
+                Ok(true) => info!(image, "stored a copy of an image for the cluster"),
+                Ok(false) => {}
+                Err(error) => {
+                    if !reported.contains(image) {
+                        warn!(image, %error, "cannot store a copy of an image for the cluster; retrying");
+                    }
+                    failed.insert(image.clone());
+                }
+            }
+        }
+        reported = failed;
+        drop(peers);
+        tokio::select! {
+            _ = news.changed() => {}
+            () = sleep(RETRY_INTERVAL) => {}
+        }
+    }
+}
+
+/// Decides when images expire, from what was seen of them since the agent started.
+#[derive(Debug, Default)]
+struct Expiry {
+    /// What the controller pinned last time.
+    hashes: BTreeSet<String>,
+    seen: BTreeMap<String, Seen>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Seen {
+    Pinned,
+    Unpinned { since_ms: u64, is_replaced: bool },
+}
+
+impl Expiry {
+    /// Of the `stored` images, those to remove. A version that a new one has pushed out of the revisions expires at once.
+    /// Any other may be about to be used, as after `service rm`, and gets the grace period.
+    fn expired<'a>(
+        &mut self,
+        stored: &'a [(Reference, u64)],
+        hashes: BTreeSet<String>,
+        is_pinned: impl Fn(&Reference) -> bool,
+        now_ms: u64,
+    ) -> Vec<&'a Reference> {
+        let has_new_image = !hashes.is_subset(&self.hashes);
+        self.hashes = hashes;
+        let before = std::mem::take(&mut self.seen);
+        let in_use: BTreeSet<&str> =
+            stored.iter().filter(|(name, _)| is_pinned(name)).map(|(name, _)| name.path()).collect();
+        let mut expired = Vec::new();
+        for (name, stored_ms) in stored {
+            let seen = match before.get(&name.full()) {
+                _ if is_pinned(name) => Seen::Pinned,
+                Some(Seen::Pinned) => Seen::Unpinned {
+                    since_ms: now_ms,
+                    is_replaced: has_new_image && in_use.contains(name.path()),
+                },
+                Some(seen @ Seen::Unpinned { since_ms, .. }) if stored_ms <= since_ms => *seen,
+                // It is new, or was distributed again.
+                _ => Seen::Unpinned { since_ms: now_ms.max(*stored_ms), is_replaced: false },
+            };
+            if let Seen::Unpinned { since_ms, is_replaced } = seen
+                && (is_replaced || now_ms.saturating_sub(since_ms) >= GRACE_MS)
+            {
+                expired.push(name);
+            }
+            self.seen.insert(name.full(), seen);
+        }
+        expired
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The expired ones among versions 1 to 3 of an image, which were stored at these times.
+    fn expired(expiry: &mut Expiry, stored_ms: [u64; 3], pinned: &str, now_ms: u64) -> String {
+        let name =
+            |number: u8| format!("cluster.invalid/web@sha256:{number:064}").parse::<Reference>().unwrap();
+        let number = |name: &Reference| name.full().pop().unwrap();
+        let stored: Vec<(Reference, u64)> = (1..=3).map(name).zip(stored_ms).collect();
+        let hashes = pinned.chars().map(String::from).collect();
+        let all = expiry.expired(&stored, hashes, |name| pinned.contains(number(name)), now_ms);
+        all.into_iter().map(number).collect()
+    }
+
+    #[test]
+    fn a_replaced_version_expires_at_once_unless_it_is_distributed_again() {
+        let mut expiry = Expiry::default();
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "12", 10), "", "version 3 is about to be deployed");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "23", 20), "1");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "23", 30), "1", "a container still used it");
+        assert_eq!(expired(&mut expiry, [35, 2, 3], "23", 40), "");
+    }
+
+    #[test]
+    fn unused_images_and_those_of_a_removed_service_stay_for_a_day() {
+        let mut expiry = Expiry::default();
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "12", GRACE_MS), "");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "2", GRACE_MS + 5), "", "another service runs version 2");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS), "3");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS + 5), "13");
+    }
+}

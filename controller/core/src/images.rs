@@ -1,0 +1,78 @@
+//! Which distributed images the cluster needs, and which nodes hold a copy of each. No registry has these images, so
+//! they last only as long as nodes keep them.
+//!
+//! Nothing of this is stored. When a holder goes down or is drained, the next node becomes one and fetches what it lacks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::{
+    ids::NodeId,
+    object::{Availability, DISK_FULL, Node, Service, TaskSpec},
+    peers::{CLUSTER, ImagePeer, MAX_CLUSTER_PEERS},
+    spec::{ContainerSpec, Options, registry},
+    state::State,
+};
+
+/// Nodes that hold a copy of each image.
+const COPIES: usize = 2;
+
+/// What the nodes are told about distributed images.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ClusterImages {
+    /// The images that services and stacks run or can roll back to. No node prunes them.
+    pub references: BTreeSet<String>,
+    /// The nodes that are to have all of them.
+    pub holders: Vec<NodeId>,
+    /// The nodes that a holder asks for those that it lacks.
+    pub peers: Vec<ImagePeer>,
+}
+
+/// The distributed images of a cluster; without any, no nodes are named either.
+#[must_use]
+pub fn cluster_images(state: &State) -> ClusterImages {
+    let of_services = state.services().flat_map(|service| templates(state, service));
+    let of_services = of_services.flat_map(|spec| distributed(&spec.container, &spec.options));
+    let contents = state.stacks().flat_map(|stack| {
+        let before = stack.rollout.iter().map(|rollout| &rollout.before);
+        stack.revisions.iter().map(|revision| &revision.content).chain(before)
+    });
+    let of_stacks = contents.flat_map(|content| &content.services);
+    let of_stacks = of_stacks.flat_map(|service| distributed(&service.spec.container, &service.spec.options));
+    let references: BTreeSet<&String> = of_services.chain(of_stacks).collect();
+    if references.is_empty() {
+        return ClusterImages::default();
+    }
+    // `ctl` sends images to the active nodes that joined first, so these usually have them already.
+    let mut nodes: Vec<&Arc<Node>> = state.nodes().filter(|node| node.is_ready()).collect();
+    nodes.sort_by_key(|node| (node.joined_at, node.id));
+    let peer = |node: &&Arc<Node>| ImagePeer {
+        node: node.id,
+        address: node.description.address.clone(),
+        has_image: false,
+    };
+    let peers = nodes.iter().take(MAX_CLUSTER_PEERS).map(peer).collect();
+    nodes.sort_by_key(|node| {
+        (node.availability != Availability::Active, node.description.disk_percent >= DISK_FULL)
+    });
+    ClusterImages {
+        references: references.into_iter().cloned().collect(),
+        holders: nodes.iter().take(COPIES).map(|node| node.id).collect(),
+        peers,
+    }
+}
+
+/// What a service runs or can return to. One of a stack goes back as far as its stack does, and at least one revision.
+fn templates<'a>(state: &State, service: &'a Service) -> impl Iterator<Item = &'a Arc<TaskSpec>> + use<'a> {
+    let oldest = state.stack_of(&service.template.container).and_then(|stack| stack.revisions.first());
+    let start = oldest.map(|revision| revision.started_at).unwrap_or_default();
+    let history = service.history.iter().filter(move |revision| revision.since >= start);
+    let earlier = history.chain(&service.previous).chain(service.rollback_target(None));
+    earlier.map(|revision| &revision.template).chain([&service.template])
+}
+
+/// The distributed images that a container runs or mounts.
+fn distributed<'a>(container: &'a ContainerSpec, options: &'a Options) -> impl Iterator<Item = &'a String> {
+    let named = options.mounts.iter().map(|mount| &mount.source).chain([&container.image]);
+    named.filter(|image| registry(image) == CLUSTER && image.contains('@'))
+}
