@@ -75,7 +75,7 @@ impl Session {
     /// Reads a text file, and returns it with the position of its first line. `named_at` is what refers to it.
     pub(crate) fn read(&self, path: &Path, named_at: Option<&Position>) -> Result<(String, Position), Error> {
         let name = path.strip_prefix(&self.working_dir).unwrap_or(path).to_string_lossy();
-        let text = bytes(path).and_then(decode).map_err(|error| {
+        let text = bytes(path).and_then(|bytes| decode(&bytes)).map_err(|error| {
             let message = format!("cannot read {}: {error}", path.display());
             named_at.map_or_else(|| Error::new(&message), |at| at.error(&message))
         })?;
@@ -106,24 +106,39 @@ pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// UTF-8, or UTF-16 with a byte order mark as PowerShell writes it; lines end with `\n` afterwards.
-fn decode(bytes: Vec<u8>) -> io::Result<String> {
+fn decode(bytes: &[u8]) -> io::Result<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16(&units).map_err(|_| io::Error::other("it is not valid UTF-16; save it as UTF-8"))
     };
-    let text = match bytes.as_slice() {
+    let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes).map_err(|error| {
-            let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
-            let line = good.split(|byte| *byte == b'\n').count();
-            io::Error::other(format!("line {line} is not valid UTF-8; save the file as UTF-8"))
-        })?,
+        _ => {
+            let lines = bytes.split_inclusive(|byte| *byte == b'\n').zip(1..);
+            lines.map(|(line, number)| decode_line(line, number)).collect::<io::Result<_>>()?
+        }
     };
     if text.contains('\0') {
         return Err(io::Error::other("it contains a zero byte; save it as UTF-8 text"));
     }
     Ok(text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
+}
+
+/// A comment may be in a Windows code page, which is taken for Latin-1. A value may not: it would be changed in silence.
+fn decode_line(line: &[u8], number: usize) -> io::Result<String> {
+    let Some(first) = line.utf8_chunks().next() else { return Ok(String::new()) };
+    let start = first.valid();
+    let is_unquoted = |before: &str| ['"', '\''].iter().all(|quote| before.matches(*quote).count() % 2 == 0);
+    let is_comment = || {
+        start.trim_start_matches(['\u{feff}', ' ', '\t']).starts_with('#')
+            || start.split_once(" #").is_some_and(|(before, _)| is_unquoted(before))
+    };
+    if !first.invalid().is_empty() && !is_comment() {
+        return Err(io::Error::other(format!("line {number} is not valid UTF-8; save the file as UTF-8")));
+    }
+    let rest = line.iter().skip(start.len()).copied().map(char::from);
+    Ok(start.chars().chain(rest).collect())
 }
 
 /// Removes `.` and `..` without looking at the file system.

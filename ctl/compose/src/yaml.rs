@@ -20,7 +20,9 @@ pub(crate) fn parse(text: &str, start: &Position, session: &Session) -> Result<V
     let at = |line| Position { line, ..start.clone() };
     let mut text = Cow::Borrowed(text);
     while let Some(error) = Parser::new_from_str(&text).find_map(Result::err) {
-        let invalid = || at(error.marker().line()).error(format!("invalid YAML: {}", error.info()));
+        let line = error.marker().line();
+        let invalid =
+            || at(line).error(format!("invalid YAML: {}{}", error.info(), invisible_cause(&text, line)));
         session.spend(text.len(), start).map_err(|_| invalid())?;
         text = lenient::repair(&text, error.marker()).ok_or_else(invalid)?.into();
     }
@@ -137,6 +139,15 @@ impl Reader<'_> {
         }
         Ok(map)
     }
+}
+
+/// Text that was copied from a web page may have no-break spaces, which the parser notices up to a few lines later.
+fn invisible_cause(text: &str, error_line: usize) -> String {
+    let near = (1..=error_line).zip(text.lines()).skip(error_line.saturating_sub(4));
+    let mut found = near.filter(|(_, line)| line.contains('\u{a0}'));
+    let cause =
+        |(number, _)| format!("; line {number} has a no-break space (U+00A0): replace it with a plain space");
+    found.next().map(cause).unwrap_or_default()
 }
 
 /// The type of an unquoted scalar: YAML 1.2, plus `0755` as octal and `_` between digits.

@@ -36,6 +36,7 @@ fn whole_files_that_are_wrong_are_refused() {
         ("- a", "compose.yaml:1: expected a mapping"),
         ("web: {image: a}", "services belong below \"services:\""),
         ("services:\n  a: {image: [}", "compose.yaml:2: invalid YAML"),
+        ("services:\n  a:\n    image:\u{a0}a\n    init: true", "line 3 has a no-break space"),
         ("services: {a: {}}", "has neither image nor build"),
         ("services: {a: {image: a, depends_on: [b]}, b: {image: b, links: [a]}}", "circle: a -> b -> a"),
         ("services: {a: {image: a, depends_on: [b]}, b: {image: b, profiles: [x]}}", "profile is not active"),

@@ -74,6 +74,19 @@ fn files_saved_on_windows_give_the_same_model() {
 }
 
 #[test]
+fn a_comment_may_be_in_a_windows_code_page_but_a_value_may_not() {
+    let folder = folder(&[("compose.yaml", "services: {a: {image: '$IMAGE'}}")]);
+    let image = |variables: &[u8]| {
+        fs::write(folder.path().join(".env"), variables).unwrap();
+        load_in(folder.path()).map(|project| project.to_json()["services"]["a"]["image"].clone())
+    };
+    assert_eq!(image(b"# Schl\xfcssel\nIMAGE=web # gr\xf6\xdfer\n").unwrap(), "web");
+    for value in [&b"A=1\nIMAGE=\xfc\n"[..], b"A=1\nIMAGE='a #\xfc'\n"] {
+        assert!(image(value).unwrap_err().to_string().contains("line 2 is not valid UTF-8"));
+    }
+}
+
+#[test]
 fn files_are_found_above_the_working_directory_or_by_compose_file() {
     let top = folder(&[
         ("My App/docker-compose.yml", "services: {web: {image: first}}"),
