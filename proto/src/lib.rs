@@ -6,6 +6,9 @@
 
 mod spec;
 
+/// The label of a service that says from which sources `ctl deploy` built its image: `SOURCES@IMAGE_ID`.
+pub const BUILD_SOURCES_LABEL: &str = "roadstead.build-sources";
+
 /// Package `roadstead.v1`.
 pub mod v1 {
     #![allow(

@@ -42,4 +42,11 @@ fn a_failed_build_has_the_exit_code_and_the_message_of_its_cause() {
     let said = programs::said(&output);
     assert!(said.contains("The command '/bin/sh -c exit 7' returned a non-zero code: 7"), "{said}");
     assert_eq!(output.status.code(), Some(7));
+
+    write("");
+    let said = programs::said(&programs::output(&mut classic));
+    assert!(
+        said.contains("Error response from daemon: the Dockerfile (Dockerfile) cannot be empty"),
+        "{said}"
+    );
 }

@@ -257,6 +257,21 @@ fn a_classic_build_runs_on_a_named_network_and_ends_with_its_client() {
 }
 
 #[test]
+fn a_classic_build_says_which_steps_were_cached_and_cache_from_limits_them() {
+    let host = Host::new("wisu");
+    let bench = Bench::new(&host);
+    let context = bench.context("cached", &[("Dockerfile", "FROM busybox:1\nENV A=1\nRUN date > /made\n")]);
+    let cached_steps = |flags: &[&str]| {
+        let mut build = bench.docker.command(&[&["build", &context], flags].concat());
+        programs::succeed(build.env("DOCKER_BUILDKIT", "0")).matches("Using cache").count()
+    };
+    assert_eq!(cached_steps(&["--tag", "first"]), 0);
+    assert_eq!(cached_steps(&[]), 2);
+    assert_eq!(cached_steps(&["--cache-from", "first"]), 2);
+    assert_eq!(cached_steps(&["--cache-from", "absent"]), 0);
+}
+
+#[test]
 fn one_build_makes_a_variant_for_each_platform() {
     let host = Host::new("wisp");
     let bench = Bench::new(&host);

@@ -67,6 +67,8 @@ pub(crate) struct Cache {
     imported: Mutex<HashMap<String, (Entry, Store)>>,
     /// Keys of imported entries by recipe.
     recipes: Mutex<HashMap<String, String>>,
+    /// The layers of this host's images that `--cache-from` names.
+    local_layers: Mutex<HashSet<Digest>>,
     /// The steps of this build so far, by key.
     used: Mutex<BTreeMap<String, Entry>>,
 }
@@ -88,6 +90,19 @@ impl Cache {
             let entry = record.with(layer.clone());
             self.imported.lock().entry(record.key).or_insert_with(|| (entry, store.clone()));
         }
+    }
+
+    pub(crate) fn add_local_image(&self, image: &Draft) {
+        self.local_layers.lock().extend(image.diff_ids());
+    }
+
+    /// Whether an image of this host that `--cache-from` names has the layer.
+    pub(crate) fn has_local_layer(&self, layer: &DraftLayer) -> bool {
+        self.local_layers.lock().contains(&layer.diff_id)
+    }
+
+    pub(crate) fn has_local_images(&self) -> bool {
+        !self.local_layers.lock().is_empty()
     }
 
     pub(crate) fn imported(&self, key: &str) -> Option<(Entry, Store)> {

@@ -6,6 +6,7 @@ mod image;
 mod output;
 pub(crate) mod provenance;
 mod sbom;
+mod sources;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -113,6 +114,8 @@ impl Exports {
             };
             response.extend(vertex.end(done)?);
         }
+        let sources = sources::digest(build, &variants).boxed().await?;
+        response.extend(sources.map(|digest| (buildkit::SOURCES_DIGEST.to_owned(), digest)));
         response.extend(cache::export(build, &variants).boxed().await?);
         Ok(response)
     }

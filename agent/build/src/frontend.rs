@@ -4,6 +4,8 @@
 mod call;
 pub(crate) mod context;
 mod dockerfile;
+pub(crate) mod epoch;
+mod ignore;
 mod image;
 pub(crate) mod planning;
 

@@ -65,12 +65,15 @@ pub(crate) enum Kind {
 #[derive(Debug)]
 pub(crate) struct Step {
     pub(crate) base: State,
+    /// `COPY --link`: the layer is made as if on nothing. Of `base` it takes only the mode and owner of the directories
+    /// that lead to its destination.
+    pub(crate) is_linked: bool,
     /// One for each mount or file action. File actions may have one more: where names of users are looked up.
     pub(crate) reads: Vec<Read>,
     pub(crate) work: Work,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) enum Work {
     Exec(Box<pb::ExecOp>),
     /// One action, or several copies to one destination.
@@ -78,7 +81,7 @@ pub(crate) enum Work {
 }
 
 /// The part of another file system that a step depends on.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct Read {
     pub(crate) from: State,
     pub(crate) selection: Selection,

@@ -39,6 +39,8 @@ pub(crate) struct Files {
     pub(crate) owner: Building,
     /// Content digests computed so far, so that the next build does not read an unchanged context again.
     pub(crate) digests: Mutex<HashMap<Selection, String>>,
+    /// The time of a commit, or a download's `Last-Modified`, in seconds since 1970.
+    pub(crate) modified: Option<i64>,
 }
 
 impl Layer {
@@ -49,7 +51,7 @@ impl Layer {
 
 impl Files {
     pub(crate) fn new(id: Digest, owner: Building) -> Self {
-        Self { id, owner, digests: Mutex::default() }
+        Self { id, owner, digests: Mutex::default(), modified: None }
     }
 
     /// Unpacks a tar archive, compressed or not.

@@ -8,9 +8,10 @@ mod diff;
 mod exec;
 pub(crate) mod files;
 mod key;
+mod link;
 mod memo;
 pub(crate) mod source;
-mod step;
+pub(crate) mod step;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -28,6 +29,7 @@ use self::memo::Memo;
 use crate::cache::Cache;
 use crate::client::Client;
 use crate::error::{Failure, Invalid, Result};
+use crate::frontend::epoch;
 use crate::graph::{Graph, Kind, Node, Selection, State};
 use crate::options::Options;
 use crate::progress::Progress;
@@ -47,8 +49,8 @@ pub(crate) struct Build {
     pub(crate) progress: Progress,
     pub(crate) request: SolveRequest,
     pub(crate) options: Options,
-    /// `SOURCE_DATE_EPOCH` in seconds: later file timestamps are clamped to it.
-    pub(crate) epoch: Option<i64>,
+    /// `SOURCE_DATE_EPOCH` in seconds: later file timestamps are clamped to it. The Dockerfile may set it.
+    epoch: Mutex<Option<i64>>,
     pub(crate) client: Client,
     pub(crate) cache: Cache,
     /// What came from outside, for the provenance: digests by URI.
@@ -83,7 +85,8 @@ impl Build {
         progress: Progress,
     ) -> Result<Arc<Self>> {
         let options = Options::new(&request.frontend_attrs);
-        let epoch = options.parse::<u32>("build-arg:SOURCE_DATE_EPOCH")?.map(i64::from);
+        let given = options.argument(epoch::NAME).filter(|text| text != epoch::OF_CONTEXT);
+        let epoch = Mutex::new(epoch::parse(&given.unwrap_or_default())?);
         Ok(Arc::new(Self {
             worker: Arc::clone(worker),
             building: worker.engine.building(),
@@ -113,9 +116,19 @@ impl Build {
         Access { staging: self.staging(), client: &self.client, build_id: &self.request.r#ref }
     }
 
+    /// `SOURCE_DATE_EPOCH` in seconds.
+    pub(crate) fn epoch(&self) -> Option<i64> {
+        *self.epoch.lock()
+    }
+
+    /// For a frontend, before it solves any step.
+    pub(crate) fn set_epoch(&self, seconds: i64) {
+        *self.epoch.lock() = Some(seconds);
+    }
+
     /// `SOURCE_DATE_EPOCH` in milliseconds.
     pub(crate) fn epoch_ms(&self) -> Option<u64> {
-        self.epoch.map(|seconds| seconds.unsigned_abs() * 1000)
+        self.epoch().map(|seconds| seconds.unsigned_abs() * 1000)
     }
 
     /// Solves a node, once however many steps depend on it.
@@ -201,12 +214,12 @@ impl Build {
     }
 
     fn rewrite(&self) -> Rewrite {
-        Rewrite { latest: self.epoch, ..Rewrite::default() }
+        Rewrite { latest: self.epoch(), ..Rewrite::default() }
     }
 
     /// The time of new files, in seconds.
     fn now(&self) -> i64 {
-        self.epoch.unwrap_or_else(|| jiff::Timestamp::now().as_second())
+        self.epoch().unwrap_or_else(|| jiff::Timestamp::now().as_second())
     }
 
     /// The directories to mount for a snapshot; at least one.

@@ -152,7 +152,8 @@ fn abilities(engine: &Engine, socket: &Settings) -> Value {
     }
     json!({
         "Driver": STORAGE_DRIVER,
-        "DriverStatus": [],
+        // By this, buildx and Compose know that an image may have several platforms and attestations.
+        "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]],
         "Plugins": {
             "Volume": ["local"],
             "Network": ["bridge", "host", "macvlan", "null", "overlay"],

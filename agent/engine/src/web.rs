@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use reqwest::header::{CONTENT_DISPOSITION, ETAG, HeaderName, LAST_MODIFIED};
+use reqwest::header::{AUTHORIZATION, CONTENT_DISPOSITION, ETAG, HeaderName, LAST_MODIFIED};
 use reqwest::{Client, Response, Url};
 use tokio::sync::mpsc;
 
@@ -33,15 +33,24 @@ pub struct Download {
 /// # Errors
 /// When there is none, or nobody answers.
 pub async fn download(address: &str) -> Result<Download, EngineError> {
+    download_with(address, None).await
+}
+
+/// As [`download`], with a value for the `Authorization` header. A redirect to another host does not get it.
+///
+/// # Errors
+/// As [`download`], and when the value cannot be a header.
+pub async fn download_with(address: &str, authorization: Option<&str>) -> Result<Download, EngineError> {
     let failed = |why: String| EngineError::invalid("address", format!("{address}: {why}"));
     let url = Url::parse(address).map_err(|fault| failed(fault.to_string()))?;
     if !matches!(url.scheme(), "http" | "https") {
         return Err(failed("only http:// and https:// are supported".to_owned()));
     }
-    let response =
-        client(url.scheme() == "http").and_then(|client| client.get(url).build().map(|get| (client, get)));
-    let (client, get) = response.map_err(|fault| failed(innermost(&fault)))?;
-    let response = client.execute(get).await.map_err(|fault| failed(innermost(&fault)))?;
+    let mut get = client(url.scheme() == "http").map_err(|fault| failed(innermost(&fault)))?.get(url);
+    if let Some(value) = authorization {
+        get = get.header(AUTHORIZATION, value);
+    }
+    let response = get.send().await.map_err(|fault| failed(innermost(&fault)))?;
     if !response.status().is_success() {
         return Err(failed(format!("the server answered {}", response.status())));
     }
@@ -58,6 +67,12 @@ pub async fn download(address: &str) -> Result<Download, EngineError> {
     };
     tokio::spawn(pass_on(response, sender));
     Ok(download)
+}
+
+/// The host that a download from this address asks, without its port.
+#[must_use]
+pub fn host(address: &str) -> Option<String> {
+    Some(Url::parse(address).ok()?.host_str()?.trim_matches(['[', ']']).to_owned())
 }
 
 fn client(plain: bool) -> reqwest::Result<Client> {

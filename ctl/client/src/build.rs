@@ -42,6 +42,9 @@ pub enum Outcome {
 pub struct Built {
     /// The image's ID; `None` if no output is an image.
     pub image_id: Option<String>,
+    /// A digest of what went into the image, which is the same on every machine. `None` unless it was asked for, after
+    /// a build without the cache, and from an older agent.
+    pub sources_digest: Option<String>,
     /// What `docker buildx build --metadata-file` writes.
     pub metadata: Value,
     /// The node that built it, unless that was the local agent.
@@ -101,12 +104,19 @@ pub async fn run(client: &Client, request: &Request) -> Result<Outcome, CommandE
             has_findings: response.get("result.statuscode").is_some_and(|code| code != "0"),
         }));
     }
+    let sources_digest = response.remove(buildkit::SOURCES_DIGEST);
     let metadata = metadata(response);
     for PendingTag { layout, tag, descriptor } in &offers.pending_tags {
         layout.tag(tag, &metadata[descriptor]).map_err(|error| CommandError::file(&layout.0, &error))?;
     }
     let image_id = metadata["containerimage.digest"].as_str().map(str::to_owned);
-    Ok(Outcome::Built(Built { image_id, metadata, node: target.node, used_stdout: offers.uses_stdout() }))
+    Ok(Outcome::Built(Built {
+        image_id,
+        sources_digest,
+        metadata,
+        node: target.node,
+        used_stdout: offers.uses_stdout(),
+    }))
 }
 
 /// Some values are JSON objects, plain or in base64.

@@ -6,6 +6,7 @@ mod images;
 mod project_files;
 mod rollout;
 mod routes;
+mod sources;
 mod traefik;
 
 use container_spec::image::familiar;
@@ -165,7 +166,7 @@ async fn build_and_plan(
     )
     .await?;
     let warnings = [project.warnings(), &translated.warnings(), &of_files].concat();
-    let images = images::prepare(client, project, &mut translated, !options.no_build).await?;
+    let images = images::prepare(client, project, &mut translated, &deployed, !options.no_build).await?;
     let mut spec = translated.spec;
     skip_lookups(&mut spec, &deployed, options.resolve_image);
     if options.with_registry_auth {

@@ -4,7 +4,7 @@ mod transfer;
 
 use std::time::{Duration, Instant};
 
-use proto::v1::{ListImagesRequest, RemoveImageRequest};
+use proto::v1::{ListImageBlobsRequest, ListImagesRequest, RemoveImageRequest};
 use tonic::Code;
 
 pub use self::transfer::{Distributed, distribute};
@@ -20,6 +20,17 @@ pub const DEFAULT_COPIES: u16 = 2;
 /// How long the containers of a service that was just removed may still use its image.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+/// Whether one of the nodes that should hold a distributed image has it.
+pub(crate) async fn is_in_cluster(target: &Target, reference: &str) -> Result<bool, CommandError> {
+    for node in ready_nodes(target).await?.iter().take(DEFAULT_COPIES.into()) {
+        let Ok(mut images) = target.on_node(&node.id).images().await else { continue };
+        if images.list_image_blobs(ListImageBlobsRequest { image: reference.to_owned() }).await.is_ok() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
 
 /// Removes all versions of a distributed image from the nodes that are ready. What stays is a warning; the reference of
 /// a registry's image is ignored.

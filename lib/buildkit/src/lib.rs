@@ -97,3 +97,18 @@ pub fn serve(routes: Routes, connection: Box<dyn Connection>) -> Pin<Box<dyn Fut
     // If it breaks, the calls on it fail and tell of that.
     Box::pin(async { drop(served.await) })
 }
+
+/// Whether a context or a source of `ADD` is a Git repository in the form `USER@HOST:PATH`.
+#[must_use]
+pub fn is_ssh_address(text: &str) -> bool {
+    let is_name = |name: &str| {
+        name.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))
+    };
+    let login = text.split_once(':').and_then(|(login, _)| login.split_once('@'));
+    login.is_some_and(|(user, host)| is_name(user) && is_name(host))
+}
+
+/// Roadstead's own. As an option it asks for a digest of everything that went into the image, which is the same on every
+/// machine; the build's metadata then has that digest under this key.
+pub const SOURCES_DIGEST: &str = "roadstead.sources-digest";

@@ -11,6 +11,10 @@ use tonic::{Status, Streaming};
 use crate::fsutil::packet::PacketType;
 use crate::fsutil::{Packet, Stat};
 
+/// An entry of a listed file's `xattrs` that differs after every change of the file, even one that keeps its size and
+/// time. It is only compared, and never becomes an attribute. Docker's clients do not send it.
+pub const CHANGE_STAMP: &str = "roadstead.change-stamp";
+
 /// Which files of which of a client's directories.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Filter {

@@ -35,8 +35,7 @@ impl Patterns {
     /// # Errors
     /// The first pattern that is none.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let lines = text.trim_start_matches('\u{feff}').lines().filter(|line| !line.starts_with('#'));
-        Self::new(lines)
+        Self::new(without_comments(text))
     }
 
     /// Of patterns one by one.
@@ -92,13 +91,17 @@ impl Patterns {
 /// The patterns of a file as they are passed on to whoever has the context: without comments and needless parts.
 #[must_use]
 pub fn lines(text: &str) -> Vec<String> {
-    let lines =
-        text.trim_start_matches('\u{feff}').lines().filter(|line| !line.starts_with('#')).map(str::trim);
-    let cleaned = lines.map(|line| match line.strip_prefix('!') {
+    let cleaned = without_comments(text).map(str::trim).map(|line| match line.strip_prefix('!') {
         Some(rest) => format!("!{}", clean(rest.trim())),
         None => clean(line),
     });
     cleaned.filter(|line| !matches!(line.as_str(), "" | "!")).collect()
+}
+
+/// A line ends with LF, CR or both. Any may begin with a byte order mark, because files are concatenated.
+fn without_comments(text: &str) -> impl Iterator<Item = &str> {
+    let lines = text.split(['\n', '\r']).map(|line| line.trim_start_matches('\u{feff}'));
+    lines.filter(|line| !line.starts_with('#'))
 }
 
 /// Whether a path fits a single pattern as names in `COPY` do: as a whole.
@@ -243,6 +246,8 @@ mod tests {
             (r"\*", "*", true),
             (r"\*", "a", false),
             ("./a/../b", "b", true),
+            ("# why\ra\rb\r", "a", true),
+            ("a\n\u{feff}b\n", "b", true),
             ("\u{feff}a\r\nb\r\n", "b", true),
         ] {
             assert_eq!(Patterns::parse(patterns).unwrap().exclude(path), excluded, "{patterns:?} {path}");

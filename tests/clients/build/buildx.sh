@@ -20,6 +20,20 @@ same "$(inside baked-app 'cat /made')" "$(inside baked-base 'cat /made; echo bas
 publish_repository
 (cd .. && quietly docker buildx bake git://127.0.0.1/app.git base)
 
+printf '%s\n' 'FROM scratch' 'ARG TARGETARCH' 'COPY Dockerfile /$TARGETARCH' > Dockerfile
+manifests() { curl -s --unix-socket "${DOCKER_HOST#unix://}" "http://docker/images/$1/json?manifests=1" | jq -r '[.Manifests[].Kind] | sort | join(" ")'; }
+build --load --platform linux/amd64,linux/arm64 --tag loaded .
+same "$(manifests loaded)" "image image" "--load with two platforms"
+build --load --provenance=true --tag loaded .
+same "$(manifests loaded)" "attestation image" "--load with provenance"
+cat > compose.yaml <<END
+services:
+  attested: {image: attested, build: {context: ., provenance: true}}
+  both: {image: both-platforms, build: {context: ., platforms: [linux/amd64, linux/arm64]}}
+END
+quietly docker compose build
+same "$(manifests attested), $(manifests both-platforms)" "attestation image, image image" "built by Compose"
+
 policy() { printf 'package docker\ndefault allow := false\nallow if input.local\nallow if %s\ndecision := {"allow": allow}\n' "$1" > Dockerfile.rego; }
 steps
 policy "input.image.checksum == \"$(docker inspect --format '{{.Id}}' "$IMAGE")\""

@@ -56,3 +56,43 @@ fn a_build_uses_another_service_a_secret_a_key_and_a_cache() {
     app.ctl("deploy -y");
     assert_eq!(app.ctl("run --rm app-app cat /made"), made, "the step came from the cache's directory");
 }
+
+const ON_A_BASE: &str = "
+services:
+  app: {build: {context: ., dockerfile: app.txt}, depends_on: [base], scale: 0}
+  base: {build: {context: ., dockerfile: base.txt}, image: localhost/base, scale: 0}
+";
+
+#[test]
+fn a_base_is_built_first_and_the_same_sources_deploy_as_unchanged() {
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
+    let dev = Dev::start(&host, dir.path(), &[]);
+    stand_ins::provide(&dev, &[], "busybox");
+    let shop = Project::new(&dev, &host, "shop");
+    shop.write("compose.yaml", ON_A_BASE);
+    shop.write("app.txt", "FROM localhost/base\nRUN cp /version /seen\n");
+    shop.write(
+        "base.txt",
+        "FROM busybox\nRUN cat /proc/sys/kernel/random/uuid > /made; echo one > /version\n",
+    );
+    shop.ctl("deploy -y");
+    assert_eq!(shop.ctl("run --rm shop-app cat /seen"), "one\n");
+
+    let named = "app.txt, pull: true, additional_contexts: {localhost/base: 'service:base'}";
+    shop.edit("compose.yaml", "app.txt", named);
+    shop.edit("base.txt", "one", "two");
+    shop.ctl("deploy -y");
+    assert_eq!(shop.ctl("run --rm shop-app cat /seen"), "two\n");
+
+    shop.write("compose.yaml", &ON_A_BASE.replace("  app:", "  # app:"));
+    shop.ctl("deploy -y");
+    // Without its cache, this machine builds as another one would.
+    let made = shop.ctl("run --rm localhost/base cat /made");
+    shop.ctl("builder prune --all --force");
+    shop.ctl("stack diff");
+    assert_ne!(shop.ctl("run --rm localhost/base cat /made"), made);
+
+    shop.ctl("build --no-cache --file base.txt .");
+    shop.refused("stack diff", 10, "shop_base");
+}

@@ -16,7 +16,7 @@ pub(super) const LLB: &str = "source.image source.image.resolvemode source.ocila
     source.local source.local.unique source.local.sessionid source.local.includepatterns source.local.followpaths
     source.local.excludepatterns source.local.sharedkeyhint source.local.differ
     source.git source.git.keepgitdir source.git.fullurl source.git.httpauth source.git.mountsshsock source.git.subdir
-    source.git.checksum source.http source.http.checksum source.http.perm
+    source.git.checksum source.git.skipsubmodules source.http source.http.auth source.http.checksum source.http.perm
     exec.meta.base exec.meta.cgroup.parent exec.meta.network exec.meta.proxyenv exec.meta.security exec.meta.setsdefaultpath
     exec.meta.ulimit exec.meta.cdi exec.meta.removemountstubs.recursive exec.mount.bind exec.mount.bind.readwrite-nooutput
     exec.mount.cache exec.mount.cache.sharing exec.mount.cache.content exec.mount.selector exec.mount.tmpfs exec.mount.tmpfs.size

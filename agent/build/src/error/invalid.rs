@@ -17,6 +17,11 @@ pub enum Invalid {
     /// The reason is that of the parser for `.dockerignore` and `--exclude`.
     #[error("{0}")]
     Pattern(String),
+    #[error("cannot read {name}: {reason}")]
+    UnreadableIgnoreFile { name: String, reason: &'static str },
+    /// Docker's clients know this wording.
+    #[error("the Dockerfile ({0}) cannot be empty")]
+    EmptyDockerfile(String),
     #[error("invalid LLB: {0}")]
     Llb(String),
     #[error("a step has no command")]

@@ -70,8 +70,11 @@ impl Contexts<'_> {
         let (context, ignored) = match remote {
             Some(graph) => (Origin::Graph(graph, Config::default()), Vec::new()),
             None => {
-                self.directory(self.options.get("contextkey").unwrap_or("context"), read(&tree, &own_ignore)?)
-                    .await?
+                self.directory(
+                    self.options.get("contextkey").unwrap_or("context"),
+                    self.ignore_file(&tree, &own_ignore)?,
+                )
+                .await?
             }
         };
         Ok(Project { dockerfile: Arc::new(SourceFile { name: name.to_owned(), text }), context, ignored })
@@ -125,9 +128,10 @@ impl Contexts<'_> {
             }
             _ => address.to_owned(),
         };
-        if let Some(git) =
-            source::git(&full, self.options.is_on("build-arg:BUILDKIT_CONTEXT_KEEP_GIT_DIR"), "")
-        {
+        let git = source::git(&full, self.options.is_on("build-arg:BUILDKIT_CONTEXT_KEEP_GIT_DIR"), "");
+        let invalid =
+            |reason| Invalid::Value { what: "context".to_owned(), text: source::redacted(address), reason };
+        if let Some(git) = git.map_err(invalid)? {
             return Ok((Llb::source(git, None, &title), false));
         }
         if !source::is_web(address) {
@@ -143,7 +147,7 @@ impl Contexts<'_> {
     /// A directory of the client, without what its `.dockerignore` or `ignore` names.
     async fn directory(self, name: &str, mut ignore: Option<String>) -> Result<(Origin, Vec<String>)> {
         if ignore.is_none() {
-            ignore = read(
+            ignore = self.ignore_file(
                 &self.peek(name, &[".dockerignore"], "[internal] load .dockerignore").await?,
                 ".dockerignore",
             )?;
@@ -158,6 +162,10 @@ impl Contexts<'_> {
             ("local.sharedkeyhint", &hint.to_string()),
         ];
         Ok((Origin::Local(self.local(name, &attributes)), patterns))
+    }
+
+    fn ignore_file(self, tree: &Tree, name: &str) -> Result<Option<String>> {
+        super::ignore::read(tree, name, self.build.client.session().is_ok())
     }
 
     /// A few files of a directory of the client.
@@ -196,7 +204,7 @@ fn read(tree: &Tree, path: &str) -> Result<Option<String>> {
 }
 
 /// Windows tools save text as UTF-16 with a byte order mark, or in a code page, which is taken for Latin-1.
-fn decode(bytes: &[u8]) -> String {
+pub(super) fn decode(bytes: &[u8]) -> String {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
     };

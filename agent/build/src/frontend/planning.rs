@@ -20,8 +20,8 @@ const MAX_WARNINGS: usize = 100;
 /// Plans the Dockerfile for each platform, fetching base images and named contexts as the planner asks for them.
 pub(crate) async fn plans(contexts: Contexts<'_>, project: &Project) -> Result<Vec<(Platform, Plan)>> {
     let source = &project.dockerfile;
-    let options = contexts.options;
     let file = &parse(&source.text).map_err(|error| Error::in_dockerfile(error, source))?;
+    let options = &super::epoch::resolve(contexts, project, file).boxed().await?;
     let ignored = &Patterns::new(&project.ignored)
         .map_err(|reason| Error::from(Invalid::Pattern(reason)).context(".dockerignore"))?;
     let fetch = move |wanted: plan::Wanted, line: usize| async move {

@@ -95,6 +95,10 @@ impl Operation<'_> {
     }
 
     fn node(&self, id: String, default_name: &str, kind: Kind) -> Result<Arc<Node>> {
+        self.describe(id, default_name, kind).map(Arc::new)
+    }
+
+    fn describe(&self, id: String, default_name: &str, kind: Kind) -> Result<Node> {
         let inputs: Vec<&Node> = kind.inputs().into_iter().flatten().map(|output| &*output.node).collect();
         let depth = inputs.iter().map(|node| node.depth + 1).max().unwrap_or_default();
         if depth > MAX_DEPTH {
@@ -103,7 +107,7 @@ impl Operation<'_> {
         let ignores_cache = self.metadata.is_some_and(|metadata| metadata.ignore_cache);
         let name =
             self.metadata.and_then(|metadata| metadata.description.get(NAME)).filter(|name| !name.is_empty());
-        Ok(Arc::new(Node {
+        Ok(Node {
             id,
             name: format!("{:.2000}", name.map_or(default_name, String::as_str)),
             location: self.location.clone(),
@@ -112,7 +116,7 @@ impl Operation<'_> {
             is_volatile: ignores_cache || inputs.iter().any(|node| node.is_volatile),
             depth,
             kind,
-        }))
+        })
     }
 
     fn outputs(self, op: Op) -> Result<Outputs> {
@@ -122,7 +126,17 @@ impl Operation<'_> {
             Op::Source(source) => (source.identifier.clone(), Kind::Source(source)),
             Op::Merge(merge) => {
                 let all = merge.inputs.iter().map(|input| self.input(input.input));
-                ("merge".to_owned(), Kind::Merge(all.collect::<Result<_>>()?))
+                let all = all.collect::<Result<Vec<_>>>()?;
+                if let [below, Some(top)] = all.as_slice()
+                    && let Some(step) = linked_copy(below, &top.node)
+                {
+                    let mut node = self.describe(self.id.to_owned(), &top.node.name, Kind::Step(step))?;
+                    node.location.clone_from(&top.node.location);
+                    node.ignores_cache |= top.node.ignores_cache;
+                    node.is_volatile |= top.node.is_volatile;
+                    return Ok([(0, Some(Output { node: Arc::new(node), index: 0 }))].into());
+                }
+                ("merge".to_owned(), Kind::Merge(all))
             }
             Op::Diff(diff) => {
                 let lower = diff.lower.map_or(-1, |it| it.input);
@@ -155,6 +169,7 @@ impl Operation<'_> {
         });
         let step = Step {
             base: self.input(root.input)?,
+            is_linked: false,
             reads: reads.collect::<Result<_>>()?,
             work: Work::Exec(Box::new(exec.clone())),
         };
@@ -198,7 +213,8 @@ impl Operation<'_> {
             }
             let id = Digest::of(format!("{} {number}", self.id).as_bytes()).to_string();
             let name = describe(&all[0]);
-            let step = Step { base: self.input(first.input)?, reads, work: Work::Files(all) };
+            let step =
+                Step { base: self.input(first.input)?, is_linked: false, reads, work: Work::Files(all) };
             let state = Some(Output { node: self.node(id, &name, Kind::Step(step))?, index: 0 });
             self.inputs.extend(chain.iter().map(|_| state.clone()));
             outputs.insert(last.output, state);
@@ -217,6 +233,20 @@ impl Operation<'_> {
         };
         Ok(Read { from: self.input(action.secondary_input)?, selection })
     }
+}
+
+/// LLB writes `COPY --link` as a copy onto nothing that is then merged. This makes one step of the two.
+fn linked_copy(below: &State, top: &Node) -> Option<Step> {
+    let Kind::Step(Step { base: None, reads, work: Work::Files(actions), .. }) = &top.kind else {
+        return None;
+    };
+    let is_copy = actions.iter().all(|action| matches!(action, Action::Copy(copy) if copy.create_dest_path));
+    is_copy.then(|| Step {
+        base: below.clone(),
+        is_linked: true,
+        reads: reads.clone(),
+        work: Work::Files(actions.clone()),
+    })
 }
 
 pub(crate) fn owner(action: &Action) -> Option<&pb::ChownOpt> {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::ParseError;
 use super::lines::{Heredoc, Instruction, Keyword, end_of_word, with_heredocs};
 use super::mounts::{Mount, mount};
-use super::words::{Values, boolean, expand, expand_words};
+use super::words::{Values, boolean, expand, expand_words, split_words};
 
 /// The exec form or the shell form of a command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -134,7 +134,11 @@ pub(crate) fn read(
         Keyword::Run => Command::Run(run(instruction, &|text| word(text))?),
         Keyword::Add | Keyword::Copy => {
             let mut copy = copy(instruction, &|text| word(text))?;
-            let mut words = list()?;
+            // A variable is one path, even if it is empty or has spaces.
+            let mut words = match words(text) {
+                Some(_) => list()?,
+                None => split_words(text, escape).into_iter().map(word).collect::<Result<_, _>>()?,
+            };
             copy.target = words.pop().unwrap_or_default();
             copy.sources = words
                 .into_iter()

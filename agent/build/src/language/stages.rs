@@ -36,7 +36,7 @@ pub(crate) struct Stages {
 /// A malformed FROM, or an instruction other than ARG before the first one.
 pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, ParseError> {
     let mut stages: Vec<Stage> = Vec::new();
-    let mut declared: Vec<(String, Option<String>)> = Vec::new();
+    let declared = globals(file, given)?;
     for instruction in &file.instructions {
         let error = |reason: String| ParseError::new(instruction.line, reason);
         match (instruction.keyword, stages.last_mut()) {
@@ -46,11 +46,7 @@ pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, Pars
                 stages.push(stage);
             }
             (_, Some(stage)) => stage.instructions.push(instruction.clone()),
-            (Keyword::Arg, None) => {
-                let known = |name: &str| global(name, &declared, given);
-                let more = arguments(&instruction.text, file.escape, &known).map_err(error)?;
-                declared.extend(more);
-            }
+            (Keyword::Arg, None) => {}
             (_, None) => {
                 let name = instruction.keyword.name();
                 return Err(error(format!(
@@ -67,6 +63,23 @@ pub(crate) fn group(file: &Dockerfile, given: Values<'_>) -> Result<Stages, Pars
         (name, value)
     });
     Ok(Stages { arguments: arguments.collect(), stages })
+}
+
+/// The arguments that a file declares before its first FROM, with their defaults.
+///
+/// # Errors
+/// A malformed ARG.
+pub(crate) fn globals(
+    file: &Dockerfile,
+    given: Values<'_>,
+) -> Result<Vec<(String, Option<String>)>, ParseError> {
+    let mut declared = Vec::new();
+    for instruction in file.instructions.iter().take_while(|one| one.keyword == Keyword::Arg) {
+        let known = |name: &str| global(name, &declared, given);
+        let more = arguments(&instruction.text, file.escape, &known);
+        declared.extend(more.map_err(|reason| ParseError::new(instruction.line, reason))?);
+    }
+    Ok(declared)
 }
 
 /// Whether an argument, such as `TARGETARCH`, is known before the first FROM without a declaration.

@@ -48,11 +48,7 @@ pub(crate) fn expand_text(text: &str, escape: char, values: Values<'_>) -> Resul
 /// As [`expand`].
 pub(crate) fn expand_words(text: &str, escape: char, values: Values<'_>) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
-    let mut rest = text.trim_start();
-    while !rest.is_empty() {
-        let end = super::lines::end_of_word(rest, escape);
-        let word = rest.get(..end).unwrap_or_default();
-        rest = rest.get(end..).unwrap_or_default().trim_start();
+    for word in split_words(text, escape) {
         let expanded = expand(word, escape, values)?;
         if word.contains(['"', '\'']) || !word.contains('$') {
             words.push(expanded);
@@ -61,6 +57,18 @@ pub(crate) fn expand_words(text: &str, escape: char, values: Values<'_>) -> Resu
         }
     }
     Ok(words)
+}
+
+/// The words of a text as they are written, with their quotes and variables.
+pub(super) fn split_words(text: &str, escape: char) -> Vec<&str> {
+    let mut words = Vec::new();
+    let mut rest = text.trim_start();
+    while !rest.is_empty() {
+        let end = super::lines::end_of_word(rest, escape);
+        words.push(rest.get(..end).unwrap_or_default());
+        rest = rest.get(end..).unwrap_or_default().trim_start();
+    }
+    words
 }
 
 /// The value of a boolean flag such as `--link=false`.

@@ -81,7 +81,10 @@ impl Planner<'_> {
             action.attempt_unpack_docker_compatibility = copy.unpack == Some(true);
             source::source(path.to_owned(), &[("http.filename", &action.src), ("http.checksum", checksum)])
         };
-        match source::git(path, copy.keep_git, checksum).or_else(|| source::is_web(path).then(download)) {
+        let git = source::git(path, copy.keep_git, checksum).map_err(|reason| {
+            ParseError::new(stage.line, format!("invalid repository {}: {reason}", source::redacted(path)))
+        })?;
+        match git.or_else(|| source::is_web(path).then(download)) {
             Some(_) if !copy.adds => {
                 return Err(ParseError::new(stage.line, "source can't be a URL for COPY; use ADD").near(path));
             }

@@ -87,6 +87,11 @@ rules! {
     a_destination_is_relative_to_the_workdir: "FROM a\nWORKDIR /a\nCOPY b .", "" => "dest: /a/,";
     a_source_cannot_leave_the_context: "FROM a\nCOPY ../b /", "" => "src: /b,";
     only_paths_in_use_are_transferred: "FROM a\nCOPY b /\nRUN --mount=src=c,dst=/c d", "" => "local.followpaths: [b,c]";
+    an_empty_variable_as_the_source_is_the_whole_context: "FROM a\nARG B\nCOPY ${B} /c", "" => "src: /, dest: /c,";
+    an_empty_variable_as_the_destination_is_the_workdir: "FROM a\nWORKDIR /w\nCOPY b c $D", "" => "src: /c, dest: /w/,";
+    a_variable_with_a_space_is_one_source: "FROM a\nARG B=\"c d\"\nCOPY $B /", "" => "src: /c d,";
+    an_epoch_that_the_context_lacks_is_unset: "ARG SOURCE_DATE_EPOCH=context\nFROM a\nARG SOURCE_DATE_EPOCH\nRUN b", "" => "env: [PATH=/bin]";
+    an_unknown_git_option_is_refused: "FROM a\nADD https://b/c.git?submodule=false /", "" => "unknown option";
     copy_takes_no_url: "FROM a\nCOPY https://b/c /", "" => "use ADD\nDockerfile:2:6";
     add_does_not_unpack_downloads: "FROM a\nADD https://b/c.tar /", "" => "compatibility: false";
     add_unpacks_downloads_on_request: "FROM a\nADD --unpack https://b/c.tar /", "" => "compatibility: true";

@@ -35,7 +35,10 @@ impl Build {
             let store = cache::store(kind, options, "src")?;
             for platform in self.options.platforms()? {
                 let here = source::image::find(self, name, &platform).await.ok().flatten();
-                here.iter().for_each(|(_, draft)| self.cache.import(draft, &store));
+                if let Some((_, draft)) = &here {
+                    self.cache.import(draft, &store);
+                    self.cache.add_local_image(draft);
+                }
                 // To the classic builder, --cache-from names images of the host.
                 if self.client.session().is_ok() {
                     match store.image(self.access(), options.parse("digest")?.as_ref(), &platform).await {
@@ -49,6 +52,11 @@ impl Build {
         drop(vertex.end(Box::pin(importing).await));
     }
 
+    /// With `--cache-from`, the classic builder reuses only what the named images have.
+    pub(crate) fn is_cache_limited(&self) -> bool {
+        self.client.session().is_err() && self.options.get("cache-from").is_some()
+    }
+
     /// The key that a recipe came to last time.
     pub(crate) async fn key_of(&self, recipe: &str) -> Result<Option<String>> {
         Ok(self.staging().alias(recipe).await?.or_else(|| self.cache.key_of(recipe)))
@@ -56,7 +64,12 @@ impl Build {
 
     /// The result of a step, with its layer on this host. `name` is what `builder du` shows for it.
     pub(crate) async fn cached(&self, key: &str, name: &str) -> Result<Option<Entry>> {
-        if let Some(step) = self.staging().cached(key).await? {
+        if let Some(step) = self.staging().cached(key).await?
+            && step
+                .layer
+                .as_ref()
+                .is_some_and(|layer| !self.is_cache_limited() || self.cache.has_local_layer(layer))
+        {
             return Ok(step.layer.map(|layer| Entry {
                 key: key.to_owned(),
                 recipe: None,

@@ -67,7 +67,7 @@ pub(super) async fn run(
     }
     let points: Vec<_> =
         exec.mounts.iter().map(|mount| mount.dest.clone()).filter(|dest| dest != "/").collect();
-    let mut layers = vec![build.building.changes_of(&container.id, &points, build.epoch).await?];
+    let mut layers = vec![build.building.changes_of(&container.id, &points, build.epoch()).await?];
     for directory in &mounts.outputs {
         layers.push(build.pack(vec![(String::new(), Tree::open(directory)?)]).await?);
     }

@@ -7,6 +7,7 @@ use buildkit::pb::user_opt::User;
 use buildkit::pb::{ChownOpt, FileActionCopy, UserOpt};
 
 use super::Build;
+use super::link::Parents;
 use crate::error::{Failure, Result};
 use crate::graph::{self, Read, Selection};
 use crate::language::mode;
@@ -36,6 +37,7 @@ pub(super) async fn apply(
     actions: &[Action],
     reads: &[Read],
     base: &[Layer],
+    parents: Parents,
     sources: &[Snapshot],
 ) -> Result<DraftLayer> {
     let base = Snapshot::Layers(base.to_vec());
@@ -54,6 +56,11 @@ pub(super) async fn apply(
         let mut writer = LayerWriter::new(sink, Some(base), Rewrite::default(), now);
         for (path, item, rewrite) in all {
             writer.rewrite(rewrite);
+            parents.write(
+                &mut writer,
+                &path,
+                matches!(&item, Item::Copy(_, found, _) if found.is_directory),
+            )?;
             item.write(&mut writer, &path, uid, gid)?;
         }
         Ok(writer.finish()?)

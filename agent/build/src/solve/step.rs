@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, FutureExt as _, try_join_all};
 
+use super::link::Parents;
 use super::{Build, Solved, exec, files, key};
 use crate::cache::Entry;
 use crate::error::{Error, Result};
@@ -14,26 +15,41 @@ use crate::snapshot::{Layer, Snapshot};
 fn recipe(build: &Arc<Build>, node: &Arc<Node>) -> BoxFuture<'static, Result<String>> {
     let this = Arc::clone(build);
     let node = Arc::clone(node);
-    build.recipes.get(node.id.clone(), async move {
-        let whole = Selection::default();
-        let (own, reads) = match &node.kind {
-            Kind::Step(step) => {
-                (key::of_operation(&step.work, &node.platform, this.epoch), step.reads.as_slice())
-            }
-            Kind::Diff(..) => ("diff".to_owned(), &[][..]),
-            _ => ("merge".to_owned(), &[][..]),
-        };
-        let mut parts = Vec::new();
-        for (index, state) in node.kind.inputs().into_iter().enumerate() {
-            let read = index.checked_sub(1).and_then(|index| reads.get(index));
-            parts.push(input_digest(&this, state, read.map_or(&whole, |read| &read.selection)));
+    build.recipes.get(node.id.clone(), async move { recipe_with(&this, &node, node.kind.inputs()).await })
+}
+
+async fn recipe_with(build: &Arc<Build>, node: &Node, inputs: Vec<&State>) -> Result<String> {
+    let whole = Selection::default();
+    let (own, reads) = match &node.kind {
+        Kind::Step(step) => {
+            (key::of_operation(&step.work, &node.platform, build.epoch()), step.reads.as_slice())
         }
-        Ok(key::hash(&[own, key::hash(&try_join_all(parts).await?)]))
-    })
+        Kind::Diff(..) => ("diff".to_owned(), &[][..]),
+        _ => ("merge".to_owned(), &[][..]),
+    };
+    let mut parts = Vec::new();
+    for (index, state) in inputs.into_iter().enumerate() {
+        let read = index.checked_sub(1).and_then(|index| reads.get(index));
+        parts.push(input_digest(build, state, read.map_or(&whole, |read| &read.selection)));
+    }
+    // A linked copy is not the same work as a plain one on the same base.
+    let is_linked = matches!(&node.kind, Kind::Step(step) if step.is_linked);
+    let own = if is_linked { format!("link {own}") } else { own };
+    Ok(key::hash(&[own, key::hash(&try_join_all(parts).await?)]))
+}
+
+/// The recipe under which a step's key is remembered. That of a linked copy leaves out the base.
+async fn lookup_recipe(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> Result<String> {
+    if !step.is_linked {
+        return recipe(build, node).await;
+    }
+    let mut inputs = vec![&None];
+    inputs.extend(step.reads.iter().map(|read| &read.from));
+    recipe_with(build, node, inputs).await
 }
 
 /// What an input adds to a recipe: its own recipe if it is built, its content if it is a source.
-async fn input_digest(build: &Arc<Build>, state: &State, selection: &Selection) -> Result<String> {
+pub(crate) async fn input_digest(build: &Arc<Build>, state: &State, selection: &Selection) -> Result<String> {
     match state {
         Some(output) if is_built(state) => {
             Ok(format!("{}/{}", recipe(build, &output.node).await?, output.index))
@@ -58,7 +74,7 @@ pub(super) async fn solve(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> 
     // While the base is solved: solve what the step reads too, unless its recipe has a known key.
     let beside_base = async {
         let has_recipe = step.reads.iter().any(|read| is_built(&read.from));
-        let recipe = if has_recipe { Some(recipe(build, node).await?) } else { None };
+        let recipe = if has_recipe { Some(lookup_recipe(build, node, step).await?) } else { None };
         let last_key = match &recipe {
             Some(recipe) if !node.is_volatile => build.key_of(recipe).await?,
             _ => None,
@@ -69,7 +85,12 @@ pub(super) async fn solve(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> 
         Ok::<_, Error>((recipe, last_key))
     };
     let (base, (recipe, last_key)) = tokio::try_join!(build.layers(&step.base), beside_base)?;
-    let attempt = Attempt { build, node, step, prefix: key::of_layers(&base), base, recipe };
+    let parents = match &step.work {
+        Work::Files(actions) if step.is_linked => Some(Parents::find(build, actions, &base).await?),
+        _ => None,
+    };
+    let prefix = parents.as_ref().map_or_else(|| key::of_layers(&base), Parents::digest);
+    let attempt = Attempt { build, node, step, base, parents, prefix, recipe };
     if let Some(key) = last_key.filter(|key| key.starts_with(&attempt.prefix))
         && let Some(solved) = attempt.find(&key).await?
     {
@@ -80,7 +101,7 @@ pub(super) async fn solve(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> 
     for (snapshot, read) in reads.iter().zip(&step.reads) {
         digests.push(build.digest(snapshot, &read.selection).await?);
     }
-    let operation = key::of_operation(&step.work, &node.platform, build.epoch);
+    let operation = key::of_operation(&step.work, &node.platform, build.epoch());
     let key = key::of_step(&attempt.prefix, operation, digests);
     if node.ignores_cache {
         return attempt.run(&key, &reads).await;
@@ -99,6 +120,8 @@ struct Attempt<'a> {
     node: &'a Node,
     step: &'a Step,
     base: Vec<Layer>,
+    /// All that a linked copy sees of `base`.
+    parents: Option<Parents>,
     /// What the keys of all steps on this base begin with.
     prefix: String,
     recipe: Option<String>,
@@ -126,7 +149,9 @@ impl Attempt<'_> {
             let layers = match &self.step.work {
                 Work::Exec(exec) => exec::run(build, node, exec, base, reads, &vertex).boxed().await?,
                 Work::Files(actions) => {
-                    vec![files::apply(build, actions, &self.step.reads, base, reads).boxed().await?]
+                    let base = if self.step.is_linked { &[][..] } else { base };
+                    let parents = self.parents.clone().unwrap_or_default();
+                    vec![files::apply(build, actions, &self.step.reads, base, parents, reads).boxed().await?]
                 }
             };
             let mut entries = Vec::new();

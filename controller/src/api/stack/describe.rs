@@ -100,7 +100,7 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         ("file versions", has_new_versions),
         ("command", (&c.entrypoint, &c.command) != (&d.entrypoint, &d.command)),
         ("user", c.user != d.user),
-        ("labels", (&a.labels, &c.labels) != (&b.labels, &d.labels)),
+        ("labels", labels(a).ne(labels(b)) || c.labels != d.labels),
         ("resources", (c.limits, c.reservations, &c.generic) != (d.limits, d.reservations, &d.generic)),
         ("placement", (&a.placement, &c.placement_constraints) != (&b.placement, &d.placement_constraints)),
         ("logging", c.logging != d.logging),
@@ -117,6 +117,11 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         details.push(if a == b { "registry credentials" } else { "other settings" }.to_owned());
     }
     details
+}
+
+/// A service's labels, without the one that changes with each image that is built.
+fn labels(spec: &ServiceSpec) -> impl Iterator<Item = (&String, &String)> {
+    spec.labels.iter().filter(|(name, _)| *name != proto::BUILD_SOURCES_LABEL)
 }
 
 /// `image web:1 -> web:2`, or by digest when the name is the same.

@@ -1,5 +1,6 @@
 //! Turns the `build` of a Compose service into a build request.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 use container_spec::notation;
@@ -9,8 +10,16 @@ use super::solve::is_url;
 use crate::error::{CommandError, Kind};
 use crate::project::model::{Build, BuildSecret, Model, Ulimit};
 
+/// The IDs of the images that were just built, by service.
+pub(crate) type ImageIds<'a> = BTreeMap<&'a str, String>;
+
 /// The request that builds `image`. The values of its secrets are read now.
-pub(crate) fn request(image: &str, build: &Build, model: &Model) -> Result<Request, CommandError> {
+pub(crate) fn request(
+    image: &str,
+    build: &Build,
+    model: &Model,
+    built: &ImageIds<'_>,
+) -> Result<Request, CommandError> {
     let about = |key: &str, error: CommandError| CommandError {
         message: format!("cannot build {image}: build.{key}: {error}"),
         ..error
@@ -24,7 +33,7 @@ pub(crate) fn request(image: &str, build: &Build, model: &Model) -> Result<Reque
     let named_contexts: Result<_, CommandError> = build
         .additional_contexts
         .iter()
-        .map(|(name, source)| Ok((name.clone(), named_context(source, model)?)))
+        .map(|(name, source)| Ok((name.clone(), named_context(source, model, built)?)))
         .collect();
     let secrets: Result<_, _> = build.secrets.iter().map(|usage| secret(usage, model)).collect();
     let shm_size = build.shm_size.as_deref().map(notation::size).transpose();
@@ -61,6 +70,7 @@ pub(crate) fn request(image: &str, build: &Build, model: &Model) -> Result<Reque
         extra_hosts: build.extra_hosts.clone(),
         shm_size_bytes: shm_size.map_err(|why| about("shm_size", invalid(why)))?,
         ulimits: ulimits.collect(),
+        wants_sources_digest: true,
         ..Request::default()
     })
 }
@@ -69,12 +79,14 @@ fn invalid(why: impl Into<String>) -> CommandError {
     CommandError::new(Kind::Invalid, why)
 }
 
-/// `service:NAME` means the image of that service, which must have been built before.
-fn named_context(source: &str, model: &Model) -> Result<String, CommandError> {
+/// `service:NAME` means the image of that service, which must have been built before. With its ID, not even `pull`
+/// asks a registry for it.
+fn named_context(source: &str, model: &Model, built: &ImageIds<'_>) -> Result<String, CommandError> {
     let Some(key) = source.strip_prefix("service:") else { return Ok(source.to_owned()) };
     let service = model.services.get(key).ok_or_else(|| invalid(format!("there is no service {key}")))?;
     let image = service.image.clone().unwrap_or_else(|| format!("{}-{key}", model.name));
-    Ok(format!("docker-image://{image}"))
+    let pin = built.get(key).map(|id| format!("@{id}")).unwrap_or_default();
+    Ok(format!("docker-image://{image}{pin}"))
 }
 
 /// The ID that the Dockerfile uses, and the value.
@@ -110,7 +122,12 @@ mod tests {
         let secrets = "{file: {file: 'a,b'}, variable: {environment: TOKEN}, outside: {external: true}}";
         let yaml = format!("services:\n  web: {{build: {build}}}\n  db: {{build: .}}\nsecrets: {secrets}\n");
         let model = load(directory, &yaml).model;
-        request("app", model.services["web"].build.as_ref().unwrap(), &model)
+        request(
+            "app",
+            model.services["web"].build.as_ref().unwrap(),
+            &model,
+            &[("db", "sha256:1".to_owned())].into(),
+        )
     }
 
     #[test]
@@ -129,7 +146,7 @@ mod tests {
         assert_eq!(request.ulimits, ["nofile=1:2", "nproc=3"]);
         assert_eq!(request.secrets["id"].0, b"from a file");
         assert_eq!(request.secrets["variable"].0, b"s3cret");
-        assert_eq!(request.named_contexts["base"], "docker-image://shop-db");
+        assert_eq!(request.named_contexts["base"], "docker-image://shop-db@sha256:1");
         assert_eq!(request.entitlements, ["device", "network.host", "security.insecure"]);
         assert_eq!(request.labels["l"], "");
         let lists = [

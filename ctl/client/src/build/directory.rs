@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use buildkit::fsutil::Stat;
-use buildkit::transfer::Filter;
+use buildkit::transfer::{CHANGE_STAMP, Filter};
 use dockerignore::{Patterns, fits};
 
 use crate::platform;
@@ -72,6 +72,13 @@ impl Walk<'_> {
             let is_wanted = !is_excluded && (self.include.is_empty() || self.include.exclude(&path));
             let found = entry.metadata().map_err(named)?;
             let attributes = platform::attributes(&found);
+            let link = found.is_symlink().then(|| entry.path().read_link()).transpose()?.unwrap_or_default();
+            if is_wanted && (entry.file_name().to_str().is_none() || link.to_str().is_none()) {
+                return Err(io::Error::other(format!(
+                    "the name or link target of {path} is not valid UTF-8; rename it, or exclude it in .dockerignore"
+                )));
+            }
+            let stamp = [attributes.changed_ns.to_le_bytes(), attributes.inode.to_le_bytes()].concat();
             let place = self.files.len();
             let inside = found.is_dir().then(|| format!("{path}/"));
             self.files.push(Stat {
@@ -79,11 +86,8 @@ impl Walk<'_> {
                 mode: buildkit::mode::to_wire(attributes.mode),
                 size: if found.is_file() { found.len().cast_signed() } else { 0 },
                 mod_time: attributes.modified_ns,
-                linkname: if found.is_symlink() {
-                    entry.path().read_link()?.display().to_string()
-                } else {
-                    String::new()
-                },
+                linkname: link.display().to_string(),
+                xattrs: found.is_file().then(|| (CHANGE_STAMP.to_owned(), stamp)).into_iter().collect(),
                 ..Stat::default()
             });
             // People ignore directories because they cannot read them, such as a database's.
@@ -141,5 +145,18 @@ mod tests {
         };
         assert_eq!(listed("c/link/o* out/passwd loop", ""), "a a/b a/b/one c c/link loop out");
         assert_eq!(listed("", "* !a/b/two"), "a a/b a/b/two");
+    }
+
+    #[test]
+    fn a_name_that_is_not_utf8_is_refused_unless_it_is_excluded() {
+        let folder = tempfile::tempdir().unwrap();
+        let mut touch = std::process::Command::new("sh");
+        touch.args(["-ec", r"touch $(printf 'caf\351.txt')"]).current_dir(&folder);
+        assert!(touch.status().unwrap().success());
+        assert!(list(folder.path(), &Filter::default()).unwrap_err().to_string().contains("not valid UTF-8"));
+        assert_eq!(
+            list(folder.path(), &Filter { exclude: vec!["caf*".into()], ..Filter::default() }).unwrap(),
+            []
+        );
     }
 }

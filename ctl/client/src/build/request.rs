@@ -68,6 +68,8 @@ pub struct Request {
     pub ulimits: Vec<String>,
     /// The parent cgroup of `RUN`.
     pub cgroup_parent: Option<String>,
+    /// Asks for [`Built::sources_digest`](super::Built::sources_digest).
+    pub wants_sources_digest: bool,
     /// Asks about the Dockerfile instead of building it.
     pub query: Option<Query>,
     /// Builds on a node that has free capacity instead of on the client's host.

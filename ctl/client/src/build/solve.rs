@@ -37,7 +37,7 @@ fn fields(text: &str) -> Fields {
 
 pub(super) fn is_url(text: &str) -> bool {
     text.contains("://")
-        || ["git@", "github.com/"].iter().any(|start| text.starts_with(start)) && !Path::new(text).exists()
+        || (buildkit::is_ssh_address(text) || text.starts_with("github.com/")) && !Path::new(text).exists()
 }
 
 pub(super) fn prepare(request: &Request) -> Result<(SolveRequest, Offers)> {
@@ -100,6 +100,7 @@ fn options(request: &Request) -> Result<Fields> {
         ("memory", request.memory_bytes.map(|bytes| bytes.to_string())),
         ("shm-size", request.shm_size_bytes.map(|bytes| bytes.to_string())),
         ("nano-cpus", request.nano_cpus.map(|cpus| cpus.to_string())),
+        (buildkit::SOURCES_DIGEST, request.wants_sources_digest.then(String::new)),
         ("requestid", query.map(str::to_owned)),
         ("attest:provenance", attest(&request.provenance)),
         ("attest:sbom", attest(&request.sbom)),

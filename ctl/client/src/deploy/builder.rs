@@ -1,12 +1,12 @@
 //! The agent that builds a stack's images, and that has those which were built or loaded before.
 //!
 //! It is this machine's agent. Without one it is that of the active node that joined first: always the same node, because
-//! only its cache makes an unchanged context give the same digest.
+//! that has the cache.
 
 use proto::v1::ListImageBlobsRequest;
 use tonic::Code;
 
-use crate::build::{self, Request};
+use crate::build::{self, Outcome, Request};
 use crate::client::Client;
 use crate::error::{CommandError, Reason};
 use crate::event::Event;
@@ -39,7 +39,7 @@ impl Builder {
         Ok(Some(Self { client: client.clone(), node: target.node.clone() }))
     }
 
-    pub(super) async fn build(&self, image: &str, request: &Request) -> Result<(), CommandError> {
+    pub(super) async fn build(&self, image: &str, request: &Request) -> Result<Outcome, CommandError> {
         self.client.report(Event::Building { image, node: self.node.as_deref() });
         match Box::pin(build::run(&self.client, request)).await {
             Err(error) if error.reason == Some(Reason::RoleTooLow) => {
@@ -47,7 +47,7 @@ impl Builder {
                 Err(CommandError::new(error.kind, format!("building{place} needs the role admin"))
                     .hint("build on a machine whose agent you may use, or name an image from a registry"))
             }
-            built => built.map(drop),
+            built => built,
         }
     }
 

@@ -30,6 +30,7 @@ pub(crate) struct Service {
     pub(crate) image: Option<String>,
     pub(crate) pull_policy: String,
     pub(crate) build: Option<Build>,
+    pub(crate) depends_on: BTreeMap<String, IgnoredAny>,
     pub(crate) develop: Develop,
     pub(crate) expose: Vec<String>,
     pub(crate) ports: Vec<Port>,

@@ -16,6 +16,18 @@ use crate::scratch::Scratch;
 use crate::snapshot::Files;
 use crate::solve::Build;
 
+/// The variables of the agent that git gets: those that say how this host reaches the network.
+const INHERITED: [&str; 8] = [
+    "PATH",
+    "HTTP_PROXY",
+    "HTTPS_PROXY",
+    "ALL_PROXY",
+    "NO_PROXY",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "GIT_SSL_CAINFO",
+];
+
 /// `address` is `host/path#reference:directory`.
 pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -> Result<Files> {
     let (remote, fragment) = address.split_once('#').unwrap_or((address, ""));
@@ -38,11 +50,11 @@ pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -
         _ => None,
     };
     git.variables.extend(agent.as_ref().map(|socket| ("SSH_AUTH_SOCK", socket.path.clone().into())));
-    let commit = git
-        .fetch(url, if reference.is_empty() { "HEAD" } else { reference })
-        .await
-        .map_err(|error| error.context(&shown))?;
-    if let Some(expected) = options.get("git.checksum").filter(|expected| !commit.starts_with(expected)) {
+    let wanted = if reference.is_empty() { "HEAD" } else { reference };
+    let Fetched { commit, object, time } =
+        git.fetch(url, wanted, options).await.map_err(|error| error.context(&shown))?;
+    let is_other = |expected: &&str| !commit.starts_with(expected) && !object.starts_with(expected);
+    if let Some(expected) = options.get("git.checksum").filter(is_other) {
         return Err(
             Failure::CommitMismatch { url: shown, actual: commit, expected: expected.to_owned() }.into()
         );
@@ -55,7 +67,8 @@ pub(super) async fn check_out(build: &Build, address: &str, options: &Options) -
     }
     let keeps_git = options.is_on("git.keepgitdir");
     let wanted = move |path: &[u8]| keeps_git || path != b".git" && !path.ends_with(b"/.git");
-    Files::unpack(build.engine(), archive(tree, path, Vec::new(), wanted)).await
+    let files = Files::unpack(build.engine(), archive(tree, path, Vec::new(), wanted)).await?;
+    Ok(Files { modified: time, ..files })
 }
 
 /// Variables that make git send a secret to this repository's host and to no other. Arguments would show in `ps`.
@@ -81,33 +94,65 @@ async fn authorization(build: &Build, url: &str, options: &Options) -> Result<Ve
     Ok(Vec::new())
 }
 
+fn is_hex(text: &str) -> bool {
+    text.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
 struct Git {
     directory: PathBuf,
     variables: Vec<(&'static str, OsString)>,
 }
 
+/// What was checked out.
+struct Fetched {
+    commit: String,
+    /// What the reference names: the commit, or an annotated tag.
+    object: String,
+    /// Of the commit, in seconds since 1970.
+    time: Option<i64>,
+}
+
 impl Git {
-    /// Checks a reference out, with its submodules, and returns the commit.
-    async fn fetch(&self, url: &str, reference: &str) -> Result<String> {
+    /// Checks a reference out, with its submodules unless the options say otherwise.
+    async fn fetch(&self, url: &str, reference: &str, options: &Options) -> Result<Fetched> {
         self.run(&["init", "--quiet"]).await?;
         self.run(&["remote", "add", "origin", url]).await?;
-        let fetched =
-            match self.run(&["fetch", "--quiet", "--depth=1", "--no-tags", "origin", reference]).await {
-                Ok(_) => "FETCH_HEAD",
-                // Some servers give out only commits that have a name.
-                Err(_) if reference.len() >= 7 && reference.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
-                    self.run(&["fetch", "--quiet", "--tags", "origin"]).await.map(|_| reference)?
-                }
-                Err(error) => return Err(error),
-            };
-        self.run(&["checkout", "--quiet", fetched]).await?;
-        if self.directory.join(".gitmodules").exists() {
+        let name = self.full_name(reference).await?;
+        let wanted = name.as_deref().unwrap_or(reference);
+        let fetched = match self.run(&["fetch", "--quiet", "--depth=1", "--no-tags", "origin", wanted]).await
+        {
+            Ok(_) => "FETCH_HEAD",
+            // Some servers give out only commits that have a name.
+            Err(_) if reference.len() >= 7 && is_hex(reference) => {
+                self.run(&["fetch", "--quiet", "--tags", "origin"]).await.map(|_| reference)?
+            }
+            Err(error) => return Err(error),
+        };
+        let object = self.run(&["rev-parse", "--verify", fetched]).await?;
+        self.run(&["checkout", "--quiet", "--detach", &object]).await?;
+        if let Some(name) = &name {
+            // For `git describe` in a `.git` that is kept.
+            self.run(&["update-ref", name, &object]).await?;
+        }
+        if self.directory.join(".gitmodules").exists() && !options.is_on("git.skipsubmodules") {
             self.run(&["submodule", "--quiet", "update", "--init", "--recursive", "--depth=1"]).await?;
         }
         // A `.git` that is kept has no password, and no times that would defeat the cache.
         self.run(&["remote", "set-url", "origin", &redacted(url)]).await?;
         self.run(&["read-tree", "HEAD"]).await?;
-        self.run(&["rev-parse", "HEAD"]).await
+        let head = self.run(&["log", "--max-count=1", "--format=%H %ct"]).await?;
+        let (commit, time) = head.split_once(' ').unwrap_or((&head, ""));
+        Ok(Fetched { commit: commit.to_owned(), object, time: time.parse().ok().filter(|time| *time >= 0) })
+    }
+
+    /// `refs/heads/NAME` or `refs/tags/NAME`, if the remote has it. A branch wins over a tag, as in BuildKit.
+    async fn full_name(&self, reference: &str) -> Result<Option<String>> {
+        if reference == "HEAD" || reference.len() >= 40 && is_hex(reference) {
+            return Ok(None);
+        }
+        let names = ["", "refs/heads/", "refs/tags/"].map(|prefix| format!("{prefix}{reference}"));
+        let listed = self.run(&["ls-remote", "origin", reference]).await?;
+        Ok(names.into_iter().find(|name| listed.lines().any(|line| line.split('\t').nth(1) == Some(name))))
     }
 
     async fn run(&self, arguments: &[&str]) -> Result<String> {
@@ -116,12 +161,19 @@ impl Git {
             .current_dir(&self.directory)
             .args(["-c", "core.hooksPath=/dev/null", "-c", "core.logAllRefUpdates=false"])
             .args(arguments)
+            .env_clear()
+            .envs(
+                std::env::vars_os()
+                    .filter(|(name, _)| INHERITED.iter().any(|kept| name.eq_ignore_ascii_case(kept))),
+            )
             // Nothing of this host's file system, and no helper programs.
             .env("GIT_ALLOW_PROTOCOL", "http:https:git:ssh")
             .env("GIT_TERMINAL_PROMPT", "0")
+            // Nor its configuration, which would change files and lend its credentials to any Dockerfile.
+            .envs([("GIT_CONFIG_NOSYSTEM", "1"), ("GIT_ATTR_NOSYSTEM", "1"), ("HOME", "/dev/null")])
             .env(
                 "GIT_SSH_COMMAND",
-                "ssh -o BatchMode=yes -o IdentityFile=none -o StrictHostKeyChecking=accept-new",
+                "ssh -F /dev/null -o BatchMode=yes -o IdentityFile=none -o StrictHostKeyChecking=accept-new",
             )
             .envs(self.variables.iter().cloned())
             .stdin(Stdio::null())

@@ -29,7 +29,7 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
                     .await?;
                 (upload.into_inner().map(|message| Some(message.ok()?.data.into())).boxed(), None)
             }
-            None => web::download(url)
+            None => web::download_with(url, authorization(build, url, options).await?.as_deref())
                 .await
                 .map(|found| (ReceiverStream::new(found.pieces).boxed(), found.modified))?,
         };
@@ -53,9 +53,29 @@ pub(super) async fn download(build: &Build, url: &str, options: &Options) -> Res
     let mode = options.get("http.perm").and_then(|mode| u32::from_str_radix(mode, 8).ok());
     file.set_permissions(std::fs::Permissions::from_mode(mode.unwrap_or(0o600) & 0o777))?;
     let modified = modified.and_then(|text| jiff::fmt::rfc2822::parse(&text).ok());
-    let seconds = modified.map_or(0, |time| time.timestamp().as_second().max(0).unsigned_abs());
+    let modified = modified.map(|time| time.timestamp().as_second().max(0));
+    let seconds = modified.unwrap_or_default().unsigned_abs();
     file.set_modified(std::time::UNIX_EPOCH + std::time::Duration::from_secs(seconds))?;
     let name = options.get("http.filename").unwrap_or(file_name(url));
-    Files::unpack(build.engine(), archive(Tree::open(scratch.path())?, "file".into(), name.into(), |_| true))
-        .await
+    let packed = archive(Tree::open(scratch.path())?, "file".into(), name.into(), |_| true);
+    Ok(Files { modified, ..Files::unpack(build.engine(), packed).await? })
+}
+
+/// The `Authorization` header, from the secret that the source names or from one for the URL's host.
+async fn authorization(build: &Build, url: &str, options: &Options) -> Result<Option<String>> {
+    let host = web::host(url).unwrap_or_default();
+    let secrets = match options.get("http.authheadersecret") {
+        Some(name) => vec![(name.to_owned(), "")],
+        None => {
+            vec![(format!("HTTP_AUTH_HEADER_{host}"), ""), (format!("HTTP_AUTH_TOKEN_{host}"), "Bearer ")]
+        }
+    };
+    for (name, scheme) in secrets {
+        if let Some(secret) = build.client.secret(&name).await? {
+            return Ok(Some(format!("{scheme}{}", String::from_utf8_lossy(secret.trim_ascii()))));
+        }
+    }
+    options
+        .get("http.authheadersecret")
+        .map_or(Ok(None), |name| Err(Failure::SecretNotFound(name.to_owned()).into()))
 }

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 use buildkit::fsutil::Stat;
-use buildkit::transfer::Filter;
+use buildkit::transfer::{CHANGE_STAMP, Filter};
 use tokio::sync::mpsc;
 
 use crate::client::Client;
@@ -16,6 +16,8 @@ use crate::snapshot::Files;
 use crate::solve::Build;
 
 const MAX_PATTERNS: usize = 5000;
+/// The largest file that is transferred again because its time proves nothing.
+const MAX_DOUBTED_BYTES: u64 = 16 << 20;
 
 /// Brings the copy of a client directory up to date, transferring only what has changed.
 pub(super) async fn sync(
@@ -74,12 +76,20 @@ pub(super) async fn sync(
 fn compare<'a>(before: &[Stat], now: &'a [Stat]) -> (Vec<(u32, &'a Stat)>, Vec<Vec<u8>>) {
     let mut known: HashMap<&str, &Stat> = before.iter().map(|stat| (stat.path.as_str(), stat)).collect();
     let mut paths = HashSet::new();
-    for stat in now.iter().filter(|stat| known.remove(stat.path.as_str()) != Some(stat)) {
+    for stat in now.iter().filter(|stat| known.remove(stat.path.as_str()) != Some(stat) || is_doubted(stat)) {
         paths.extend([&stat.path, &stat.linkname].into_iter().filter(|path| !path.is_empty()));
     }
     let changed =
         (0..).zip(now).filter(|(_, stat)| paths.contains(&stat.path) || paths.contains(&stat.linkname));
     (changed.collect(), known.into_keys().map(|path| path.trim_matches('/').into()).collect())
+}
+
+/// Whether a file may have changed although its size and time have not. A time in whole seconds was set by `touch`, by
+/// unpacking or by a reproducible build. Docker's clients send nothing else to go by; `ctl` adds a change stamp.
+fn is_doubted(stat: &Stat) -> bool {
+    stat.mod_time % 1_000_000_000 == 0
+        && (1..=MAX_DOUBTED_BYTES).contains(&size(stat))
+        && !stat.xattrs.contains_key(CHANGE_STAMP)
 }
 
 #[cfg(test)]
@@ -100,5 +110,18 @@ mod tests {
             [stat("a", 1, ""), stat("b", 2, ""), stat("c", 1, "a"), stat("d", 1, "b"), stat("f", 1, "")];
         let (changed, gone) = compare(&before, &now);
         assert_eq!((changed.iter().map(|(id, _)| *id).collect(), gone), (vec![1, 3, 4], vec![b"e".to_vec()]));
+    }
+
+    #[test]
+    fn a_file_with_a_time_that_was_set_travels_again_unless_its_stamp_is_the_same() {
+        let travels = |before: &Stat, now: &Stat| {
+            !compare(std::slice::from_ref(before), std::slice::from_ref(now)).0.is_empty()
+        };
+        let set = Stat { path: "a".into(), size: 5, mod_time: 7_000_000_000, ..Stat::default() };
+        let written = Stat { mod_time: 7_000_000_123, ..set.clone() };
+        let stamped =
+            |stamp: u8| Stat { xattrs: [(CHANGE_STAMP.to_owned(), vec![stamp])].into(), ..set.clone() };
+        assert!(travels(&set, &set) && !travels(&written, &written));
+        assert!(travels(&stamped(1), &stamped(2)) && !travels(&stamped(1), &stamped(1)));
     }
 }

@@ -218,6 +218,7 @@ impl Args {
                 Some("targets") => Some(Query::Targets),
                 _ => self.check.then_some(Query::Check),
             },
+            wants_sources_digest: false,
             in_cluster: self.cluster,
         })
     }
