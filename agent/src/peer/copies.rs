@@ -60,9 +60,10 @@ async fn retain(engine: &Engine, neighbours: &Neighbours) {
     loop {
         let told = news.borrow_and_update().clone();
         if let Some(told) = told {
+            let stored = images.distributed().await.unwrap_or_default();
+            expiry.note_pinned(stored.iter().map(|(name, _)| name).filter(|name| images.is_pinned(name)));
             let hashes: BTreeSet<String> = told.pinned.iter().cloned().collect();
             images.set_pins(Pins::Listed { hashes: hashes.clone(), is_holder: !told.hold.is_empty() });
-            let stored = images.distributed().await.unwrap_or_default();
             for name in expiry.expired(&stored, hashes, |name| images.is_pinned(name), now_ms()) {
                 if news.has_changed().unwrap_or(true) {
                     break;
@@ -74,6 +75,8 @@ async fn retain(engine: &Engine, neighbours: &Neighbours) {
                     }
                 }
             }
+        } else {
+            expiry = Expiry::default();
         }
         // The sender lives as long as `neighbours`, so this only waits.
         let _ = timeout(RETRY_INTERVAL, news.changed()).await;
@@ -125,6 +128,14 @@ enum Seen {
 }
 
 impl Expiry {
+    /// Notes what the previous pins cover, images that have arrived since then included. Before the controller's first
+    /// list, that says nothing.
+    fn note_pinned<'a>(&mut self, names: impl Iterator<Item = &'a Reference>) {
+        if !self.hashes.is_empty() {
+            self.seen.extend(names.map(|name| (name.full(), Seen::Pinned)));
+        }
+    }
+
     /// Of the `stored` images, those to remove. A version that a new one has pushed out of the revisions expires at once.
     /// Any other may be about to be used, as after `service rm`, and gets the grace period.
     fn expired<'a>(

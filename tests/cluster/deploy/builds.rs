@@ -94,5 +94,5 @@ fn a_base_is_built_first_and_the_same_sources_deploy_as_unchanged() {
     assert_ne!(shop.ctl("run --rm localhost/base cat /made"), made);
 
     shop.ctl("build --no-cache --file base.txt .");
-    shop.refused("stack diff", 10, "shop_base");
+    shop.refused("stack diff", 10, "1 service changes");
 }
