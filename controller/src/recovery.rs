@@ -192,6 +192,10 @@ async fn ask_others(ca: &Ca, own: u64, state: &State, term: u64, index: u64) -> 
             });
         }
     }
+    // The last other one may have died while it was being removed, and Raft's group then still needs its vote.
+    if state.controllers().count() == 1 && state.last_controller() > FOUNDER {
+        return Ok(());
+    }
     let is_voter = |standing| standing == controller_core::Standing::Voter;
     let voters = state.controllers().filter(|controller| is_voter(controller.standing)).count();
     let answering = 1 + answers.iter().filter(|(controller, _)| is_voter(controller.standing)).count();

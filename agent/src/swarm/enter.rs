@@ -273,12 +273,11 @@ impl Shared {
             || failed("this node's certificate is missing: restore the whole of the agent's data directory");
         let mut identity = self.parts.store.load().map_err(failed)?.ok_or_else(missing)?;
         self.controller.stop().await;
-        // After a refusal the controller is started again as it was.
-        if identity.controllers.len() > 1 {
-            self.controller
-                .run("recover", "")
-                .await
-                .map_err(|error| Status::failed_precondition(error.to_string()))?;
+        // The only manager can go on without a recovery. After any other refusal the controller is started again as it was.
+        if let Err(error) = self.controller.run("recover", "").await
+            && identity.controllers.len() > 1
+        {
+            return Err(Status::failed_precondition(error.to_string()));
         }
         self.disconnect(running).await;
         identity.controller = addresses.local();
