@@ -1,5 +1,5 @@
 //! This node's copies of distributed images: pins those that the cluster needs, fetches those that it is to hold, and
-//! removes the rest.
+//! removes their old versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::session::Link;
 
 /// Between two attempts to fetch or remove an image, unless the controller has news.
 const RETRY_INTERVAL: Duration = Duration::from_secs(30);
-/// How long an image stays that no service uses yet, or whose service was removed.
+/// How long an old version stays that no revision names, unless a new one has just pushed it out.
 const GRACE_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// Runs until the agent ends.
@@ -137,7 +137,8 @@ impl Expiry {
     }
 
     /// Of the `stored` images, those to remove. A version that a new one has pushed out of the revisions expires at once.
-    /// Any other may be about to be used, as after `service rm`, and gets the grace period.
+    /// Any other that is older than a version in use gets the grace period. The rest may be the only copy of something
+    /// that is yet to be deployed, and is left to `image prune`.
     fn expired<'a>(
         &mut self,
         stored: &'a [(Reference, u64)],
@@ -148,22 +149,26 @@ impl Expiry {
         let has_new_image = !hashes.is_subset(&self.hashes);
         self.hashes = hashes;
         let before = std::mem::take(&mut self.seen);
-        let in_use: BTreeSet<&str> =
-            stored.iter().filter(|(name, _)| is_pinned(name)).map(|(name, _)| name.path()).collect();
+        let mut newest_in_use: BTreeMap<&str, u64> = BTreeMap::new();
+        for (name, stored_ms) in stored.iter().filter(|(name, _)| is_pinned(name)) {
+            let newest = newest_in_use.entry(name.path()).or_default();
+            *newest = (*newest).max(*stored_ms);
+        }
         let mut expired = Vec::new();
         for (name, stored_ms) in stored {
             let seen = match before.get(&name.full()) {
                 _ if is_pinned(name) => Seen::Pinned,
                 Some(Seen::Pinned) => Seen::Unpinned {
                     since_ms: now_ms,
-                    is_replaced: has_new_image && in_use.contains(name.path()),
+                    is_replaced: has_new_image && newest_in_use.contains_key(name.path()),
                 },
                 Some(seen @ Seen::Unpinned { since_ms, .. }) if stored_ms <= since_ms => *seen,
                 // It is new, or was distributed again.
                 _ => Seen::Unpinned { since_ms: now_ms.max(*stored_ms), is_replaced: false },
             };
+            let is_old = newest_in_use.get(name.path()).is_some_and(|newest| stored_ms < newest);
             if let Seen::Unpinned { since_ms, is_replaced } = seen
-                && (is_replaced || now_ms.saturating_sub(since_ms) >= GRACE_MS)
+                && (is_replaced || is_old && now_ms.saturating_sub(since_ms) >= GRACE_MS)
             {
                 expired.push(name);
             }
@@ -198,11 +203,13 @@ mod tests {
     }
 
     #[test]
-    fn unused_images_and_those_of_a_removed_service_stay_for_a_day() {
+    fn an_old_version_stays_for_a_day_and_one_that_was_never_deployed_for_good() {
         let mut expiry = Expiry::default();
         assert_eq!(expired(&mut expiry, [1, 2, 3], "12", GRACE_MS), "");
         assert_eq!(expired(&mut expiry, [1, 2, 3], "2", GRACE_MS + 5), "", "another service runs version 2");
-        assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS), "3");
-        assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS + 5), "13");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS), "");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS + 5), "1");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "", 3 * GRACE_MS), "", "the services are removed");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "", 9 * GRACE_MS), "");
     }
 }
