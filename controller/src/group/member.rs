@@ -62,7 +62,13 @@ fn note_silence(silent: &mut BTreeMap<u64, Instant>, members: &[Member]) {
 async fn perform(context: &Context, step: Step) {
     tracing::info!(?step, "changing the controller membership");
     let outcome = match step {
-        Step::Change(change) => context.store.change_members(change).await,
+        Step::Change(change) => {
+            let changed = context.store.change_members(change).await;
+            // The commit index reaches the disk only with the next entry. Without one, a restart would undo the change, and
+            // the last of two voters would wait for ever for the vote of the one that was removed.
+            describe(context, context.store.status().id).await;
+            changed
+        }
         Step::Transfer(to) => {
             context.store.transfer(to).await;
             // An error means that the thread has ended.
