@@ -57,10 +57,10 @@ impl Membership {
                 },
                 event = events.recv() => match event {
                     Ok(event) if event.kind == ContainerEventKind::Removed && members.remove(&event.id) => {
-                        leave_at = leave_at.or(Some(Instant::now() + MERGE));
+                        leave_at = Some(soon(leave_at));
                     }
                     Ok(_) => {}
-                    Err(RecvError::Lagged(_)) => leave_at = leave_at.or(Some(Instant::now() + MERGE)),
+                    Err(RecvError::Lagged(_)) => leave_at = Some(soon(leave_at)),
                     Err(RecvError::Closed) => return,
                 },
                 () = sleep_until(leave_at.unwrap_or_else(Instant::now)), if leave_at.is_some() => {
@@ -106,6 +106,12 @@ impl Membership {
     async fn client(&self) -> Result<MembershipClient<Channel>, String> {
         self.store.connect().await.map(MembershipClient::new)
     }
+}
+
+/// When to report a removal: with the next report, unless that is a retry that is further off.
+fn soon(planned: Option<Instant>) -> Instant {
+    let latest = Instant::now() + MERGE;
+    planned.map_or(latest, |planned| planned.min(latest))
 }
 
 /// What the controller answers, or in words why there is nothing.
