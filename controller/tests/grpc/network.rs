@@ -53,11 +53,9 @@ async fn a_network_gets_a_range_and_is_kept_while_a_service_is_on_it() {
     let listed =
         admin.list_networks(v1::ListNetworksRequest { filters }).await.unwrap().into_inner().networks;
     assert_eq!((listed.len(), listed[0].services.as_slice()), (1, &["db".to_owned()][..]));
-    for (network, code, words) in [
-        ("back", Code::FailedPrecondition, "service db"),
-        ("ingress", Code::FailedPrecondition, "is built in"),
-        ("none", Code::NotFound, "no network"),
-    ] {
+    for (network, code, words) in
+        [("back", Code::FailedPrecondition, "service db"), ("none", Code::NotFound, "no network")]
+    {
         let request = v1::RemoveNetworkRequest { network: network.to_owned() };
         let refused = admin.remove_network(request).await.unwrap_err();
         assert!(refused.code() == code && refused.message().contains(words), "{refused}");
@@ -67,6 +65,7 @@ async fn a_network_gets_a_range_and_is_kept_while_a_service_is_on_it() {
         .await
         .unwrap();
     admin.remove_network(v1::RemoveNetworkRequest { network: "back".to_owned() }).await.unwrap();
+    admin.remove_network(v1::RemoveNetworkRequest { network: "ingress".to_owned() }).await.unwrap();
     rig.stop().await;
 }
 

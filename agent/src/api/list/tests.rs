@@ -67,7 +67,8 @@ fn without_filters_those_that_live_are_shown_or_all() {
 fn each_filter_takes_away_what_does_not_match() {
     for (key, value, expected) in [
         ("name", "web", "web-1 web-2"),
-        ("name", "^/web-1$", ""),
+        ("name", "^/web-1$", "web-1"),
+        ("name", "^web-1$", "web-1"),
         ("name", "/web-1", "web-1"),
         ("name", "(", ""),
         ("id", "^10", "db"),
