@@ -50,7 +50,11 @@ fn everyday_commands_work() {
     let mounts = ["-v", "data:/a", "-v", "/tmp:/b:rw", "--mount", "type=bind,src=/tmp,dst=/c,ro"];
     docker.run(&[&["create", "--name", "modes"], &mounts[..], &[IMAGE]].concat());
     let modes = "{{range .Mounts}}{{.Destination}}={{.Mode}} {{end}}{{.HostConfig.Runtime}}";
-    assert_eq!(docker.run(&["inspect", "-f", modes, "modes"]), "/a=z /b=rw /c= runc\n");
+    let shown = docker.run(&["inspect", "-f", modes, "modes"]);
+    let mut shown: Vec<_> = shown.split_whitespace().collect();
+    // Docker's client sends its `-v` options in a random order.
+    shown.sort_unstable();
+    assert_eq!(shown, ["/a=z", "/b=rw", "/c=", "runc"]);
 }
 
 fn sh(docker: &Docker, options: &[&str], script: &str) -> String {
