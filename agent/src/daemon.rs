@@ -118,7 +118,8 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
     if config.exit_with_stdin {
         shutdown.on_end_of_input();
     }
-    let engine = Engine::open(engine_config(&config, in_cluster)?).await?;
+    let engine = Engine::open(engine_config(&config)?).await?;
+    engine.set_image_gc(config.image_gc(in_cluster));
     for lack in engine.host().lacks() {
         info!("this host has no {}: {}", lack.name, lack.detail);
     }
@@ -143,7 +144,7 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
 ///
 /// # Errors
 /// When the registries are not to be read, or this program's file is not to be found.
-pub(crate) fn engine_config(config: &Config, in_cluster: bool) -> Result<EngineConfig, Failure> {
+pub(crate) fn engine_config(config: &Config) -> Result<EngineConfig, Failure> {
     let keeper_program = std::env::current_exe()
         .map_err(|error| Failure::System("cannot find the agent's executable", error))?;
     Ok(EngineConfig {
@@ -157,7 +158,6 @@ pub(crate) fn engine_config(config: &Config, in_cluster: bool) -> Result<EngineC
         registries: config.registry_settings()?,
         favor_dynmods: !config.no_favor_dynmods,
         network_pool: usize::from(config.network_pool),
-        image_gc: config.image_gc(in_cluster),
         publish_address: config.publish_address,
         services_follow: true,
         no_new_privileges: config.no_new_privileges,

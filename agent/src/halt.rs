@@ -40,7 +40,7 @@ pub async fn run(config: &Config) -> Result<(), Failure> {
         is_told = is_told || tell(&config.agent_socket()).await;
         tokio::time::sleep(PAUSE).await;
     };
-    let of_engine = engine_config(config, false)?;
+    let of_engine = engine_config(config)?;
     if UnixStream::connect(of_engine.keeper_socket()).await.is_ok() {
         let engine = Engine::open(of_engine).await?;
         // The engine removes the interfaces of the cluster's networks only once it knows that they are its own.

@@ -107,6 +107,7 @@ impl Shared {
     /// Starts the session, with the addresses that init or join have saved.
     fn start(&self, identity: Option<Identity>, listener: Option<TcpListener>) -> Running {
         let mut parts = self.parts.clone();
+        parts.api.engine.set_image_gc(parts.config.image_gc(true));
         self.addresses_for_containers.call_once(|| {
             let members = Membership { engine: parts.api.engine.clone(), store: parts.store.clone() };
             tokio::spawn(members.run(parts.stop.clone()));

@@ -36,8 +36,6 @@ pub struct EngineConfig {
     pub favor_dynmods: bool,
     /// So many networks are made before containers ask for them; zero makes each when it is needed.
     pub network_pool: usize,
-    /// When images go by themselves, for want of room; never without it.
-    pub image_gc: Option<ImageGc>,
     /// The address of the host that serves a plain container's ports which name none; all of them when `None`.
     pub publish_address: Option<std::net::IpAddr>,
     /// Whether the caller says at once which ports of services are published ([`crate::Engine::publish_service_ports`]). Until
@@ -153,7 +151,6 @@ mod tests {
             registries: RegistrySettings::default(),
             favor_dynmods: true,
             network_pool: 0,
-            image_gc: None,
             publish_address: None,
             services_follow: false,
             no_new_privileges: true,

@@ -4,10 +4,11 @@
 use std::sync::Arc;
 
 use agent_base::events::Events;
+use tokio::sync::watch;
 
 use crate::attestor::Attestor;
 use crate::blocking::blocking;
-use crate::config::private_dir;
+use crate::config::{ImageGc, private_dir};
 use crate::container::registry::Registry;
 use crate::content::LocalContent;
 use crate::dns::{self, Directory, DnsConfig, DnsServer};
@@ -37,6 +38,8 @@ pub(crate) struct Context {
     pub(crate) told: Events,
     pub(crate) registry: Arc<Registry>,
     pub(crate) records: Records,
+    /// When unused images are removed to free disk space; never without it.
+    pub(crate) image_gc: watch::Sender<Option<ImageGc>>,
     _dns: DnsServer,
 }
 
@@ -80,6 +83,7 @@ impl Context {
             networks,
             told,
             records,
+            image_gc: watch::Sender::default(),
             _dns: dns,
         })
     }

@@ -14,6 +14,7 @@ use tokio::sync::broadcast;
 
 use self::duties::Duties;
 use crate::attestor::Attestations;
+use crate::config::ImageGc;
 use crate::container::life::Event;
 use crate::container::record::Entry;
 use crate::container::{
@@ -91,6 +92,11 @@ impl Engine {
     /// The images on this host.
     pub fn images(&self) -> &Images {
         &self.context.images
+    }
+
+    /// Sets when unused images are removed to free disk space. With `None`, and before the first call, they stay.
+    pub fn set_image_gc(&self, gc: Option<ImageGc>) {
+        self.context.image_gc.send_replace(gc);
     }
 
     /// What all networks of this host are made with. Published ports are set by

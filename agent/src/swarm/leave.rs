@@ -73,6 +73,7 @@ impl Shared {
     /// Removes all that the node has of its cluster. The session has ended. It can be repeated.
     pub(super) async fn erase(&self) -> Result<(), Status> {
         let parts = &self.parts;
+        parts.api.engine.set_image_gc(parts.config.image_gc(false));
         parts.link.send_modify(|link| {
             link.node_id.clear();
             link.node_name.clone_from(&parts.node.name);

@@ -1,5 +1,8 @@
 //! What a crash or a failure leaves, and who removes it.
 
+use std::time::Duration;
+
+use itest::disk::Disk;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
@@ -63,11 +66,38 @@ fn for_want_of_room_only_what_can_be_pulled_again_goes() {
     });
     assert!(begun.elapsed().as_secs() >= 3, "an image that was just pulled is spared");
     // Time to remove too much.
-    std::thread::sleep(std::time::Duration::from_secs(3));
+    std::thread::sleep(Duration::from_secs(3));
     let stay = ["loaded:1".to_owned(), format!("{ADDRESS}/used:1"), "roadstead/hello:latest".to_owned()];
     assert_eq!(names(&solo), stay);
     assert_eq!(solo.ctl(&["exec", "web", "echo", "alive"]), "alive\n");
     assert_eq!(solo.ctl(&["run", "--rm", "loaded:1", "echo", "here"]), "here\n");
     solo.ctl(&["container", "rm", "--force", "web"]);
     solo.stop();
+}
+
+#[test]
+fn a_host_frees_disk_space_only_while_it_is_in_a_cluster() {
+    let host = Host::new("imgj");
+    let dir = scratch();
+    let root = dir.path().join("disk");
+    let disk = Disk::make(&dir.path().join("image"), &root, 500);
+    let registry = Registry::start(&host, dir.path());
+    registry.push("unused", "1", &image::busybox(&["true"]));
+    let unused = format!("{ADDRESS}/unused:1");
+    let solo = Solo::start_with(&host, &root, &["--image-gc-interval", "1", "--image-gc-spare", "0"]);
+    let stays = || {
+        solo.ctl(&["image", "pull", &unused]);
+        std::thread::sleep(Duration::from_secs(3));
+        assert!(names(&solo).contains(&unused));
+    };
+    disk.fill(55 << 20);
+    stays();
+
+    solo.ctl(&["cluster", "init", "--advertise", "127.0.0.1"]);
+    wait::until("the unused image is removed", SOON, || {
+        let now = names(&solo);
+        if now.contains(&unused) { Err(format!("{now:?}")) } else { Ok(()) }
+    });
+    solo.ctl(&["cluster", "leave", "--force"]);
+    stays();
 }

@@ -11,7 +11,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use agent_base::opaque::Opaque;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 use crate::EngineError;
 use crate::config::ImageGc;
@@ -24,17 +24,24 @@ use agent_base::now_ms;
 const AT_LEAST_EVERY: Duration = Duration::from_secs(12 * 60 * 60);
 
 /// Goes on for as long as the engine exists, which it does not keep.
-pub(super) async fn keep(engine: Weak<Opaque<Context>>, garbage: Arc<Notify>, gc: Option<ImageGc>) {
+pub(super) async fn keep(
+    engine: Weak<Opaque<Context>>,
+    garbage: Arc<Notify>,
+    mut settings: watch::Receiver<Option<ImageGc>>,
+) {
     loop {
         let Some(context) = engine.upgrade() else { return };
         context.collect_quietly().await;
         drop(context);
         let collected = Instant::now();
-        let every = gc.map_or(AT_LEAST_EVERY, |gc| gc.every);
         // Until a container is gone for which something was kept, or what was kept for a time may go.
-        while tokio::time::timeout(every, garbage.notified()).await.is_err()
-            && collected.elapsed() < AT_LEAST_EVERY
-        {
+        while collected.elapsed() < AT_LEAST_EVERY {
+            let gc = *settings.borrow_and_update();
+            tokio::select! {
+                () = garbage.notified() => break,
+                Ok(()) = settings.changed() => continue,
+                () = tokio::time::sleep(gc.map_or(AT_LEAST_EVERY, |gc| gc.every)) => {}
+            }
             let Some(gc) = gc else { break };
             let Some(context) = engine.upgrade() else { return };
             if let Err(error) = make_room(&context, gc).await {

@@ -53,7 +53,7 @@ impl Engine {
         tokio::spawn(housekeeping::keep(
             Arc::downgrade(context),
             context.images.garbage(),
-            context.config.image_gc,
+            context.image_gc.subscribe(),
         ));
         boots.remember(&boot::id()).await?;
         tokio::spawn(Recovery::follow(Arc::downgrade(&duties.recovery), events));

@@ -86,7 +86,6 @@ pub(crate) fn config_in(dir: &Path) -> EngineConfig {
         cdi_dirs: Vec::new(),
         registries: agent_engine::image::RegistrySettings::default(),
         favor_dynmods: true,
-        image_gc: None,
         publish_address: None,
         services_follow: false,
         no_new_privileges: true,
