@@ -137,7 +137,7 @@ impl Tree {
 const APPLETS: &[&str] = &[
     "sh", "cat", "echo", "env", "false", "hostname", "httpd", "id", "ls", "sleep", "true", "wc", "yes",
     "seq", "stty", "dd", "mount", "ps", "grep", "stat", "tty", "kill", "mkdir", "find", "tr", "cut", "head",
-    "tail",
+    "tail", "ping",
 ];
 
 /// A static busybox with its usual applets.

@@ -15,6 +15,7 @@ use crate::container::ContainerConfig;
 use crate::container::isolation::Seccomp;
 
 mod facts;
+pub(crate) mod kernel;
 pub(crate) mod trial;
 
 /// Processes and threads a container may have on this host where nobody says otherwise.

@@ -16,6 +16,8 @@ pub(super) fn apply(task: &TaskAssignment, config: &mut ContainerConfig) {
     config.own_names.clone_from(&rules.names);
     if !rules.strict {
         config.isolation.grant_compose_defaults();
+        // For the cases that depend on this host's kernel.
+        config.raw_sockets = true;
     }
 }
 

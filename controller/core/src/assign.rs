@@ -8,6 +8,8 @@ use std::{
     time::Duration,
 };
 
+use container_spec::task::DOCKER_DEFAULTS_LABEL;
+
 use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{Desired, FileVersion, NetworkAddress, Sealed, Task, TaskFile, TaskSpec, TaskState},
@@ -44,6 +46,8 @@ pub struct Assignment {
     pub files: Vec<(TaskFile, Arc<FileVersion>)>,
     /// `None` unless the controllers deployed its service as part of a stack; also for a one-off command.
     pub stack: Option<StackRules>,
+    /// A Docker client has created its service, and the cluster does not insist on strict defaults.
+    pub has_docker_defaults: bool,
     /// The ports that routes lead to; its agent says whether they accept connections.
     pub route_ports: Vec<u16>,
     /// How long after its start they may begin to.
@@ -107,6 +111,10 @@ fn files(state: &State, task: &Task) -> Vec<(TaskFile, Arc<FileVersion>)> {
     task.spec.files.iter().filter_map(value).collect()
 }
 
+fn is_strict(state: &State) -> bool {
+    state.cluster().is_some_and(|cluster| cluster.strict_defaults)
+}
+
 fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
     let stack =
         state.stack_of(&task.spec.container).filter(|_| !one_off::is_one_off(&task.spec.container))?;
@@ -129,7 +137,7 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
     });
     let names: BTreeSet<String> = aliases.chain([name]).filter(|_| !finds_peers).cloned().collect();
     Some(StackRules {
-        strict: state.cluster().is_some_and(|cluster| cluster.strict_defaults),
+        strict: is_strict(state),
         waits_for_health: !is_awaited && !is_monitored,
         names: names.into_iter().collect(),
     })
@@ -151,6 +159,8 @@ pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
         login: login(state, task),
         files: files(state, task),
         stack: stack_rules(state, task),
+        has_docker_defaults: !is_strict(state)
+            && task.spec.container.labels.get(DOCKER_DEFAULTS_LABEL).is_some_and(|value| value == "true"),
         route_ports: state.route_ports(task),
         port_timeout: state
             .service(&task.service)

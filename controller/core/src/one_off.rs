@@ -14,7 +14,7 @@ use container_spec::{
     health::Healthcheck,
     mount::{Kind, Mount},
     placeholder,
-    task::TaskOptions,
+    task::{DOCKER_DEFAULTS_LABEL, TaskOptions},
 };
 
 pub use self::place::{Place, place, slot_volumes};
@@ -122,7 +122,7 @@ pub fn spec(origin: &Service, id: &ServiceId, overrides: &Overrides, place: Plac
 fn container(origin: &Service, overrides: &ContainerSpec) -> ContainerSpec {
     let mut container = origin.spec.container.clone();
     // Proxies such as Traefik send traffic to containers by their labels.
-    container.labels.retain(|key, _| key == STACK_LABEL);
+    container.labels.retain(|key, _| key == STACK_LABEL || key == DOCKER_DEFAULTS_LABEL);
     container.labels.insert(LABEL.to_owned(), origin.spec.name.clone());
     // The node with the data may have room for the service's reservation only once.
     container.reservations = Resources::default();

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use container_spec::task::{DOCKER_DEFAULTS_LABEL, TaskOptions};
 use controller_core::ServiceId;
 use controller_core::assign::{Assignment, AssignmentDiff, StackRules};
 use controller_core::peers::ImagePeer;
@@ -43,16 +44,15 @@ pub(crate) fn peer(peer: ImagePeer) -> v1::PeerNode {
 
 fn one(assignment: &Assignment) -> v1::TaskAssignment {
     let spec = &assignment.spec;
+    let mut container = v1::ContainerSpec { image: spec.image(), ..spec::container_to_wire(&spec.container) };
+    container.labels.remove(DOCKER_DEFAULTS_LABEL);
     v1::TaskAssignment {
         task_id: assignment.task.to_string(),
         service_id: assignment.service.to_string(),
         service_name: spec.service_name.clone(),
         slot: assignment.slot,
         desired_state: state::desired(assignment.desired).into(),
-        container: Some(v1::ContainerSpec {
-            image: spec.image(),
-            ..spec::container_to_wire(&spec.container)
-        }),
+        container: Some(container),
         ports: spec.ports.iter().map(spec::port_to_wire).collect(),
         traceparent: assignment.trace.as_deref().unwrap_or_default().to_owned(),
         state: state::task_state(assignment.state).into(),
@@ -60,7 +60,7 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         auth: None,
         files: Vec::new(),
         addresses: network::addresses(&assignment.addresses),
-        options: options::to_wire(&spec.options),
+        options: task_options(assignment),
         generic_resources: generic::to_wire(&assignment.generic),
         route_ports: assignment.route_ports.iter().copied().map(u32::from).collect(),
         port_timeout_ms: u64::try_from(assignment.port_timeout.as_millis()).unwrap_or(u64::MAX),
@@ -68,4 +68,15 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
             v1::StackRules { strict, waits_for_health, names }
         }),
     }
+}
+
+fn task_options(assignment: &Assignment) -> Option<v1::TaskOptions> {
+    let stored = options::to_wire(&assignment.spec.options);
+    if !assignment.has_docker_defaults {
+        return stored;
+    }
+    // Damaged ones are for the agent to refuse.
+    let Ok(mut options) = TaskOptions::try_from(stored.clone().unwrap_or_default()) else { return stored };
+    options.isolation.grant_compose_defaults();
+    Some(options.into())
 }

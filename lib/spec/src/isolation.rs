@@ -131,16 +131,30 @@ impl Isolation {
             && self.confinement.asks_for_networks()
     }
 
-    /// Allows setuid programs, file capabilities and raw sockets, as under Compose, unless the options say otherwise.
+    /// Allows setuid programs, file capabilities and raw sockets, as under Compose, unless the options say otherwise. It
+    /// works on every kernel, so it leaves out raw sockets where [`Self::sets_hidden_sysctl`].
     pub fn grant_compose_defaults(&mut self) {
-        // Every container has NET_RAW, but only one that asks for it gets a network on which it counts.
+        if !self.sets_hidden_sysctl() {
+            self.grant_raw_sockets();
+        }
+        self.confinement.no_new_privileges.get_or_insert(false);
+    }
+
+    /// Makes `NET_RAW` take effect, unless it is dropped. Every container has it, but only one that asks for it gets a
+    /// network on which it counts.
+    pub fn grant_raw_sockets(&mut self) {
         let needs_own_network =
             self.own_users() && self.namespaces.network == NetworkMode::Bridge && !self.owns_network();
         let mut dropped = self.confinement.cap_drop.iter().map(|name| capability_name(name));
         if needs_own_network && !dropped.any(|name| name == "ALL" || name == "NET_RAW") {
             self.confinement.cap_add.push("NET_RAW".to_owned());
         }
-        self.confinement.no_new_privileges.get_or_insert(false);
+    }
+
+    /// Whether it sets a sysctl, such as `net.core.somaxconn`, that older kernels hide from a container that
+    /// [owns its network](Self::owns_network).
+    pub fn sets_hidden_sysctl(&self) -> bool {
+        self.sysctls.keys().any(|name| name.starts_with("net.") && !name.starts_with("net.ipv"))
     }
 
     /// Whether it has users of its own, a user namespace.
@@ -266,6 +280,12 @@ mod tests {
             let asked = isolation.clone();
             isolation.grant_compose_defaults();
             assert_eq!(isolation, asked);
+        }
+        for (sysctl, owns_network) in [("net.core.somaxconn", false), ("net.ipv4.ip_forward", true)] {
+            let sysctls = [(sysctl.to_owned(), "1".to_owned())].into();
+            let mut isolation = Isolation { sysctls, ..Isolation::default() };
+            isolation.grant_compose_defaults();
+            assert_eq!(isolation.owns_network(), owns_network, "{sysctl}");
         }
     }
 }

@@ -20,6 +20,9 @@ pub const SLOT_LABEL: &str = "roadstead.slot";
 
 /// The container label that stands for [`TaskOptions::allow_overlap`] in Swarm's API, with the value `true`.
 pub const ALLOW_OVERLAP_LABEL: &str = "roadstead.allow-overlap";
+/// The container label, with the value `true`, of a service that a Docker client has created. Its tasks may use setuid
+/// programs and raw sockets, as in Swarm. Docker's clients and the containers do not see it.
+pub const DOCKER_DEFAULTS_LABEL: &str = "roadstead.docker-defaults";
 
 /// What the containers of a service have beyond image, command and limits.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -112,6 +112,7 @@ fn tasks_have_the_rights_of_compose_unless_they_give_them_up() {
         app.deploy_text(&format!(
             "services:\n  plain: {{{sleeps}, devices: ['/dev/urandom:/dev/random']}}\n  \
              strict: {{{sleeps}, cap_drop: [NET_RAW], security_opt: [no-new-privileges]}}\n  \
+             tuned: {{{sleeps}, sysctls: {{net.core.somaxconn: 99}}}}\n  \
              offline: {{{sleeps}, network_mode: none}}\n  native: {{{sleeps}, network_mode: host}}\n"
         ));
         let rights =
@@ -119,6 +120,7 @@ fn tasks_have_the_rights_of_compose_unless_they_give_them_up() {
         app.task_prints("app_plain.1", rights, "0\nraw");
         app.task_prints("app_plain.1", "stat -c %t:%T /dev/random; head -c4 /dev/random | wc -c", "1:9\n4");
         app.task_prints("app_strict.1", "grep NoNewPrivs /proc/self/status | cut -f2", "1");
+        app.task_prints("app_tuned.1", "cat /proc/sys/net/core/somaxconn", "99");
         app.task_prints("app_offline.1", "ls /sys/class/net | grep -c eth; true", "0");
         let hostname = std::fs::read_to_string("/proc/sys/kernel/hostname").expect("Linux has it");
         app.task_prints("app_native.1", "hostname", hostname.trim());

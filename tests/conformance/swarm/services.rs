@@ -122,3 +122,33 @@ fn a_private_image_is_pulled_with_the_login_of_the_client() {
     let pinned = docker.line("service inspect --format {{.Spec.TaskTemplate.ContainerSpec.Image}} job");
     assert!(pinned.starts_with(&format!("{ADDRESS}/private:1@sha256:")), "{pinned}");
 }
+
+#[test]
+fn tasks_have_the_rights_of_the_client_that_created_their_service() {
+    with_cluster("swrights", |dev, docker, image| {
+        let rights = |service: &str| {
+            let task = docker.line(&format!("ps -q --filter name={service}"));
+            let script = "grep NoNewPrivs /proc/self/status | cut -f2; ping -c1 127.0.0.1 > /dev/null && echo raw; true";
+            docker.run(&["exec", &task, "sh", "-c", script]).trim().to_owned()
+        };
+        let create = |name: &str| format!("service create --name {name} --init --update-monitor 1s");
+        let program = format!("{image} sleep 999");
+        docker.until("converged", &words(&format!("{} {program}", create("loose"))));
+        dev.ctl(&words(&format!("{} {program}", create("strict"))));
+        let tuned = format!("{} --sysctl net.core.somaxconn=99 {program}", create("tuned"));
+        docker.until("converged", &words(&tuned));
+        assert_eq!(["loose", "strict", "tuned"].map(rights), ["0\nraw", "1", "0"]);
+        let labels =
+            "service inspect --format {{.Spec.Labels}}{{.Spec.TaskTemplate.ContainerSpec.Labels}} loose";
+        assert_eq!(docker.line(labels), "map[]map[]");
+
+        dev.ctl(&words("service update --env-add A=1 loose"));
+        for service in ["loose", "strict"] {
+            docker.until("converged", &words(&format!("service update --container-label-add a=b {service}")));
+        }
+        assert_eq!(["loose", "strict"].map(rights), ["0\nraw", "1"]);
+        dev.ctl(&words("cluster update --strict-defaults"));
+        docker.until("converged", &words("service update --force loose"));
+        assert_eq!(rights("loose"), "1");
+    });
+}

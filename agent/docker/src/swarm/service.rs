@@ -4,6 +4,7 @@ use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
+use container_spec::task::DOCKER_DEFAULTS_LABEL;
 use proto::v1::update_status::State as Update;
 use proto::v1::{self, service_spec::Mode};
 use serde_json::{Value, json};
@@ -160,6 +161,10 @@ pub(crate) async fn create(
     let Requested { mut spec, auth, mut warnings } = requested(&shared, &headers, &bytes, None).await?;
     if spec.name.is_empty() {
         spec.name = format!("service-{:x}", jiff::Timestamp::now().as_microsecond());
+    }
+    if !shared.settings.no_new_privileges {
+        let labels = &mut spec.container.get_or_insert_default().labels;
+        labels.entry(DOCKER_DEFAULTS_LABEL.to_owned()).or_insert_with(|| "true".to_owned());
     }
     let request = v1::CreateServiceRequest { spec: Some(spec), auth, no_resolve_image: true };
     let made = call!(shared.cluster(), control.create_service(request))?;

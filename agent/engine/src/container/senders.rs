@@ -7,8 +7,12 @@ use super::ContainerConfig;
 use super::ports::Ports;
 use super::record::{Entry, Record};
 use crate::EngineError;
+use crate::host::kernel::KernelVersion;
 use crate::network::Sender;
 use crate::network::spec::{Driver, EndpointSpec};
+
+/// The first long-term kernel that has `net.core` in the network of a user namespace.
+const SHOWS_ALL_SYSCTLS: KernelVersion = KernelVersion { major: 6, minor: 6 };
 
 /// A sender from which nothing passes.
 const NOBODY: Sender = Sender { mac: [0; 6], addresses: Vec::new() };
@@ -35,11 +39,9 @@ impl Ports {
     /// Whether a new container can have raw sockets that it did not ask for with `--cap-add`.
     pub(crate) async fn allows_raw_sockets(&self, config: &ContainerConfig) -> bool {
         let mut granted = config.isolation.clone();
-        granted.grant_compose_defaults();
-        // Older kernels hide these settings in a network namespace that is not owned by the host's users.
-        let is_hidden = |name: &String| name.starts_with("net.") && !name.starts_with("net.ipv");
+        granted.grant_raw_sockets();
         granted.owns_network()
-            && !granted.sysctls.keys().any(is_hidden)
+            && (!granted.sets_hidden_sysctl() || KernelVersion::running() >= SHOWS_ALL_SYSCTLS)
             && !self.has_macvlan(&config.networks)
             && self.can_watch().await
     }

@@ -6,7 +6,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use container_spec::health::Healthcheck;
 use container_spec::isolation::{self, Confinement, Isolation, Seccomp, Ulimit};
-use container_spec::task::{ALLOW_OVERLAP_LABEL, TaskOptions};
+use container_spec::task::{ALLOW_OVERLAP_LABEL, DOCKER_DEFAULTS_LABEL, TaskOptions};
 use proto::v1::{self, FileKind};
 
 use super::names::Names;
@@ -41,6 +41,7 @@ pub(super) fn show(
     let seconds = Some(u64::from(container.stop_grace_seconds)).filter(|seconds| *seconds > 0);
     let ulimit = |Ulimit { name, soft, hard }| model::Ulimit { name, soft: Some(soft), hard: Some(hard) };
     let mut labels = sorted(&container.labels);
+    labels.remove(DOCKER_DEFAULTS_LABEL);
     labels.extend(allow_overlap.then(|| (ALLOW_OVERLAP_LABEL.to_owned(), "true".to_owned())));
     model::Container {
         image: image(&container.image, digest),
@@ -115,7 +116,8 @@ pub(super) fn read(
 ) -> Result<(), ApiError> {
     choice("isolation", &[("default", ())], &asked.isolation)?;
     container.image = if asked.image.is_empty() { String::new() } else { image(&asked.image, "") };
-    container.labels = asked.labels.clone().into_iter().collect();
+    container.labels.retain(|name, _| name == DOCKER_DEFAULTS_LABEL);
+    container.labels.extend(asked.labels.clone());
     let overlap = container.labels.remove(ALLOW_OVERLAP_LABEL).unwrap_or_default();
     options.allow_overlap = choice(ALLOW_OVERLAP_LABEL, &[("false", false), ("true", true)], &overlap)?;
     container.entrypoint.clone_from(&asked.command);

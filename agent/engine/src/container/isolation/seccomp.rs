@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::EngineError;
+use crate::host::kernel::KernelVersion;
 
 /// Longest profile, in bytes; Docker's own has 13,000, and records are not made for more.
 const MAX_PROFILE_BYTES: usize = 64 * 1024;
@@ -67,16 +68,9 @@ struct Condition {
     min_kernel: Option<String>,
 }
 
-#[derive(Debug, Default, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct KernelVersion {
-    major: u32,
-    minor: u32,
-}
-
 /// Reads a profile for a container with these capabilities.
 pub(super) fn resolve(text: &str, capabilities: &HashSet<Capability>) -> Result<LinuxSeccomp, EngineError> {
-    let release = rustix::system::uname().release().to_string_lossy().into_owned();
-    resolve_for(text, capabilities, kernel(&release).unwrap_or_default())
+    resolve_for(text, capabilities, KernelVersion::running())
         .map_err(|reason| EngineError::invalid("seccomp", reason))
 }
 
@@ -160,7 +154,7 @@ impl Condition {
 
     fn new_enough(&self, here: KernelVersion) -> Result<Option<bool>, String> {
         let Some(text) = self.min_kernel.as_deref().filter(|text| !text.is_empty()) else { return Ok(None) };
-        let least = kernel(text).ok_or_else(|| format!("{text:?} is not a kernel version"))?;
+        let least = KernelVersion::parse(text).ok_or_else(|| format!("{text:?} is not a kernel version"))?;
         Ok(Some(here >= least))
     }
 }
@@ -168,12 +162,6 @@ impl Condition {
 fn has(capabilities: &HashSet<Capability>, name: &str) -> bool {
     let name = name.strip_prefix("CAP_").unwrap_or(name);
     name.parse().is_ok_and(|capability| capabilities.contains(&capability))
-}
-
-/// `6.18.44-x` is 6.18.
-fn kernel(text: &str) -> Option<KernelVersion> {
-    let mut numbers = text.split(['.', '-']).map(|part| part.parse().ok());
-    Some(KernelVersion { major: numbers.next()??, minor: numbers.next()?? })
 }
 
 #[cfg(test)]
@@ -252,12 +240,5 @@ mod tests {
             resolve("[", &HashSet::new()).is_err()
                 && resolve(&" ".repeat(MAX_PROFILE_BYTES + 1), &HashSet::new()).is_err()
         );
-    }
-
-    #[test]
-    fn versions_are_their_first_two_numbers() {
-        assert_eq!(kernel("6.18.44-fc-v669"), Some(KernelVersion { major: 6, minor: 18 }));
-        assert_eq!(kernel("5.4"), Some(KernelVersion { major: 5, minor: 4 }));
-        assert_eq!(kernel("x"), None);
     }
 }
