@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use itest::host::Lan;
 use itest::packages::root;
 use itest::wait::SOON;
 use itest::{programs, wait};
@@ -90,6 +91,18 @@ impl Machine {
         for (machine, address) in ends {
             machine.run(&format!("ip address add {address}/24 dev eth0 && ip link set eth0 up"));
         }
+    }
+
+    /// Plugs it into a network, with this address in a /24.
+    pub(crate) fn plug_into(&self, lan: &Lan, address: &str) {
+        let pid = self.first_process().expect("it runs");
+        for line in [
+            format!("link add machine{pid} type veth peer name eth0 netns {pid}"),
+            format!("link set machine{pid} master lan up"),
+        ] {
+            programs::succeed(lan.switch().command("ip").args(line.split(' ')));
+        }
+        self.run(&format!("ip address add {address}/24 dev eth0 && ip link set eth0 up"));
     }
 
     /// Installs OpenSSH's client and server, and sudo.

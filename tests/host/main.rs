@@ -8,6 +8,7 @@ mod machine;
 mod node;
 mod remote;
 mod swarm;
+mod swarm_tutorial;
 mod units;
 
 use std::fs;
