@@ -63,6 +63,18 @@ serve 127.0.0.1:8001 busybox httpd -f -p 127.0.0.1:8001 -h "$work" -c "$work/htt
 steps 'ADD http://127.0.0.1:8001/context.tar.gz /'
 refused 401 .
 LOGIN="Basic $(printf me:secret | base64)" build --secret id=HTTP_AUTH_HEADER_127.0.0.1,env=LOGIN .
+echo '{
+    auto_https off
+    admin off
+}
+http://127.0.0.1:8002 {
+    bind 127.0.0.1
+    respond {header.Authorization}
+}' > ../Caddyfile
+serve 127.0.0.1:8002 env HOME="$work" caddy run --config "$work/Caddyfile"
+steps 'ADD http://127.0.0.1:8002/header /'
+TOKEN=secret build --tag token --secret id=HTTP_AUTH_TOKEN_127.0.0.1,env=TOKEN .
+same "$(inside token 'cat /header')" "Bearer secret" "a token for a download"
 
 printf '%s\n' 'ARG SOURCE_DATE_EPOCH=1000' "FROM $IMAGE" 'ARG SOURCE_DATE_EPOCH' 'RUN echo $SOURCE_DATE_EPOCH > /epoch' > Dockerfile
 build --tag dated .

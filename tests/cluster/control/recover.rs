@@ -75,3 +75,22 @@ fn a_backup_is_a_cluster_for_who_has_the_passphrase() {
     group.wait_for_voters(1);
     group.ctl(&["service", "inspect", "kept"]);
 }
+
+/// Its log may end between the removal of the other and the change of Raft's group.
+#[test]
+fn the_last_of_two_can_be_recovered() {
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = hosts(&lan, 2);
+    let mut group = Controllers::start(&hosts, dir.path());
+    group.ctl(&create("kept"));
+    group.ctl(&["controller", "rm", "c1"]);
+    group.wait_for_end(1);
+    group.kill(0, "KILL");
+    let (done, said) =
+        controller(&hosts[0], &["recover", "--data-dir", &group.data(0).display().to_string()]);
+    assert!(done, "{said}");
+    group.restart(0);
+    group.wait_for_voters(1);
+    group.ctl(&["service", "inspect", "kept"]);
+}

@@ -14,13 +14,14 @@ services:
     configs: [{source: site, target: /etc/nginx/conf.d/mirror.conf}]
     x-route:
       - one.test/api=81,tls=off,strip-prefix,request-header=X-Shop:open
-      - two.test=82,tls=off,protocol=h2c
+      - two.test=82,tls=off,protocol=h2c,compress
 configs:
   site:
     content: |
       server {
         listen 81;
         listen 82 http2;
+        default_type text/plain;
         return 200 "$$server_protocol $$host$$request_uri $$http_x_shop $$http_x_forwarded_for $$http_forwarded";
       }
 "#;
@@ -92,5 +93,13 @@ fn a_task_gets_the_protocol_and_the_headers_of_its_route() {
             let said = programs::said(&programs::output(&mut curl));
             if said.trim() == expected { Ok(()) } else { Err(said) }
         });
+    }
+    let long = "x".repeat(2000);
+    for (site, encoding) in [("one.test/api", ""), ("two.test", "gzip")] {
+        let mut curl = host.command("curl");
+        curl.args(["-sS", "--noproxy", "*", "--connect-to", "::127.0.0.1:", &format!("{site}/{long}")]);
+        curl.args(["--compressed", "-H", "Accept-Encoding: gzip", "-w", "|%header{content-encoding}"]);
+        let said = programs::succeed(&mut curl);
+        assert!(said.contains(&long) && said.ends_with(&format!("|{encoding}")), "{said}");
     }
 }

@@ -225,9 +225,25 @@ fn the_addresses_survive_their_holder() {
     site.serves("hung router");
     site.signal_router(hung, "CONT");
 
+    the_controller_relays_reports_between_routers_that_cannot_talk(&site);
     a_restarting_agent_keeps_the_addresses(&mut site, holder);
-    a_node_whose_hook_fails_hands_them_on(&mut site, holder);
+    the_hook_is_called_for_each_address_and_a_failure_hands_them_on(&mut site, holder);
     routers_go_on_without_controllers(&mut site, &lan, &client, holder);
+}
+
+fn the_controller_relays_reports_between_routers_that_cannot_talk(site: &Site<'_>) {
+    let nft = |rules: &str| {
+        for host in site.hosts {
+            programs::succeed(host.command("nft").arg(rules));
+        }
+    };
+    let holder = site.holder(|_| true);
+    nft("table inet test { chain input { type filter hook input priority 0; tcp dport 7444 drop; }; }");
+    // Twice as long as it takes to give up on a silent holder.
+    std::thread::sleep(Duration::from_secs(6));
+    site.holder(|now| now == holder);
+    nft("delete table inet test");
+    site.serves("relayed reports");
 }
 
 fn a_restarting_agent_keeps_the_addresses(site: &mut Site<'_>, holder: usize) {
@@ -246,10 +262,12 @@ fn a_restarting_agent_keeps_the_addresses(site: &mut Site<'_>, holder: usize) {
     site.serves("agent restarts");
 }
 
-fn a_node_whose_hook_fails_hands_them_on(site: &mut Site<'_>, holder: usize) {
+fn the_hook_is_called_for_each_address_and_a_failure_hands_them_on(site: &mut Site<'_>, holder: usize) {
     let hook = site.root.join("hook");
-    std::fs::write(&hook, "#!/bin/sh\necho \"cannot $*\" >&2\nexit 1\n")
-        .expect("the test's directory is writable");
+    // It succeeds once its log exists.
+    let script =
+        "#!/bin/sh\n[ -e \"$0.log\" ] || { echo \"cannot $*\" >&2; exit 1; }\necho \"$*\" >> \"$0.log\"\n";
+    std::fs::write(&hook, script).expect("the test's directory is writable");
     std::fs::set_permissions(&hook, std::fs::Permissions::from_mode(0o755)).expect("it is ours");
     site.kill_agent(holder);
     let others = || (0..3).filter(|other| *other != holder);
@@ -259,6 +277,16 @@ fn a_node_whose_hook_fails_hands_them_on(site: &mut Site<'_>, holder: usize) {
     others().for_each(|other| site.ctl(&format!("node activate n{other}")));
     site.holder(|next| next != holder);
     site.serves("hook fails");
+
+    // A new agent has forgotten the failure.
+    let log = site.root.join("hook.log");
+    std::fs::write(&log, "").expect("the test's directory is writable");
+    site.kill_agent(holder);
+    site.agents[holder] = site.agent(holder, &["--floating-hook", &hook.display().to_string()]);
+    site.shows(holder, "standby", "");
+    site.move_to(holder);
+    let calls = std::fs::read_to_string(log).expect("it was just written");
+    assert_eq!(calls, format!("acquire {IPV4}\nacquire {IPV6}\n"));
 }
 
 /// The agent of `restarted` has only the plan on its disk. The kernel takes the addresses from agents that hang.

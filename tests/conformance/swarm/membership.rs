@@ -1,5 +1,4 @@
-//! `docker swarm` and `docker node promote` on agents that start alone: Swarm's tutorial on three hosts, then their managers
-//! come and go.
+//! `docker swarm`, `docker node promote` and `ctl cluster` on agents that start alone.
 
 use std::path::{Path, PathBuf};
 
@@ -221,4 +220,30 @@ fn one_host_creates_locks_and_leaves_swarms() {
     assert_eq!(one.docker.line("node ls -q"), node.trim());
     one.agent.ctl(&words("cluster leave --force"));
     one.awaits_no_controller();
+}
+
+#[test]
+fn ctl_joins_and_leaves_a_cluster_and_a_node_that_leaves_gives_up_the_floating_address() {
+    let lan = Lan::new();
+    let hosts = ["one", "two"].map(|name| lan.host(name));
+    let dir = scratch();
+    let one = Machine::start(&hosts[0], dir.path(), "one");
+    let two = Machine::start(&hosts[1], dir.path(), "two");
+    let has_address = |host: &Host| {
+        let addresses = programs::succeed(host.command("ip").args(["-brief", "address"]));
+        if addresses.contains("192.0.2.100/32") { Ok(()) } else { Err(addresses) }
+    };
+
+    one.agent.ctl(&words("cluster init --advertise 192.0.2.1"));
+    let token = one.agent.ctl(&words("cluster token"));
+    two.agent.ctl(&["cluster", "join", "--token", token.trim(), "192.0.2.1:7443"]);
+    one.awaits("node ls --format {{.Hostname}}:{{.Status}}", "one:Ready\ntwo:Ready");
+
+    one.agent.ctl(&words("node drain one"));
+    one.agent.ctl(&words("service create --name shop --route shop.test=80,tls=off roadstead/hello"));
+    one.agent.ctl(&words("cluster update --floating-address 192.0.2.100"));
+    wait::until("the worker has the address", SOON, || has_address(&hosts[1]));
+    two.agent.ctl(&words("cluster leave"));
+    assert!(has_address(&hosts[1]).is_err());
+    wait::until("the manager has the address", SOON, || has_address(&hosts[0]));
 }
