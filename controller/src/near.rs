@@ -26,6 +26,20 @@ pub(crate) fn refused(state: &State, refusal: Refusal) -> Refusal {
     Refusal::NotFound { object: format!("{object}{}", hint.unwrap_or_default()) }
 }
 
+/// As [`refused`], for a stack: what it uses and does not create is external, and has to be created first.
+pub(crate) fn refused_in_stack(state: &State, refusal: Refusal) -> Refusal {
+    let Refusal::NotFound { object } = &refusal else { return refusal };
+    let Some((kind, name)) = object.split_once(' ') else { return refusal };
+    let command = match kind {
+        _ if !hint(state, kind, name).is_empty() => return refused(state, refusal),
+        "network" => "ctl network create --driver overlay",
+        "secret" => "ctl secret create",
+        "config" => "ctl config create",
+        _ => return refusal,
+    };
+    Refusal::NotFound { object: format!("{object}; create it first, with `{command}`") }
+}
+
 fn names<'a>(state: &'a State, kind: &str) -> Vec<&'a str> {
     let files = |kind| state.files().filter(move |file| file.kind == kind).map(|file| file.name.as_str());
     match kind {

@@ -25,7 +25,16 @@ fn a_stack_that_would_be_refused_half_way_changes_nothing() {
             4,
             "service app_second: port 8080/tcp is already published by service other",
         ),
-        (second("    secrets: [key]\nsecrets:\n  key:\n    external: true\n"), 3, "there is no secret key"),
+        (
+            second("    secrets: [key]\nsecrets:\n  key:\n    external: true\n"),
+            3,
+            "there is no secret key; create it first, with `ctl secret create`",
+        ),
+        (
+            second("    networks: [public]\nnetworks:\n  public:\n    external: true\n"),
+            3,
+            "there is no network public; create it first, with `ctl network create --driver overlay`",
+        ),
         (second("    network_mode: service:first\n"), 6, "compose.yaml:7: services.second.network_mode"),
         (
             second("    volumes: ['./app.conf:/etc/app.conf']\n"),

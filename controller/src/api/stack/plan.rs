@@ -271,7 +271,7 @@ fn try_services(
         let made = stack::make(trial.context, &mut state, trial.stack, &content, service, trial.at);
         made.map_err(|error| match error {
             ApiError::Propose(ProposeError::Refused(why)) => {
-                ProposeError::Refused(near::refused(&state, why)).into()
+                ProposeError::Refused(near::refused_in_stack(&state, why)).into()
             }
             other => other,
         })
