@@ -11,6 +11,9 @@ use super::cursor::Cursor;
 use super::identity::Identity;
 use super::packed::Packed;
 
+/// Limit on the attempts at a listing that no second rotation disturbs.
+const MAX_SCANS: u32 = 1_000;
+
 /// Where a log is.
 #[derive(Debug)]
 pub(super) struct Files {
@@ -28,25 +31,9 @@ impl Files {
 
     /// All of them, opened, oldest first.
     pub(super) fn open(&self) -> io::Result<Vec<Cursor>> {
-        let mut files: Vec<Cursor> = Vec::new();
+        let mut files = Vec::new();
         for layout in self.layouts {
-            let mut missing = 0;
-            // From the newest: a rotation in between shows a file twice, never skips one. One number is missing
-            // while it goes on; with two, there are no more.
-            for number in 0_u32.. {
-                match self.cursor(layout, number)? {
-                    Some(cursor) => {
-                        if files.last().is_none_or(|newer| !newer.identity().is(cursor.identity())) {
-                            files.push(cursor);
-                        }
-                        missing = 0;
-                    }
-                    None => missing += 1,
-                }
-                if missing == 2 {
-                    break;
-                }
-            }
+            files.extend(list(|number| self.cursor(layout, number))?);
         }
         files.reverse();
         Ok(files)
@@ -83,5 +70,104 @@ impl Files {
 
     fn path(&self, layout: Layout, number: u32) -> PathBuf {
         self.dir.join(layout.file(&self.id, number))
+    }
+}
+
+/// The files of one layout, newest first. Two rotations during a scan could put them out of order or end it early, so
+/// it is repeated when the newest file has changed.
+fn list(mut open: impl FnMut(u32) -> io::Result<Option<Cursor>>) -> io::Result<Vec<Cursor>> {
+    for _ in 0..MAX_SCANS {
+        let files = scan(&mut open)?;
+        let newest = match open(0)? {
+            Some(file) => Some(file),
+            None => open(1)?,
+        };
+        match (files.first(), &newest) {
+            (Some(before), Some(now)) if before.identity().is(now.identity()) => return Ok(files),
+            (None, None) => return Ok(files),
+            _ => {}
+        }
+    }
+    Err(io::Error::other("the log rotates faster than its files can be listed; raise its max-size"))
+}
+
+/// Opens the files from the newest on. One rotation meanwhile shows a file twice in a row, or leaves one number
+/// unused; after two unused numbers there are no more files.
+fn scan(mut open: impl FnMut(u32) -> io::Result<Option<Cursor>>) -> io::Result<Vec<Cursor>> {
+    let mut files: Vec<Cursor> = Vec::new();
+    let mut missing = 0;
+    for number in 0_u32.. {
+        match open(number)? {
+            Some(cursor) => {
+                if files.last().is_none_or(|newer| !newer.identity().is(cursor.identity())) {
+                    files.push(cursor);
+                }
+                missing = 0;
+            }
+            None => missing += 1,
+        }
+        if missing == 2 {
+            break;
+        }
+    }
+    Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    /// Rotates a log one step at a time. Each new file is a byte longer, so its length gives its age.
+    struct Keeper<'a> {
+        files: &'a Files,
+        created: usize,
+        /// The number to rename next; with none, the next step creates a file.
+        next: Option<u32>,
+    }
+
+    impl Keeper<'_> {
+        const KEPT: u32 = 5;
+        const STEPS_PER_ROTATION: u32 = Self::KEPT + 1;
+
+        fn step(&mut self) {
+            let path = |number| self.files.path(Layout::Json, number);
+            if let Some(number) = self.next {
+                if path(number).exists() {
+                    fs::rename(path(number), path(number + 1)).unwrap();
+                }
+                self.next = number.checked_sub(1);
+            } else {
+                self.created += 1;
+                fs::write(path(0), "x".repeat(self.created)).unwrap();
+                self.next = Some(Self::KEPT - 1);
+            }
+        }
+    }
+
+    #[test]
+    fn a_listing_is_whole_and_in_order_wherever_rotations_interrupt_it() {
+        let dir = tempfile::tempdir().unwrap();
+        let files = Files::new(dir.path().to_owned(), "abc".to_owned(), Layout::Json);
+        let mut keeper = Keeper { files: &files, created: 0, next: None };
+        (0..10 * Keeper::STEPS_PER_ROTATION).for_each(|_| keeper.step());
+        for pause in 0..10 {
+            for steps in 1..=3 * Keeper::STEPS_PER_ROTATION {
+                let mut opened = 0;
+                let listing = list(|number| {
+                    // The reader is held up twice in a row.
+                    if opened == pause || opened == pause + 1 {
+                        (0..steps).for_each(|_| keeper.step());
+                    }
+                    opened += 1;
+                    files.cursor(Layout::Json, number)
+                });
+                let lengths: Vec<u64> = listing.unwrap().iter().map(|file| file.length().unwrap()).collect();
+                let is_in_order = lengths.windows(2).all(|pair| pair[0] == pair[1] + 1);
+                assert!(is_in_order && lengths.len() >= 5, "{steps} steps at {pause}: {lengths:?}");
+                keeper.step();
+            }
+        }
     }
 }
