@@ -279,19 +279,25 @@ fn compressed_files_move_along_and_the_names_are_not_touched_while_somebody_hold
     let mut log = Log::open(fs::File::open(dir.path()).unwrap(), "abc", &policy).unwrap().unwrap();
     let path = |number: u32| dir.path().join(Layout::Json.file("abc", number));
     let packed = |number: u32| dir.path().join(Layout::Json.compressed("abc", number));
-    let mut fill = || log.append(Source::Stdout, &[b"x".repeat(100), b"\n".to_vec()].concat()).unwrap();
-    (0..2).for_each(|_| fill());
+    let fill = |log: &mut Log, lines: usize| {
+        let line = [b"x".repeat(100), b"\n".to_vec()].concat();
+        (0..lines).for_each(|_| log.append(Source::Stdout, &line).unwrap());
+    };
+    fill(&mut log, 2);
     fs::rename(path(1), packed(1)).unwrap();
-    (0..2).for_each(|_| fill());
+    fill(&mut log, 2);
     assert!(packed(3).exists() && !packed(1).exists() && path(2).exists() && path(1).exists());
     let held = fs::File::open(dir.path()).unwrap();
     rustix::fs::flock(&held, rustix::fs::FlockOperation::LockExclusive).unwrap();
-    fill();
-    assert!(packed(3).exists() && fs::metadata(path(0)).unwrap().len() > 200, "it waits");
-    (0..2).for_each(|_| fill());
+    fill(&mut log, 20);
+    assert!(packed(3).exists() && fs::metadata(path(0)).unwrap().len() > 2_000, "it waits");
+    log.files.due_since = log.files.due_since.and_then(|since| since.checked_sub(files::LOCK_TIMEOUT));
+    fill(&mut log, 1);
     assert!(!packed(3).exists(), "but not for ever");
+    fill(&mut log, 20);
+    assert!(fs::metadata(path(0)).unwrap().len() > 2_000, "and the next rotation waits again");
     drop(held);
-    (0..4).for_each(|_| fill());
+    fill(&mut log, 4);
     assert!(path(3).exists() && !path(4).exists() && !packed(4).exists());
     assert!(fs::metadata(path(0)).unwrap().len() <= 200);
 }
