@@ -16,7 +16,7 @@ pub(super) fn apply(task: &TaskAssignment, config: &mut ContainerConfig) {
     config.own_names.clone_from(&rules.names);
     if !rules.strict {
         config.isolation.grant_compose_defaults();
-        // For the cases that depend on this host's kernel.
+        // With a `net.core` sysctl the defaults leave out raw sockets; the engine grants them if this kernel allows both.
         config.raw_sockets = true;
     }
 }
