@@ -1,6 +1,7 @@
 //! What every call has at hand. The server puts it together; the services depend on this file, not on the server.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use controller_core::{NetworkPools, NodeId};
 use tokio::sync::watch;
@@ -14,6 +15,11 @@ use crate::node_client::NodeClients;
 use crate::own::Own;
 use crate::store::Store;
 use crate::tls::Peer;
+
+/// How long open calls may take to end when the controller stops.
+pub(crate) const GRACE: Duration = Duration::from_secs(2);
+/// How much of that a forwarded call waits for its answer; the rest is for telling its caller.
+const FORWARDED_GRACE: Duration = Duration::from_millis(1_500);
 
 /// What every call has at hand; clones are cheap.
 #[derive(Clone, Debug)]
@@ -40,6 +46,20 @@ impl Closing {
         // An error means that the server is gone already.
         let _ = self.0.clone().wait_for(|closing| *closing).await;
     }
+
+    /// The answer to a forwarded call; `None` if the controller stops and it does not come in time. The call itself may be
+    /// what stops this controller, as a demotion does.
+    pub(crate) async fn finish<T>(&self, call: impl Future<Output = T>) -> Option<T> {
+        let overdue = async {
+            self.closed().await;
+            tokio::time::sleep(FORWARDED_GRACE).await;
+        };
+        tokio::select! {
+            biased;
+            answer = call => Some(answer),
+            () = overdue => None,
+        }
+    }
 }
 
 /// The node that calls, if it still belongs to the cluster. Asked anew for each
@@ -55,4 +75,17 @@ pub(crate) fn known_node(context: &Context, extensions: &http::Extensions) -> Re
             name.id
         ))
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_controller_that_stops_waits_for_a_forwarded_call_but_not_for_ever() {
+        let (_close, closing) = watch::channel(true);
+        let closing = Closing(closing);
+        assert_eq!(closing.finish(tokio::time::sleep(Duration::from_millis(50))).await, Some(()));
+        assert_eq!(closing.finish(std::future::pending::<()>()).await, None);
+    }
 }

@@ -181,9 +181,14 @@ async fn control(
         acme_dns_hook: config.acme_dns_hook.clone(),
     };
     let stop = async {
-        let reason = stop.await;
-        tracing::info!(%reason, "stopping");
-        server::hand_over(&store).await;
+        tokio::select! {
+            reason = stop => {
+                tracing::info!(%reason, "stopping");
+                server::hand_over(&store).await;
+            }
+            // Open calls get their answers then too: one of them may be the call that removed this controller.
+            _ = exiled.wait_for(Option::is_some) => {}
+        }
     };
     let ready = async {
         follow(&store, cluster).await?;
@@ -194,12 +199,12 @@ async fn control(
         served = server::serve(listener, services, stop) => served.map_err(anyhow::Error::from),
         // It cannot be stopped any more.
         error = raft.failed() => return Err(error.into()),
-        exile = exiled.wait_for(Option::is_some) => exile?.clone().map_or(Ok(()), |exile| Err(exile.into())),
         mixed = ready => mixed,
     };
     leading.abort();
     raft.stop(&store).await?;
-    served
+    let exile = exiled.borrow().clone();
+    exile.map_or(served, |exile| Err(exile.into()))
 }
 
 /// What comes of some work; nothing when the controller is to stop before.

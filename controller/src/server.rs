@@ -44,8 +44,7 @@ use crate::api::{
     UsersApi,
 };
 use crate::ca::{Ca, CaError};
-use crate::context::Closing;
-use crate::context::Context;
+use crate::context::{Closing, Context, GRACE};
 use crate::dispatch::DispatchApi;
 use crate::group::{self, EntryApi, NodeEntryApi, RaftApi};
 use crate::identity::IdentityApi;
@@ -61,8 +60,6 @@ use crate::tls::{self, Limits, OwnCertificate, TlsError};
 const HAND_OVER: Duration = Duration::from_secs(3);
 /// The largest message between controllers, in bytes: one entry, and some that go with it.
 const RAFT_MAX: usize = 64 << 20;
-/// How long open calls may take to end when the controller stops.
-const GRACE: Duration = Duration::from_secs(2);
 /// Calls at a time on one connection: another controller passes on those of many.
 const STREAMS: u32 = 8192;
 /// The largest report of an agent, in bytes: 1,000 statuses with long errors.

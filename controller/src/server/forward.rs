@@ -110,16 +110,14 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
         parts.headers.insert("traceparent", trace);
     }
     let call = channel.oneshot(http::Request::from_parts(parts, body));
-    tokio::select! {
-        answer = call => answer.map_err(|error| {
-            Status::unavailable(match NotConnected::among(&error) {
-                // It names the node already.
-                Some(why) => why.to_string(),
-                None => format!("node {} does not answer: {}", node.name, root_cause(&error)),
-            })
-        }),
-        () = context.closing.closed() => Err(ApiError::ShuttingDown.into()),
-    }
+    let answer = context.closing.finish(call).await.ok_or(ApiError::ShuttingDown)?;
+    answer.map_err(|error| {
+        Status::unavailable(match NotConnected::among(&error) {
+            // It names the node already.
+            Some(why) => why.to_string(),
+            None => format!("node {} does not answer: {}", node.name, root_cause(&error)),
+        })
+    })
 }
 
 /// Whether the caller is a user who is no administrator and was not allowed to enter all containers.

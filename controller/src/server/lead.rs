@@ -146,9 +146,9 @@ async fn pass_on(
         parts.headers.insert("traceparent", trace);
     }
     let call = channel.oneshot(http::Request::from_parts(parts, body));
-    tokio::select! {
-        answer = call => answer.map_err(|error| broken(&error)),
-        () = context.closing.closed() => Err(Status::unknown("the controller that was asked is shutting down")),
+    match context.closing.finish(call).await {
+        Some(answer) => answer.map_err(|error| broken(&error)),
+        None => Err(Status::unknown("the controller that was asked is shutting down")),
     }
 }
 
