@@ -9,9 +9,12 @@
 //! Other tables on the host are left alone, but for those that would refuse everything of containers (`firewall`): in
 //! nftables a packet must pass every table.
 
-use std::{io, net::IpAddr};
+use std::{collections::BTreeSet, io, net::IpAddr};
+
+use ipnet::IpNet;
 
 use self::{
+    attribute::Attributes,
     batch::Sees,
     entry::Key,
     set::Set,
@@ -41,6 +44,7 @@ mod spoof;
 mod state;
 mod track;
 mod turns;
+mod unfiltered;
 
 pub(crate) use connections::{Orphan, Tuple, orphans, untrack};
 pub(crate) use entry::octets;
@@ -67,6 +71,8 @@ pub(super) struct Filter {
     state: State,
     /// Whether the rules for networks of the cluster are there.
     has_overlays: bool,
+    /// Subnets of the bridges whose containers go out under their own addresses.
+    routed: BTreeSet<IpNet>,
     removed: bool,
     /// See [`Filter::tells_unanswered`]; `None` before it was tried.
     tells_unanswered: Option<bool>,
@@ -98,9 +104,10 @@ impl Filter {
         })?;
         let state = State::default();
         let has_overlays = false;
+        let routed = BTreeSet::new();
         let removed = false;
         let tells_unanswered = None;
-        let mut filter = Self { socket, sees, table, state, has_overlays, removed, tells_unanswered };
+        let mut filter = Self { socket, sees, table, state, has_overlays, routed, removed, tells_unanswered };
         filter.read_back().map_err(|error| filter.failed("list the existing rules", error))?;
         Ok(filter)
     }
@@ -229,7 +236,9 @@ impl Filter {
         batch.add_table();
         batch.delete_table();
         self.write(&mut batch, &self.state.whole(), true);
-        self.socket.commit(batch)
+        self.socket.commit(batch)?;
+        self.forget_unfiltered();
+        Ok(())
     }
 
     fn commit(&mut self, change: &Change, with_base: bool) -> io::Result<()> {
@@ -290,11 +299,21 @@ impl Filter {
     /// For kernels that cannot delete by a filter, such as Linux 6.1.
     fn forget_one_by_one(&mut self, flows: track::Stale) -> io::Result<()> {
         let family = flows.family();
-        let mut found = Vec::new();
         // Their filter is trusted to shorten lists of IPv4 only.
         let filter = if family == expression::Family::Ipv4 { flows.attributes() } else { Default::default() };
-        let list = |sequence| batch::list_flows(family, &filter, sequence);
-        self.socket.request(list, |flow| found.extend(flows.exactly(flow)))?;
+        self.forget_listed(family, &filter, |flow| flows.exactly(flow))
+    }
+
+    /// Lists the flows that fit `filter`, and deletes those for which `request` gives the attributes.
+    fn forget_listed(
+        &mut self,
+        family: expression::Family,
+        filter: &Attributes,
+        request: impl Fn(&[u8]) -> Option<Attributes>,
+    ) -> io::Result<()> {
+        let mut found = Vec::new();
+        let list = |sequence| batch::list_flows(family, filter, sequence);
+        self.socket.request(list, |flow| found.extend(request(flow)))?;
         for flow in found {
             match self.socket.request(|sequence| batch::delete_flows(family, &flow, sequence), |_| {}) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -99,6 +99,9 @@ fn what_must_not_get_through_never_does() {
             now if now == before => Ok(()),
             now => Err(format!("{now:?}")),
         });
+        // A change of the rules waits until the agent has also cut off what got through meanwhile.
+        ctl("network create barrier");
+        ctl("network rm barrier");
     });
     oracle.phase("after the flush", || std::thread::sleep(Duration::from_secs(2)));
     oracle.phase("other networks", || {

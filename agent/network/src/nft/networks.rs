@@ -71,6 +71,11 @@ impl BridgeRules {
         let bridged = |subnet: &IpNet| Key::subnet(sets(*subnet, Set::Bridged4, Set::Bridged6), *subnet);
         by_name.chain(self.subnets.iter().flat_map(bridged))
     }
+
+    /// Its subnets, if its containers go out under their own addresses.
+    fn routed(&self) -> &[IpNet] {
+        if self.masquerade || self.internal { &[] } else { &self.subnets }
+    }
 }
 
 impl OverlayRules {
@@ -109,8 +114,15 @@ impl Filter {
         bridges: &BTreeMap<String, BridgeRules>,
     ) -> Result<(), NetworkError> {
         let wanted = state(bridges.iter().flat_map(|(name, rules)| rules.keys(name)));
-        let replaced = self.replace(self.state.keys(&BRIDGES), wanted);
-        replaced.map_err(|error| self.failed("change the bridges", error))
+        let old = self.state.keys(&BRIDGES);
+        // The rules may have been flushed while no agent ran.
+        let were_gone = old.is_empty();
+        self.routed = bridges.values().flat_map(BridgeRules::routed).copied().collect();
+        self.replace(old, wanted).map_err(|error| self.failed("change the bridges", error))?;
+        if were_gone {
+            self.forget_unfiltered();
+        }
+        Ok(())
     }
 
     /// Changes what the rules know of one bridge.
@@ -123,7 +135,10 @@ impl Filter {
         let keys = |rules: &BridgeRules| rules.keys(name).collect::<Vec<_>>();
         let wanted = state(now.map(keys).unwrap_or_default().into_iter());
         let replaced = self.replace(before.map(keys).unwrap_or_default(), wanted);
-        replaced.map_err(|error| self.failed("change a bridge", error))
+        replaced.map_err(|error| self.failed("change a bridge", error))?;
+        self.routed.retain(|subnet| before.is_none_or(|before| !before.subnets.contains(subnet)));
+        self.routed.extend(now.map(BridgeRules::routed).unwrap_or_default());
+        Ok(())
     }
 
     /// Makes the rules know exactly these networks of the cluster.

@@ -123,9 +123,14 @@ impl Stale {
                 has(reply, 2, 1, &[TCP]) && is_from(address, port) && status & SEEN_REPLY == 0
             }
         };
-        let request = is_stale.then(|| Attributes::default().bytes(TUPLE_ORIGINAL | NESTED, original))?;
-        Some(find(flow, ZONE).into_iter().fold(request, |request, zone| request.bytes(ZONE, zone)))
+        if is_stale { only(flow) } else { None }
     }
+}
+
+/// The attributes of the request to delete this listed flow and no other.
+pub(super) fn only(flow: &[u8]) -> Option<Attributes> {
+    let request = Attributes::default().bytes(TUPLE_ORIGINAL | NESTED, find(flow, TUPLE_ORIGINAL)?);
+    Some(find(flow, ZONE).into_iter().fold(request, |request, zone| request.bytes(ZONE, zone)))
 }
 
 fn answered_by(address: IpAddr, port: Option<u16>, protocol: &Attributes) -> Attributes {
