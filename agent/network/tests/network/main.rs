@@ -6,6 +6,7 @@ mod adopt;
 mod attach;
 mod filter;
 mod firewall;
+mod flush;
 mod lab;
 mod overlay;
 mod pool;
