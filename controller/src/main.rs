@@ -127,6 +127,7 @@ fn print_recovered(kept: &Recovered) {
     eprintln!("this is now controller {} and the only one; start it, then let others join", kept.number);
 }
 
+#[expect(clippy::too_many_lines, reason = "starts every part of a controller, and shows how each ends")]
 async fn control(
     config: &Config,
     join: Option<(String, Vec<String>)>,
