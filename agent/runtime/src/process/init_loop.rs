@@ -23,17 +23,29 @@ pub(super) fn run(executable: &Executable, channel: &InitEnd, terminal: bool) ->
     if sys::signal::block_all().is_err() {
         exit(LOST);
     }
+    // Before the fork: the program may look at its parent before that gets to run again.
+    hide(executable);
     // Not clone3, which the default filter does not know how to look into and therefore fails.
     // SAFETY: this process is a clone of the keeper, which has one thread, and so has one itself; the child ends by
     // execve or exit.
     match unsafe { nix::unistd::fork() } {
-        Ok(ForkResult::Parent { child }) => stay(child.as_raw(), executable),
+        Ok(ForkResult::Parent { child }) => stay(child.as_raw()),
         Ok(ForkResult::Child) => program(executable, channel, terminal),
         Err(error) => {
             let _ = channel.send(&FromInit::NotExecuted { found: true, errno: error as i32 }, &[]);
             exit(LOST)
         }
     }
+}
+
+/// Leaves nothing of the keeper for the container to read. Executing the program undoes all of it for the child.
+fn hide(executable: &Executable) {
+    if rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable).is_err() {
+        exit(LOST);
+    }
+    sys::memory::replace_arguments(&[b"init\0--\0".as_slice(), &executable.command_line()].concat());
+    // Only how it is shown.
+    let _ = rustix::thread::set_name(c"init");
 }
 
 fn program(executable: &Executable, channel: &InitEnd, terminal: bool) -> ! {
@@ -51,15 +63,10 @@ fn program(executable: &Executable, channel: &InitEnd, terminal: bool) -> ! {
     exit(LOST)
 }
 
-fn stay(program: i32, executable: &Executable) -> ! {
-    if rustix::process::set_dumpable_behavior(DumpableBehavior::NotDumpable).is_err()
-        || close_range(0, u32::MAX).is_err()
-    {
+fn stay(program: i32) -> ! {
+    if close_range(0, u32::MAX).is_err() {
         exit(LOST);
     }
-    sys::memory::replace_arguments(&[b"init\0--\0".as_slice(), &executable.command_line()].concat());
-    // Only how it is shown.
-    let _ = rustix::thread::set_name(c"init");
     loop {
         match sys::signal::wait() {
             Ok(libc::SIGCHLD) => reap(program),
