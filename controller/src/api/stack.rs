@@ -23,7 +23,7 @@ use crate::store::ProposeError;
 
 /// The shortest time between two snapshots of a watched stack.
 const MERGE: Duration = Duration::from_millis(100);
-/// How often a cancellation is tried again because the deploy has moved on.
+/// How often a change or cancellation is tried, while a deploy in progress keeps moving on.
 const ATTEMPTS: usize = 5;
 
 /// Serves the Stacks service.
@@ -64,22 +64,7 @@ impl Stacks for StacksApi {
         request: Request<v1::ChangeStackRequest>,
     ) -> Result<Response<v1::ChangeStackResponse>, Status> {
         let caller = Caller::of(request.extensions())?;
-        let request = request.into_inner();
-        let mut plan = plan::plan(&self.context, &caller, request.change.unwrap_or_default()).await?;
-        if request.version.is_some_and(|planned| planned != plan.version) {
-            let why =
-                format!("stack {} was changed by somebody else meanwhile; look at the new plan", plan.stack);
-            return Err(Status::aborted(why));
-        }
-        let revision = plan.revision.number;
-        let warnings = plan.warnings.clone();
-        // Where data is stays true, whatever becomes of the deploy.
-        crate::stack::record_volumes(&self.context, std::mem::take(&mut plan.data)).await?;
-        let Some(command) = plan.into_command() else {
-            return Ok(Response::new(v1::ChangeStackResponse { revision: 0, warnings }));
-        };
-        self.context.store.propose_as(&caller, command).await.map_err(ApiError::from)?;
-        Ok(Response::new(v1::ChangeStackResponse { revision, warnings }))
+        Ok(Response::new(change(&self.context, &caller, request.get_ref()).await?))
     }
 
     async fn cancel_deploy(
@@ -156,6 +141,45 @@ fn find(state: &State, name: &str) -> Result<Arc<Stack>, ApiError> {
     let unrevised = |_| Arc::new(Stack { name: name.to_owned(), ..Stack::default() });
     let stack = state.stack(name).cloned().or_else(|| state.services_of_stack(name).next().map(unrevised));
     stack.ok_or_else(|| ApiError::unknown(state, "stack", name))
+}
+
+/// Starts a revision. A step of the deploy that a removal interrupts, or a volume that the scheduler places, can make the
+/// plan stale before it is stored; then it is made again.
+async fn change(
+    context: &Context,
+    caller: &Caller,
+    request: &v1::ChangeStackRequest,
+) -> Result<v1::ChangeStackResponse, Status> {
+    let change = request.change.clone().unwrap_or_default();
+    let name = &change.stack;
+    for _ in 0..ATTEMPTS {
+        let plan = plan::plan(context, caller, change.clone()).await?;
+        if request.version.is_some_and(|planned| planned != plan.version) {
+            let why = format!("stack {name} was changed by somebody else meanwhile; look at the new plan");
+            return Err(Status::aborted(why));
+        }
+        match begin(context, caller, plan).await {
+            Err(ApiError::Propose(ProposeError::Refused(Refusal::Stale { .. }))) => {}
+            outcome => return Ok(outcome?),
+        }
+    }
+    Err(Status::aborted(format!("stack {name} keeps changing; try again")))
+}
+
+async fn begin(
+    context: &Context,
+    caller: &Caller,
+    mut plan: plan::Plan,
+) -> Result<v1::ChangeStackResponse, ApiError> {
+    let revision = plan.revision.number;
+    let warnings = plan.warnings.clone();
+    // Where data is stays true, whatever becomes of the deploy.
+    crate::stack::record_volumes(context, std::mem::take(&mut plan.data)).await?;
+    let Some(command) = plan.into_command() else {
+        return Ok(v1::ChangeStackResponse { revision: 0, warnings });
+    };
+    context.store.propose_as(caller, command).await?;
+    Ok(v1::ChangeStackResponse { revision, warnings })
 }
 
 /// Answers the number of the revision that is undone.

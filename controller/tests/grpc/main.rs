@@ -14,4 +14,5 @@ mod node_api;
 mod options;
 mod rig;
 mod secrets;
+mod stacks;
 mod trace;

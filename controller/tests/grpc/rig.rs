@@ -112,9 +112,14 @@ impl Rig {
 
     /// The administrator, with the bundle that the server wrote.
     pub(crate) fn admin(&self) -> ControlClient<Channel> {
+        ControlClient::new(self.admin_channel())
+    }
+
+    /// The administrator's connection, for any service.
+    pub(crate) fn admin_channel(&self) -> Channel {
         let read = |name: &str| std::fs::read_to_string(self.dir.path().join("admin").join(name)).unwrap();
         let card = Card { certificate: read("cert.pem"), key: read("key.pem") };
-        ControlClient::new(self.channel(Some(&card)))
+        self.channel(Some(&card))
     }
 
     /// A node the cluster has let in, and its card.
