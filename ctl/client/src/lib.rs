@@ -7,6 +7,7 @@
 //! | send an image to the nodes, or remove it from them | [`ship`] |
 //! | deploy a Compose [`Project`], roll back, remove | [`deploy`]: plan, apply, wait |
 //! | keep a stack in step with its sources | [`watch::run`] |
+//! | update a service | [`service::update`] |
 //! | wait for a service, or read its logs | [`follow`] |
 //! | show objects | [`view`] |
 //!
@@ -27,6 +28,7 @@ mod event;
 pub mod follow;
 mod platform;
 mod project;
+pub mod service;
 pub mod ship;
 pub mod ssh;
 mod target;

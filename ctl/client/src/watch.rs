@@ -212,13 +212,9 @@ impl Watch {
 async fn replace_tasks(control: &mut Control, name: &str) -> Result<(), CommandError> {
     let found = control.get_service(GetServiceRequest { service: name.to_owned() }).await?;
     let service = found.into_inner().service.unwrap_or_default();
-    let mut spec = service.spec.unwrap_or_default();
+    let mut spec = service.spec.clone().unwrap_or_default();
     spec.force = spec.force.wrapping_add(1);
-    let version = service.version;
-    let service = service.id;
-    let spec = Some(spec);
-    control
-        .update_service(UpdateServiceRequest { service, version, spec, ..UpdateServiceRequest::default() })
-        .await?;
+    let request = UpdateServiceRequest { spec: Some(spec), ..UpdateServiceRequest::default() };
+    crate::service::update(control, &service, request).await?;
     Ok(())
 }

@@ -1,5 +1,7 @@
 //! What a deploy does to a stack that exists: drift, removals, failures, cancellation, a controller that is killed.
 
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
 use itest::dev::{self, Dev};
@@ -106,6 +108,35 @@ fn a_second_deploy_is_refused_until_the_first_is_cancelled() {
         assert!(app.ctl("stack revisions app").contains("cancelled by admin"));
         // A removal does not wait for its turn.
         app.ctl("deploy -y --detach");
+    });
+}
+
+#[test]
+fn a_service_update_conflicts_only_with_a_change_of_the_spec() {
+    with_app(|app| {
+        // ctl asks the credential helper after it has read the service, and before it writes it.
+        let helper = "docker-credential-meanwhile";
+        let script = "/proc/$PPID/exe service update --detach $MEANWHILE app_api >/dev/null\n\
+                      echo 'credentials not found in native keychain'; exit 1\n";
+        app.write(helper, &format!("#!/bin/sh\n{script}"));
+        std::fs::set_permissions(app.folder.join(helper), Permissions::from_mode(0o755)).unwrap();
+        app.write("config.json", r#"{"credsStore": "meanwhile"}"#);
+        let path = format!("{}:{}", app.folder.display(), std::env::var("PATH").unwrap());
+        let update = |label: &str, meanwhile: &str| {
+            let line = format!("service update --detach --with-registry-auth --label-add {label} app_api");
+            let mut command = app.command(&line);
+            command.env("PATH", &path).env("DOCKER_CONFIG", &app.folder).env("MEANWHILE", meanwhile);
+            programs::output(&mut command)
+        };
+
+        let after_new_version = update("first=mine", "");
+        let after_new_spec = update("second=mine", "--label-add third=theirs");
+
+        assert!(after_new_version.status.success(), "{after_new_version:?}");
+        assert_eq!(after_new_spec.status.code(), Some(4), "{after_new_spec:?}");
+        let service = app.ctl("service inspect app_api");
+        assert!(service.contains("first") && service.contains("third"), "{service}");
+        assert!(!service.contains("second=mine") && !service.contains("\"second\""), "{service}");
     });
 }
 

@@ -128,7 +128,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let request = GetServiceRequest { service: args.service.clone() };
     let service = control.get_service(request).await?.into_inner().service.unwrap_or_default();
     let mut before = service.spec.clone().unwrap_or_default();
-    let mut wanted = service.spec.unwrap_or_default();
+    let mut wanted = before.clone();
     args.changes.make(&mut wanted)?;
     // What is absent in one and empty in the other is the same.
     Changes::default().make(&mut before)?;
@@ -148,14 +148,13 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         _ => None,
     };
     let request = UpdateServiceRequest {
-        service: service.id,
-        version: service.version,
         spec: Some(wanted),
         auth,
         resolve_image: args.changes.image.is_some(),
         no_resolve_image: args.no_resolve_image,
+        ..UpdateServiceRequest::default()
     };
-    let answer = control.update_service(request).await?.into_inner();
+    let answer = ctl_client::service::update(&mut control, &service, request).await?;
     output::warnings(&answer.warnings);
     let updated = answer.service.unwrap_or_default();
     if !args.waiting.detach {

@@ -80,16 +80,14 @@ impl Job {
     pub(super) async fn start(&mut self, task: &Task) -> Result<(), CommandError> {
         let request = GetServiceRequest { service: self.id.clone() };
         let job = self.control.get_service(request).await?.into_inner().service.unwrap_or_default();
-        let mut spec = job.spec.unwrap_or_default();
+        let mut spec = job.spec.clone().unwrap_or_default();
         spec.labels.insert(START_LABEL.to_owned(), task.id.clone());
         let request = UpdateServiceRequest {
-            service: job.id,
-            version: job.version,
             spec: Some(spec),
             no_resolve_image: true,
             ..UpdateServiceRequest::default()
         };
-        self.control.update_service(request).await?;
+        ctl_client::service::update(&mut self.control, &job, request).await?;
         self.started = Some(task.id.clone());
         Ok(())
     }
