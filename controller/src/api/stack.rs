@@ -24,7 +24,7 @@ use crate::store::ProposeError;
 /// The shortest time between two snapshots of a watched stack.
 const MERGE: Duration = Duration::from_millis(100);
 /// How often a change or cancellation is tried, while a deploy in progress keeps moving on.
-const ATTEMPTS: usize = 5;
+const ATTEMPTS: usize = 10;
 
 /// Serves the Stacks service.
 #[derive(Clone, Debug)]
