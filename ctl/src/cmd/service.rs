@@ -94,6 +94,6 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Rm(args) => remove::run(global, args).await,
         Command::Run(args) => Box::pin(run::run(global, *args)).await,
         Command::Scale(args) => scale::run(global, args).await,
-        Command::Update(args) => update::run(global, *args).await,
+        Command::Update(args) => Box::pin(update::run(global, *args)).await,
     }
 }
