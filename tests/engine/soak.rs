@@ -28,11 +28,13 @@ const SETTLED: Duration = Duration::from_millis(11_500);
 const NOISE_KIB: usize = 768;
 /// What it may grow by in 1,000 cycles, in KiB.
 const GROWTH_KIB: usize = 24;
+/// The heap also grows by a few steps of 512 KiB, the size of sled's write buffers, and at no predictable time. Only a
+/// leak grows in each of this many attempts.
+const MAX_ATTEMPTS: usize = 3;
 
 #[test]
 fn descriptors_threads_memory_and_files_do_not_grow_with_use() {
     let cycles = std::env::var("SOAK_CYCLES").ok().and_then(|text| text.parse().ok()).unwrap_or(FEW);
-    let rounds = if cycles > 1000 { 10 } else { 1 };
     let scratch = scratch();
     let host = Host::new("soak");
     let solo = Solo::start(&host, scratch.path());
@@ -40,23 +42,39 @@ fn descriptors_threads_memory_and_files_do_not_grow_with_use() {
     client.cycles(BEFORE.0, BEFORE.1);
     client.cycles(cycles / 10, BESIDE);
     std::thread::sleep(SETTLED);
-    let before = Footprint::of(&solo);
+    let mut before = Footprint::of(&solo);
     let empty = inventory::of(&host, scratch.path());
-    eprintln!("{:>6} cycles: {before}", 0);
+    for attempt in 1..=MAX_ATTEMPTS {
+        let after = soak(&solo, &client, cycles, &before);
+        let grown = after.memory_grown_since(&before, NOISE_KIB + GROWTH_KIB * cycles / 1000);
+        if grown.is_empty() {
+            break;
+        }
+        assert!(attempt < MAX_ATTEMPTS, "memory grew {attempt} times in a row: {}", grown.join("\n"));
+        before = after;
+    }
+    let left = inventory::added(&empty, &inventory::of(&host, scratch.path()));
+    assert!(left.is_empty(), "left on the host: {left}");
+}
+
+/// Runs the cycles, and waits until descriptors, threads and files are given back; in ten rounds if they are many.
+fn soak(solo: &Solo<'_>, client: &Client, cycles: usize, before: &Footprint) -> Footprint {
+    let rounds = if cycles > 1000 { 10 } else { 1 };
+    let mut now = before.clone();
+    eprintln!("{:>6} cycles: {now}", 0);
     for round in 1..=rounds {
         let begun = Instant::now();
         client.cycles(cycles / rounds, BESIDE);
         let done = round * (cycles / rounds);
         let rate = (cycles / rounds) as f64 / begun.elapsed().as_secs_f64();
-        let now = wait::until(&format!("all is given back after {done} cycles"), SOON, || {
-            let now = Footprint::of(&solo);
-            let grown = now.grown_since(&before, NOISE_KIB + GROWTH_KIB * done / 1000);
+        now = wait::until(&format!("all is given back after {done} cycles"), SOON, || {
+            let now = Footprint::of(solo);
+            let grown = now.grown_since(before);
             if grown.is_empty() { Ok(now) } else { Err(grown.join("\n")) }
         });
         eprintln!("{done:>6} cycles: {now}; {rate:.0}/s");
     }
-    let left = inventory::added(&empty, &inventory::of(&host, scratch.path()));
-    assert!(left.is_empty(), "left on the host: {left}");
+    now
 }
 
 /// How often the threads of a process have gone to sleep.

@@ -41,8 +41,21 @@ impl Footprint {
         Footprint { processes, files }
     }
 
-    /// What there is more of, a line for each; memory may grow by so much.
-    pub(super) fn grown_since(&self, before: &Footprint, memory_kib: usize) -> Vec<String> {
+    /// A line for each process whose memory has grown by more than is allowed.
+    pub(super) fn memory_grown_since(&self, before: &Footprint, allowed_kib: usize) -> Vec<String> {
+        let pairs = self.processes.iter().zip(&before.processes);
+        let grown = pairs.filter(|(now, then)| now.private_kib > then.private_kib + allowed_kib);
+        let line = |(now, then): (&Process, &Process)| {
+            format!(
+                "{}: {} KiB, were {}; {allowed_kib} more were allowed",
+                now.name, now.private_kib, then.private_kib
+            )
+        };
+        grown.map(line).collect()
+    }
+
+    /// The descriptors, threads and files that there are more of, a line for each.
+    pub(super) fn grown_since(&self, before: &Footprint) -> Vec<String> {
         let mut grown = Vec::new();
         for (now, then) in self.processes.iter().zip(&before.processes) {
             let name = now.name;
@@ -53,13 +66,6 @@ impl Footprint {
             }
             if now.threads.len() > then.threads.len() {
                 grown.push(format!("{name}: threads {:?}, were {:?}", now.threads, then.threads));
-            }
-            if now.private_kib > then.private_kib + memory_kib {
-                let now = now.private_kib;
-                let then = then.private_kib;
-                grown.push(format!(
-                    "{name}: {now} KiB of memory, were {then}; {memory_kib} more were allowed"
-                ));
             }
         }
         for (name, now) in &self.files {
