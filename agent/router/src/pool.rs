@@ -100,7 +100,7 @@ pub(crate) struct Lease {
 }
 
 enum Sender {
-    /// `None` only while it is dropped.
+    /// `None` once the connection is not to be reused.
     Http1(Option<http1::SendRequest<Upload>>),
     Http2(Arc<Http2>),
 }

@@ -11,7 +11,7 @@ use http::{HeaderMap, Request, Response};
 use hyper::body::Body;
 use hyper::client::conn::TrySendError;
 
-use super::{Http2, Lease, Sender};
+use super::{BUFFER, Http2, Lease, Sender};
 use crate::inbound::{Inbound, send_http2};
 use crate::proxy::{Relay, Upload};
 
@@ -37,8 +37,13 @@ impl Lease {
                 hyper::ext::on_informational(&mut request, move |response| {
                     relay.pass(response.status(), response.headers());
                 });
-                let response = sender.try_send_request(request).await;
-                response.map(|response| response.map(Inbound::Http1)).map_err(http1_failure)
+                let is_large = request.body().size_hint().exact().is_none_or(|size| size > BUFFER as u64);
+                let response = sender.try_send_request(request).await.map_err(http1_failure)?;
+                // A task that refuses an upload rarely reads it. It closes the connection, not always saying so.
+                if is_large && !response.status().is_success() {
+                    self.sender = Sender::Http1(None);
+                }
+                Ok(response.map(Inbound::Http1))
             }
             Sender::Http1(None) => std::future::pending().await,
             Sender::Http2(sender) => Box::pin(ask_http2(Http2::clone(sender), request, relay)).await,

@@ -162,10 +162,15 @@ async fn the_refusal_of_an_upload_reaches_the_client_although_the_task_resets_th
     let (task, address) = listening().await;
     let router = Router::start(vec![route(&[address])]).await;
     tokio::spawn(async move {
-        while let Ok((mut server, _)) = task.accept().await {
+        // It closes at once, or so late that the connection could have been given the next request.
+        for pause in [0, 20].into_iter().cycle() {
+            let (mut server, _) = task.accept().await.unwrap();
             head(&mut server).await;
             server.read_u8().await.unwrap();
             server.write_all(b"HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n").await.unwrap();
+            if pause > 0 {
+                tokio::time::sleep(std::time::Duration::from_millis(pause)).await;
+            }
         }
     });
     std::fs::write(router.dir.path().join("in"), vec![0; 2 << 20]).unwrap();
