@@ -54,7 +54,8 @@ impl Shared {
             failover_report::Role::Holder => Role::Holder,
             failover_report::Role::Restarting => Role::Restarting,
         };
-        let report = Report { role, term: report.term, last_resort: report.last_resort };
+        let report =
+            Report { role, term: report.term, last_resort: report.last_resort, sequence: report.sequence };
         if self.election.lock().heard(node, report, self.now().saturating_sub(age)) {
             self.news.notify_one();
         }
@@ -172,6 +173,9 @@ impl Exchange {
         {
             if let Some(report) = &relayed.report {
                 self.shared.heard(&relayed.node_id, report, Duration::from_millis(relayed.age_ms.into()));
+                if peer.is_some() {
+                    self.shared.election.lock().answered(&relayed.node_id, self.shared.now());
+                }
             }
         }
         Ok(channel)

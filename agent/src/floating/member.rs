@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use agent_engine::network::NetworkError;
 use agent_engine::network::floating::election::{Decision, Election, Observed, SILENCE, Survey};
@@ -228,7 +228,19 @@ impl Member {
             if is_unavailable && last.as_ref().is_none_or(|last| last.problem != report.problem) {
                 info!(reason = report.problem, "this node cannot hold the floating addresses");
             }
-            last.replace(report.clone()) != Some(report)
+            report.sequence = last.as_ref().map_or(0, |last| last.sequence);
+            if last.as_ref() == Some(&report) {
+                return false;
+            }
+            report.sequence = next_sequence(report.sequence);
+            *last = Some(report);
+            true
         });
     }
+}
+
+/// The time in milliseconds, so that the numbers of the next agent are higher too.
+fn next_sequence(last: u64) -> u64 {
+    let now = UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    u64::try_from(now).unwrap_or_default().max(last + 1)
 }

@@ -4,6 +4,9 @@
 //! with the lowest ID takes over, with a term higher than all that it has heard of. Of two holders the higher term stays.
 //! A healthy holder is never displaced, so the addresses do not move back.
 //!
+//! When a partition heals, TCP delivers the reports that were sent before and during it, in any order and for many
+//! seconds. So reports carry a sequence number, and a router that is back trusts only the answers to its own calls.
+//!
 //! This is not consensus, because one router of two must be able to go on. A router that reaches neither a controller
 //! nor a majority tells from a [`Survey`] of its network whether it is cut off, or the others are down.
 
@@ -15,6 +18,8 @@ pub const INTERVAL: Duration = Duration::from_millis(500);
 pub const SILENCE: Duration = Duration::from_secs(3);
 /// After this long without a report a survey begins, so that it is complete by [`SILENCE`].
 const SUSPICION: Duration = Duration::from_millis(1200);
+/// How long a router that is back waits for the answers of all: a call that hangs has to time out first.
+const RECONNECT: Duration = Duration::from_secs(6);
 /// How long an address outlives its last renewal.
 const LIFETIME: Duration = Duration::from_secs(4);
 /// The same while the agent restarts. The others wait that long, unless its host stops answering.
@@ -45,6 +50,8 @@ pub struct Report {
     pub term: u64,
     /// It is to hold the addresses only while no other router can.
     pub last_resort: bool,
+    /// Higher in a later report of the same router. The sender sets it.
+    pub sequence: u64,
 }
 
 /// What a router without a quorum finds on its network.
@@ -86,6 +93,8 @@ struct Peer {
     heard: Option<(Report, Duration)>,
     /// When its host last answered in any way.
     reached: Duration,
+    /// When it last answered a call with its report.
+    answered: Option<Duration>,
 }
 
 impl Peer {
@@ -112,6 +121,8 @@ pub struct Election {
     awake_since: Duration,
     /// Since when it has also not been cut off.
     listening_since: Duration,
+    /// Until when it waits for routers that have not answered since then.
+    listens_until: Duration,
     last_step: Duration,
     /// When the kernel drops the addresses.
     expires: Duration,
@@ -127,6 +138,7 @@ impl Election {
             was_contested: holds,
             awake_since: now,
             listening_since: now,
+            listens_until: now + SILENCE,
             last_step: now,
             expires: now + LIFETIME,
             ..Self::default()
@@ -137,7 +149,7 @@ impl Election {
     pub fn set_peers(&mut self, ids: &[String], now: Duration) {
         self.peers.retain(|id, _| ids.contains(id));
         for id in ids {
-            self.peers.entry(id.clone()).or_insert(Peer { heard: None, reached: now });
+            self.peers.entry(id.clone()).or_insert(Peer { heard: None, reached: now, answered: None });
         }
     }
 
@@ -149,12 +161,36 @@ impl Election {
 
     /// Takes a report that was made `at` that time. Returns whether it is news.
     pub fn heard(&mut self, id: &str, report: Report, at: Duration) -> bool {
-        let is_newer = |peer: &&mut Peer| peer.heard.is_none_or(|(_, last)| last <= at);
-        let Some(peer) = self.peers.get_mut(id).filter(is_newer) else { return false };
-        self.highest_term = self.highest_term.max(report.term);
-        self.was_contested |= peer.heard.is_none_or(|(_, last)| at >= last + SILENCE);
+        let Some(peer) = self.peers.get_mut(id) else { return false };
+        let was_silent = peer.heard.is_none_or(|(_, last_at)| at >= last_at + SILENCE);
+        let is_stale =
+            peer.heard.is_some_and(|(last, last_at)| at < last_at || report.sequence < last.sequence);
+        // After a silence any number counts: its agent may have restarted with a clock that was set back.
+        if is_stale && !was_silent {
+            return false;
+        }
         peer.reached = peer.reached.max(at);
-        peer.heard.replace((report, at)).is_none_or(|(last, _)| last != report)
+        let last = peer.heard.replace((report, at)).map(|(last, _)| last);
+        self.highest_term = self.highest_term.max(report.term);
+        self.was_contested |= was_silent;
+        // This holder may be the one that was away.
+        if was_silent && last.is_some() && self.own.role == Role::Holder {
+            self.listen_again(at);
+        }
+        last != Some(report)
+    }
+
+    /// The report that was just [heard](Self::heard) is the router's own answer to a call, so it is current.
+    pub fn answered(&mut self, id: &str, now: Duration) {
+        if let Some(peer) = self.peers.get_mut(id) {
+            peer.answered = Some(now);
+        }
+    }
+
+    /// Takes nothing over until the other routers have said what happened meanwhile.
+    fn listen_again(&mut self, now: Duration) {
+        self.listening_since = now;
+        self.listens_until = now + RECONNECT;
     }
 
     /// The host of a router has accepted or refused a connection.
@@ -205,13 +241,13 @@ impl Election {
     pub fn step(&mut self, now: Duration, observed: Observed) -> Decision {
         if now >= self.last_step + SILENCE || !observed.has_link {
             self.awake_since = now;
-            self.listening_since = now;
+            self.listen_again(now);
         }
         self.last_step = now;
         self.own.last_resort = observed.last_resort;
         let is_cut_off = self.is_cut_off(now, observed.survey);
         if is_cut_off {
-            self.listening_since = now;
+            self.listen_again(now);
         }
         if is_cut_off || !observed.has_link || !observed.serves {
             self.own.role = Role::Unavailable;
@@ -244,10 +280,10 @@ impl Election {
         Decision::Acquire(lifetime)
     }
 
-    /// Whether every router has reported, or has had the time to.
+    /// Whether every router has answered, or has had the time to.
     fn has_heard_all(&self, now: Duration) -> bool {
-        let has_reported = |peer: &Peer| peer.heard.is_some_and(|(_, at)| at >= self.listening_since);
-        now >= self.listening_since + SILENCE || self.peers.values().all(has_reported)
+        let has_answered = |peer: &Peer| peer.answered.is_some_and(|at| at >= self.listening_since);
+        now >= self.listens_until || self.peers.values().all(has_answered)
     }
 
     /// Whether this standby is to take over. A holder of last resort keeps the addresses until it hears of that.

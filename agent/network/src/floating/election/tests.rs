@@ -1,4 +1,4 @@
-//! A seeded simulation of routers on one network that loses and delays reports, with a kernel that expires addresses.
+//! A seeded simulation of routers on one network that loses, delays and reorders reports, with a kernel that expires addresses.
 
 use super::*;
 
@@ -48,7 +48,7 @@ impl Node {
     }
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct World {
     random: u64,
     now: Duration,
@@ -56,6 +56,12 @@ struct World {
     has_gateway: bool,
     /// Reports under way: when they arrive, from whom and for whom.
     reports: Vec<(Duration, usize, usize, Report)>,
+    /// What TCP keeps retransmitting since a partition began: the first report from each router to each other.
+    retransmitted: BTreeMap<(usize, usize), Report>,
+    /// Those that are under way again, like `reports`.
+    stale: Vec<(Duration, usize, usize, Report)>,
+    /// Until when the calls between two routers hang after a partition.
+    hung: BTreeMap<(usize, usize), Duration>,
     /// Where the network sends the traffic: to the last node that said so.
     target: Option<usize>,
 }
@@ -65,8 +71,7 @@ impl World {
     fn new(seed: u64) -> Self {
         let nodes = (0..2 + seed % 4).map(|_| Node::default()).collect();
         let has_gateway = seed % 8 < 4;
-        let mut world =
-            Self { random: seed, now: STEP, nodes, has_gateway, reports: Vec::new(), target: None };
+        let mut world = Self { random: seed, now: STEP, nodes, has_gateway, ..Self::default() };
         (0..world.nodes.len()).for_each(|node| world.start_agent(node));
         world.run(5);
         world
@@ -112,12 +117,25 @@ impl World {
         if matches!(decision, Decision::Acquire(_)) && self.nodes[node].answers_arp() {
             self.target = Some(node);
         }
-        let report = self.nodes[node].election.report();
-        for peer in 0..self.nodes.len() {
-            if peer == node || !self.nodes[node].is_reachable() || !self.nodes[peer].is_reachable() {
+        let sequence = u64::try_from(self.now.as_millis()).unwrap();
+        let report = Report { sequence, ..self.nodes[node].election.report() };
+        for peer in (0..self.nodes.len()).filter(|peer| *peer != node) {
+            if !self.nodes[node].is_reachable() || !self.nodes[peer].is_reachable() {
+                if self.nodes[node].fault != Some(PowerCut) && self.nodes[peer].fault != Some(PowerCut) {
+                    self.retransmitted.entry((node, peer)).or_insert(report);
+                }
                 continue;
             }
             self.nodes[node].election.reached(&peer.to_string(), self.now);
+            if let Some(stale) = self.retransmitted.remove(&(node, peer)) {
+                let delay = STEP * u32::try_from(self.below(70)).unwrap();
+                self.stale.push((self.now + delay, node, peer, stale));
+                let hang = STEP * u32::try_from(self.below(35)).unwrap();
+                self.hung.insert((node, peer), self.now + hang);
+            }
+            if self.hung.get(&(node, peer)).is_some_and(|until| self.now < *until) {
+                continue;
+            }
             // An agent that exits repeats its last report.
             if self.below(20) != 0 || report.role == Role::Restarting {
                 let delay = STEP * u32::try_from(self.below(3)).unwrap();
@@ -132,6 +150,12 @@ impl World {
         self.now += STEP;
         let now = self.now;
         for (_, from, to, report) in self.reports.extract_if(.., |(due, ..)| *due <= now) {
+            if self.nodes[to].runs() {
+                self.nodes[to].election.heard(&from.to_string(), report, now);
+                self.nodes[to].election.answered(&from.to_string(), now);
+            }
+        }
+        for (_, from, to, report) in self.stale.extract_if(.., |(due, ..)| *due <= now) {
             if self.nodes[to].runs() {
                 self.nodes[to].election.heard(&from.to_string(), report, now);
             }
