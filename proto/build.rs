@@ -3,6 +3,7 @@
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
         "build",
+        "cluster_volume",
         "container",
         "control",
         "controllers",
@@ -29,6 +30,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "types",
         "user",
         "volume",
+        "volume_data",
     ]
     .map(|name| format!("roadstead/v1/{name}.proto"));
     for file in &files {
@@ -52,11 +54,14 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".roadstead.v1.Mount")
         .btree_map(".roadstead.v1.Route")
         .btree_map(".roadstead.v1.Routing")
+        .btree_map(".roadstead.v1.VolumeAssignment")
         .boxed(isolation)
         .boxed(options)
         .boxed(previous)
         .skip_debug(secrets.into_iter().chain([keys, passphrase]))
         .bytes(layer)
+        .bytes(".roadstead.v1.TransferData")
+        .bytes(".roadstead.v1.RsyncRequest")
         .compile_fds(descriptors)?;
     Ok(())
 }

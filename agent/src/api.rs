@@ -57,6 +57,8 @@ pub struct Api {
     pub fetcher: Fetcher,
     /// What is known of the cluster.
     pub link: watch::Receiver<Link>,
+    /// Its part in cluster volumes.
+    pub volumes: crate::volume::ClusterVolumes,
     /// To end the agent.
     pub shutdown: Shutdown,
 }

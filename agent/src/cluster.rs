@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use proto::v1::peer_server::PeerServer;
+use proto::v1::transfer_server::TransferServer;
 use tokio::net::TcpListener;
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
@@ -76,6 +77,8 @@ impl Cluster {
             let share = Share::new(self.api.engine.images().clone(), sharing.streams, sharing.rate);
             services = services.add_service(PeerServer::new(share));
         }
+        self.api.volumes.join(current.clone());
+        services = services.add_service(TransferServer::new(self.api.volumes.clone()));
         let told = Arc::new(Notify::new());
         let floating = Floating::default();
         services = services.add_service(floating.service(current.clone()));
@@ -84,6 +87,7 @@ impl Cluster {
             fabric: Some(self.fabric),
             router: Router::default(),
             floating: floating.clone(),
+            volumes: Some(self.api.volumes.clone()),
         };
         // A node that leaves gives up its floating addresses; an agent that ends keeps them for the next one.
         let floating_stop = CancellationToken::new();
@@ -92,6 +96,7 @@ impl Cluster {
             self.stop.cancelled().await;
             if !self.api.shutdown.token().is_cancelled() {
                 held.tell(None, true);
+                self.api.volumes.tell(None, true);
             }
             floating_stop.cancel();
         };

@@ -119,6 +119,10 @@ pub struct Config {
     /// take precedence [default: /etc/cdi and /var/run/cdi]
     #[arg(long = "cdi-spec-dir", value_name = "DIR")]
     pub cdi_spec_dirs: Vec<PathBuf>,
+    /// Directory in which volume plugins have their sockets or .spec files; may be repeated [default:
+    /// /run/docker/plugins, /etc/docker/plugins and /usr/lib/docker/plugins]
+    #[arg(long = "plugin-dir", value_name = "DIR")]
+    pub plugin_dirs: Vec<PathBuf>,
     /// Number of container networks to set up in advance, once the first container has needed one; 0 disables
     /// the pool
     #[arg(
@@ -200,6 +204,14 @@ impl Config {
     pub fn cdi_dirs(&self) -> Vec<PathBuf> {
         match self.cdi_spec_dirs.as_slice() {
             [] => agent_engine::cdi::DIRECTORIES.map(PathBuf::from).to_vec(),
+            given => given.to_vec(),
+        }
+    }
+
+    /// Where volume plugins are looked for.
+    pub fn plugin_dirs(&self) -> Vec<PathBuf> {
+        match self.plugin_dirs.as_slice() {
+            [] => agent_engine::storage::plugin::DIRECTORIES.map(PathBuf::from).to_vec(),
             given => given.to_vec(),
         }
     }

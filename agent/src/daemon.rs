@@ -40,6 +40,7 @@ use crate::swarm::{Files, Swarm};
 use crate::task::container::Containers;
 use crate::task::fetch::Fetcher;
 use crate::task::supervisor::{self, Handle};
+use crate::volume::ClusterVolumes;
 
 /// Why the agent ended, other than by being told to.
 #[derive(Debug, thiserror::Error)]
@@ -155,6 +156,7 @@ pub(crate) fn engine_config(config: &Config) -> Result<EngineConfig, Failure> {
         subnet_ipv6: config.ipv6_subnet.clone(),
         keeper_program,
         cdi_dirs: config.cdi_dirs(),
+        plugin_dirs: config.plugin_dirs(),
         registries: config.registry_settings()?,
         favor_dynmods: !config.no_favor_dynmods,
         network_pool: usize::from(config.network_pool),
@@ -178,6 +180,7 @@ fn known_identity(config: &Config, store: &Store) -> Result<Option<Identity>, Fa
 }
 
 /// Everything between the engine's opening and its end.
+#[expect(clippy::too_many_lines, reason = "starts every part, in the order in which they need each other")]
 async fn serve(
     config: &Config,
     engine: &Engine,
@@ -193,12 +196,14 @@ async fn serve(
     let fetcher = Fetcher::new(engine.clone());
     let publisher = Publisher::new(engine.clone());
     let neighbours = fetcher.neighbours().clone();
+    let volumes = ClusterVolumes::new(engine.clone(), fetcher.clone());
     let world = Containers::new(
         engine.clone(),
         fetcher.clone(),
         publisher.clone(),
         neighbours.clone(),
         link_seen.clone(),
+        volumes.clone(),
     );
     let fabric = Fabric::open(engine.clone(), publisher.clone(), config).await;
     engine.names().complete();
@@ -211,8 +216,16 @@ async fn serve(
     parts.spawn(done(publisher.follow(stop.clone())));
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
     parts.spawn(done(copies::keep(engine.clone(), neighbours.clone(), link_seen.clone(), stop.clone())));
+    parts.spawn(done(volumes.clone().run(stop.clone())));
     let builder = agent_build::Builder::new(engine.clone());
-    let api = Api { engine: engine.clone(), builder, fetcher, link: link_seen, shutdown: shutdown.clone() };
+    let api = Api {
+        engine: engine.clone(),
+        builder,
+        fetcher,
+        link: link_seen,
+        volumes,
+        shutdown: shutdown.clone(),
+    };
     let socket = config.agent_socket();
     let listener = server::bind_unix(&socket)?;
     let node = node(config, name);

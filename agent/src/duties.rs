@@ -4,6 +4,7 @@ use crate::fabric::Fabric;
 use crate::floating::Floating;
 use crate::router::Router;
 use crate::task::supervisor::Handle;
+use crate::volume::ClusterVolumes;
 use agent_task::assignment::Change;
 
 /// Where the cluster's wishes go.
@@ -17,6 +18,8 @@ pub struct Duties {
     pub router: Router,
     /// Its floating addresses.
     pub floating: Floating,
+    /// Its cluster volumes.
+    pub volumes: Option<ClusterVolumes>,
 }
 
 impl Duties {
@@ -24,6 +27,7 @@ impl Duties {
     pub async fn end(&self) {
         self.floating.tell(None, true);
         self.router.tell(None, true);
+        self.volumes.iter().for_each(|volumes| volumes.tell(None, true));
         self.tasks.assign(Change::Whole(Vec::new())).await;
         if let Some(fabric) = &self.fabric {
             fabric.tell("", None, true).await;

@@ -98,6 +98,12 @@ fn volume_code(error: &VolumeError) -> Code {
         VolumeError::Name(_) | VolumeError::Option { .. } | VolumeError::Subpath { .. } => {
             Code::InvalidArgument
         }
+        VolumeError::Driver(agent_engine::storage::Error::NoPlugin(_)) => Code::InvalidArgument,
+        VolumeError::OfCluster(_)
+        | VolumeError::OnlyCopy(_)
+        | VolumeError::Moving(_)
+        | VolumeError::NoLease(_)
+        | VolumeError::Driver(_) => Code::FailedPrecondition,
         VolumeError::Interrupted => Code::Unavailable,
         _ => Code::Internal,
     }

@@ -11,6 +11,7 @@
 //! | [`session`], [`report`] | what the controller wants, what it is told |
 //! | [`task`] | the supervisor that runs `agent_task`'s machine, and tasks as containers |
 //! | [`peer`] | layers of images from and for other nodes |
+//! | [`volume`] | cluster volumes, and containers that change hosts |
 //! | [`fabric`] | the cluster's networks on this host |
 //! | [`router`] | the process that serves the cluster's routes on this host |
 //! | [`floating`] | the addresses that one router holds at a time |
@@ -51,3 +52,4 @@ pub mod systemd;
 pub mod task;
 pub mod telemetry;
 pub mod tls;
+pub mod volume;

@@ -6,7 +6,7 @@
 //! ```
 
 pub mod copies;
-mod pace;
+pub(crate) mod pace;
 mod remote;
 pub mod share;
 

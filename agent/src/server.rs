@@ -21,6 +21,7 @@ use proto::v1::images_server::ImagesServer;
 use proto::v1::networks_server::NetworksServer;
 use proto::v1::node_control_server::NodeControlServer;
 use proto::v1::registries_server::RegistriesServer;
+use proto::v1::volume_data_server::VolumeDataServer;
 use proto::v1::volumes_server::VolumesServer;
 use rustls::ServerConfig;
 use tokio::net::{TcpListener, TcpStream, UnixListener};
@@ -111,6 +112,7 @@ pub fn services(api: &Api) -> Routes {
         .add_service(ContainerPortsServer::new(api.clone()))
         .add_service(RegistriesServer::new(api.clone()))
         .add_service(VolumesServer::new(api.clone()))
+        .add_service(VolumeDataServer::new(api.volumes.clone()))
         .add_service(NetworksServer::new(api.clone()))
         .add_service(ImagesServer::new(api.clone()))
         .add_service(BuildsServer::new(api.clone()))

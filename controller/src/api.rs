@@ -4,6 +4,7 @@
 
 mod access;
 mod cluster;
+mod cluster_volume;
 mod controller;
 mod data;
 mod event;
@@ -27,6 +28,7 @@ mod token;
 mod user;
 mod watch;
 
+pub(crate) use self::cluster_volume::ClusterVolumesApi;
 pub(crate) use self::controller::ControllersApi;
 pub(crate) use self::file::SecretsApi;
 pub(crate) use self::floating::FloatingApi;

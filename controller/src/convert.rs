@@ -5,6 +5,7 @@
 //! Only this module knows both vocabularies; nothing is decided here.
 
 mod assignment;
+pub(crate) mod cluster_volume;
 mod fabric;
 mod file;
 mod generic;
@@ -19,7 +20,11 @@ mod state;
 
 use controller_core::SpecError;
 
-pub use self::{assignment::assignments, node::statuses};
+pub use self::{
+    assignment::assignments,
+    cluster_volume::{volume_assignments, volume_reports},
+    node::statuses,
+};
 pub(crate) use self::{
     assignment::{peer, peers},
     fabric::{fabric, fabric_network},

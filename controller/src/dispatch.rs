@@ -24,6 +24,7 @@ mod registry;
 mod routing;
 mod served;
 mod session;
+mod volumes;
 
 use std::sync::Arc;
 

@@ -8,6 +8,7 @@
 
 use std::collections::BTreeSet;
 
+use container_spec::mount::cluster;
 use container_spec::route::Route;
 use controller_core::{User, UserRole, routes, spec::Constraint};
 use proto::v1::{self, FileKind, MountKind};
@@ -75,6 +76,18 @@ pub(crate) fn asked(spec: &v1::ServiceSpec) -> BTreeSet<String> {
 fn of_mount(mount: &v1::Mount) -> Option<String> {
     match mount.kind() {
         MountKind::Bind => Some(format!("mount={}", clean(&mount.source))),
+        // A backup is written by the host's root, to its folders or from its network.
+        MountKind::Volume if mount.driver == cluster::DRIVER => {
+            let place = mount.driver_options.get("backup-to")?.trim();
+            Some(if place.starts_with('/') {
+                format!("mount={}", clean(place))
+            } else {
+                format!("backup={place}")
+            })
+        }
+        MountKind::Volume if !["", "local"].contains(&mount.driver.as_str()) => {
+            Some(format!("volume-driver={}", mount.driver))
+        }
         // The driver mounts what its options say, any directory of the host among it.
         MountKind::Volume if !mount.driver_options.is_empty() => {
             let device = mount.driver_options.get("device").map_or("", String::as_str);
@@ -106,9 +119,13 @@ fn of_others(spec: &v1::ServiceSpec, user: &User) -> BTreeSet<String> {
     let mounts = spec.options.iter().flat_map(|options| &options.mounts);
     let volumes = mounts.filter(|mount| mount.kind() == MountKind::Volume && !mount.source.is_empty());
     let files = spec.container.iter().flat_map(|container| &container.files);
-    let named = volumes.map(|mount| ("volume", &mount.source)).chain(files.map(|file| match file.kind() {
-        FileKind::Secret => ("secret", &file.source),
-        FileKind::Config => ("config", &file.source),
+    let of_backups =
+        volumes.clone().filter_map(|mount| Some(("secret", mount.driver_options.get("backup-secret")?)));
+    let named = volumes.map(|mount| ("volume", &mount.source)).chain(of_backups).chain(files.map(|file| {
+        match file.kind() {
+            FileKind::Secret => ("secret", &file.source),
+            FileKind::Config => ("config", &file.source),
+        }
     }));
     named.filter(|(_, name)| !user.may_change(name)).map(|(kind, name)| format!("{kind}={name}")).collect()
 }
@@ -213,6 +230,10 @@ mod tests {
         let driver_options = [("type", "none"), ("o", "bind"), ("device", "/etc")];
         let driver_options = driver_options.map(|(key, value)| (key.to_owned(), value.to_owned())).into();
         let volume = Mount { kind: MountKind::Volume.into(), driver_options, ..Mount::default() };
+        let of_driver = |driver: &str, place: &str| {
+            let driver_options = [("backup-to".to_owned(), place.to_owned())].into();
+            Mount { driver: driver.to_owned(), driver_options, ..Mount::default() }
+        };
         let container = "container:db".to_owned();
         let table = [
             (spec(Isolation::default(), vec![bind("/srv/../etc/")]), "mount=/etc"),
@@ -221,6 +242,9 @@ mod tests {
                 "mount=/run/roadstead/docker.sock",
             ),
             (spec(Isolation::default(), vec![volume]), "mount=/etc"),
+            (spec(Isolation::default(), vec![of_driver("cluster", "/etc/x/..")]), "mount=/etc"),
+            (spec(Isolation::default(), vec![of_driver("cluster", "s3:http://a/b")]), "backup=s3:http://a/b"),
+            (spec(Isolation::default(), vec![of_driver("rclone", "")]), "volume-driver=rclone"),
             (spec(confined(Confinement { privileged: true, ..Default::default() }), vec![]), "privileged"),
             (
                 spec(confined(Confinement { seccomp_unconfined: true, ..Default::default() }), vec![]),

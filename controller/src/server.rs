@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use controller_core::NetworkPools;
+use proto::v1::cluster_volumes_server::ClusterVolumesServer;
 use proto::v1::control_server::ControlServer;
 use proto::v1::controller_entry_server::ControllerEntryServer;
 use proto::v1::controllers_server::ControllersServer;
@@ -29,6 +30,7 @@ use proto::v1::stacks_server::StacksServer;
 use proto::v1::steer_server::SteerServer;
 use proto::v1::swarm_server::SwarmServer;
 use proto::v1::users_server::UsersServer;
+use proto::v1::volume_reports_server::VolumeReportsServer;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -40,8 +42,8 @@ use self::caller::CallerLayer;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
 use crate::api::{
-    ControlApi, ControllersApi, KeyLockApi, RootsApi, RoutesApi, SecretsApi, StacksApi, SteerApi, SwarmApi,
-    UsersApi,
+    ClusterVolumesApi, ControlApi, ControllersApi, KeyLockApi, RootsApi, RoutesApi, SecretsApi, StacksApi,
+    SteerApi, SwarmApi, UsersApi,
 };
 use crate::ca::{Ca, CaError};
 use crate::context::{Closing, Context, GRACE};
@@ -190,6 +192,8 @@ fn routes(context: Context) -> Routes {
         .add_service(SteerServer::new(SteerApi::new(context.clone())))
         .add_service(StacksServer::new(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX))
         .add_service(DispatchServer::new(agents.clone()).max_decoding_message_size(REPORT_MAX))
+        .add_service(VolumeReportsServer::new(agents.clone()))
+        .add_service(ClusterVolumesServer::new(ClusterVolumesApi(context.clone())))
         .add_service(MembershipServer::new(agents))
         .add_service(ControllersServer::new(ControllersApi::new(context.clone())))
         .add_service(ControllerEntryServer::new(EntryApi::new(context.clone())))

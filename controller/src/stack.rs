@@ -3,6 +3,7 @@
 
 use std::time::{Duration, Instant};
 
+use controller_core::command::VolumeChange;
 use controller_core::rollout::step::{self, Deployer};
 use controller_core::volume::survey::Survey;
 use controller_core::{
@@ -52,6 +53,12 @@ pub(crate) async fn record_volumes(context: &Context, survey: Survey) -> Result<
     if !survey.records.is_empty() {
         context.store.propose_checked(Command::LocateVolumes { volumes: survey.records }).await?;
     }
+    Ok(())
+}
+
+/// As [`record_volumes`], for a node's volume that a service declares to be a cluster volume.
+pub(crate) async fn record_cluster_volume(context: &Context, change: VolumeChange) -> Result<(), ApiError> {
+    context.store.propose_checked(Command::ChangeVolume { change: Box::new(change), at: clock() }).await?;
     Ok(())
 }
 

@@ -109,7 +109,7 @@ fn wrong_mounts_are_refused_before_anything_is_made() {
         (&["--tmpfs", "/x", "-v", "/x"], "Duplicate mount point: /x"),
         (&["-v", "x!:/x"], "volume name \"x!\" is not allowed"),
         (&["-v", "data:/proc/x"], "kernel's own view"),
-        (&["-v", "data:/x", "--volume-driver", "other"], "no volume driver"),
+        (&["-v", "data:/x", "--volume-driver", "other"], "no volume plugin"),
         (&["--volumes-from", "nobody"], "no container"),
     ] {
         let (code, said) = solo.refused(&[&["container", "create"], options, &[&image, "true"]].concat());

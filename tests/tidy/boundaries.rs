@@ -17,6 +17,7 @@ const OURS: &[&str] = &[
     "agent-router",
     "agent-runtime",
     "agent-task",
+    "agent-volume",
     "buildkit",
     "cli-reference",
     "cloudlog",
@@ -114,6 +115,11 @@ const BOUNDARIES: &[Boundary] = &[
         others: Others::Never(&["tonic", "prost", "raft", "sled", "reqwest"]),
     },
     Boundary {
+        manifest: "agent/volume",
+        ours: &["agent-base"],
+        others: Others::Never(&["tonic", "prost", "sled"]),
+    },
+    Boundary {
         manifest: "agent/engine",
         ours: &[
             "agent-base",
@@ -121,6 +127,7 @@ const BOUNDARIES: &[Boundary] = &[
             "agent-network",
             "agent-records",
             "agent-runtime",
+            "agent-volume",
             "cloudlog",
             "confined",
             "container-spec",

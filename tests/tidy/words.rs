@@ -123,10 +123,11 @@ const RULES: &[Rule] = &[
             "agent/image/",
             "agent/engine/src/web.rs",
             "agent/engine/tests/",
+            "agent/volume/src/plugin.rs",
             "controller/src/certificates/http.rs",
             "tests/tidy/",
         ],
-        "HTTP is for registries, downloads, hosted log services and ACME",
+        "HTTP is for registries, downloads, hosted log services, volume plugins and ACME",
     ),
     Rule {
         word: "tonic::",

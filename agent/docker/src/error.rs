@@ -146,7 +146,14 @@ impl ApiError {
                 ) => StatusCode::BAD_REQUEST,
                 EngineError::NameTaken { .. }
                 | EngineError::State { .. }
-                | EngineError::Volume(VolumeError::InUse { .. } | VolumeError::Exists { .. })
+                | EngineError::Volume(
+                    VolumeError::InUse { .. }
+                    | VolumeError::Exists { .. }
+                    | VolumeError::OfCluster(_)
+                    | VolumeError::OnlyCopy(_)
+                    | VolumeError::Moving(_)
+                    | VolumeError::NoLease(_),
+                )
                 | EngineError::Image(PullError::InUse { .. } | PullError::SeveralNames { .. }) => {
                     StatusCode::CONFLICT
                 }

@@ -28,14 +28,33 @@ pub(crate) async fn ping(State(settings): State<Settings>, method: Method) -> im
     (headers, if method == Method::HEAD { "" } else { "OK" })
 }
 
-/// `GET /plugins`: drivers are part of the engine, and there are no others.
-pub(crate) async fn plugins() -> Json<Value> {
-    Json(json!([]))
+/// `GET /plugins`: the volume plugins that run on this host. None is installed or started by the engine.
+pub(crate) async fn plugins(State(engine): State<Engine>) -> Json<Value> {
+    Json(engine.volume_store().plugins().await.iter().map(|name| shown_plugin(name)).collect())
 }
 
 /// `GET /plugins/{name}/json`.
-pub(crate) async fn plugin(Path(name): Path<String>) -> ApiError {
-    ApiError::NoSuchPlugin(name)
+pub(crate) async fn plugin(
+    State(engine): State<Engine>,
+    Path(name): Path<String>,
+) -> Result<Json<Value>, ApiError> {
+    match engine.volume_store().plugins().await.contains(&name) {
+        true => Ok(Json(shown_plugin(&name))),
+        false => Err(ApiError::NoSuchPlugin(name)),
+    }
+}
+
+fn shown_plugin(name: &str) -> Value {
+    json!({
+        "Id": name,
+        "Name": name,
+        "Enabled": true,
+        "Settings": { "Mounts": [], "Env": [], "Args": [], "Devices": [] },
+        "Config": {
+            "Description": "Volume plugin that runs on the host",
+            "Interface": { "Types": ["docker.volumedriver/1.0"], "Socket": format!("{name}.sock") },
+        },
+    })
 }
 
 /// `GET /version`. Docker's has a Go version, a commit and a time; this has none.
@@ -89,6 +108,8 @@ pub(crate) async fn info(
             }
         }
     }
+    all["Plugins"]["Volume"] =
+        ["local".to_owned()].into_iter().chain(engine.volume_store().plugins().await).collect();
     if let Some(swarm) = swarm::status::info(&settings.cluster).await {
         all["Swarm"] = swarm;
     }
@@ -155,7 +176,6 @@ fn abilities(engine: &Engine, socket: &Settings) -> Value {
         // By this, buildx and Compose know that an image may have several platforms and attestations.
         "DriverStatus": [["driver-type", "io.containerd.snapshotter.v1"]],
         "Plugins": {
-            "Volume": ["local"],
             "Network": ["bridge", "host", "macvlan", "null", "overlay"],
             "Authorization": null,
             "Log": ["awslogs", "fluentd", "gcplogs", "gelf", "journald", "json-file", "local", "none", "splunk", "syslog"],

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use agent_engine::volume::VolumeConfig;
-use agent_engine::{Engine, VolumeInUse};
+use agent_engine::volume::{VolumeConfig, VolumeError};
+use agent_engine::{Engine, EngineError, VolumeInUse, storage};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{Extension, Path, State};
 use axum::http::StatusCode;
+use container_spec::mount::cluster;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -25,12 +26,12 @@ pub(crate) fn to_json(found: &VolumeInUse) -> Value {
     let volume = &found.volume;
     json!({
         "Name": volume.name,
-        "Driver": "local",
+        "Driver": volume.driver,
         "Mountpoint": volume.mountpoint,
         "CreatedAt": rfc3339(volume.created_at_ms),
         "Labels": (!volume.labels.is_empty()).then_some(&volume.labels),
         "Options": (!volume.options.is_empty()).then_some(&volume.options),
-        "Scope": "local",
+        "Scope": if volume.driver == cluster::DRIVER { "global" } else { "local" },
     })
 }
 
@@ -40,10 +41,11 @@ pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result
     let dangling = filters.boolean("dangling")?;
     let is_wanted = |found: &VolumeInUse| {
         dangling.is_none_or(|wanted| found.containers.is_empty() == wanted)
-            && filters.admits("driver", |wanted| wanted == "local")
+            && filters.admits("driver", |wanted| wanted == found.volume.driver)
             && filters.admits("name", |wanted| matches(wanted, &found.volume.name))
             && filters.admits_labels(&found.volume.labels)
     };
+    engine.volume_store().discover().await;
     let volumes: Vec<Value> = engine.volumes().iter().filter(|found| is_wanted(found)).map(to_json).collect();
     Ok(Json(json!({ "Volumes": volumes, "Warnings": [] })))
 }
@@ -74,16 +76,19 @@ pub(crate) async fn create(
         return Err(ApiError::BadRequest("got EOF while reading request body".to_owned()));
     }
     let request: CreateRequest = body::read(&bytes)?;
-    if !matches!(request.driver.as_str(), "" | "local") {
-        return Err(ApiError::NoSuchPlugin(request.driver));
-    }
     let config = VolumeConfig {
         anonymous: request.name.is_empty(),
         name: request.name,
+        driver: request.driver,
         labels: request.labels,
         options: request.driver_opts,
     };
-    Ok((StatusCode::CREATED, Json(to_json(&engine.create_volume(config).await?))))
+    match engine.create_volume(config).await {
+        Err(EngineError::Volume(VolumeError::Driver(storage::Error::NoPlugin(name)))) => {
+            Err(ApiError::NoSuchPlugin(name))
+        }
+        created => Ok((StatusCode::CREATED, Json(to_json(&created?)))),
+    }
 }
 
 /// `DELETE /volumes/{name}`.
@@ -115,6 +120,7 @@ pub(crate) async fn prune(
     for found in engine.volumes() {
         let volume = &found.volume;
         let is_meant = found.containers.is_empty()
+            && volume.driver == "local"
             && (all || volume.anonymous)
             && filters.admits_labels(&volume.labels)
             && !filters.refuses_labels(&volume.labels);

@@ -29,6 +29,8 @@ pub struct EngineConfig {
     pub keeper_program: PathBuf,
     /// Where vendors' CDI specifications are; the later goes over the earlier. Usually [`crate::cdi::DIRECTORIES`].
     pub cdi_dirs: Vec<PathBuf>,
+    /// Where volume plugins have their sockets.
+    pub plugin_dirs: Vec<PathBuf>,
     /// What is known of single registries: mirrors, certificates, and which are spoken to without TLS.
     pub registries: RegistrySettings,
     /// Whether to set the option `favordynmods` of the host's version 2 cgroup hierarchy, without which every start
@@ -148,6 +150,7 @@ mod tests {
             subnet_ipv6: None,
             keeper_program: "/bin/agent".into(),
             cdi_dirs: Vec::new(),
+            plugin_dirs: Vec::new(),
             registries: RegistrySettings::default(),
             favor_dynmods: true,
             network_pool: 0,

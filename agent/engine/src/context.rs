@@ -58,8 +58,13 @@ impl Context {
         let records = Records::open(config.data_dir.join("records")).await?;
         let snapshots = Snapshots::open(config.data_dir.join("snapshots"))?;
         let told = Events::default();
-        let volumes =
-            Volumes::open(config.data_dir.join("volumes"), &records, config.first_project()).await?;
+        let volumes = Volumes::open(
+            config.data_dir.join("volumes"),
+            &records,
+            config.first_project(),
+            config.plugin_dirs.clone(),
+        )
+        .await?;
         let volumes = volumes.telling(told.clone());
         let content_dir = config.data_dir.join("content");
         let content = LocalContent::open(&content_dir)

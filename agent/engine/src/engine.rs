@@ -43,9 +43,11 @@ mod images;
 mod locks;
 mod networks;
 mod open;
+mod transfer;
 mod volumes;
 
 pub use self::find_data::FoundData;
+pub use self::transfer::Description;
 pub use self::volumes::VolumeInUse;
 
 pub use building::Building;

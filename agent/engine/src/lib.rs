@@ -34,7 +34,7 @@ pub use container::{
     PortMapping, Process, Protocol, PruneFilter, Pruned, StopOptions, WindowSize,
 };
 pub use engine::{
-    Building, CommitOptions, CopySteps, DiskUsage, Engine, FoundData, ImportOptions, VolumeInUse,
+    Building, CommitOptions, CopySteps, Description, DiskUsage, Engine, FoundData, ImportOptions, VolumeInUse,
 };
 pub use error::EngineError;
 pub use files::helper_main;
@@ -49,5 +49,6 @@ pub use agent_image::{self as image, content, snapshot};
 pub use agent_network::{self as network, dns};
 pub use agent_records as records;
 pub use agent_runtime::cgroup::{BlockIo, CgroupError, Layout as CgroupLayout};
-pub use agent_runtime::keeper::Exit;
+pub use agent_runtime::keeper::{Exit, boot_ms};
 pub use agent_runtime::{oci, share_arenas};
+pub use agent_volume as storage;

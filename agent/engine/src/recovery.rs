@@ -290,7 +290,7 @@ impl Recovery {
         let cgroups = self.cgroups().await?;
         let snapshots = self.snapshots.list().await?;
         let states = names(&self.config.containers_dir())?;
-        self.mounter.unmount_volumes().await?;
+        self.mounter.unmount_volumes(None).await?;
         for name in cgroups {
             if !running.contains(&name) {
                 let path = self.config.cgroup(&name);

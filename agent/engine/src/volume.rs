@@ -5,7 +5,8 @@
 //!   see them: a container is shown it through a mount that maps ids, so containers with different ranges of host ids
 //!   see the same owners.
 //! - An **anonymous** volume was made for one container, under a name nobody chose.
-//! - The **local** driver, the only one, has Docker's options: `type`, `device` and `o` name a file system that is
+//! - Its data may also be in a btrfs image or with a plugin ([`driver`]), and a cluster may own it ([`cluster`]).
+//! - The **local** driver has Docker's options: `type`, `device` and `o` name a file system that is
 //!   mounted instead ([`options`]), `size` limits the directory by a project quota ([`limit`]).
 //!
 //! # Lifecycle
@@ -14,8 +15,7 @@
 //! [`Volumes::fill`] copies what the image has at the volume's target for an empty volume that was never filled, and moves
 //! it in when it is whole; the record says `filling` meanwhile, and of a volume found so a whole copy is moved in and
 //! another one deleted. What containers have written there is never touched. [`Volumes::remove`] asks who uses it, marks
-//! the record, renames the directory into `trash`, forgets the record and then deletes: a crash in between is finished
-//! by the next open.
+//! the record, deletes the data and then forgets the record: a crash in between is finished by the next open.
 //!
 //! # Example
 //! ```no_run
@@ -35,6 +35,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use agent_volume::{Driver as _, image::Image};
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 
@@ -42,14 +43,19 @@ use crate::records::{Durability, Records, Table};
 use agent_base::events::{Events, Subject};
 
 mod archive;
+mod cluster;
 mod copy;
 mod directory;
+mod driver;
 mod error;
+mod fill;
 mod limit;
 mod open;
 mod options;
 mod slot;
 
+pub use self::cluster::{Mark, Role, Stored};
+use self::driver::{Local, Store};
 pub use self::error::VolumeError;
 pub(crate) use self::open::{create_subpath, subpath};
 pub use self::slot::Slot;
@@ -59,9 +65,11 @@ pub use self::slot::Slot;
 pub struct VolumeConfig {
     /// Unique on this engine.
     pub name: String,
+    /// `local` (or empty), or a plugin.
+    pub driver: String,
     /// Free text by key.
     pub labels: BTreeMap<String, String>,
-    /// Options of the local driver: `type`, `device`, `o`, `size`.
+    /// Options of the driver; `local` has `type`, `device`, `o` and `size`.
     pub options: BTreeMap<String, String>,
     /// Made for one container.
     pub anonymous: bool,
@@ -72,6 +80,8 @@ pub struct VolumeConfig {
 pub struct Volume {
     /// Unique on this engine.
     pub name: String,
+    /// `local`, `cluster` or a plugin.
+    pub driver: String,
     /// Free text by key.
     pub labels: BTreeMap<String, String>,
     /// Options of the driver.
@@ -109,6 +119,10 @@ struct Record {
     filled: bool,
     /// The project that its quota counts.
     project: Option<u32>,
+    #[serde(default, skip_serializing_if = "Store::is_local")]
+    store: Store,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    mark: Option<Mark>,
 }
 
 #[derive(Debug)]
@@ -117,11 +131,17 @@ struct Entry {
     work: tokio::sync::Mutex<()>,
     /// `None` before it is made and once it is gone.
     record: Mutex<Option<Record>>,
+    /// What its driver answered when it was mounted last.
+    mounted_at: Mutex<Option<PathBuf>>,
 }
 
 impl Entry {
     fn new(record: Option<Record>) -> Arc<Entry> {
-        Arc::new(Entry { work: tokio::sync::Mutex::default(), record: Mutex::new(record) })
+        Arc::new(Entry {
+            work: tokio::sync::Mutex::default(),
+            record: Mutex::new(record),
+            mounted_at: Mutex::default(),
+        })
     }
 
     /// Data behind this lock is valid between any two statements.
@@ -132,6 +152,11 @@ impl Entry {
     /// Its record, if it can be used.
     fn usable(&self) -> Option<Record> {
         self.record().clone().filter(|record| matches!(record.phase, Phase::Ready | Phase::Filling))
+    }
+
+    /// The same, unless it is only a copy.
+    fn visible(&self) -> Option<Record> {
+        self.usable().filter(|record| record.mark.is_none_or(|mark| mark.role != Role::Copy))
     }
 }
 
@@ -152,6 +177,10 @@ struct Inner {
     first_project: u32,
     /// Who is told of what happens to volumes.
     told: OnceLock<Events>,
+    /// Where plugins have their sockets.
+    plugin_dirs: Vec<PathBuf>,
+    /// When the lease of each volume ends.
+    leases: Mutex<BTreeMap<String, u64>>,
 }
 
 impl Volumes {
@@ -159,7 +188,12 @@ impl Volumes {
     ///
     /// # Errors
     /// When the directory or the records cannot be used.
-    pub async fn open(root: PathBuf, records: &Records, first_project: u32) -> Result<Volumes, VolumeError> {
+    pub async fn open(
+        root: PathBuf,
+        records: &Records,
+        first_project: u32,
+        plugin_dirs: Vec<PathBuf>,
+    ) -> Result<Volumes, VolumeError> {
         let table = records.table("volumes");
         let known: Vec<(String, Record)> = table.scan().await?;
         let entries = known.into_iter().map(|(name, record)| (name, Entry::new(Some(record)))).collect();
@@ -170,6 +204,8 @@ impl Volumes {
             next: AtomicU64::new(0),
             first_project,
             told: OnceLock::new(),
+            plugin_dirs,
+            leases: Mutex::default(),
         };
         let volumes = Volumes { inner: Arc::new(inner) };
         let this = volumes.clone();
@@ -184,6 +220,8 @@ impl Volumes {
             match record.phase {
                 Phase::Ready => {}
                 Phase::Making | Phase::Removing => self.erase(&name, &entry, Durability::Volatile).await?,
+                // It is not mounted yet; the next container finishes it.
+                Phase::Filling if !record.store.is_local() => {}
                 Phase::Filling => {
                     let this = self.clone();
                     let of = name.clone();
@@ -206,9 +244,9 @@ impl Volumes {
         self
     }
 
-    fn tell(&self, action: &str, name: &str) {
+    fn tell(&self, action: &str, name: &str, driver: &str) {
         if let Some(events) = self.inner.told.get() {
-            events.tell(Subject::Volume, action, name, [("driver".to_owned(), "local".to_owned())].into());
+            events.tell(Subject::Volume, action, name, [("driver".to_owned(), driver.to_owned())].into());
         }
     }
 
@@ -226,8 +264,17 @@ impl Volumes {
         config: VolumeConfig,
         durability: Durability,
     ) -> Result<Volume, VolumeError> {
+        self.ensure_with(config, None, durability).await
+    }
+
+    /// With a mark, the volume must be new.
+    async fn ensure_with(
+        &self,
+        config: VolumeConfig,
+        mark: Option<Mark>,
+        durability: Durability,
+    ) -> Result<Volume, VolumeError> {
         check_name(&config.name)?;
-        let wanted = options::parse(&config.name, &config.options)?;
         loop {
             let entry =
                 Arc::clone(self.entries().entry(config.name.clone()).or_insert_with(|| Entry::new(None)));
@@ -237,19 +284,22 @@ impl Volumes {
                 continue;
             }
             if let Some(record) = entry.usable() {
-                if !config.options.is_empty() && config.options != record.options {
-                    return Err(VolumeError::Exists { name: config.name });
-                }
-                return Ok(self.show(&config.name, record));
+                let is_other = !config.options.is_empty() && config.options != record.options
+                    || !["", "local", record.driver()].contains(&config.driver.as_str());
+                return match record.mark {
+                    Some(Mark { role: Role::Copy, .. }) => Err(VolumeError::OnlyCopy(config.name)),
+                    None if is_other || mark.is_some() => Err(VolumeError::Exists { name: config.name }),
+                    _ => Ok(self.show(&config.name, record)),
+                };
             }
-            let made = self.make(&config, &entry, wanted.size, durability).await;
+            let made = self.make(&config, &entry, mark, durability).await;
             if made.is_err()
                 && let Err(left) = self.erase(&config.name, &entry, Durability::Volatile).await
             {
                 tracing::warn!(volume = config.name, %left, "cannot clean up after a failed volume create; the agent retries when it restarts");
             }
-            if made.is_ok() {
-                self.tell("create", &config.name);
+            if let Ok(volume) = &made {
+                self.tell("create", &config.name, &volume.driver);
             }
             return made;
         }
@@ -259,9 +309,16 @@ impl Volumes {
         &self,
         config: &VolumeConfig,
         entry: &Entry,
-        size: Option<u64>,
+        mark: Option<Mark>,
         durability: Durability,
     ) -> Result<Volume, VolumeError> {
+        let (store, size) = match config.driver.as_str() {
+            "" | "local" => (Store::Local, options::parse(&config.name, &config.options)?.size),
+            container_spec::mount::cluster::DRIVER => {
+                return Err(VolumeError::OfCluster(config.name.clone()));
+            }
+            plugin => (Store::Plugin(plugin.to_owned()), None),
+        };
         let mut record = Record {
             phase: Phase::Making,
             labels: config.labels.clone(),
@@ -270,13 +327,12 @@ impl Volumes {
             created_at_ms: agent_base::now_ms(),
             filled: false,
             project: size.map(|_| self.free_project()),
+            store,
+            mark,
         };
         // Losing this one loses nothing: what it announces is then found to be in no record.
         self.store(&config.name, entry, record.clone(), Durability::Volatile).await?;
-        let this = self.clone();
-        let name = config.name.clone();
-        let limit = size.zip(record.project);
-        blocking(move || directory::make(&this, &name, limit)).await?;
+        self.create_data(&config.name, &record).await?;
         record.phase = Phase::Ready;
         self.store(&config.name, entry, record.clone(), durability).await?;
         Ok(self.show(&config.name, record))
@@ -290,47 +346,6 @@ impl Volumes {
         (first..=first | 0x7fff).find(|project| !taken.contains(project)).unwrap_or(first)
     }
 
-    /// Copies what the image of these layers, topmost first, has at `target` into the volume, if that is empty and
-    /// was never filled.
-    ///
-    /// # Errors
-    /// When there is no such volume, or the copy fails; nothing of it is in the volume then.
-    pub(crate) async fn fill(
-        &self,
-        name: &str,
-        layers: Vec<PathBuf>,
-        target: &str,
-    ) -> Result<(), VolumeError> {
-        let entry = self.entry(name)?;
-        let _work = entry.work.lock().await;
-        let mut record = entry.usable().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
-        let options = options::parse(name, &record.options)?;
-        let is_plain = !options.is_elsewhere();
-        let limit = options.size.zip(record.project);
-        let this = self.clone();
-        let of = name.to_owned();
-        if record.filled || !is_plain || !blocking(move || directory::is_empty(&this, &of)).await? {
-            return Ok(());
-        }
-        record.phase = Phase::Filling;
-        self.store(name, &entry, record.clone(), Durability::Volatile).await?;
-        let this = self.clone();
-        let of = name.to_owned();
-        let target = target.to_owned();
-        let copied = blocking(move || {
-            let done = directory::fill(&this, &of, &layers, &target, limit);
-            if done.is_err() {
-                directory::give_up_filling(&this, &of)?;
-            }
-            done
-        });
-        let copied = copied.await;
-        record.phase = Phase::Ready;
-        record.filled = matches!(copied, Ok(true));
-        self.store(name, &entry, record, Durability::Volatile).await?;
-        copied.map(drop)
-    }
-
     /// Removes a volume, unless `users` names somebody who uses it.
     ///
     /// # Errors
@@ -338,36 +353,39 @@ impl Volumes {
     pub async fn remove(&self, name: &str, users: impl Fn() -> Vec<String>) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
         let _work = entry.work.lock().await;
-        if entry.usable().is_none() {
-            return Err(VolumeError::NotFound(name.to_owned()));
+        let record = entry.visible().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
+        if record.mark.is_some() {
+            return Err(VolumeError::OfCluster(name.to_owned()));
         }
         let containers = users();
         if !containers.is_empty() {
             return Err(VolumeError::InUse { name: name.to_owned(), containers });
         }
+        // Only when asked for: a creation that failed here may have found the plugin's volume with data in it.
+        if matches!(record.store, Store::Plugin(_)) {
+            self.remove_data(name, &record).await?;
+        }
         self.erase(name, &entry, Durability::Synced).await?;
-        self.tell("destroy", name);
+        self.tell("destroy", name, record.driver());
         Ok(())
     }
 
-    /// Takes away all that there is of a volume. The caller holds its `work` lock.
+    /// Takes away all that this host has of a volume. The caller holds its `work` lock.
     async fn erase(&self, name: &str, entry: &Entry, durability: Durability) -> Result<(), VolumeError> {
         let record = entry.record().clone();
-        if let Some(mut record) = record.clone() {
+        if let Some(mut record) = record {
             record.phase = Phase::Removing;
-            self.store(name, entry, record, Durability::Volatile).await?;
+            self.store(name, entry, record.clone(), Durability::Volatile).await?;
+            // Also one that was being filled to take the directory's place.
+            Image::at(&self.of(name)).delete().await?;
+            Local { volumes: self.clone(), project: record.project }
+                .remove(&self.spec(name, &record))
+                .await?;
+            self.inner.table.delete(name, durability).await?;
         }
-        let this = self.clone();
-        let of = name.to_owned();
-        let project = record.and_then(|record| record.project);
-        let trash = blocking(move || directory::discard(&this, &of, project)).await?;
-        self.inner.table.delete(name, durability).await?;
         self.entries().remove(name);
         *entry.record() = None;
-        match trash {
-            Some(trash) => blocking(move || directory::delete_trash(&trash)).await,
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     async fn store(
@@ -386,20 +404,21 @@ impl Volumes {
     /// # Errors
     /// [`VolumeError::NotFound`].
     pub fn get(&self, name: &str) -> Result<Volume, VolumeError> {
-        let record = self.entry(name)?.usable();
+        let record = self.entry(name)?.visible();
         record.map(|record| self.show(name, record)).ok_or_else(|| VolumeError::NotFound(name.to_owned()))
     }
 
     /// All volumes, by name.
     pub fn list(&self) -> Vec<Volume> {
         let usable =
-            |(name, entry): (String, Arc<Entry>)| entry.usable().map(|record| self.show(&name, record));
+            |(name, entry): (String, Arc<Entry>)| entry.visible().map(|record| self.show(&name, record));
         self.snapshot().into_iter().filter_map(usable).collect()
     }
 
     fn show(&self, name: &str, record: Record) -> Volume {
         Volume {
             name: name.to_owned(),
+            driver: record.driver().to_owned(),
             labels: record.labels,
             options: record.options,
             anonymous: record.anonymous,
@@ -425,7 +444,13 @@ impl Volumes {
     }
 
     fn data(&self, name: &str) -> PathBuf {
-        self.of(name).join("data")
+        let entry = self.entry(name).ok();
+        let store = entry.as_ref().and_then(|entry| Some(entry.record().as_ref()?.store.clone()));
+        match store.unwrap_or_default() {
+            Store::Local => self.of(name).join("data"),
+            Store::Image => Image::at(&self.of(name)).live(),
+            Store::Plugin(_) => entry.and_then(|entry| entry.mounted_at.lock().clone()).unwrap_or_default(),
+        }
     }
 
     fn trash(&self) -> PathBuf {

@@ -35,6 +35,7 @@ mod wire;
 pub use crate::log::MAX_PIECE;
 pub use exit::{Exit, LastRun};
 pub use protocol::{ContainerState, ContainerStatus, ExecStatus};
+pub use time::boot_ms;
 
 /// Runs the keeper until a client asks it to shut down. `arguments` are those
 /// after the word `keeper`: `--socket PATH --data DIR [--keep-mount PATH]...`.

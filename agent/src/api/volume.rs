@@ -28,6 +28,7 @@ impl Volumes for Api {
         request: Request<v1::ListVolumesRequest>,
     ) -> Result<Response<v1::ListVolumesResponse>, Status> {
         traced("ListVolumes", request, async |_| {
+            self.engine.volume_store().discover().await;
             let volumes = self.engine.volumes().into_iter().map(volume).collect();
             Ok(v1::ListVolumesResponse { volumes })
         })
@@ -50,6 +51,9 @@ impl Volumes for Api {
         request: Request<v1::RemoveVolumeRequest>,
     ) -> Result<Response<v1::RemoveVolumeResponse>, Status> {
         traced("RemoveVolume", request, async |request| {
+            let is_in_cluster = !self.link.borrow().node_id.is_empty();
+            let released = self.volumes.release(&request.name, is_in_cluster).await;
+            released.map_err(|fault| error::engine(&fault.into()))?;
             self.engine.remove_volume(&request.name).await.map_err(|fault| error::engine(&fault))?;
             Ok(v1::RemoveVolumeResponse {})
         })
@@ -60,7 +64,7 @@ impl Volumes for Api {
         &self,
         request: Request<v1::FindDataRequest>,
     ) -> Result<Response<v1::FindDataResponse>, Status> {
-        traced("FindData", request, async |request| find_data(self, request.sources).await).await
+        traced("FindData", request, async |request| find_data(self, request).await).await
     }
 
     async fn prune_volumes(
@@ -77,13 +81,10 @@ impl Volumes for Api {
 }
 
 async fn create(api: &Api, request: v1::CreateVolumeRequest) -> Result<v1::CreateVolumeResponse, Status> {
-    if !matches!(request.driver.as_str(), "" | "local") {
-        let rule = format!("unknown driver {:?}; only local is supported", request.driver);
-        return Err(error::invalid_field("driver", rule));
-    }
     let config = VolumeConfig {
         anonymous: request.name.is_empty(),
         name: request.name,
+        driver: request.driver,
         labels: request.labels.into_iter().collect(),
         options: request.options.into_iter().collect(),
     };
@@ -91,11 +92,16 @@ async fn create(api: &Api, request: v1::CreateVolumeRequest) -> Result<v1::Creat
     Ok(v1::CreateVolumeResponse { volume: Some(volume(made)) })
 }
 
-async fn find_data(api: &Api, sources: Vec<String>) -> Result<v1::FindDataResponse, Status> {
+async fn find_data(api: &Api, request: v1::FindDataRequest) -> Result<v1::FindDataResponse, Status> {
+    let v1::FindDataRequest { sources, plugins } = request;
     if sources.len() > MAX_SOURCES {
         return Err(error::invalid_field("sources", format!("the maximum is {MAX_SOURCES}")));
     }
-    let found = api.engine.find_data(sources).await.map_err(|fault| error::engine(&fault))?;
+    let found = api
+        .engine
+        .find_data(sources, plugins.into_iter().collect())
+        .await
+        .map_err(|fault| error::engine(&fault))?;
     let mut writers = writers(&api.engine);
     writers.retain(|writer| writer.is_running && writer.task.is_none());
     let to_wire = |FoundData { source, is_shared, is_special }| {
@@ -118,7 +124,7 @@ fn volume(found: VolumeInUse) -> v1::Volume {
     let VolumeInUse { volume, containers } = found;
     v1::Volume {
         name: volume.name,
-        driver: "local".to_owned(),
+        driver: volume.driver,
         labels: volume.labels.into_iter().collect(),
         options: volume.options.into_iter().collect(),
         anonymous: volume.anonymous,

@@ -316,7 +316,11 @@ fn names(
     for task in tasks {
         let slot = task.slot;
         let id = &task.task_id;
-        names.push((format!("{slot}.{}", service.name), on(task)));
+        names.extend(
+            std::iter::once(&service.name)
+                .chain(&name.aliases)
+                .map(|name| (format!("{slot}.{name}"), on(task))),
+        );
         names.push((format!("{}.{slot}.{id}", service.name), on(task)));
     }
     names.extend(

@@ -198,6 +198,10 @@ async fn apply(
     let complete = assignments.complete;
     let networks = assignments.fabric.take();
     session.duties.floating.tell(assignments.floating.take(), complete);
+    if let Some(volumes) = &session.duties.volumes {
+        // Before the tasks, which wait for the volumes that are known to be on their way.
+        volumes.tell(assignments.volumes.take(), complete);
+    }
     let routing = assignments.routing.take();
     let change = set.apply(assignments)?;
     let duties = session.duties.clone();

@@ -181,6 +181,7 @@ impl Bench {
                 fabric,
                 router: crate::router::Router::default(),
                 floating: Default::default(),
+                volumes: None,
             },
             neighbours,
             reports,

@@ -28,6 +28,7 @@ use crate::error::{describe, of_service_image};
 use crate::peer::Neighbours;
 use crate::publish::Publisher;
 use crate::session::{Link, host};
+use crate::volume::ClusterVolumes;
 use crate::{convert, telemetry};
 
 /// Until a task that is not wanted any more is told to end: the controller tells all nodes within 100 ms that it takes no
@@ -46,6 +47,7 @@ pub struct Containers {
     publisher: Publisher,
     neighbours: Neighbours,
     link: watch::Receiver<Link>,
+    volumes: ClusterVolumes,
 }
 
 impl Containers {
@@ -56,8 +58,9 @@ impl Containers {
         publisher: Publisher,
         neighbours: Neighbours,
         link: watch::Receiver<Link>,
+        volumes: ClusterVolumes,
     ) -> Self {
-        Self { engine, fetcher, publisher, neighbours, link }
+        Self { engine, fetcher, publisher, neighbours, link, volumes }
     }
 
     fn find(&self, task_id: &str) -> Option<Container> {
@@ -251,7 +254,13 @@ impl World for Containers {
             fetched = self.fetcher.ensure(&image, options) => fetched.map_err(|error| of_service_image(&error))?,
             () = cancel.cancelled() => return Err("not wanted any more".to_owned()),
         }
+        let ready = cancel.run_until_cancelled(self.volumes.ready_for(&config.mounts, config.slot.as_ref()));
+        ready.await.ok_or("not wanted any more")??;
         self.create(config).await
+    }
+
+    fn volume_wait_reason(&self, task_id: &str) -> Option<String> {
+        self.volumes.wait_reason(&self.find(task_id)?.config.mounts)
     }
 
     async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), Failure> {

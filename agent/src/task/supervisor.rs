@@ -262,6 +262,7 @@ impl<W: World> Supervisor<W> {
             writer.is_running |= writer.task.as_ref().is_some_and(is_changing);
         }
         overlap::wait_reason(task, &writers, |id| self.entries.get(id)?.kept_running())
+            .or_else(|| self.world.volume_wait_reason(&task.task_id))
     }
 
     /// The next move of a task, unless it is busy or the controller has not named it yet.

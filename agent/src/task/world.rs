@@ -40,6 +40,11 @@ pub trait World: Send + Sync + 'static {
     /// Every container that mounts data writable, whether it is a task's or not.
     fn writers(&self) -> Vec<Writer>;
 
+    /// Why a cluster volume keeps the container of a task from starting now.
+    fn volume_wait_reason(&self, _task_id: &str) -> Option<String> {
+        None
+    }
+
     /// The volumes of a stack's task that its slot keeps.
     fn slot_volumes(&self, task: &TaskAssignment) -> Vec<String>;
 

@@ -4,6 +4,7 @@
 //! refused command changes nothing.
 
 mod cluster;
+pub(crate) mod cluster_volume;
 mod container;
 mod controller;
 mod file;
@@ -67,6 +68,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::SetStrictDefaults { strict } => cluster::set_strict_defaults(state, *strict),
         Command::LocateVolumes { volumes } => volume::locate(state, volumes),
         Command::ForgetVolume { stack, name } => volume::forget(state, stack, name),
+        Command::ChangeVolume { change, at } => cluster_volume::command(state, change, *at),
         Command::Routing(change) => routing::change(state, change),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),
         Command::CreateService { id, spec, source, trace, at } => {

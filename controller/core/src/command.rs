@@ -5,6 +5,7 @@
 
 mod plan;
 mod report;
+mod volume;
 
 use core::net::IpAddr;
 use std::collections::BTreeMap;
@@ -25,6 +26,7 @@ use crate::{
 pub use self::{
     plan::{Change, Plan, Progress},
     report::{NodeReport, TaskStatus},
+    volume::{VolumeChange, VolumeNews, VolumeReport},
 };
 
 /// One entry of the log.
@@ -188,6 +190,13 @@ pub enum Command {
         stack: String,
         /// The volume's name, or a host path.
         name: String,
+    },
+    /// Changes cluster volumes.
+    ChangeVolume {
+        /// How.
+        change: Box<VolumeChange>,
+        /// Now.
+        at: Timestamp,
     },
     /// Creates a service. Refused when its name or a published port is taken.
     CreateService {

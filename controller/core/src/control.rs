@@ -98,6 +98,7 @@ impl Control {
     pub fn step(&mut self, state: &State, input: Input, now: Timestamp, ids: &mut Ids) -> Vec<Command> {
         if self.leading && self.last.since(now).max(now.since(self.last)) > GAP {
             self.leases.begin(state, now);
+            self.pass.restart_fences();
         }
         self.last = now;
         match input {

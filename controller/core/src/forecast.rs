@@ -5,7 +5,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use crate::{
     apply::{apply, carry_out},
-    command::{Change, Command, NodeReport, TaskStatus},
+    cluster_volume::{self, Fences},
+    command::{Change, Command, NodeReport, TaskStatus, VolumeChange, VolumeNews, VolumeReport},
     event::Event,
     ids::{Ids, NodeId, ServiceId},
     object::{Desired, Task, TaskState},
@@ -53,6 +54,9 @@ pub fn forecast(state: &State, command: &Command, now: Timestamp) -> Result<Fore
     if let [Event::Refused(refusal), ..] = apply(&mut future.state, command).as_slice() {
         return Err(refusal.clone());
     }
+    if let Command::UpdateNode { id, .. } = command {
+        future.move_volumes(id);
+    }
     let mut forecast = Forecast::default();
     let mut services = BTreeSet::new();
     let mut wave = 0;
@@ -91,6 +95,43 @@ struct Future {
 }
 
 impl Future {
+    /// Takes each move that the drain of a node starts to its end.
+    fn move_volumes(&mut self, node: &NodeId) {
+        let at = self.now;
+        for change in cluster_volume::plan(&self.state, &mut Fences::default(), at).changes {
+            let Change::Volume(change) = change else { continue };
+            let VolumeChange::StartMove { volumes, from, to, .. } = (*change).clone() else { continue };
+            if from != *node {
+                continue;
+            }
+            apply(&mut self.state, &Command::ChangeVolume { change, at });
+            let moved: Vec<_> =
+                volumes.iter().filter_map(|name| self.state.cluster_volume(name)).cloned().collect();
+            let Some((first, moving)) = moved.first().and_then(|first| Some((first, first.moving.as_ref()?)))
+            else {
+                continue;
+            };
+            let attempt = moving.attempt;
+            let report = |news: VolumeNews| {
+                let reports = moved.iter().map(|volume| VolumeReport {
+                    name: volume.name.clone(),
+                    id: volume.id,
+                    epoch: volume.epoch,
+                    news: news.clone(),
+                    error: String::new(),
+                });
+                VolumeChange::Report { node: to, reports: reports.collect() }
+            };
+            for step in [
+                report(VolumeNews::Precopied { attempt }),
+                VolumeChange::FinishMove { name: first.name.clone(), attempt },
+                report(VolumeNews::Synced { attempt, snapshot: String::new() }),
+            ] {
+                apply(&mut self.state, &Command::ChangeVolume { change: Box::new(step), at });
+            }
+        }
+    }
+
     /// What the leader does: reconcilers and scheduler, until they have no more to say.
     fn decide(&mut self, services: &BTreeSet<ServiceId>) {
         self.due = None;

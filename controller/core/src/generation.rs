@@ -14,7 +14,7 @@ use crate::{
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 7;
+pub const GENERATION: u32 = 8;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +40,7 @@ impl Command {
         match self {
             Self::By { command, .. } => command.generation(),
             Self::LockKeys { .. } | Self::ReplaceRoot { .. } | Self::RetireRoot { .. } => 1,
+            Self::ChangeVolume { .. } => 8,
             Self::SetFloatingAddresses { .. } => 7,
             Self::MoveTasks { .. } => 2,
             Self::RestoreService { .. } | Self::RemoveIngress { .. } => 7,
@@ -118,6 +119,12 @@ impl State {
     #[must_use]
     pub fn records_route_ports(&self) -> bool {
         self.controllers().all(|controller| !(1..7).contains(&controller.release.generation))
+    }
+
+    /// The same for cluster volumes.
+    #[must_use]
+    pub fn records_cluster_volumes(&self) -> bool {
+        self.controllers().all(|controller| !(1..8).contains(&controller.release.generation))
     }
 
     /// A controller that does not know this generation, or has not said so yet.

@@ -23,6 +23,7 @@ pub mod apply;
 pub mod assign;
 pub mod certificates;
 pub mod check;
+pub mod cluster_volume;
 pub mod command;
 pub mod control;
 pub mod convergence;

@@ -3,6 +3,7 @@
 pub mod acme;
 mod audit;
 mod cluster;
+pub mod cluster_volume;
 mod container;
 mod controller;
 mod file;

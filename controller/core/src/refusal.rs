@@ -186,6 +186,12 @@ pub enum Refusal {
         /// Its name.
         controller: String,
     },
+    /// A cluster volume, or a node of it, is not in a state for that.
+    #[error("{reason}")]
+    Volume {
+        /// Why, and what to do.
+        reason: String,
+    },
     /// One after the other.
     #[error("a root certificate rotation is already in progress; `ctl cluster root` shows what it waits for")]
     RootChanging,

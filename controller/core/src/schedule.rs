@@ -21,9 +21,10 @@ use self::{
     problem::{Need, Problem},
 };
 use crate::{
+    cluster_volume::group::Group,
     command::Change,
     ids::NodeId,
-    object::{Service, Task, TaskSpec},
+    object::{Node, Service, Task, TaskSpec},
     state::State,
     time::Timestamp,
 };
@@ -174,6 +175,36 @@ pub fn has_other_node(state: &State, service: &Arc<Service>, task: &Task) -> boo
     let need = Need::of_slot(state, &service.template, service, task.slot);
     let mut others = state.nodes().filter(|node| node.takes_tasks() && Some(node.id) != task.node);
     others.any(|node| filter::mismatch(node, &need).is_none())
+}
+
+/// Why the tasks of a group could not run on a node if their data were there. Without `needs_room`, only by its kind.
+pub(crate) fn refusal_of_group(
+    state: &State,
+    group: &Group<'_>,
+    node: &Node,
+    needs_room: bool,
+) -> Option<Reason> {
+    if let Some(reason) = unavailability(node).filter(|_| needs_room) {
+        return Some(reason);
+    }
+    let mut row = problem::Row::of(state, node, None);
+    for user in &group.users {
+        let mut need = Need::of_slot(state, &user.service.template, user.service, user.slot);
+        need.volumes.retain(|volume| !group.names.contains(&volume.name));
+        if let Some(reason) = filter::mismatch(node, &need) {
+            return Some(reason);
+        }
+        let own =
+            state.tasks_on_node(&node.id).filter(|task| task.service == user.service.id && task.is_wanted());
+        row.service_tasks = u32::try_from(own.count()).unwrap_or(u32::MAX);
+        for _ in (0..user.tasks).filter(|_| needs_room && !user.service.spec.mode.is_job()) {
+            if let Some(reason) = first_reason(&row, &need) {
+                return Some(reason);
+            }
+            row.take(&need);
+        }
+    }
+    None
 }
 
 fn refusal_of(

@@ -25,7 +25,7 @@ use crate::{
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
     object::{
         AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User,
-        Volume, routing::Routing,
+        Volume, cluster_volume::ClusterVolume, routing::Routing,
     },
     time::Timestamp,
 };
@@ -53,6 +53,8 @@ pub struct State {
     pub(crate) stacks: Table<String, Stack>,
     /// By stack and name.
     pub(crate) volumes: Table<(String, String), Volume>,
+    /// By name; also removed ones whose data nodes have yet to delete.
+    pub(crate) cluster_volumes: Table<String, ClusterVolume>,
     /// Where the last task of a slot was prepared, if it had data there. Only the scheduler reads it, so it does no harm
     /// that controllers before generation 6 lack it.
     pub(crate) slot_nodes: RedBlackTreeMapSync<(ServiceId, u32), NodeId>,

@@ -3,7 +3,8 @@
 //! The tasks of a stack run where their volumes and host paths are, or wait. A volume gets its node when its first task
 //! is placed (`schedule/data.rs`), when a deploy finds it on a node (`volume/survey.rs`), or, if it is older than its
 //! record, from the tasks that have it ([`locate`]). Other services keep Swarm's meaning, in which each node has its own
-//! volume of a name; their slots only prefer the node that they were on.
+//! volume of a name; their slots only prefer the node that they were on. A [cluster volume](crate::cluster_volume)
+//! pins the tasks of any service.
 
 pub mod group;
 pub mod survey;
@@ -20,6 +21,7 @@ use container_spec::{
 };
 
 use crate::{
+    cluster_volume,
     ids::NodeId,
     object::{Node, STACK_LABEL, Service, Task, TaskSpec, TaskState, Volume},
     spec::Options,
@@ -106,6 +108,9 @@ fn pinning_stack<'a>(state: &'a State, service: &Service, spec: &TaskSpec) -> Op
 /// Where a volume or path of a stack is: by its record, or else by the tasks that have had it. `None`: nowhere yet.
 #[must_use]
 pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<Volume>> {
+    if let Some(owned) = state.cluster_volume(name) {
+        return Some(Arc::new(owned.placement(stack)));
+    }
     if let Some(recorded) = state.volume(stack, name) {
         return Some(Arc::clone(recorded));
     }
@@ -142,7 +147,10 @@ pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<Volume>> {
 /// The volumes and paths that decide where a task of this slot may run.
 #[must_use]
 pub fn pinning(state: &State, service: &Service, spec: &TaskSpec, slot: u32) -> Vec<Arc<Volume>> {
-    let Some(stack) = pinning_stack(state, service, spec) else { return Vec::new() };
+    let Some(stack) = pinning_stack(state, service, spec) else {
+        let owned = cluster_volume::of_slot(state, spec, slot).filter(|_| !service.spec.mode.is_global());
+        return owned.map(|volume| Arc::new(volume.placement(""))).collect();
+    };
     let named = sources(&spec.service_name, &spec.options, slot).filter(Source::pins);
     let named = named.filter_map(|source| locate(state, stack, &source.name));
     let anonymous = state.slot_volumes(&spec.service_name, slot).filter(|volume| volume.stack == stack);

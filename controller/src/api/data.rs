@@ -2,11 +2,12 @@
 //! specification means for them. `controller_core::volume::survey` decides.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use container_spec::mount::{Kind, Mount};
 use controller_core::volume::survey::{self, Answers, Found, Survey};
-use controller_core::{Node, Order, ServiceSpec, State, volume};
+use controller_core::{Node, Order, ServiceSpec, State, cluster_volume, volume};
 use proto::v1::{self, volumes_client::VolumesClient};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -27,6 +28,15 @@ fn outdated_node(state: &State) -> Option<&Node> {
 
 /// Refuses a service that an agent of the cluster would run otherwise than it is meant.
 pub(super) fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
+    let is_older =
+        |node: &&Arc<Node>| node.is_ready() && node.description.agent_generation < cluster_volume::GENERATION;
+    let has_drivers = spec.has_volume_drivers() && state.generation() >= cluster_volume::GENERATION;
+    if let Some(node) = state.nodes().find(is_older).filter(|_| has_drivers) {
+        let name = &node.name;
+        return Err(ApiError::Precondition(format!(
+            "the agent of node {name} is too old for cluster volumes and volume plugins; upgrade it first"
+        )));
+    }
     // While controllers are behind, their own refusal is the one to act on.
     match outdated_node(state).filter(|_| spec.needs_new_agents() && state.generation() >= 6) {
         Some(node) => Err(ApiError::Precondition(format!(
@@ -49,13 +59,15 @@ pub(super) async fn survey(
     if outdated_node(state).is_some() || state.generation() < 6 {
         return Ok(Survey::default());
     }
-    let answers = ask(context, state, survey::questions(specs)).await;
+    let answers = ask(context, state, survey::questions(specs), survey::plugins(specs)).await;
     survey::survey(state, stack, specs, &answers).map_err(ApiError::Precondition)
 }
 
 /// For a change of one service of a stack by hand: finds data that it mounts and the cluster has no record of.
 pub(super) async fn locate(context: &Context, state: &State, spec: &ServiceSpec) -> Result<(), ApiError> {
-    let Some(stack) = state.stack_of(&spec.container) else { return Ok(()) };
+    let Some(stack) = state.stack_of(&spec.container) else {
+        return super::cluster_volume::check::service(context, state, spec).await;
+    };
     let is_known = |name: &String| volume::locate(state, &stack.name, name).is_some();
     if spec.replicas == 0 || survey::questions(&[spec]).iter().all(is_known) {
         return Ok(());
@@ -66,15 +78,22 @@ pub(super) async fn locate(context: &Context, state: &State, spec: &ServiceSpec)
     crate::stack::record_volumes(context, survey(context, state, &stack.name, &specs).await?).await
 }
 
-async fn ask(context: &Context, state: &State, sources: BTreeSet<String>) -> Answers {
+/// `plugins` are the drivers of those volumes that are a plugin's.
+pub(super) async fn ask(
+    context: &Context,
+    state: &State,
+    sources: BTreeSet<String>,
+    plugins: BTreeMap<String, String>,
+) -> Answers {
     let sources: Vec<String> = sources.into_iter().collect();
     let mut calls = JoinSet::new();
     for node in state.nodes().filter(|node| node.is_ready()) {
         let Ok(channel) = context.nodes.channel(&Destination::of(node)) else { continue };
         let id = node.id;
         let sources = sources.clone();
+        let plugins = plugins.clone();
         calls.spawn(async move {
-            Some((id, timeout(TIMEOUT, find(VolumesClient::new(channel), &sources)).await.ok()??))
+            Some((id, timeout(TIMEOUT, find(VolumesClient::new(channel), &sources, &plugins)).await.ok()??))
         });
     }
     calls.join_all().await.into_iter().flatten().collect()
@@ -84,10 +103,12 @@ async fn ask(context: &Context, state: &State, sources: BTreeSet<String>) -> Ans
 async fn find(
     mut node: VolumesClient<tonic::transport::Channel>,
     sources: &[String],
+    plugins: &BTreeMap<String, String>,
 ) -> Option<BTreeMap<String, Found>> {
     let mut all = BTreeMap::new();
     for sources in sources.chunks(MAX_SOURCES) {
-        let answer = node.find_data(v1::FindDataRequest { sources: sources.to_vec() }).await.ok()?;
+        let plugins = plugins.clone().into_iter().collect();
+        let answer = node.find_data(v1::FindDataRequest { sources: sources.to_vec(), plugins }).await.ok()?;
         for v1::FoundData { source, is_shared, is_special, writers } in answer.into_inner().found {
             let writers = writers.into_iter().filter(|writer| !writer.compose_project.is_empty());
             let writers = writers.map(|writer| (writer.container, writer.compose_project)).collect();

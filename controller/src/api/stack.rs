@@ -97,10 +97,13 @@ impl Stacks for StacksApi {
 
     async fn list_stack_volumes(
         &self,
-        _: Request<v1::ListStackVolumesRequest>,
+        request: Request<v1::ListStackVolumesRequest>,
     ) -> Result<Response<v1::ListStackVolumesResponse>, Status> {
         let state = self.context.store.state();
-        let volumes = state.volumes().map(|volume| convert::stack_volume(&state, volume)).collect();
+        let volumes = match request.get_ref().drain.as_str() {
+            "" => state.volumes().map(|volume| convert::stack_volume(&state, volume)).collect(),
+            node => super::cluster_volume::drain_forecast(&state, node)?,
+        };
         Ok(Response::new(v1::ListStackVolumesResponse { volumes }))
     }
 

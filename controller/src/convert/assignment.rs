@@ -13,6 +13,7 @@ use super::{generic, network, options, spec, state};
 /// One message of assignments; complete when it applies to nothing.
 pub fn assignments(diff: &AssignmentDiff, applies_to: Option<String>, results_in: String) -> v1::Assignments {
     v1::Assignments {
+        volumes: None,
         complete: applies_to.is_none(),
         applies_to: applies_to.unwrap_or_default(),
         results_in,

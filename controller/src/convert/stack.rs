@@ -62,5 +62,6 @@ pub(crate) fn stack_volume(state: &State, volume: &controller_core::Volume) -> v
         nodes,
         services: controller_core::volume::services_with(state, volume),
         is_anonymous: volume.slot.is_some(),
+        ..v1::StackVolume::default()
     }
 }

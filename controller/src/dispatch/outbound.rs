@@ -10,9 +10,9 @@ use controller_core::peers::image_peers;
 use controller_core::{NodeId, State};
 use proto::v1::{self, session_response::Message as Down};
 
-use super::images;
 use super::routing::Told;
 use super::session::Sender;
+use super::{images, volumes};
 use crate::ca::{Ca, wanted_roots};
 use crate::context::Context;
 use crate::error::ApiError;
@@ -41,6 +41,7 @@ pub(super) async fn run(
         sent: None,
         images: images::Told::new(images),
         routing: Told::default(),
+        volumes: volumes::Told::default(),
     };
     loop {
         changes.borrow_and_update();
@@ -76,6 +77,7 @@ struct Chain {
     sent: Option<(AssignmentSet, State)>,
     images: images::Told,
     routing: Told,
+    volumes: volumes::Told,
 }
 
 impl Chain {
@@ -85,6 +87,7 @@ impl Chain {
         let images = self.images.next(&state, &self.node);
         let renew = self.renew(&state);
         let routing = self.routing.next(&self.ca, &state, &self.node);
+        let volumes = self.volumes.next(&self.ca, &state, &self.node);
         let managers = Some(super::managers::for_node(&state, &self.node));
         let has_other_managers = std::mem::replace(&mut self.managers, managers) != self.managers;
         let id = |count: u64| format!("{}.{count}", self.serial);
@@ -104,12 +107,14 @@ impl Chain {
         };
         let is_news =
             applies_to.is_none() || !diff.is_empty() || !fabric.is_empty() || renew || routing.is_some();
-        let message = (is_news || floating.is_some() || images.is_some() || has_other_managers).then(|| {
+        let has_others = floating.is_some() || images.is_some() || volumes.is_some() || has_other_managers;
+        let message = (is_news || has_others).then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
             registry_login::lend(&self.ca, &diff, &mut message);
             file_value::lend(&self.ca, &diff, &mut message);
             message.floating = floating;
             message.images = images;
+            message.volumes = volumes;
             message.renew = renew;
             message.managers = self.managers.clone().filter(|_| has_other_managers);
             message.routing = routing;

@@ -128,7 +128,8 @@ async fn serve(
 async fn admit(context: &Context, id: NodeId, description: NodeDescription) -> Result<String, ApiError> {
     let state = context.store.state();
     if state.node(&id).is_none_or(|node| !node.is_ready() || node.description != description) {
-        let command = Command::RegisterNode { id, description, at: clock() };
+        // By a clock that was set back, the node would seem to have been up while the others went down.
+        let command = Command::RegisterNode { id, description, at: clock().max(state.time()) };
         context.store.propose_checked(command).await?;
     }
     let state = context.store.state();

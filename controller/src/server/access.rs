@@ -46,10 +46,11 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
         | ("roadstead.v1.Dispatch" | "roadstead.v1.Membership" | "roadstead.v1.NodeEntry", _) => {
             Some(Rule::Node)
         }
-        ("roadstead.v1.Failover", _) => Some(Rule::Node),
+        ("roadstead.v1.Failover" | "roadstead.v1.VolumeReports", _) => Some(Rule::Node),
         ("roadstead.v1.Raft" | "roadstead.v1.ControllerEntry", _) => Some(Rule::Controller),
         (
             "roadstead.v1.Control"
+            | "roadstead.v1.ClusterVolumes"
             | "roadstead.v1.Controllers"
             | "roadstead.v1.FloatingAddresses"
             | "roadstead.v1.KeyLock"
@@ -292,6 +293,9 @@ mod tests {
             ("/roadstead.v1.Secrets/GetFile", "admin"),
             ("/roadstead.v1.Dispatch/Session", "node"),
             ("/roadstead.v1.Membership/JoinNetwork", "node"),
+            ("/roadstead.v1.VolumeReports/RenewVolumeLeases", "node"),
+            ("/roadstead.v1.ClusterVolumes/MoveVolume", "admin"),
+            ("/roadstead.v1.Transfer/Rsync", ""),
             ("/roadstead.v1.Failover/ExchangeReports", "node"),
             ("/roadstead.v1.FloatingAddresses/SetFloatingAddresses", "admin"),
             ("/roadstead.v1.Control/CreateNetwork", "admin"),

@@ -26,12 +26,13 @@ pub(super) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
 const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-containers-only");
 
 /// The gRPC services of an agent that people may use from afar.
-const SERVICES: [&str; 11] = [
+const SERVICES: [&str; 12] = [
     "moby.buildkit.v1.Control",
     "roadstead.v1.NodeControl",
     "roadstead.v1.Registries",
     "roadstead.v1.Exec",
     "roadstead.v1.Volumes",
+    "roadstead.v1.VolumeData",
     "roadstead.v1.Networks",
     "roadstead.v1.Images",
     "roadstead.v1.Builds",

@@ -35,6 +35,12 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
         ("roadstead.v1.ContainerFiles", "ReadFiles" | "WriteFiles" | "ExportContainer") => UserRole::Operator,
         // No more than a service with any image can do: a digest names it, so it replaces nothing.
         ("roadstead.v1.Images", "ReceiveImage") => UserRole::Operator,
+        // As draining a node. Whatever can lose data, or names a folder of a host, is for administrators.
+        ("roadstead.v1.ClusterVolumes", "MoveVolume" | "CancelVolumeMove")
+        | (
+            "roadstead.v1.VolumeData",
+            "PlanVolumeMove" | "CreateSnapshot" | "CreateBackup" | "VerifyBackups",
+        ) => UserRole::Operator,
         // The history of builds has their arguments and logs.
         ("moby.buildkit.v1.Control", _) => UserRole::Admin,
         _ if looks => UserRole::Viewer,

@@ -5,6 +5,7 @@ mod complete;
 mod discover;
 mod files;
 
+pub(crate) use self::complete::files_of_extensions;
 use crate::error::Error;
 use crate::session::{Session, clean};
 use crate::{Options, Project};

@@ -13,6 +13,7 @@ mod networks;
 mod ports;
 mod resources;
 mod service;
+mod volume_driver;
 mod volumes_from;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -42,8 +42,8 @@ const ABSENT: &[Absent] = &[
     },
     Absent {
         names: &["plugin"],
-        reason: "plugins are not supported",
-        instead: "see the built-in features:  ctl info",
+        reason: "the engine does not install or manage plugins",
+        instead: "run a volume plugin as a service of the host, and name it:  ctl volume create --driver NAME",
     },
     Absent {
         names: &["search"],

@@ -17,6 +17,7 @@ mod kill;
 mod list;
 mod locate;
 mod logs;
+mod moving;
 pub(super) mod options;
 mod pause;
 mod port;
@@ -87,6 +88,8 @@ pub enum Command {
     Wait(wait::Args),
     /// Rename a container
     Rename(rename::Args),
+    /// Move a standalone container to another node
+    Move(moving::Args),
     /// Change the resource limits or restart policy of containers, with immediate effect
     Update(Box<update::Args>),
     /// Show details of containers as JSON
@@ -154,6 +157,7 @@ pub async fn run(global: &Global, mut command: Command) -> Result<ExitCode, Comm
         Command::Unpause(args) => pause::unpause(global, args).await,
         Command::Wait(args) => wait::run(global, args).await,
         Command::Rename(args) => rename::run(global, args).await,
+        Command::Move(args) => moving::run(global, args).await,
         Command::Update(args) => update::run(global, *args).await,
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Top(args) => top::run(global, args).await,

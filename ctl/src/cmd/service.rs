@@ -97,3 +97,16 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Update(args) => Box::pin(update::run(global, *args)).await,
     }
 }
+
+/// Waits until the tasks of a service run again after its volumes have moved. A job has nothing to wait for.
+pub(crate) async fn wait_until_running(global: &Global, name: &str) -> Result<(), CommandError> {
+    use proto::v1::service_spec::Mode;
+    let mut control = crate::cmd::control(global).await?;
+    let request = proto::v1::GetServiceRequest { service: name.to_owned() };
+    let service = control.get_service(request).await?.into_inner().service.unwrap_or_default();
+    if service.spec.as_ref().is_some_and(|spec| spec.mode() == Mode::Replicated) {
+        let waiting = waiting::Waiting::at_most(std::time::Duration::from_secs(600));
+        converge::wait(&mut control, name, &converge::Change::of(&service), &waiting).await?;
+    }
+    Ok(())
+}

@@ -1,11 +1,18 @@
-//! `ctl volume`: one file per verb, on this host or on a node.
+//! `ctl volume`: one file per verb, on this host, on a node or in the cluster.
 
+mod adopt;
+pub(super) mod cluster;
 mod create;
+mod failover;
 mod inspect;
 mod list;
+mod moving;
 pub(super) mod prune;
 pub(super) mod records;
 mod remove;
+mod resize;
+mod restore;
+mod snapshot;
 
 use std::process::ExitCode;
 
@@ -34,6 +41,26 @@ pub enum Command {
     Rm(remove::Args),
     /// Remove unused anonymous volumes
     Prune(prune::Args),
+    /// Move a volume and its tasks to another node
+    Move(moving::Args),
+    /// Make a node's volume a cluster volume
+    Adopt(adopt::Args),
+    /// Replace a volume whose node is lost by its newest copy
+    Failover(failover::Args),
+    /// Grow a cluster volume while it is in use
+    Resize(resize::Args),
+    /// Take a snapshot of a cluster volume, or remove one
+    Snapshot(snapshot::Args),
+    /// List the snapshots and backups of a cluster volume
+    Snapshots(snapshot::Name),
+    /// Create a cluster volume with the data of another
+    Clone(restore::CloneArgs),
+    /// Create a cluster volume from a snapshot or a backup
+    Restore(restore::Args),
+    /// Back up a cluster volume now
+    Backup(snapshot::Name),
+    /// Read and check all backups of a cluster volume
+    Verify(snapshot::Name),
 }
 
 /// Performs the command.
@@ -47,6 +74,16 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,
         Command::Prune(args) => prune::run(global, args).await,
+        Command::Move(args) => Box::pin(moving::run(global, args)).await,
+        Command::Adopt(args) => Box::pin(adopt::run(global, args)).await,
+        Command::Failover(args) => Box::pin(failover::run(global, args)).await,
+        Command::Resize(args) => Box::pin(resize::run(global, args)).await,
+        Command::Snapshot(args) => Box::pin(snapshot::run(global, args)).await,
+        Command::Snapshots(args) => Box::pin(snapshot::list(global, args)).await,
+        Command::Clone(args) => Box::pin(restore::clone(global, args)).await,
+        Command::Restore(args) => Box::pin(restore::run(global, args)).await,
+        Command::Backup(args) => Box::pin(snapshot::back_up(global, args)).await,
+        Command::Verify(args) => Box::pin(snapshot::verify(global, args)).await,
     }
 }
 

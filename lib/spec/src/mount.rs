@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Invalid;
 
+pub mod cluster;
 mod data;
 pub mod long;
 pub mod short;
@@ -136,7 +137,7 @@ pub struct VolumeOptions {
     pub no_copy: bool,
     /// Labels of a volume that this makes.
     pub labels: BTreeMap<String, String>,
-    /// Driver of a volume that this makes; empty is `local`, the only one.
+    /// Driver of a volume that this makes; `local` (or empty), [`cluster::DRIVER`] or a plugin.
     pub driver: String,
     /// Options of that driver.
     pub options: BTreeMap<String, String>,
@@ -202,11 +203,32 @@ impl Mount {
             }
             _ => {}
         }
-        if !matches!(self.volume.driver.as_str(), "" | "local") {
-            return of(format!("{target}: no volume driver {:?}, the only one is local", self.volume.driver));
-        }
+        self.check_driver().or_else(|rule| of(format!("{target}: {rule}")))?;
         check_subpath(&self.subpath)?;
         self.tmpfs.options.iter().try_for_each(|option| check_tmpfs_option(option))
+    }
+
+    /// Whether it asks for a volume of the driver `cluster`.
+    pub fn is_of_cluster(&self) -> bool {
+        self.kind == Kind::Volume && self.volume.driver == cluster::DRIVER
+    }
+
+    /// The volume plugin that it asks for.
+    pub fn plugin(&self) -> Option<&str> {
+        Some(self.volume.driver.as_str()).filter(|driver| !["", "local", cluster::DRIVER].contains(driver))
+    }
+
+    fn check_driver(&self) -> Result<(), String> {
+        if self.plugin().is_some_and(|plugin| plugin.len() > 255 || plugin.contains(char::is_control)) {
+            return Err("the name of a volume driver is one line of at most 255 bytes".to_owned());
+        }
+        if !self.is_of_cluster() {
+            return Ok(());
+        }
+        if self.source.is_empty() || self.volume.per_node {
+            return Err("a volume of the driver cluster needs a name, and cannot be per node".to_owned());
+        }
+        cluster::Options::parse(&self.volume.options).map(drop)
     }
 }
 
@@ -362,9 +384,9 @@ mod tests {
             let bad = Mount { subpath: subpath.into(), ..mount(Kind::Volume, "vol", "/x") };
             assert!(checked(bad).is_err(), "{subpath}");
         }
-        let driver = VolumeOptions { driver: "nfs".into(), ..VolumeOptions::default() };
-        let foreign = Mount { volume: driver, ..mount(Kind::Volume, "vol", "/x") };
-        assert!(checked(foreign).unwrap_err().contains("no volume driver"));
+        let driver = VolumeOptions { driver: cluster::DRIVER.into(), ..VolumeOptions::default() };
+        let anonymous = Mount { volume: driver, ..mount(Kind::Volume, "", "/x") };
+        assert!(checked(anonymous).unwrap_err().contains("needs a name"));
     }
 
     #[test]

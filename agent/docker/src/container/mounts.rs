@@ -34,10 +34,11 @@ fn one(engine: &Engine, container: &Container, mount: &Mount) -> Value {
         },
     });
     if mount.kind == Kind::Volume {
-        let place = engine.volume(&mount.source).map(|found| found.volume.mountpoint).unwrap_or_default();
+        let volume = engine.volume(&mount.source).ok().map(|found| found.volume);
+        let place = volume.as_ref().map(|volume| volume.mountpoint.clone()).unwrap_or_default();
         shown["Name"] = json!(mount.source);
         shown["Source"] = json!(place);
-        shown["Driver"] = json!("local");
+        shown["Driver"] = json!(volume.as_ref().map_or("local", |volume| &volume.driver));
     }
     // Roadstead's own fields.
     for (name, is_set) in [

@@ -204,7 +204,7 @@ impl Announcer {
                 ("propagation", String::new()),
                 ("read/write", (!mount.read_only).to_string()),
             ];
-            self.told.tell(Subject::Volume, "mount", &mount.source, volume(&record, &more));
+            self.told.tell(Subject::Volume, "mount", &mount.source, volume(&record, mount, &more));
         }
     }
 
@@ -222,7 +222,7 @@ impl Announcer {
         let record = entry.live().record.clone();
         self.tell_networks("disconnect", &record);
         for mount in volumes(&record) {
-            self.told.tell(Subject::Volume, "unmount", &mount.source, volume(&record, &[]));
+            self.told.tell(Subject::Volume, "unmount", &mount.source, volume(&record, mount, &[]));
         }
     }
 }
@@ -231,8 +231,9 @@ fn volumes(record: &Record) -> impl Iterator<Item = &Mount> {
     record.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume)
 }
 
-fn volume(record: &Record, more: &[(&str, String)]) -> BTreeMap<String, String> {
-    let all = [("container", record.id.clone()), ("driver", "local".to_owned())];
+fn volume(record: &Record, mount: &Mount, more: &[(&str, String)]) -> BTreeMap<String, String> {
+    let driver = Some(mount.volume.driver.as_str()).filter(|driver| !driver.is_empty()).unwrap_or("local");
+    let all = [("container", record.id.clone()), ("driver", driver.to_owned())];
     all.iter().chain(more).map(|(key, value)| ((*key).to_owned(), value.clone())).collect()
 }
 

@@ -114,6 +114,7 @@ impl Launcher {
         let mut opened = self.mounter.open_all(&record, &mut spec).await?;
         let shared = sharing::open_shared(&self.registry, &record, users, &mut spec, &mut opened).await?;
         memory_file::open_memory_files(&record, files, &mut spec, &mut opened).await?;
+        let lease = self.mounter.volumes.check_leases(&record.config.mounts)?;
         step("open mounts", since);
         let pending = std::mem::take(&mut entry.live().pending);
         let short_id = record.short_id();
@@ -126,7 +127,9 @@ impl Launcher {
             // Another one than a moment ago, if that was killed.
             let keeper = client.pid();
             let netns = plug.netns.as_ref().map(AsFd::as_fd);
-            spawn(client, &spec, netns, &opened, &pending, |pid| attestor.check(&spec, pid, netns, keeper))
+            spawn(client, &spec, netns, &opened, &pending, lease, |pid| {
+                attestor.check(&spec, pid, netns, keeper)
+            })
         };
         let since = Instant::now();
         let answer = self.keeper.run(trace, hand_over).await?;
@@ -165,6 +168,7 @@ fn spawn(
     netns: Option<BorrowedFd<'_>>,
     opened: &[OwnedFd],
     pending: &[std::os::unix::net::UnixStream],
+    lease: Option<u64>,
     attest: impl FnOnce(i32) -> Result<(), AttestError>,
 ) -> Result<(i32, Timings), Failed> {
     let mounts: Vec<BorrowedFd<'_>> = opened.iter().map(AsFd::as_fd).collect();
@@ -181,6 +185,7 @@ fn spawn(
     let started = pending
         .iter()
         .try_for_each(|socket| client.attach_socket(&spec.id, socket.as_fd()))
+        .and_then(|()| lease.map_or(Ok(()), |until_ms| client.lease(&spec.id, Some(until_ms))))
         .and_then(|()| client.start(&spec.id));
     match started {
         Ok(()) => Ok((created.pid, created.timings)),

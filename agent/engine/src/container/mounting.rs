@@ -4,7 +4,6 @@
 //!
 //! A source is looked up once and only handled as a descriptor after that. Ids are mapped by the runtime.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
@@ -124,10 +123,15 @@ impl Mounter {
         for mount in record.config.mounts.iter().filter(|mount| mount.kind == Kind::Volume) {
             let config = VolumeConfig {
                 name: mount.source.clone(),
+                driver: mount.volume.driver.clone(),
                 labels: mount.volume.labels.clone(),
                 options: mount.volume.options.clone(),
                 anonymous: mount.anonymous,
             };
+            if !mount.anonymous && mount.volume.driver.is_empty() && self.volumes.get(&mount.source).is_err()
+            {
+                self.volumes.discover().await;
+            }
             if !mount.volume.external {
                 // The container's own record follows, and is synced with it.
                 self.volumes.ensure(config, Durability::Volatile).await?;
@@ -170,6 +174,9 @@ impl Mounter {
         let mut images = Vec::new();
         for mount in &mounts {
             images.push(self.image_layers(record, mount).await?);
+            if mount.kind == Kind::Volume {
+                self.volumes.mount(&mount.source).await?;
+            }
         }
         let volumes = self.volumes.clone();
         let forbidden = [self.config.data_dir.clone(), self.config.run_dir.clone()];
@@ -256,24 +263,21 @@ impl Mounter {
         Ok(())
     }
 
-    /// Unmounts the file systems of volumes that no running container has.
-    pub(crate) async fn unmount_volumes(&self) -> Result<(), EngineError> {
-        let used: BTreeSet<String> = {
-            let entries = self.registry.entries();
-            // One that is being started has an address already, if it gets any.
-            let is_running = |entry: &&std::sync::Arc<super::record::Entry>| {
+    /// Unmounts the volumes that no running container has. The caller is done with the container `except`.
+    pub(crate) async fn unmount_volumes(&self, except: Option<&str>) -> Result<(), EngineError> {
+        // Only a volume of the local driver is mounted again if it is found missing during a start.
+        let is_used = |name: &str, is_local: bool| {
+            self.registry.entries().values().any(|entry| {
+                let is_busy =
+                    !is_local && Some(entry.id.as_str()) != except && entry.work.try_lock().is_err();
                 let live = entry.live();
-                live.address.is_some() || live.record.life.pid.is_some()
-            };
-            let running = entries.values().filter(is_running);
-            let sources = |entry: &std::sync::Arc<super::record::Entry>| {
-                let mounts = entry.live().record.config.mounts.clone();
-                mounts.into_iter().map(|mount| mount.source).collect::<Vec<_>>()
-            };
-            running.flat_map(sources).collect()
+                // One that is being started has an address already, if it gets any.
+                let is_running = live.address.is_some() || live.record.life.pid.is_some();
+                (is_running || is_busy)
+                    && live.record.config.mounts.iter().any(|mount| mount.is_of_volume(name))
+            })
         };
-        let volumes = self.volumes.clone();
-        blocking(move || Ok(volumes.unmount_unused(|name| used.contains(name))?)).await
+        Ok(self.volumes.unmount_unused(is_used).await?)
     }
 }
 

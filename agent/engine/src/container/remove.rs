@@ -99,7 +99,7 @@ impl Teardown {
             tracing::warn!(container = entry.id, %error, "cannot detach a container from its networks");
         }
         let has_mounts = !entry.live().record.config.mounts.is_empty();
-        if has_mounts && let Err(error) = self.mounter.unmount_volumes().await {
+        if has_mounts && let Err(error) = self.mounter.unmount_volumes(Some(&entry.id)).await {
             tracing::warn!(container = entry.id, %error, "cannot unmount a volume");
         }
         freed

@@ -1,5 +1,6 @@
 //! Which volumes and paths this host has, without ever hanging on a dead network mount.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
@@ -33,18 +34,43 @@ pub struct FoundData {
 }
 
 impl Engine {
-    /// Those of `sources`, names of volumes and absolute paths, that exist.
+    /// Those of `sources`, names of volumes and absolute paths, that exist. `plugins` has the drivers of those
+    /// that are to be a plugin's: one of global scope has every volume, or creates it for all hosts.
     ///
     /// # Errors
     /// When a path cannot be examined, or its file system does not answer.
-    pub async fn find_data(&self, sources: Vec<String>) -> Result<Vec<FoundData>, EngineError> {
+    pub async fn find_data(
+        &self,
+        sources: Vec<String>,
+        plugins: BTreeMap<String, String>,
+    ) -> Result<Vec<FoundData>, EngineError> {
         let (paths, names): (Vec<_>, Vec<_>) =
             sources.into_iter().partition(|source| source.starts_with('/'));
         let mut found = find_paths(&paths, examine, TIMEOUT).await?;
-        for volume in names.iter().filter_map(|name| self.context.volumes.get(name).ok()) {
-            let options = VolumeOptions { options: volume.options, ..VolumeOptions::default() };
-            let is_shared = Mount { volume: options, ..Mount::default() }.storage() == Storage::Network;
-            found.push(FoundData { source: volume.name, is_shared, is_special: false });
+        let volumes = &self.context.volumes;
+        volumes.discover().await;
+        for name in names {
+            let volume = volumes.get(&name).ok();
+            let driver = volume.as_ref().map(|volume| &volume.driver).or(plugins.get(&name));
+            let is_global = match driver {
+                Some(driver) => volumes.is_global(driver).await,
+                None => false,
+            };
+            let is_mounted = volume.map(|volume| {
+                let options = VolumeOptions {
+                    options: volume.options,
+                    driver: volume.driver,
+                    ..VolumeOptions::default()
+                };
+                Mount { volume: options, ..Mount::default() }.storage() == Storage::Network
+            });
+            if is_global || is_mounted.is_some() {
+                found.push(FoundData {
+                    source: name,
+                    is_shared: is_global || is_mounted == Some(true),
+                    is_special: false,
+                });
+            }
         }
         Ok(found)
     }

@@ -66,6 +66,7 @@ impl Engine {
         let entries = self.context.registry.all();
         futures::future::join_all(entries.iter().map(|entry| self.end_with_engine(entry))).await;
         self.context.keeper.end().await?;
+        self.context.volumes.unmount_images().await?;
         self.context.networks.withdraw().await?;
         self.context.network.remove_all().await?;
         let own = self.context.config.cgroup("");

@@ -1,11 +1,17 @@
 //! Volumes by the engine's handle: the verbs people have, and which containers use what.
 
+use std::convert::Infallible;
 use std::path::PathBuf;
+use std::sync::Arc;
+
+use agent_runtime::keeper::client::ClientError;
+use agent_runtime::keeper::protocol::ErrorKind;
 
 use super::{Engine, to_its_end};
 use crate::container::mount::Kind;
+use crate::container::record::Entry;
 use crate::snapshot::size;
-use crate::volume::{Slot, Volume, VolumeConfig, VolumeError};
+use crate::volume::{Slot, Volume, VolumeConfig, VolumeError, Volumes};
 use crate::{Container, EngineError};
 use agent_base::events::Subject;
 
@@ -78,7 +84,8 @@ impl Engine {
         self.duties.lifecycle.see_off().await;
         for found in self.volumes() {
             let VolumeInUse { volume, containers } = found;
-            if !(all || volume.anonymous) || !containers.is_empty() {
+            // As in Docker, only the driver `local`: others may be in use on other hosts.
+            if volume.driver != "local" || !(all || volume.anonymous) || !containers.is_empty() {
                 continue;
             }
             let mountpoint = volume.mountpoint.clone();
@@ -156,6 +163,61 @@ impl Engine {
             result = result.and(self.context.volumes.adopt(&mount.source, slot, &mount.target).await);
         }
         Ok(result?)
+    }
+
+    /// The volumes themselves, for plugins and for those that a cluster owns.
+    pub fn volume_store(&self) -> &Volumes {
+        &self.context.volumes
+    }
+
+    /// The containers that run with a volume. Starts and copies that are under way are waited for, so none is missed
+    /// once the volume is sealed.
+    pub async fn running_with(&self, volume: &str) -> Vec<Container> {
+        let mut running = Vec::new();
+        for entry in self.entries_with(volume) {
+            if !entry.state().is_alive() {
+                drop(entry.work.lock().await);
+            }
+            running.extend(entry.state().is_alive().then(|| entry.container()));
+        }
+        running
+    }
+
+    fn entries_with(&self, volume: &str) -> Vec<Arc<Entry>> {
+        let mut entries = self.context.registry.all();
+        entries
+            .retain(|entry| entry.live().record.config.mounts.iter().any(|mount| mount.is_of_volume(volume)));
+        entries
+    }
+
+    /// Whether the keeper can enforce leases; one from before an upgrade cannot.
+    pub async fn enforces_leases(&self) -> bool {
+        let asked =
+            self.context.keeper.run(None, |client| Ok::<_, Infallible>(client.enforces_leases())).await;
+        matches!(asked, Ok(Ok(true)))
+    }
+
+    /// Lets containers use a volume until then, by [`crate::boot_ms`], and tells the keeper the deadline of each that runs
+    /// with it. They have none unless its mark asks for a lease.
+    ///
+    /// # Errors
+    /// When the keeper cannot be reached.
+    pub async fn renew_lease(&self, volume: &str, until_ms: u64) -> Result<(), EngineError> {
+        let volumes = &self.context.volumes;
+        volumes.extend_lease(volume, until_ms);
+        for entry in self.entries_with(volume).into_iter().filter(|entry| entry.state().is_alive()) {
+            let mounts = entry.live().record.config.mounts.clone();
+            let deadline = volumes.deadline(&mounts).map(|(until_ms, _)| until_ms);
+            // The lease of another of its volumes is not known yet; what the keeper has still holds.
+            if deadline == Some(0) {
+                continue;
+            }
+            match self.context.keeper.run(None, move |client| client.lease(&entry.id, deadline)).await? {
+                Ok(()) | Err(ClientError::Refused { kind: ErrorKind::NotFound, .. }) => {}
+                Err(error) => return Err(EngineError::Keeper(error.to_string())),
+            }
+        }
+        Ok(())
     }
 
     fn with_users(&self, volume: Volume) -> VolumeInUse {

@@ -122,7 +122,7 @@ impl Copier {
         if view.is_some() {
             self.close_view(view).await;
             // Volumes with a file system of their own were mounted for this.
-            if let Err(error) = self.mounter.unmount_volumes().await {
+            if let Err(error) = self.mounter.unmount_volumes(Some(&entry.id)).await {
                 tracing::warn!(container = entry.id, %error, "cannot unmount a volume");
             }
         }

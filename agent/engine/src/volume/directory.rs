@@ -136,7 +136,12 @@ pub(super) fn give_up_filling(volumes: &Volumes, name: &str) -> Result<(), Volum
 /// Where a copy is made, and where it lies when it is whole.
 fn copies(volumes: &Volumes, name: &str) -> (PathBuf, PathBuf) {
     let of = volumes.of(name);
-    (of.join("copying"), of.join("copied"))
+    let data = volumes.data(name);
+    // Nothing can be renamed into an image or a plugin's volume from outside.
+    match data.parent() == Some(&of) {
+        true => (of.join("copying"), of.join("copied")),
+        false => (data.join(".roadstead-copying"), data.join(".roadstead-copied")),
+    }
 }
 
 /// Takes a volume out of sight by one rename; answers what is left to delete.

@@ -67,6 +67,25 @@ pub enum VolumeError {
         /// The kernel's word.
         source: std::io::Error,
     },
+    /// Only the controllers create and remove it.
+    #[error(
+        "volume {0} belongs to a cluster; use `ctl volume create --driver cluster` and `ctl volume rm` for it"
+    )]
+    OfCluster(String),
+    /// This host has a copy of a cluster volume under that name.
+    #[error("volume {0} is on another node, and this one has only a copy; see `ctl volume move`")]
+    OnlyCopy(String),
+    /// It is leaving this host.
+    #[error("volume {0} is being moved to another node")]
+    Moving(String),
+    /// Another node may have taken it over.
+    #[error(
+        "volume {0} has on-loss: restore, and this node has no lease for it; it needs to reach the controllers"
+    )]
+    NoLease(String),
+    /// Its driver failed.
+    #[error(transparent)]
+    Driver(#[from] agent_volume::Error),
     /// The records of this engine.
     #[error(transparent)]
     Records(#[from] RecordsError),

@@ -1,9 +1,10 @@
 //! A volume as a mount that a container can be given. All of it blocks.
 
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use agent_runtime::detached;
+use agent_volume::Spec;
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
 
@@ -20,59 +21,65 @@ pub(crate) struct Opened {
 }
 
 impl Volumes {
-    /// Opens a volume: its directory, or what its options name.
+    /// Opens a volume that is mounted: its directory, or what its options or its driver name.
     pub(crate) fn open_for_mount(&self, name: &str) -> Result<Opened, VolumeError> {
         let entry = self.entry(name)?;
-        let record = entry.usable().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
+        let record = entry.visible().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
+        let by_path = |path: &Path, read_only| {
+            let flags = OFlags::PATH | OFlags::CLOEXEC;
+            let source = confined::openat2(CWD, path, flags, Mode::empty(), ResolveFlags::NO_MAGICLINKS);
+            Ok(Opened {
+                source: source.map_err(|error| host("open the device of a volume", path, error))?,
+                read_only,
+            })
+        };
+        if !record.store.is_local() {
+            return by_path(&self.data(name), false);
+        }
         match options::parse(name, &record.options)?.elsewhere {
-            None => {
-                let source = directory::open_data(self, name)?;
-                Ok(Opened { source, read_only: false })
+            None => Ok(Opened { source: directory::open_data(self, name)?, read_only: false }),
+            Some(Elsewhere::Bind { device, read_only }) => by_path(Path::new(&device), read_only),
+            Some(Elsewhere::System(system)) => {
+                // Again: another container's end may have unmounted it since.
+                mount_system(self, name, &system)?;
+                Ok(Opened { source: directory::open_data(self, name)?, read_only: system.read_only })
             }
-            Some(Elsewhere::Bind { device, read_only }) => {
-                let resolve = ResolveFlags::NO_MAGICLINKS;
-                let flags = OFlags::PATH | OFlags::CLOEXEC;
-                let source = confined::openat2(CWD, &device, flags, Mode::empty(), resolve)
-                    .map_err(|error| host("open the device of a volume", Path::new(&device), error))?;
-                Ok(Opened { source, read_only })
-            }
-            Some(Elsewhere::System(system)) => self.open_system(name, &system),
         }
     }
+}
 
-    /// A file system is mounted on the volume's directory while anybody uses it, so that all see the same one.
-    fn open_system(&self, name: &str, system: &System) -> Result<Opened, VolumeError> {
-        let of = self.of(name);
-        let data = self.data(name);
-        if !is_mounted(&of, &data)? {
-            let options = system.resolved(name)?;
-            let made = detached::filesystem(&system.fstype, Some(&system.device), &options);
-            let made = made.map_err(|source| VolumeError::Option {
-                name: name.to_owned(),
-                rule: format!("cannot mount {} {}: {}", system.fstype, system.device, in_words(&source)),
-            })?;
-            detached::attach(made.as_fd(), directory::open_data(self, name)?.as_fd())
-                .map_err(|error| host("mount on", &data, error))?;
-        }
-        let source = directory::open_data(self, name)?;
-        Ok(Opened { source, read_only: system.read_only })
+/// Where the data of a volume of the driver `local` is.
+pub(super) fn mount(volumes: &Volumes, volume: &Spec) -> Result<PathBuf, VolumeError> {
+    let name = &volume.name;
+    directory::open_data(volumes, name)?;
+    match options::parse(name, &volume.options)?.elsewhere {
+        Some(Elsewhere::Bind { device, .. }) => return Ok(device.into()),
+        Some(Elsewhere::System(system)) => mount_system(volumes, name, &system)?,
+        None => {}
     }
+    Ok(volumes.data(name))
+}
 
-    /// Unmounts the file systems of volumes that nobody uses any more.
-    pub(crate) fn unmount_unused(&self, is_used: impl Fn(&str) -> bool) -> Result<(), VolumeError> {
-        for volume in self.list().into_iter().filter(|volume| !volume.options.is_empty()) {
-            if !is_used(&volume.name) {
-                unmount(self, &volume.name)?;
-            }
-        }
-        Ok(())
+/// A file system is mounted on the volume's directory while anybody uses it, so that all see the same one.
+fn mount_system(volumes: &Volumes, name: &str, system: &System) -> Result<(), VolumeError> {
+    let data = volumes.data(name);
+    if is_mounted(&volumes.of(name), &data)? {
+        return Ok(());
     }
+    let options = system.resolved(name)?;
+    let made = detached::filesystem(&system.fstype, Some(&system.device), &options);
+    let made = made.map_err(|source| VolumeError::Option {
+        name: name.to_owned(),
+        rule: format!("cannot mount {} {}: {}", system.fstype, system.device, in_words(&source)),
+    })?;
+    detached::attach(made.as_fd(), directory::open_data(volumes, name)?.as_fd())
+        .map_err(|error| host("mount on", &data, error))
 }
 
 /// Takes away what is mounted for a volume, if anything is.
 pub(super) fn unmount(volumes: &Volumes, name: &str) -> Result<(), VolumeError> {
     let of = volumes.of(name);
-    let data = volumes.data(name);
+    let data = of.join("data");
     if data.exists() && is_mounted(&of, &data)? {
         detached::detach(&data).map_err(|error| host("unmount", &data, error))?;
     }

@@ -13,7 +13,8 @@ impl Place {
 
     async fn open(&self) -> (Records, Volumes) {
         let records = Records::open(self.dir.path().join("records")).await.unwrap();
-        let volumes = Volumes::open(self.dir.path().join("volumes"), &records, 0x4000_0000).await.unwrap();
+        let volumes =
+            Volumes::open(self.dir.path().join("volumes"), &records, 0x4000_0000, Vec::new()).await.unwrap();
         (records, volumes)
     }
 
@@ -223,7 +224,7 @@ impl FileSystem {
     async fn open(&self) -> (Records, Volumes) {
         let records = Records::open(self.dir.path().join("records")).await.unwrap();
         let root = self.dir.path().join("at/volumes");
-        let volumes = Volumes::open(root, &records, 0x4001_0000).await.unwrap();
+        let volumes = Volumes::open(root, &records, 0x4001_0000, Vec::new()).await.unwrap();
         (records, volumes)
     }
 }
@@ -251,4 +252,14 @@ async fn a_size_needs_a_file_system_that_counts() {
     assert!(error.contains("prjquota"), "{error}");
     assert!(volumes.list().is_empty());
     assert_eq!(std::fs::read_dir(host.dir.path().join("at/volumes/all")).unwrap().count(), 0);
+}
+
+#[tokio::test]
+async fn the_local_driver_passes_the_suite() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = Records::open(dir.path().join("records")).await.unwrap();
+    let volumes = Volumes::open(dir.path().join("volumes"), &records, 0x4001_0000, Vec::new()).await.unwrap();
+    let volume =
+        agent_volume::Spec { name: "data".to_owned(), dir: volumes.of("data"), options: BTreeMap::new() };
+    agent_volume::suite::run(&Local { volumes, project: None }, &volume).await;
 }

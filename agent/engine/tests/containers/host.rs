@@ -84,6 +84,7 @@ pub(crate) fn config_in(dir: &Path) -> EngineConfig {
         subnet_ipv6: None,
         keeper_program: env!("CARGO_BIN_EXE_engine-test-keeper").into(),
         cdi_dirs: Vec::new(),
+        plugin_dirs: Vec::new(),
         registries: agent_engine::image::RegistrySettings::default(),
         favor_dynmods: true,
         publish_address: None,

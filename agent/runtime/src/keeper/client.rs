@@ -32,6 +32,7 @@ pub struct Client {
     socket: UnixStream,
     pid: i32,
     large_ids: bool,
+    leases: bool,
     traceparent: Option<String>,
 }
 
@@ -113,10 +114,12 @@ impl Client {
         let socket = UnixStream::connect(socket).map_err(ClientError::Connect)?;
         socket.set_read_timeout(Some(TIMEOUT))?;
         socket.set_write_timeout(Some(TIMEOUT))?;
-        let mut client = Client { socket, pid: 0, large_ids: false, traceparent: None };
+        let mut client = Client { socket, pid: 0, large_ids: false, leases: false, traceparent: None };
         match client.ask(Request::Hello { version: VERSION }, &[])? {
-            Reply::Hello { version: VERSION, pid, large_ids } => {
-                (client.pid, client.large_ids) = (pid, large_ids);
+            Reply::Hello { version: VERSION, pid, large_ids, leases } => {
+                client.pid = pid;
+                client.large_ids = large_ids;
+                client.leases = leases;
             }
             Reply::Hello { version, pid, .. } => return Err(ClientError::Version { pid, theirs: version }),
             other => return Err(out_of_turn(&other)),
@@ -137,6 +140,19 @@ impl Client {
     /// Whether its id maps may lead to the upper half of the host's ids; those of older keepers may not.
     pub fn takes_large_ids(&self) -> bool {
         self.large_ids
+    }
+
+    /// Whether it knows [`Client::lease`]; older keepers do not.
+    pub fn enforces_leases(&self) -> bool {
+        self.leases
+    }
+
+    /// Has a container killed when [`super::boot_ms`] reaches `until_ms`; `None` lifts that.
+    ///
+    /// # Errors
+    /// When there is no such container.
+    pub fn lease(&mut self, id: &str, until_ms: Option<u64>) -> Result<(), ClientError> {
+        self.done(Request::Lease { id: id.to_owned(), until_ms }, &[])
     }
 
     /// Sets the trace context that goes with the requests from here on.

@@ -115,6 +115,13 @@ pub enum Request {
         /// Which; those that are not there are fine.
         names: Vec<String>,
     },
+    /// Kill a container at a deadline, unless a later request has moved it.
+    Lease {
+        /// Which container.
+        id: String,
+        /// Milliseconds on `CLOCK_BOOTTIME`; `None` lifts the lease.
+        until_ms: Option<u64>,
+    },
     /// End the keeper.
     Shutdown {
         /// End the containers first; without it a keeper that holds running ones refuses.
@@ -135,6 +142,9 @@ pub enum Reply {
         /// Whether id maps may lead to the upper half of the host's ids. One that cannot do that does not say so.
         #[serde(default)]
         large_ids: bool,
+        /// Whether it knows [`Request::Lease`].
+        #[serde(default)]
+        leases: bool,
     },
     /// To `Create` and `Exec`.
     Created {

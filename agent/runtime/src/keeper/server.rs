@@ -1,7 +1,7 @@
 //! The keeper's loop: one thread, one epoll instance, every event handled to
 //! its end before the next. `requests` are the verbs of clients, `exits` what
 //! happens when a container ends, `execs` further processes in one, `hooks` programs of the host that run before it,
-//! `poller` the epoll instance.
+//! `leases` deadlines at which containers are killed, `poller` the epoll instance.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -26,11 +26,13 @@ use crate::process::Staging;
 mod execs;
 mod exits;
 pub(crate) mod hooks;
+mod leases;
 mod logs;
 pub(crate) mod poller;
 mod requests;
 mod verbs;
 
+use leases::Leases;
 use logs::WaitingLogs;
 use poller::{Poller, Target, Watch, Watched};
 
@@ -53,6 +55,7 @@ pub(crate) struct Server {
     executions: BTreeMap<Rc<str>, Execution>,
     leaving: BTreeMap<u64, (Watch, Peer)>,
     custody: Custody,
+    leases: Leases,
     /// Set once somebody asked for the keeper's end: who.
     stopping: Option<u64>,
     accept_paused: bool,
@@ -65,6 +68,7 @@ impl Server {
         let mut poller = Poller::new()?;
         let listener = poller.watch(listener, Target::Listener, Some(EventFlags::IN))?;
         Ok(Server {
+            leases: Leases::new(&mut poller)?,
             poller,
             listener,
             staging,
@@ -114,6 +118,7 @@ impl Server {
         };
         match target {
             Target::Listener => self.accept(),
+            Target::Leases => self.end_leases(),
             Target::Client => self.client_ready(token, flags),
             Target::Process(id) => self.process_ended(&id),
             Target::Execution(id) => self.execution_ended(&id),

@@ -1,4 +1,4 @@
-//! Wall-clock time as logs and records carry it. Nothing here keeps a clock.
+//! Time as logs, records and leases carry it. Nothing here keeps a clock.
 
 use rustix::time::{ClockId, clock_gettime};
 
@@ -12,6 +12,13 @@ pub(crate) fn now_ns() -> u64 {
 /// Milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
     now_ns() / 1_000_000
+}
+
+/// Milliseconds since the host was started, its sleep included. Leases are measured by it.
+#[must_use]
+pub fn boot_ms() -> u64 {
+    let now = clock_gettime(ClockId::Boottime);
+    u64::try_from(now.tv_sec.saturating_mul(1000) + now.tv_nsec / 1_000_000).unwrap_or(0)
 }
 
 /// RFC 3339 in UTC with as many digits of a second as it has, as Docker's log files have it.

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use crate::{
-    command::Command,
+    command::{Command, VolumeChange},
     event::Event,
     object::{ADMIN, AuditEntry, StackState, StackStep, User},
     refusal::Refusal,
@@ -134,6 +134,10 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::SetAbsence { .. } => plain("change", "how long nodes may be away".to_owned()),
         Command::SetStrictDefaults { .. } => plain("change", "security defaults of stacks".to_owned()),
         Command::ForgetVolume { name, .. } => plain("forget", crate::volume::title(name)),
+        Command::ChangeVolume { change, .. } => {
+            let names: Vec<String> = super::cluster_volume::names(state, change).into_iter().collect();
+            plain(volume_action(change), format!("volume {}", names.join(", ")))
+        }
         Command::LockKeys { unlock_key } => {
             let action = if unlock_key.is_some() { "lock" } else { "unlock" };
             plain(action, "keys of the controllers".to_owned())
@@ -141,6 +145,17 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::ReplaceRoot { .. } => plain("replace", "root certificate".to_owned()),
         // The name that the log gives it says what it is.
         other => plain("change", other.kind()),
+    }
+}
+
+fn volume_action(change: &VolumeChange) -> &'static str {
+    match change {
+        VolumeChange::Create { .. } => "create",
+        VolumeChange::StartMove { .. } => "move",
+        VolumeChange::AbortMove { .. } => "cancel the move of",
+        VolumeChange::Fence { .. } => "fail over",
+        VolumeChange::Remove { .. } => "remove",
+        _ => "update",
     }
 }
 

@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
     apply::node,
+    cluster_volume,
     command::{Change, Plan},
     event::Event,
     ids::{NodeId, ServiceId, TaskId},
@@ -38,6 +39,7 @@ pub(crate) fn carry_out(state: &mut State, change: &Change, at: Timestamp) -> Op
         }
         Change::Desire { task, desired } => desire(state, *task, *desired),
         Change::Claim(volume) => super::volume::claim(state, volume),
+        Change::Volume(change) => super::cluster_volume::carry_out(state, change, at).ok()?.pop(),
         Change::Place { task, node } => place(state, *task, *node, at),
         Change::Say { task, message } => say(state, *task, message),
         Change::Orphan { task } => orphan(state, *task, at),
@@ -137,12 +139,14 @@ fn desire(state: &mut State, id: TaskId, desired: Desired) -> Option<Event> {
 
 fn place(state: &mut State, id: TaskId, node: NodeId, at: Timestamp) -> Option<Event> {
     let task = state.task(&id).filter(|task| task.is_unplaced())?;
-    let target = state.node(&node).filter(|node| node.takes_tasks())?;
+    let waits_there = cluster_volume::drained_holder(state, task).is_some_and(|holder| holder.id == node);
+    let target = state.node(&node).filter(|node| node.takes_tasks() || waits_there)?;
     let free = target.description.capacity.minus(state.usage(&node).reserved);
     let host_ports = task.spec.ports.iter().filter(|port| !port.is_mesh());
     let port_taken =
         host_ports.clone().any(|port| state.host_ports(&node, None).any(|held| held.overlaps(port)));
-    let lacks_data = crate::volume::recorded(state, task).any(|volume| !volume.allows(&node));
+    let lacks_data = crate::volume::recorded(state, task).any(|volume| !volume.allows(&node))
+        || !cluster_volume::admit(state, task, &node);
     if lacks_data || port_taken || !task.spec.container.reservations.fits(free) {
         return None;
     }

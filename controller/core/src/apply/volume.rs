@@ -41,14 +41,23 @@ pub(super) fn forget(state: &mut State, stack: &str, name: &str) -> Result<Vec<E
     let Some(known) = state.volume(stack, name).cloned() else {
         return Err(Refusal::NotFound { object: format!("{} of stack {stack}", volume::title(name)) });
     };
-    let users: Vec<Arc<Task>> = volume::tasks_with(state, &known).cloned().collect();
-    let running = users.iter().filter(|task| !task.state.is_finished());
+    let running = volume::tasks_with(state, &known).filter(|task| !task.state.is_finished());
     let by: BTreeSet<String> = running.map(|task| format!("service {}", task.spec.service_name)).collect();
     if !by.is_empty() {
         return Err(Refusal::InUse { object: known.title(), by: by.into_iter().collect() });
     }
+    if state.cluster_volume(name).is_some() {
+        let reason =
+            format!("volume {name} is a cluster volume; remove it with a current `ctl volume rm {name}`");
+        return Err(Refusal::Volume { reason });
+    }
     state.begin();
-    state.remove_volume(stack, name);
+    Ok(drop_record(state, &known))
+}
+
+pub(super) fn drop_record(state: &mut State, known: &Volume) -> Vec<Event> {
+    let users: Vec<Arc<Task>> = volume::tasks_with(state, known).cloned().collect();
+    state.remove_volume(&known.stack, &known.name);
     let history: Vec<TaskId> = users.iter().map(|task| task.id).collect();
     for task in &users {
         state.slot_nodes.remove_mut(&(task.service, task.slot));
@@ -58,7 +67,7 @@ pub(super) fn forget(state: &mut State, stack: &str, name: &str) -> Result<Vec<E
         }
     }
     let forgotten = history.into_iter().filter(|task| state.task(task).is_none()).map(Event::TaskForgotten);
-    Ok(forgotten.chain([Event::VolumeChanged(name.to_owned())]).collect())
+    forgotten.chain([Event::VolumeChanged(known.name.clone())]).collect()
 }
 
 /// What follows for its data from the new status of a task.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    command::VolumeChange,
     ids::{NodeId, ServiceId, TaskId},
     object::{Attempts, Desired, NodeStatus, Volume},
     time::Timestamp,
@@ -61,6 +62,8 @@ pub enum Change {
     },
     /// The node of a stack's volume that has none yet.
     Claim(Volume),
+    /// Something about cluster volumes.
+    Volume(Box<VolumeChange>),
     /// A node for a pending task.
     Place {
         /// The task.

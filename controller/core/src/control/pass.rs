@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     apply::carry_out,
+    cluster_volume::{self, Fences},
     command::{Change, Command, Plan},
     control::{BUDGET, TIMEOUT, lease::Leases},
     ids::{Ids, NodeId, ServiceId},
@@ -33,6 +34,9 @@ pub(super) struct Pass {
     /// Placement version of the State for which every waiting task was looked at.
     scheduled: Option<u64>,
     under_way: Option<UnderWay>,
+    /// Version of the State for which there was nothing to do about cluster volumes, and until when.
+    volumes_settled: Option<(u64, Option<Timestamp>)>,
+    fences: Fences,
 }
 
 /// The changes decided so far, and the State as it will be with them.
@@ -77,7 +81,11 @@ impl Pass {
         let heard = leases.heard(state, now);
         let services = self.take_dirty(now);
         let orphaned = self.take_orphaned(state, now);
+        let are_volumes_settled = self
+            .volumes_settled
+            .is_some_and(|(version, due)| version == state.version() && due.is_none_or(|due| due > now));
         if services.is_empty()
+            && are_volumes_settled
             && ended.is_empty()
             && heard.is_empty()
             && orphaned.is_empty()
@@ -93,7 +101,8 @@ impl Pass {
                 self.orphans_due.insert(node, now);
             }
         }
-        // Services with tasks on a node that just went down are touched in the draft.
+        self.plan_volumes(&mut draft, state, now);
+        // Services with tasks on a node that just went down, or on a volume that moves, are touched in the draft.
         let mut services = services;
         services.extend(draft.state.services_touched_since(state.version()));
         for service in &services {
@@ -101,6 +110,19 @@ impl Pass {
         }
         self.schedule(&mut draft, state);
         self.propose(draft, services, state, now, ids)
+    }
+
+    /// The leader's clock has jumped, so every failover waits for a whole lease again.
+    pub(super) fn restart_fences(&mut self) {
+        self.fences = Fences::default();
+        self.volumes_settled = None;
+    }
+
+    fn plan_volumes(&mut self, draft: &mut Draft, state: &State, now: Timestamp) {
+        let outcome = cluster_volume::plan(&draft.state, &mut self.fences, now);
+        let before = draft.changes.len();
+        let is_settled = draft.take(outcome.changes) && draft.changes.len() == before;
+        self.volumes_settled = is_settled.then_some((state.version(), outcome.due));
     }
 
     fn note_touches(&mut self, state: &State, leases: &mut Leases, now: Timestamp) {

@@ -1,9 +1,10 @@
 //! Moves tasks off nodes that are drained, or that do not match the service's constraints any more: as an update would
 //! replace them, as many at a time, the next when the last one runs. While an update is under way, that sees to it.
 //!
-//! Tasks whose data is on a drained node cannot move. They stop, and their slots wait for the node.
+//! Tasks with volumes stay until those have moved. If their data cannot move they stop, and their slots wait for the node.
 
 use crate::{
+    cluster_volume,
     command::Change,
     ids::Ids,
     object::{Availability, Desired, Service, Task},
@@ -60,6 +61,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
 fn is_stranded(state: &State, service: &Service, task: &Task) -> bool {
     let node = task.node.and_then(|id| state.node(&id));
     node.is_some_and(|node| node.availability == Availability::Drain)
+        && cluster_volume::drained_holder(state, task).is_none()
         && volume::pinning(state, service, &service.template, task.slot)
             .iter()
             .any(|volume| volume.nodes.len() == 1)

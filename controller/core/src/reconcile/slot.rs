@@ -8,6 +8,7 @@ use std::{
 };
 
 use crate::{
+    cluster_volume,
     command::Change,
     ids::{Ids, NodeId, ServiceId},
     object::{Attempts, Availability, Desired, Node, Service, Task},
@@ -111,6 +112,7 @@ impl View {
             || task.spec.container.constraints().any(|rule| rule.evicts() && !rule.allows(node));
         task.moves
             || node.availability == Availability::Drain
+                && cluster_volume::drained_holder(&self.state, task).is_none()
             || current && self.excluded.contains(&node.id) && is_excluded()
     }
 }

@@ -1,12 +1,15 @@
 //! Gives records to the volumes of a stack that are older than their records: those that tasks had before an upgrade, or
 //! before the controllers took over a stack from `docker stack deploy`. No task moves for it.
+//!
+//! Also stops the tasks of cluster volumes that are being moved, or have failed over.
 
 use std::collections::BTreeSet;
 
 use crate::{
+    cluster_volume,
     command::Change,
     ids::Ids,
-    object::{StackState, Volume},
+    object::{Desired, StackState, Volume},
     reconcile::{Outcome, View},
     time::Timestamp,
     volume,
@@ -19,6 +22,10 @@ pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
     let Some(service) = view.service.as_ref().filter(|service| !service.spec.mode.is_global()) else {
         return outcome;
     };
+    let evicted = state
+        .tasks_of_service(&service.id)
+        .filter(|task| task.is_wanted() && cluster_volume::evicts(state, task));
+    outcome.changes.extend(evicted.map(|task| Change::Desire { task: task.id, desired: Desired::Shutdown }));
     let Some(stack) = state.stack_of(&service.spec.container) else { return outcome };
     if !state.records_volumes()
         || stack.revisions.last().is_some_and(|last| last.state == StackState::Removing)

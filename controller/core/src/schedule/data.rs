@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use super::{
-    filter::{first_reason, summary},
+    filter::{first_reason, fits_while_drained, summary},
     problem::{Need, Problem},
     refusal, say,
     turn::{key, values},
 };
 use crate::{
-    apply::carry_out,
+    apply::{self, carry_out},
+    cluster_volume,
     command::Change,
     ids::NodeId,
     object::{Desired, Service, Task},
@@ -40,9 +41,18 @@ pub(super) fn place(
         Err(message) => return Vec::from_iter(say(task, &message)),
     };
     let claims = volume::claims(state, task, problem.rows[ordinal].node);
-    let mut changes: Vec<Change> = claims.into_iter().map(Change::Claim).collect();
-    for claim in &changes {
-        carry_out(state, claim, now);
+    let mut changes = Vec::new();
+    let mut claimed = state.clone();
+    for claim in cluster_volume::claims(state, task, problem.rows[ordinal].node) {
+        if let Err(refusal) = apply::cluster_volume::carry_out(&mut claimed, &claim, now) {
+            return Vec::from_iter(say(task, &format!("cannot create its volume: {refusal}")));
+        }
+        changes.push(Change::Volume(Box::new(claim)));
+    }
+    *state = claimed;
+    for claim in claims.into_iter().map(Change::Claim) {
+        carry_out(state, &claim, now);
+        changes.push(claim);
     }
     // Until all controllers keep records, the task itself says where its volumes are.
     if !state.records_volumes() {
@@ -59,10 +69,18 @@ fn choose(
     service: &Arc<Service>,
     task: &Task,
 ) -> Result<usize, String> {
-    let ordinal = match last_node(state, problem, need, task)? {
-        Some(ordinal) => ordinal,
-        None => first_node(state, problem, need, service, task)?,
-    };
+    if let Some(volume) =
+        cluster_volume::of_slot(state, &task.spec, task.slot).find(|volume| volume.is_finishing())
+    {
+        return Err(format!("waits for its data: volume {} is being moved", volume.name));
+    }
+    let drained = cluster_volume::drained_holder(state, task).and_then(|node| problem.ordinal(&node.id));
+    let drained = drained.filter(|ordinal| fits_while_drained(&problem.rows[*ordinal], need));
+    let ordinal =
+        match drained.map_or_else(|| last_node(state, problem, need, task), |ordinal| Ok(Some(ordinal)))? {
+            Some(ordinal) => ordinal,
+            None => first_node(state, problem, need, service, task)?,
+        };
     if task.desired == Desired::Running {
         await_writers(state, task, &problem.rows[ordinal].node.id)?;
     }

@@ -124,8 +124,17 @@ impl Reason {
 
 /// The first filter that refuses a node.
 pub(super) fn first_reason(row: &Row<'_>, need: &Need) -> Option<Reason> {
-    unavailability(row.node)
-        .or_else(|| mismatch(row.node, need))
+    unavailability(row.node).or_else(|| unsuitability(row, need))
+}
+
+/// Whether a node would take a task if it were not drained.
+pub(super) fn fits_while_drained(row: &Row<'_>, need: &Need) -> bool {
+    row.node.description.disk_percent < DISK_FULL && unsuitability(row, need).is_none()
+}
+
+/// Why a node that takes tasks does not take this one.
+fn unsuitability(row: &Row<'_>, need: &Need) -> Option<Reason> {
+    mismatch(row.node, need)
         .or_else(|| processor(row, need))
         .or_else(|| memory(row, need))
         .or_else(|| units(row, need))

@@ -205,9 +205,18 @@ impl ServiceSpec {
             || self.container.files.iter().any(|file| file.is_archive || !file.variable.is_empty())
     }
 
+    /// Whether it mounts a volume of another driver than `local`.
+    #[must_use]
+    pub fn has_volume_drivers(&self) -> bool {
+        self.options.mounts.iter().any(|mount| mount.is_of_cluster() || mount.plugin().is_some())
+    }
+
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        if self.has_volume_drivers() {
+            return 8;
+        }
         let has_named_unit = self.container.generic.keys().any(|key| key.contains('='));
         let has_new_routes = self.routes.iter().any(Route::needs_generation_7);
         if self.docker_spec.is_some() || self.container.exact_roles || has_named_unit || has_new_routes {

@@ -9,7 +9,7 @@ use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{
         AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task,
-        TaskSpec, Token, User, Volume, routing::Routing,
+        TaskSpec, Token, User, Volume, cluster_volume::ClusterVolume, routing::Routing,
     },
     state::{Index, State},
 };
@@ -58,6 +58,8 @@ pub(super) struct Dump {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     volumes: Vec<Arc<Volume>>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
+    cluster_volumes: Vec<Arc<ClusterVolume>>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
     slot_nodes: Vec<((ServiceId, u32), NodeId)>,
     files: Vec<Arc<File>>,
     users: Vec<Arc<User>>,
@@ -92,6 +94,7 @@ impl From<State> for Dump {
             containers: state.containers.values().cloned().collect(),
             stacks: state.stacks.values().cloned().collect(),
             volumes: state.volumes.values().cloned().collect(),
+            cluster_volumes: state.cluster_volumes.values().cloned().collect(),
             slot_nodes: state.slot_nodes.iter().map(|(slot, node)| (*slot, *node)).collect(),
             files: state.files.values().cloned().collect(),
             users: state.users.values().cloned().collect(),
@@ -134,6 +137,10 @@ impl TryFrom<Dump> for State {
             state.stacks.insert_mut(stack.name.clone(), stack);
         }
         dump.volumes.into_iter().for_each(|volume| state.put_volume(volume));
+        for volume in dump.cluster_volumes {
+            state.cluster_volumes.insert_mut(volume.name.clone(), volume);
+        }
+        state.index.cluster_volumes = dump.version;
         for file in dump.files {
             state.index.file_names.insert_mut((file.kind, file.name.clone()), file.id);
             state.files.insert_mut(file.id, file);

@@ -69,6 +69,8 @@ pub(crate) struct Index {
     pub(crate) services: Touches<ServiceId>,
     pub(crate) nodes: Touches<NodeId>,
     pub(crate) placement: u64,
+    /// When a cluster volume changed last.
+    pub(crate) cluster_volumes: u64,
     pub(crate) held: Held,
     pub(crate) members: Members,
     pub(crate) networks: Touches<NetworkId>,

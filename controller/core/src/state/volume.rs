@@ -1,8 +1,13 @@
-//! The records of stacks' volumes: reading and writing them. What follows from them is in [`crate::volume`].
+//! The records of stacks' volumes and of cluster volumes: reading and writing them. What follows from them is in [`crate::volume`].
 
 use std::sync::Arc;
 
-use crate::{object::Volume, state::State};
+use crate::{
+    cluster_volume,
+    ids::ServiceId,
+    object::{Volume, cluster_volume::ClusterVolume},
+    state::State,
+};
 
 impl State {
     /// The record of a stack's volume or host path.
@@ -21,6 +26,52 @@ impl State {
         let key = |slot| (service.to_owned(), slot, <(String, String)>::default());
         let keys = self.index.slot_volumes.range(key(slot)..key(slot.saturating_add(1)));
         keys.filter_map(|(_, _, key)| self.volumes.get(key))
+    }
+
+    /// The cluster volume of this name.
+    #[must_use]
+    pub fn cluster_volume(&self, name: &str) -> Option<&Arc<ClusterVolume>> {
+        self.cluster_volumes.get(name).filter(|volume| volume.holder.is_some())
+    }
+
+    /// All cluster volumes, by name.
+    pub fn cluster_volumes(&self) -> impl Iterator<Item = &Arc<ClusterVolume>> {
+        self.cluster_volumes.values().filter(|volume| volume.holder.is_some())
+    }
+
+    /// Those that were removed, and of which nodes may still have data.
+    pub fn removed_cluster_volumes(&self) -> impl Iterator<Item = &Arc<ClusterVolume>> {
+        self.cluster_volumes.values().filter(|volume| volume.holder.is_none())
+    }
+
+    /// Grows whenever something changes that nodes are told about cluster volumes: those, nodes, or secrets.
+    #[must_use]
+    pub fn cluster_volumes_version(&self) -> u64 {
+        self.index.cluster_volumes.max(self.index.nodes_version).max(self.index.routing)
+    }
+
+    pub(crate) fn put_cluster_volume(&mut self, volume: ClusterVolume) {
+        let old = self.cluster_volumes.get(&volume.name).cloned().unwrap_or_default();
+        if *old == volume {
+            return;
+        }
+        self.index.cluster_volumes = self.version;
+        let for_tasks = |it: &ClusterVolume| {
+            (it.holder, it.moving.is_some(), it.is_finishing(), it.move_failure.is_some())
+        };
+        if for_tasks(&old) != for_tasks(&volume) {
+            self.index.placement = self.version;
+            let of_tasks = cluster_volume::tasks_with(self, &volume.name).map(|task| task.service);
+            let of_specs = cluster_volume::services_mounting(self, &volume.name).map(|service| service.id);
+            for service in of_tasks.chain(of_specs).collect::<Vec<ServiceId>>() {
+                self.index.touch_service(service, self.version);
+            }
+        }
+        if volume.holder.is_none() && volume.copies.is_empty() {
+            self.cluster_volumes.remove_mut(&volume.name);
+        } else {
+            self.cluster_volumes.insert_mut(volume.name.clone(), Arc::new(volume));
+        }
     }
 
     pub(crate) fn put_volume(&mut self, volume: Arc<Volume>) {

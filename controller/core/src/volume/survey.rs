@@ -42,6 +42,15 @@ pub fn questions(specs: &[&ServiceSpec]) -> BTreeSet<String> {
     users(specs).into_keys().collect()
 }
 
+/// Those of them that are to be a plugin's, with its name.
+#[must_use]
+pub fn plugins(specs: &[&ServiceSpec]) -> BTreeMap<String, String> {
+    let plugin = |users: Vec<(_, Source<'_>)>| {
+        users.iter().find_map(|(_, source)| source.mount.plugin().map(str::to_owned))
+    };
+    users(specs).into_iter().filter_map(|(name, users)| Some((name, plugin(users)?))).collect()
+}
+
 /// Each volume and path that pins tasks, with the services that mount it.
 fn users<'a>(specs: &[&'a ServiceSpec]) -> BTreeMap<String, Vec<(&'a ServiceSpec, Source<'a>)>> {
     let mut users: BTreeMap<String, Vec<_>> = BTreeMap::new();
@@ -135,13 +144,18 @@ impl<'a> Surveyor<'a> {
     }
 
     fn find(&mut self, name: &str, users: &Users<'_>) -> Result<Outcome, String> {
+        if let Some(owned) = self.state.cluster_volume(name) {
+            self.located.insert(name.to_owned(), owned.placement(self.stack).nodes);
+            return Ok(Outcome::Decided);
+        }
         let mut found: BTreeMap<NodeId, String> =
             self.holders(name).map(|(node, _)| (node.id, node.name.clone())).collect();
         let is_path = name.starts_with('/');
         let is_shared = !found.is_empty() && self.holders(name).all(|(_, found)| found.is_shared);
         let is_written = users.iter().any(|(_, source)| source.mount.writes_data());
         let is_external = users.iter().any(|(_, source)| source.mount.volume.external);
-        let is_anywhere = is_path && (is_shared || !is_written);
+        let is_of_plugin = users.iter().any(|(_, source)| source.mount.plugin().is_some());
+        let is_anywhere = is_path && (is_shared || !is_written) || is_of_plugin && is_shared;
         if let Some(known) = locate(self.state, self.stack, name) {
             let is_silent = |id: &NodeId| self.state.node(id).is_some() && !self.answers.contains_key(id);
             let is_in_use = tasks_with(self.state, &known).any(|task| !task.state.is_finished());

@@ -4,8 +4,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use container_spec::{mount, task::TaskOptions};
 use controller_core::{
-    Availability, Command, Desired, NodeDescription, Order, Refusal, Release, STACK_LABEL, ServiceSpec,
-    StackStep, Task, TaskState, UpdateState, explain::explain, fabric::fabric,
+    Availability, Command, DISK_FULL, Desired, NodeDescription, Order, Refusal, Release, STACK_LABEL,
+    ServiceSpec, StackStep, Task, TaskState, UpdateState, cluster_volume, explain::explain, fabric::fabric,
 };
 
 use crate::agent::Behaviour;
@@ -172,6 +172,27 @@ fn a_drain_stops_a_task_with_data_and_its_slot_says_what_it_waits_for() {
     );
     set(&mut cluster, &home, Availability::Active);
     assert_eq!((nodes(&cluster, "db"), cluster.running("db")), (vec![home], 1));
+}
+
+#[test]
+fn a_task_restarts_on_a_drained_node_that_its_volume_is_leaving_unless_the_disk_is_full() {
+    let agent_generation = cluster_volume::GENERATION;
+    let description = NodeDescription { capacity: NODE, agent_generation, ..NodeDescription::default() };
+    let mut cluster = Cluster::empty();
+    let id = cluster.join_with("n1", description.clone());
+    manage(&mut cluster);
+    cluster.create(mounting("db", 1, &["src=db,dst=/d"]));
+    cluster.settle();
+    cluster.join_with("n2", description.clone());
+    // These agents copy nothing, so the move never ends.
+    set(&mut cluster, "n1", Availability::Drain);
+    crash(&mut cluster, "db");
+    assert_eq!((nodes(&cluster, "db"), cluster.running("db")), (vec!["n1".to_owned()], 1));
+
+    let description = NodeDescription { disk_percent: DISK_FULL, ..description };
+    cluster.must(&Command::RegisterNode { id, description, at: cluster.now });
+    crash(&mut cluster, "db");
+    assert_eq!((nodes(&cluster, "db"), cluster.running("db")), (Vec::new(), 0));
 }
 
 #[test]

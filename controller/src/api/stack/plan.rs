@@ -13,7 +13,7 @@ use proto::v1::{self, stack_change::To};
 use tonic::Status;
 
 use super::{content, describe};
-use crate::api::{access, data, route_check};
+use crate::api::{access, cluster_volume, data, route_check};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -150,6 +150,8 @@ async fn find_data(trial: &mut Trial<'_>, live: &State, wanted: &StackContent) -
     trial.warnings.extend(data::start_first_warning(&overridden, "x-allow-overlap: true on the service"));
     let mut survey = data::survey(trial.context, live, trial.stack, &specs).await?;
     trial.warnings.append(&mut survey.warnings);
+    let warnings = cluster_volume::check::specs(trial.context, &trial.state, &specs, &survey.records).await?;
+    trial.warnings.extend(warnings);
     Ok(survey)
 }
 

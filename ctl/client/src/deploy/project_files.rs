@@ -84,7 +84,7 @@ async fn deployed(
     name: &str,
     services: &[ServiceSpec],
 ) -> Result<Deployed, CommandError> {
-    let volumes = match stacks.list_stack_volumes(ListStackVolumesRequest {}).await {
+    let volumes = match stacks.list_stack_volumes(ListStackVolumesRequest::default()).await {
         // An older controller keeps no such records.
         Err(status) if status.code() == Code::Unimplemented => Vec::new(),
         answer => answer?.into_inner().volumes,
@@ -103,13 +103,14 @@ async fn local(target: &Target, directory: &Path, mounts: &[ProjectMount]) -> Re
         directory.read_dir().into_iter().flatten().flatten().take(MAX_PROBES).map(|entry| entry.path());
     let paths = entries.chain(mounts.iter().map(|mount| mount.source.clone())).filter(|path| path.exists());
     let sources: Vec<String> = paths.filter_map(|path| path.to_str().map(str::to_owned)).collect();
-    let found =
-        match VolumesClient::new(agent.clone()).find_data(FindDataRequest { sources: sources.clone() }).await
-        {
-            // An older agent cannot fill volumes either.
-            Err(status) if status.code() == Code::Unimplemented => None,
-            answer => Some(answer?.into_inner().found),
-        };
+    let found = match VolumesClient::new(agent.clone())
+        .find_data(FindDataRequest { sources: sources.clone(), ..FindDataRequest::default() })
+        .await
+    {
+        // An older agent cannot fill volumes either.
+        Err(status) if status.code() == Code::Unimplemented => None,
+        answer => Some(answer?.into_inner().found),
+    };
     if found
         .as_ref()
         .is_some_and(|found| !sources.iter().all(|path| found.iter().any(|it| it.source == *path)))

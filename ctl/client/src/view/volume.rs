@@ -5,7 +5,13 @@ use std::collections::BTreeMap;
 use proto::v1;
 use serde::Serialize;
 
-use super::{Named, Row, time};
+use super::{Named, Row, bytes, time};
+
+/// A copy is behind when it has missed this many updates, and is older than [`MIN_BEHIND_MS`].
+const MISSED_UPDATES: u64 = 3;
+const MIN_BEHIND_MS: u64 = 10_000;
+/// From here on a volume is said to be nearly full. Overwriting a file takes space too.
+const FULL_PERCENT: u64 = 80;
 
 /// A volume of this host.
 #[derive(Debug, Serialize)]
@@ -60,12 +66,19 @@ pub struct NodeVolumeRow {
     stacks: Vec<String>,
     /// Their services that mount it.
     services: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cluster: Option<ClusterDetails>,
 }
 
 impl NodeVolumeRow {
     /// With what the controllers' `records` say of it.
     #[must_use]
-    pub fn new(volume: &v1::Volume, node: &str, records: &[v1::StackVolume]) -> Self {
+    pub fn new(
+        volume: &v1::Volume,
+        node: &str,
+        records: &[v1::StackVolume],
+        cluster: Option<ClusterDetails>,
+    ) -> Self {
         let is_of_it = |record: &&v1::StackVolume| {
             record.name == volume.name && record.nodes.iter().any(|name| name == node)
         };
@@ -74,19 +87,32 @@ impl NodeVolumeRow {
             volume: volume.into(),
             node: node.to_owned(),
             stacks: records.iter().map(|record| record.stack.clone()).collect(),
-            services: records.iter().flat_map(|record| record.services.clone()).collect(),
+            services: match &cluster {
+                Some(cluster) => cluster.services.clone(),
+                None => records.iter().flat_map(|record| record.services.clone()).collect(),
+            },
+            cluster,
         }
+    }
+
+    /// What is wrong with it, one line each.
+    pub fn problems(&self) -> impl Iterator<Item = String> {
+        let problems = self.cluster.iter().flat_map(|cluster| &cluster.problems);
+        problems.map(|problem| format!("volume {}: {problem}", self.volume.name))
     }
 }
 
 impl Row for NodeVolumeRow {
     fn headings() -> Vec<&'static str> {
-        vec!["NAME", "NODE", "STACK", "CREATED", "USED BY"]
+        vec!["NAME", "NODE", "STACK", "CREATED", "USED BY", "SIZE", "COPIES", "BACKUP"]
     }
     fn cells(&self) -> Vec<String> {
         let VolumeRow { name, age, containers, .. } = &self.volume;
         let users = if self.services.is_empty() { containers } else { &self.services };
-        vec![name.clone(), self.node.clone(), self.stacks.join(", "), age.clone(), users.join(", ")]
+        let mut cells =
+            vec![name.clone(), self.node.clone(), self.stacks.join(", "), age.clone(), users.join(", ")];
+        cells.extend(self.cluster.as_ref().map(ClusterDetails::cells).unwrap_or_default());
+        cells
     }
 }
 
@@ -96,5 +122,146 @@ impl Named for NodeVolumeRow {
         fields.push(("Node", "NODE", self.node.clone().into()));
         fields.push(("Stack", "STACK", self.stacks.join(",").into()));
         fields
+    }
+}
+
+/// What a cluster volume has beyond others.
+#[derive(Debug, Serialize)]
+pub struct ClusterDetails {
+    epoch: u64,
+    size_bytes: Option<u64>,
+    used_bytes: Option<u64>,
+    copies: Vec<CopyDetails>,
+    moving_to: Option<String>,
+    repository: Option<String>,
+    backup_at: Option<String>,
+    problems: Vec<String>,
+    #[serde(skip)]
+    services: Vec<String>,
+    #[serde(skip)]
+    backup_age: String,
+}
+
+#[derive(Debug, Serialize)]
+struct CopyDetails {
+    node: String,
+    /// `None`: it is not complete.
+    age_ms: Option<u64>,
+}
+
+impl ClusterDetails {
+    /// `statuses` are those of the nodes that answered, by name.
+    #[must_use]
+    pub fn new(
+        volume: &v1::ClusterVolume,
+        statuses: &BTreeMap<String, Vec<v1::VolumeStatus>>,
+        now_ms: u64,
+    ) -> Self {
+        let status = |node: &str| statuses.get(node)?.iter().find(|status| status.name == volume.name);
+        let copy = |copy: &v1::VolumeCopy| {
+            let fresh = status(&copy.node).and_then(|status| status.copy_age_ms);
+            let age_ms = (copy.as_of_ms != 0).then(|| fresh.unwrap_or(now_ms.saturating_sub(copy.as_of_ms)));
+            CopyDetails { node: copy.node.clone(), age_ms }
+        };
+        let copies: Vec<CopyDetails> = volume.copies.iter().map(copy).collect();
+        let mut problems = volume.problems.clone();
+        let limit = volume.copy_interval_ms.saturating_mul(MISSED_UPDATES).max(MIN_BEHIND_MS);
+        for copy in
+            copies.iter().filter(|copy| volume.is_node_ready && copy.age_ms.is_some_and(|age| age > limit))
+        {
+            problems.push(format!(
+                "the copy on {} is {} behind",
+                copy.node,
+                span(copy.age_ms.unwrap_or_default())
+            ));
+        }
+        let size_bytes = (volume.size_bytes != 0).then_some(volume.size_bytes);
+        let used_bytes = size_bytes.and(status(&volume.node)).map(|status| status.used_bytes);
+        let percent = size_bytes.zip(used_bytes).map_or(0, |(size, used)| used.saturating_mul(100) / size);
+        if percent >= FULL_PERCENT {
+            problems.push(format!("it is {} % full; see `ctl volume resize`", percent.min(100)));
+        }
+        let repository = Some(volume.repository.clone()).filter(|repository| !repository.is_empty());
+        let backup_age = match volume.backup_at_ms {
+            _ if repository.is_none() => String::new(),
+            _ if problems.iter().any(|problem| problem.starts_with("backup failed")) => "failed".to_owned(),
+            0 => "none yet".to_owned(),
+            at => time::age(at, now_ms),
+        };
+        Self {
+            epoch: volume.epoch,
+            size_bytes,
+            used_bytes,
+            copies,
+            moving_to: volume.r#move.as_ref().map(|moving| moving.to.clone()),
+            repository,
+            backup_at: (volume.backup_at_ms != 0).then(|| time::rfc3339(volume.backup_at_ms)),
+            problems,
+            services: volume.services.clone(),
+            backup_age,
+        }
+    }
+
+    fn cells(&self) -> [String; 3] {
+        let sizes: Vec<String> = self.used_bytes.into_iter().chain(self.size_bytes).map(bytes).collect();
+        let copy = |copy: &CopyDetails| {
+            format!("{} {}", copy.node, copy.age_ms.map_or("incomplete".to_owned(), span))
+        };
+        let copies =
+            self.copies.iter().map(copy).chain(self.moving_to.iter().map(|node| format!("moving to {node}")));
+        [sizes.join(" of "), copies.collect::<Vec<_>>().join(", "), self.backup_age.clone()]
+    }
+}
+
+/// `12s`, `3m`.
+fn span(ms: u64) -> String {
+    time::age(1, ms.saturating_add(1))
+}
+
+/// A snapshot or a backup of a cluster volume.
+#[derive(Debug, Serialize)]
+pub struct SnapshotRow {
+    name: String,
+    kind: &'static str,
+    created_at: String,
+}
+
+impl SnapshotRow {
+    /// `kind` is `snapshot` or `backup`.
+    #[must_use]
+    pub fn new(volume: &str, kind: &'static str, snapshot: &v1::Snapshot) -> Self {
+        Self {
+            name: format!("{volume}@{}", snapshot.name),
+            kind,
+            created_at: time::rfc3339(snapshot.created_at_ms),
+        }
+    }
+}
+
+impl Row for SnapshotRow {
+    fn headings() -> Vec<&'static str> {
+        vec!["NAME", "KIND", "CREATED"]
+    }
+    fn cells(&self) -> Vec<String> {
+        vec![self.name.clone(), self.kind.to_owned(), self.created_at.clone()]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_that_falls_behind_is_told() {
+        let copy = v1::VolumeCopy { node: "n2".into(), as_of_ms: 1000, is_node_ready: true };
+        let volume = v1::ClusterVolume {
+            is_node_ready: true,
+            copy_interval_ms: 60_000,
+            copies: vec![copy],
+            ..Default::default()
+        };
+        let problems = |now_ms| ClusterDetails::new(&volume, &BTreeMap::new(), now_ms).problems;
+        assert!(problems(61_000).is_empty());
+        assert_eq!(problems(601_000), ["the copy on n2 is 10m behind"]);
     }
 }

@@ -133,12 +133,19 @@ pub(super) fn references<'a>(service: &'a Node, section: &str) -> Vec<(&'a str, 
     named.chain(items.map(|item| (item.text_of("source"), item))).collect()
 }
 
+/// The names in `section` that routes and backups refer to.
+pub(crate) fn files_of_extensions(model: &Node, section: &str) -> Vec<String> {
+    let volumes = model.entries_of("volumes").filter(|_| section == "secrets");
+    let of_backups = volumes.filter_map(|(_, volume)| volume.find(&["x-backup", "secret"])?.scalar());
+    crate::route::files(model, section).into_iter().chain(of_backups).collect()
+}
+
 /// Removes what no service uses.
 pub(super) fn prune(model: &mut Node) {
     for section in SECTIONS {
         let used = model.entries_of("services").flat_map(|(_, service)| references(service, section));
         let mut used: BTreeSet<String> = used.map(|(name, _)| name.to_owned()).collect();
-        used.extend(crate::route::files(model, section));
+        used.extend(files_of_extensions(model, section));
         if let Some(entries) = model.get_mut(section) {
             entries.retain(|name, _| used.contains(name));
         }

@@ -6,13 +6,15 @@ use super::keys::Keys;
 use crate::node::Node;
 
 pub(super) const ALLOW_OVERLAP: &str = "x-allow-overlap";
+pub(super) const BACKUP: &str = "x-backup";
 pub(super) const PER_NODE: &str = "x-per-node";
 pub(super) const ROUTE: &str = "x-route";
 const ENV: &str = "x-env";
 const SCHEDULE: &str = "x-schedule";
 
 /// Each key, and where it belongs.
-const PLACES: [(&str, &str); 5] = [
+const PLACES: [(&str, &str); 6] = [
+    (BACKUP, "volumes.NAME, at the top level"),
     (ALLOW_OVERLAP, "services.NAME"),
     (ENV, "an item of services.NAME.secrets"),
     (PER_NODE, "volumes.NAME, at the top level"),

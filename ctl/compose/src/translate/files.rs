@@ -6,8 +6,8 @@ use proto::v1::{FileKind, FileValue, ServiceFile, StackFile};
 
 use super::keys::Keys;
 use super::{Stack, extensions};
-use crate::load::VALUE;
-use crate::{route, session};
+use crate::load::{VALUE, files_of_extensions};
+use crate::session;
 
 fn section(kind: FileKind) -> &'static str {
     match kind {
@@ -20,9 +20,9 @@ fn section(kind: FileKind) -> &'static str {
 pub(super) fn owned(kind: FileKind, stack: &Stack<'_>) -> Vec<StackFile> {
     let uses =
         stack.project.model.entries_of("services").flat_map(|(_, service)| service.items_of(section(kind)));
-    let of_routes = route::files(&stack.project.model, section(kind));
+    let of_others = files_of_extensions(&stack.project.model, section(kind));
     let names: BTreeSet<&str> =
-        uses.map(|item| item.text_of("source")).chain(of_routes.iter().map(String::as_str)).collect();
+        uses.map(|item| item.text_of("source")).chain(of_others.iter().map(String::as_str)).collect();
     names.into_iter().filter_map(|name| file(kind, &stack.entry(section(kind), name)?, stack)).collect()
 }
 

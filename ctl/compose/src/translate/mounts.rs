@@ -178,12 +178,6 @@ fn volume(keys: &Keys<'_>, mount: &mut Mount, stack: &Stack<'_>) {
         mount.volume.labels.clear();
         return;
     }
-    if !["", "local"].contains(&volume.text("driver").as_str()) {
-        volume.error(
-            "driver",
-            "nodes have only the driver local; mount shared storage with driver_opts (type, device, o)",
-        );
-    }
     mount.volume.labels.extend(stack.labels::<Vec<_>>(&volume));
-    mount.volume.options = volume.pairs("driver_opts");
+    super::volume_driver::read(&volume, stack, &mut mount.volume);
 }

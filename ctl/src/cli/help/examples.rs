@@ -112,6 +112,19 @@ const EXAMPLES: &[Examples] = &[
          ctl run --rm -v data:/data debian:12 ls /data",
     ),
     of(
+        &["volume move"],
+        "# See what a move would take, and make it
+         ctl volume move shop_db --to n2 --dry-run
+         ctl volume move shop_db --to n2",
+    ),
+    of(
+        &["volume restore"],
+        "# Restore the latest backup beside the volume
+         ctl volume restore shop_db --as shop_db2
+         # Restore it into a new cluster
+         ctl volume restore shop_db --as shop_db --from s3:https://s3.example/shop --secret s3",
+    ),
+    of(
         &["system prune"],
         "# Remove stopped containers, and all unused networks and images, older than a day
          ctl system prune --all --filter until=24h",

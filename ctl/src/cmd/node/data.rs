@@ -7,7 +7,7 @@ use proto::v1::service_spec::Mode;
 use proto::v1::{ListServicesRequest, ListTasksRequest, Service, StackVolume, TaskState};
 
 use crate::cmd::service::is_one_off;
-use crate::cmd::volume::records;
+use crate::cmd::volume::{cluster, records};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::{output, terminal};
@@ -32,11 +32,33 @@ pub(super) async fn left_behind(
     let tasks = control.list_tasks(request).await?.into_inner().tasks;
     let nodes = control.list_nodes(proto::v1::ListNodesRequest {}).await?.into_inner().nodes;
     let name = super::find(&nodes, node).map_or(node, |known| &known.name);
-    let mut pinned = records::list(global).await?;
+    let mut pinned = match leaving {
+        Leaving::Drain => records::of_drain(global, node).await?,
+        Leaving::Removal => records::list(global).await?,
+    };
     pinned.retain(|record| {
         record.nodes == [name] && (leaving == Leaving::Removal || !record.services.is_empty())
     });
-    let mut lines: Vec<String> = pinned.iter().map(|record| of_stack(record, leaving)).collect();
+    let mut lines = Vec::new();
+    for volume in cluster::list(global)
+        .await?
+        .into_iter()
+        .filter(|volume| leaving == Leaving::Removal && volume.node == name)
+    {
+        let has_copy = volume.copies.iter().any(|copy| copy.as_of_ms != 0);
+        let rest =
+            if has_copy { "only its copies stay; see `ctl volume failover`" } else { "it has no copy" };
+        lines.push(format!("volume {} leaves the cluster, and {rest}", volume.name));
+        pinned.retain(|record| record.name != volume.name);
+        pinned.push(StackVolume {
+            services: volume.services,
+            drain_target: name.to_owned(),
+            ..StackVolume::default()
+        });
+    }
+    lines.extend(
+        pinned.iter().filter(|record| record.drain_target.is_empty()).map(|record| of_stack(record, leaving)),
+    );
 
     let alive = tasks.iter().filter(|task| task.state() < TaskState::Complete);
     let running: BTreeSet<&str> = alive.map(|task| task.service_id.as_str()).collect();
@@ -60,7 +82,12 @@ fn of_stack(record: &StackVolume, leaving: Leaving) -> String {
     let services = record.services.join(", ");
     match leaving {
         Leaving::Drain => {
-            format!("{what} stays on the node; {services} will stop until the node is activated")
+            let why = if record.drain_obstacle.is_empty() {
+                String::new()
+            } else {
+                format!(" ({})", record.drain_obstacle)
+            };
+            format!("{what} stays on the node; {services} will stop until the node is activated{why}")
         }
         Leaving::Removal if services.is_empty() => {
             format!("{what} of stack {} leaves the cluster", record.stack)

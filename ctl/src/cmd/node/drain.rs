@@ -1,12 +1,16 @@
 //! `ctl node drain`.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use proto::v1::{ListTasksRequest, Task, TaskState, node::Availability, plan_service_request::Change};
+use proto::v1::{
+    ClusterVolume, ListTasksRequest, Task, TaskState, node::Availability, plan_service_request::Change,
+};
 
 use super::data::{self, Leaving};
 use super::update;
+use crate::cmd::volume::{cluster, records};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, progress::Progress};
@@ -14,13 +18,13 @@ use crate::output::{self, progress::Progress};
 /// Between two looks at what is left.
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Move all tasks off a node and wait until it is empty
+/// Move all tasks and their volumes off a node and wait until it is empty
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Dry run: show which tasks would move to which nodes, without moving them
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask before leaving volumes behind; services that need them stop until the node is activated
+    /// Do not ask before leaving behind volumes that cannot move; services that need them stop until the node is activated
     #[arg(long, short = 'y')]
     yes: bool,
     /// Do not wait for the tasks to move
@@ -40,6 +44,14 @@ pub struct Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     if args.dry_run {
         output::warnings(&data::left_behind(global, &args.node, Leaving::Drain).await?);
+        for volume in
+            records::of_drain(global, &args.node).await?.iter().filter(|it| !it.drain_target.is_empty())
+        {
+            output::note(&format!(
+                "volume {} moves to node {}, with its tasks",
+                volume.name, volume.drain_target
+            ));
+        }
         return crate::cmd::service::plan::show(global, Change::Drain(args.node)).await;
     }
     data::confirm(global, &args.node, Leaving::Drain, args.yes).await?;
@@ -81,11 +93,41 @@ async fn empty(global: &Global, name: &str) -> Result<(), CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let mut progress = Progress::start(name);
     let mut most = 0;
+    // Volumes that an earlier look found about to move, and moving.
+    let mut due = BTreeSet::new();
+    let mut has_moved = BTreeSet::new();
     let lives = |task: &&Task| task.state < TaskState::Complete as i32;
     loop {
         let request = ListTasksRequest { node: name.to_owned(), ..ListTasksRequest::default() };
         let tasks = control.list_tasks(request).await?.into_inner().tasks;
-        let left = tasks.iter().filter(lives).count() as u64;
+        let volumes = cluster::list(global).await?;
+        let is_here = |volume: &&ClusterVolume| volume.node == name;
+        // The leader may not have started their moves yet.
+        let mut waiting = records::of_drain(global, name).await?;
+        waiting.retain(|volume| !volume.drain_target.is_empty());
+        let has_failed = |volume: &&ClusterVolume| {
+            let was_due = due.contains(&volume.name) && !volume.move_error.is_empty();
+            volume.r#move.is_none() && (was_due || has_moved.contains(&volume.name))
+        };
+        if let Some(stuck) = volumes.iter().filter(is_here).find(has_failed) {
+            let text = format!("volume {} could not leave node {name}: {}", stuck.name, stuck.move_error);
+            return Err(CommandError::new(Kind::NotConverged, text)
+                .hint("its tasks keep running there, and the drain keeps trying"));
+        }
+        let is_moving = |volume: &&ClusterVolume| match volume.node == name {
+            true => volume.r#move.is_some(),
+            false => {
+                has_moved.contains(&volume.name)
+                    && volume.is_node_ready
+                    && volume.is_pending
+                    && volume.error.is_empty()
+            }
+        };
+        let moving: Vec<String> =
+            volumes.iter().filter(is_moving).map(|volume| volume.name.clone()).collect();
+        let left = (tasks.iter().filter(lives).count() + moving.len().max(waiting.len())) as u64;
+        due.extend(waiting.into_iter().map(|volume| volume.name));
+        has_moved.extend(moving);
         most = left.max(most);
         let next = tasks.iter().find(lives).map(|task| format!("{}.{}", task.service_name, task.slot));
         progress.set(most - left, most, &next.unwrap_or_default());

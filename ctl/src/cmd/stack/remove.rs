@@ -1,6 +1,6 @@
 //! `ctl stack rm`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashMap};
 use std::process::ExitCode;
 
 use compose::STACK_LABEL;
@@ -9,7 +9,7 @@ use proto::v1::volumes_client::VolumesClient;
 use proto::v1::{ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
 
 use super::change;
-use crate::cmd::volume::records;
+use crate::cmd::volume::{cluster, records};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::build::Style;
@@ -84,7 +84,21 @@ async fn images(global: &Global) -> Result<BTreeSet<(String, String)>, CommandEr
 /// Goes on when a node cannot be reached, and names all that were left. Answers how many were removed.
 async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandError> {
     let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let records = records::list(global).await?;
     let mut removed = 0;
+    for volume in cluster::list(global).await? {
+        // One that was moved has its labels on its node.
+        let is_moved = volume.labels.is_empty()
+            && records.iter().any(|record| record.stack == stack && record.name == volume.name);
+        let labels = match is_moved {
+            true => labels_on_node(&global.on_node(&volume.node), &volume.name).await?,
+            false => volume.labels,
+        };
+        if labels.get(STACK_LABEL).is_some_and(|name| name == stack) {
+            cluster::remove(global, &volume.name).await?;
+            removed += 1;
+        }
+    }
     let mut failures = Vec::new();
     for node in nodes {
         match remove_volumes_of_node(&global.on_node(&node.id), stack).await {
@@ -106,6 +120,12 @@ async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandEr
     } else {
         error.hint(format!("try again:  ctl stack rm --volumes {stack}"))
     })
+}
+
+async fn labels_on_node(there: &Global, name: &str) -> Result<HashMap<String, String>, CommandError> {
+    let mut client = VolumesClient::new(crate::cmd::host(there).await?);
+    let found = client.get_volume(proto::v1::GetVolumeRequest { name: name.to_owned() }).await?;
+    Ok(found.into_inner().volume.unwrap_or_default().labels)
 }
 
 async fn remove_volumes_of_node(there: &Global, stack: &str) -> Result<usize, CommandError> {

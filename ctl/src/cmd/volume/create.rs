@@ -3,7 +3,7 @@
 use std::ffi::OsStr;
 use std::process::ExitCode;
 
-use proto::v1::CreateVolumeRequest;
+use proto::v1::{CreateClusterVolumeRequest, CreateVolumeRequest};
 
 use crate::cli::output_flag::{self, OutputFlag};
 use crate::cmd::container::refused::{List, Refusal, Refused, valued};
@@ -16,13 +16,13 @@ use crate::output;
 pub struct Args {
     /// Name for the new volume; if omitted, the volume is anonymous and gets a generated name
     name: Option<String>,
-    /// Volume driver; only local is supported
+    /// Volume driver: local, cluster for a volume that can move between nodes, or a plugin
     #[arg(long, short = 'd', default_value = "local", value_name = "DRIVER")]
     driver: String,
     /// Set a label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = super::pair)]
     label: Vec<(String, String)>,
-    /// Set a driver option: type=, device= and o= as for `mount`, or size=
+    /// Set a driver option: type=, device= and o= as for `mount`, or size=; cluster also has copies=, every= and on-loss=
     #[arg(long, visible_alias = "option", value_name = "OPTION", value_parser = super::pair)]
     opt: Vec<(String, String)>,
     #[command(flatten)]
@@ -33,8 +33,8 @@ pub struct Args {
 #[derive(Debug, Default)]
 struct OfClusterVolume;
 
-const NO_CSI: &str = "it is an option of CSI cluster volumes, which are not supported; a volume lives on one node \
-                      (--node), and --opt size= limits its size";
+const NO_CSI: &str = "it is an option of CSI cluster volumes, which are not supported; a volume of --driver cluster \
+                      moves between nodes, and --opt size= limits its size";
 
 impl List for OfClusterVolume {
     const ALL: &'static [Refusal] = &[
@@ -67,6 +67,19 @@ impl OutputFlag for Args {
 /// When a name or option breaks a rule, or the agent refuses.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
+    if args.driver == container_spec::mount::cluster::DRIVER {
+        let name = args.name.ok_or_else(|| super::usage("a cluster volume needs a name"))?;
+        let request = CreateClusterVolumeRequest {
+            name: name.clone(),
+            node: global.node.clone().unwrap_or_default(),
+            labels: args.label.into_iter().collect(),
+            options: args.opt.into_iter().collect(),
+            origin: None,
+        };
+        super::cluster::create(global, request).await?;
+        output::line(&name);
+        return Ok(ExitCode::SUCCESS);
+    }
     let request = CreateVolumeRequest {
         name: args.name.unwrap_or_default(),
         driver: args.driver,

@@ -1,13 +1,17 @@
 //! `ctl volume inspect`.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use proto::v1::GetVolumeRequest;
 
+use super::{cluster, records};
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::rows::VolumeRow;
+use crate::output::rows::volume::{ClusterDetails, NodeVolumeRow};
 use crate::output::shape::{self, Shape};
+use crate::output::time;
 
 /// Show details of volumes as JSON
 #[derive(Debug, clap::Args)]
@@ -25,6 +29,13 @@ pub struct Args {
 /// # Errors
 /// When there is no such volume.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    if super::means_cluster(global)? {
+        let rows =
+            futures::future::try_join_all(args.volumes.into_iter().map(|name| of_cluster(global, name)))
+                .await?;
+        shape::documents(args.format.as_ref(), &rows)?;
+        return Ok(ExitCode::SUCCESS);
+    }
     let mut client = super::volumes(global).await?;
     let mut rows = Vec::new();
     for name in args.volumes {
@@ -33,4 +44,18 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     }
     shape::documents(args.format.as_ref(), &rows)?;
     Ok(ExitCode::SUCCESS)
+}
+
+async fn of_cluster(global: &Global, name: String) -> Result<NodeVolumeRow, CommandError> {
+    let known = cluster::find(global, &name).await?;
+    let mut holder = super::volumes(&global.on_node(&known.node)).await?;
+    let volume = holder.get_volume(GetVolumeRequest { name }).await?.into_inner().volume.unwrap_or_default();
+    let mut statuses = BTreeMap::new();
+    for node in
+        known.copies.iter().filter(|copy| copy.is_node_ready).map(|copy| &copy.node).chain([&known.node])
+    {
+        statuses.insert(node.clone(), cluster::status(global, node).await);
+    }
+    let details = ClusterDetails::new(&known, &statuses, time::now_ms());
+    Ok(NodeVolumeRow::new(&volume, &known.node, &records::list(global).await?, Some(details)))
 }

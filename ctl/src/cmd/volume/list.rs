@@ -5,14 +5,14 @@ use std::process::ExitCode;
 
 use proto::v1::{ListNodesRequest, ListVolumesRequest, Node, Volume, node::Status};
 
-use super::records;
+use super::{cluster, records};
 use crate::cmd::container::refused::{List, Refusal, Refused, switch};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::shape::{self, Shape};
 use crate::output::{
     self,
-    rows::volume::{NodeVolumeRow, VolumeRow},
+    rows::volume::{ClusterDetails, NodeVolumeRow, VolumeRow},
 };
 
 /// List volumes
@@ -146,8 +146,17 @@ async fn of_cluster(global: &Global, args: &Args, shape: &Shape) -> Result<ExitC
             Err(error) => failures.push(format!("node {}: {}", node.name, error.message)),
         }
     }
+    let owned = cluster::list(global).await?;
+    for known in &owned {
+        let driver = container_spec::mount::cluster::DRIVER.to_owned();
+        let volume =
+            Volume { name: known.name.clone(), driver, labels: known.labels.clone(), ..Volume::default() };
+        let is_found = found.iter().any(|(other, node)| other.name == known.name && *node == known.node);
+        found.extend((!is_found && fits(&volume, &args.filter)).then(|| (volume, known.node.clone())));
+    }
     // Of nodes that are down or were removed, the controllers still know the volumes of stacks.
-    for record in records.iter().filter(|record| !records::is_path(record)) {
+    let is_owned = |name: &str| owned.iter().any(|known| known.name == name);
+    for record in records.iter().filter(|record| !records::is_path(record) && !is_owned(&record.name)) {
         let volume = Volume { name: record.name.clone(), driver: "local".to_owned(), ..Volume::default() };
         let silent =
             record.nodes.iter().filter(|node| !answered.contains(node) && fits(&volume, &args.filter));
@@ -157,9 +166,19 @@ async fn of_cluster(global: &Global, args: &Args, shape: &Shape) -> Result<ExitC
     if args.quiet {
         found.iter().for_each(|(volume, _)| output::line(&volume.name));
     } else {
-        let rows: Vec<_> =
-            found.iter().map(|(volume, node)| NodeVolumeRow::new(volume, node, &records)).collect();
+        let asked = answered.iter().filter(|_| !owned.is_empty());
+        let statuses = asked.map(async |node| ((*node).clone(), cluster::status(global, node).await));
+        let statuses = futures::future::join_all(statuses).await.into_iter().collect();
+        let details = |volume: &Volume, node: &String| {
+            let known = owned.iter().find(|known| known.name == volume.name && known.node == *node);
+            known.map(|known| ClusterDetails::new(known, &statuses, output::time::now_ms()))
+        };
+        let row = |(volume, node): &(Volume, String)| {
+            NodeVolumeRow::new(volume, node, &records, details(volume, node))
+        };
+        let rows: Vec<_> = found.iter().map(row).collect();
         shape::print(shape, &rows)?;
+        output::warnings(&rows.iter().flat_map(NodeVolumeRow::problems).collect::<Vec<_>>());
     }
     if failures.is_empty() {
         return Ok(ExitCode::SUCCESS);

@@ -20,7 +20,16 @@ async fn client(global: &Global) -> Result<StacksClient<Cluster>, CommandError> 
 
 /// All records; none if the controllers are too old to keep any.
 pub(crate) async fn list(global: &Global) -> Result<Vec<StackVolume>, CommandError> {
-    match client(global).await?.list_stack_volumes(ListStackVolumesRequest {}).await {
+    ask(global, ListStackVolumesRequest::default()).await
+}
+
+/// The data of a node, with what a drain would do with it. Older controllers answer with all records.
+pub(crate) async fn of_drain(global: &Global, node: &str) -> Result<Vec<StackVolume>, CommandError> {
+    ask(global, ListStackVolumesRequest { drain: node.to_owned() }).await
+}
+
+async fn ask(global: &Global, request: ListStackVolumesRequest) -> Result<Vec<StackVolume>, CommandError> {
+    match client(global).await?.list_stack_volumes(request).await {
         Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
         answer => Ok(answer?.into_inner().volumes),
     }

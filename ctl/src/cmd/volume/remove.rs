@@ -9,7 +9,7 @@ use proto::v1::{GetVolumeRequest, RemoveVolumeRequest, StackVolume};
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::records;
+use super::{cluster, records};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
@@ -49,8 +49,14 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 async fn of_host(global: &Global, name: &str) -> Result<(), CommandError> {
     let mut client = super::volumes(global).await?;
     let found = client.get_volume(GetVolumeRequest { name: name.to_owned() }).await;
-    let is_plain = found
-        .is_ok_and(|found| found.into_inner().volume.is_some_and(|it| !it.labels.contains_key(STACK_LABEL)));
+    let found = found.ok().and_then(|found| found.into_inner().volume);
+    if found.as_ref().is_none_or(|volume| volume.driver == container_spec::mount::cluster::DRIVER)
+        && let Ok(Ok(_)) = timeout(CLUSTER_TIMEOUT, cluster::find(global, name)).await
+        && (found.is_some() || global.node.is_none())
+    {
+        return cluster::remove(global, name).await;
+    }
+    let is_plain = found.is_some_and(|volume| !volume.labels.contains_key(STACK_LABEL));
     let removed = client.remove_volume(RemoveVolumeRequest { name: name.to_owned() }).await;
     let is_missing = removed.as_ref().is_err_and(|status| status.code() == Code::NotFound);
     // The host's own volumes are removed also while there is no cluster to ask.
@@ -66,6 +72,9 @@ async fn of_host(global: &Global, name: &str) -> Result<(), CommandError> {
 
 /// Removes a stack's volume from the one node that has it, or forgets one that was lost with its node.
 async fn of_cluster(global: &Global, name: &str) -> Result<(), CommandError> {
+    if cluster::list(global).await?.iter().any(|volume| volume.name == name) {
+        return cluster::remove(global, name).await;
+    }
     let records = named(global, name).await?;
     let name_a_node =
         format!("find it with `ctl volume ls`, and name its node:  ctl volume rm --node NODE {name}");

@@ -55,6 +55,8 @@ impl Mount {
             Kind::Tmpfs | Kind::Image => Storage::None,
             Kind::Bind if is_system_path(&self.source) => Storage::None,
             Kind::Bind => Storage::Local,
+            // Its options are the plugin's own, and only a node knows its scope.
+            Kind::Volume if self.plugin().is_some() => Storage::Local,
             Kind::Volume => match self.volume.options.get("type").map(String::as_str) {
                 Some("tmpfs") => Storage::None,
                 Some(name) if NETWORK_TYPES.contains(&name) || name.starts_with("fuse.") => Storage::Network,

@@ -148,6 +148,7 @@ impl Server {
             // What cannot be freed is left to the next engine's sweep; the keeper ends all the same.
             let _ = self.free(&id, None);
             self.containers.remove(&id);
+            self.leases.forget(&id);
         }
         self.reply(asker, &Reply::Done);
         self.settle_client(asker);

@@ -18,6 +18,8 @@ use crate::keeper::output::Source;
 pub(crate) enum Target {
     /// The listening socket.
     Listener,
+    /// The timer of the lease that ends first.
+    Leases,
     /// A connection of a client.
     Client,
     /// A container's first process.

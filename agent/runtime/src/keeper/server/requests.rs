@@ -78,6 +78,7 @@ impl Server {
                 self.custody.forget(&names);
                 Ok(Reply::Done)
             }
+            Request::Lease { id, until_ms } => self.lease(&id, until_ms),
             Request::Shutdown { kill_containers } => return self.shut_down(token, kill_containers),
         })
     }
@@ -89,7 +90,12 @@ impl Server {
         // The answer says our version either way, so that the client can name both.
         client.greeted = version == VERSION;
         client.closing = version != VERSION;
-        Ok(Reply::Hello { version: VERSION, pid: std::process::id().cast_signed(), large_ids: true })
+        Ok(Reply::Hello {
+            version: VERSION,
+            pid: std::process::id().cast_signed(),
+            large_ids: true,
+            leases: true,
+        })
     }
 
     fn lend_sockets(&self, to: Option<OwnedFd>) -> Result<Reply, Refused> {

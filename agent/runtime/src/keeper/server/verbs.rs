@@ -222,6 +222,7 @@ impl Server {
             return Err(Refused::new(ErrorKind::Failed, error.to_string()));
         }
         self.containers.remove(id);
+        self.leases.forget(id);
         self.forget_executions(id);
         Ok(Reply::Done)
     }

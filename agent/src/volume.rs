@@ -1,0 +1,372 @@
+//! This node's part in cluster volumes. `agent_task::volume` decides each step; one worker per volume performs them.
+//!
+//! ```text
+//! session ── assignments ──► worker ─┬─ holder: create, promote, seal, grow; leases and backups
+//!                                    └─ copy: pull ── Transfer ──► the holder's serve
+//! controllers ◄── reports, lease renewals
+//! ```
+//!
+//! Nothing is stored here but the engine's mark on each volume, so an agent that was killed goes on from what it finds.
+
+mod api;
+mod backup;
+mod container_move;
+mod controllers;
+mod freeze;
+mod holder;
+mod pull;
+mod round;
+mod serve;
+mod snapshot_name;
+mod worker;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use agent_engine::storage::{self, rsync::Directory};
+use agent_engine::volume::{Role, Slot, Stored, VolumeError, Volumes};
+use agent_engine::{Engine, EngineError, boot_ms, container::mount::Mount};
+use agent_task::volume::{self as rules, OnDisk};
+use container_spec::task::SLOT_LABEL;
+use parking_lot::Mutex;
+use proto::v1::{VolumeAssignment, VolumeAssignments};
+use tokio::sync::{RwLock, Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use crate::error::describe;
+use crate::identity::Identity;
+use crate::task::fetch::Fetcher;
+
+/// Transfers that one node receives at a time. The last pass of a move does not wait for them.
+const MAX_TRANSFERS: usize = 4;
+/// Between two looks at something that a stopped task waits for.
+const POLL: Duration = Duration::from_millis(10);
+
+type Assigned = Arc<VolumeAssignment>;
+
+/// Why work on a volume failed.
+#[derive(Debug, thiserror::Error)]
+enum Fault {
+    /// The other node is not ready for it yet.
+    #[error("{0}")]
+    Busy(String),
+    #[error(transparent)]
+    Storage(#[from] storage::Error),
+    #[error("{}", describe(.0))]
+    Engine(#[from] EngineError),
+    #[error("{0}")]
+    NotFound(String),
+}
+
+impl Fault {
+    fn refused(why: impl Into<String>) -> Self {
+        Self::Storage(storage::Error::Refused(why.into()))
+    }
+
+    fn interrupted(why: impl Into<String>) -> Self {
+        Self::Storage(storage::Error::Interrupted(why.into()))
+    }
+
+    fn is_interruption(&self) -> bool {
+        matches!(self, Self::Storage(storage::Error::Interrupted(_)))
+    }
+}
+
+impl From<VolumeError> for Fault {
+    fn from(error: VolumeError) -> Self {
+        Self::Engine(error.into())
+    }
+}
+
+impl From<Fault> for Status {
+    fn from(fault: Fault) -> Self {
+        match fault {
+            Fault::Busy(why) => Self::aborted(why),
+            Fault::NotFound(why) => Self::not_found(why),
+            Fault::Engine(error @ EngineError::NoSuchContainer(_)) => crate::error::engine(&error),
+            fault if fault.is_interruption() => Self::unavailable(fault.to_string()),
+            fault => Self::failed_precondition(fault.to_string()),
+        }
+    }
+}
+
+impl From<Status> for Fault {
+    fn from(status: Status) -> Self {
+        match status.code() {
+            Code::Aborted => Self::Busy(status.message().to_owned()),
+            Code::FailedPrecondition | Code::NotFound | Code::DataLoss => Self::refused(status.message()),
+            Code::Unimplemented => Self::refused("the other node's agent is too old; upgrade it first"),
+            Code::Unknown => {
+                Self::interrupted(format!("the connection to the other node broke: {}", status.message()))
+            }
+            _ => Self::interrupted(status.message()),
+        }
+    }
+}
+
+/// What is known of one volume while this agent runs.
+#[derive(Debug, Default)]
+struct Memory {
+    /// Read by whoever uses the data; written to change whose it is.
+    data: Arc<RwLock<()>>,
+    /// Held during a backup.
+    backup: Arc<tokio::sync::Mutex<()>>,
+    /// Why its worker is stuck.
+    error: Option<String>,
+    /// When this copy was last known to be current.
+    current_at: Option<Instant>,
+    progress: Arc<pull::Progress>,
+    /// By node, the snapshots that it is fetching or builds on.
+    pinned: BTreeMap<String, Vec<String>>,
+}
+
+/// The cluster volumes of this node. Clones are the same.
+#[derive(Debug, Clone)]
+pub struct ClusterVolumes(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    engine: Engine,
+    fetcher: Fetcher,
+    /// `None` until a controller has said.
+    assigned: watch::Sender<Option<BTreeMap<String, Assigned>>>,
+    identity: Mutex<Option<watch::Receiver<Arc<Identity>>>>,
+    controller: Mutex<Option<Channel>>,
+    memory: Mutex<BTreeMap<String, Memory>>,
+    /// Held while snapshots are taken and pruned; the time in the last one's name.
+    snapshots: tokio::sync::Mutex<u64>,
+    transfers: Semaphore,
+    moves: container_move::Moves,
+}
+
+fn on_disk(stored: Option<&Stored>) -> OnDisk {
+    match stored.map(|stored| stored.mark) {
+        None => OnDisk::Nothing,
+        Some(None) => OnDisk::Own,
+        Some(Some(mark)) => {
+            OnDisk::Cluster { id: mark.id, epoch: mark.epoch, is_live: mark.role != Role::Copy }
+        }
+    }
+}
+
+impl ClusterVolumes {
+    /// Does nothing before [`ClusterVolumes::run`].
+    pub fn new(engine: Engine, fetcher: Fetcher) -> Self {
+        Self(Arc::new(Shared {
+            engine,
+            fetcher,
+            assigned: watch::Sender::default(),
+            identity: Mutex::default(),
+            controller: Mutex::default(),
+            memory: Mutex::default(),
+            snapshots: tokio::sync::Mutex::default(),
+            transfers: Semaphore::new(MAX_TRANSFERS),
+            moves: container_move::Moves::default(),
+        }))
+    }
+
+    /// Calls controllers and other nodes from now on, as this node.
+    pub fn join(&self, identity: watch::Receiver<Arc<Identity>>) {
+        *self.0.identity.lock() = Some(identity);
+        *self.0.controller.lock() = None;
+    }
+
+    /// Takes what the controller said. Without a list, a complete set of assignments has no volumes.
+    pub fn tell(&self, told: Option<VolumeAssignments>, is_complete: bool) {
+        let Some(told) = told.or_else(|| is_complete.then(VolumeAssignments::default)) else { return };
+        let valid =
+            told.volumes.into_iter().filter(|volume| container_spec::mount::is_volume_name(&volume.name));
+        self.0
+            .assigned
+            .send_replace(Some(valid.map(|volume| (volume.name.clone(), Arc::new(volume))).collect()));
+    }
+
+    /// Finishes what a crash has left, and then keeps a worker for each assigned volume.
+    pub async fn run(self, stop: CancellationToken) {
+        self.thaw_all().await;
+        let all =
+            async { tokio::join!(self.keep_workers(), self.keep_leases(), self.recover_container_moves()) };
+        stop.run_until_cancelled(Box::pin(all)).await;
+    }
+
+    async fn keep_workers(&self) {
+        let mut changes = self.0.assigned.subscribe();
+        let mut workers = tokio::task::JoinSet::new();
+        let mut running: BTreeSet<String> = BTreeSet::new();
+        loop {
+            let names: Vec<String> =
+                changes.borrow_and_update().iter().flat_map(BTreeMap::keys).cloned().collect();
+            for name in names.into_iter().filter(|name| running.insert(name.clone())) {
+                let this = self.clone();
+                workers.spawn(async move {
+                    Box::pin(this.work(&name)).await;
+                    name
+                });
+            }
+            tokio::select! {
+                _ = changes.changed() => {}
+                Some(Ok(name)) = workers.join_next() => {
+                    running.remove(&name);
+                    self.0.memory.lock().remove(&name);
+                }
+            }
+        }
+    }
+
+    fn store(&self) -> &Volumes {
+        self.0.engine.volume_store()
+    }
+
+    fn assignment(&self, name: &str) -> Option<Assigned> {
+        self.0.assigned.borrow().as_ref()?.get(name).cloned()
+    }
+
+    fn assignments(&self) -> Vec<Assigned> {
+        self.0.assigned.borrow().iter().flat_map(BTreeMap::values).cloned().collect()
+    }
+
+    fn remember<T>(&self, name: &str, change: impl FnOnce(&mut Memory) -> T) -> T {
+        change(self.0.memory.lock().entry(name.to_owned()).or_default())
+    }
+
+    fn identity(&self) -> Result<Arc<Identity>, Fault> {
+        let identity = self.0.identity.lock().as_ref().map(|identity| Arc::clone(&identity.borrow()));
+        identity.ok_or_else(|| Fault::interrupted("this node has not joined a cluster"))
+    }
+
+    fn directory(&self, path: PathBuf) -> Directory {
+        Directory { path, scratch: self.0.engine.config().run_dir.clone() }
+    }
+
+    /// Returns when the assignment of a volume is no longer `like` the given one.
+    async fn changed(
+        &self,
+        assigned: &VolumeAssignment,
+        like: impl Fn(&VolumeAssignment, &VolumeAssignment) -> bool,
+    ) {
+        let is_other = |all: &Option<BTreeMap<String, Assigned>>| {
+            all.as_ref().and_then(|all| all.get(&assigned.name)).is_none_or(|now| !like(now, assigned))
+        };
+        // The sender lives as long as `self`.
+        drop(self.0.assigned.subscribe().wait_for(is_other).await);
+    }
+
+    /// Works on a volume's data, for as long as this node keeps its part in it.
+    async fn using<T>(
+        &self,
+        assigned: &VolumeAssignment,
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let data = self.remember(&assigned.name, |memory| Arc::clone(&memory.data));
+        let work = Box::pin(work);
+        tokio::select! {
+            biased;
+            () = self.changed(assigned, rules::is_same_part) => {
+                Err(Fault::interrupted(format!("volume {} has changed its node", assigned.name)))
+            }
+            done = async {
+                let _reading = data.read().await;
+                work.await
+            } => done,
+        }
+    }
+
+    /// A volume that this node holds, with its live data.
+    async fn held(&self, name: &str) -> Result<(Assigned, Stored), Fault> {
+        let assigned = self.assignment(name);
+        let stored = self.store().stored(name);
+        let held = assigned
+            .zip(stored)
+            .filter(|(assigned, stored)| rules::is_usable(on_disk(Some(stored)), assigned));
+        let (assigned, stored) =
+            held.ok_or_else(|| Fault::NotFound(format!("this node does not hold a cluster volume {name}")))?;
+        if stored.is_image {
+            // Not at the same time as its worker.
+            self.store().mount_image(name).await?;
+        }
+        Ok((assigned, stored))
+    }
+
+    /// Waits until a task's container can be created on the cluster volumes among its mounts, and those of its slot.
+    ///
+    /// # Errors
+    /// Why this node cannot serve one of them.
+    pub async fn ready_for(&self, mounts: &[Mount], slot: Option<&Slot>) -> Result<(), String> {
+        let is_of_slot = |stored: &Stored| {
+            let owner = stored.config.labels.get(SLOT_LABEL).and_then(|label| label.split_once(':'));
+            owner.zip(slot).is_some_and(|((owner, _), slot)| owner == slot.name)
+        };
+        loop {
+            let mut is_ready = true;
+            for assigned in self
+                .assignments()
+                .into_iter()
+                .filter(|it| it.role() == proto::v1::volume_assignment::Role::Holder)
+            {
+                let name = &assigned.name;
+                let stored = self.store().stored(name);
+                if !mounts.iter().any(|mount| mount.is_of_volume(name))
+                    && !stored.as_ref().is_some_and(is_of_slot)
+                {
+                    continue;
+                }
+                let is_usable = rules::is_usable(on_disk(stored.as_ref()), &assigned);
+                if let Some(error) = self.remember(name, |memory| memory.error.clone()).filter(|_| !is_usable)
+                {
+                    return Err(format!("volume {name}: {error}"));
+                }
+                is_ready &= is_usable && self.obstacle(name).is_none();
+            }
+            if is_ready {
+                return Ok(());
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Why no container can start on a volume of this node now.
+    fn obstacle(&self, name: &str) -> Option<&'static str> {
+        let assigned = self.assignment(name)?;
+        let mark = self.store().stored(name)?.mark?;
+        let has_lease =
+            mark.needs_lease && self.store().lease(name).is_some_and(|until_ms| until_ms > boot_ms());
+        match mark.role {
+            Role::Live if assigned.lease_ms != 0 && !has_lease => Some("has no lease from the controllers"),
+            Role::Live => None,
+            Role::Sealed | Role::Copy => Some("is being moved"),
+        }
+    }
+
+    /// Why a task's container with these mounts must not start yet.
+    pub fn wait_reason(&self, mounts: &[Mount]) -> Option<String> {
+        mounts.iter().find_map(|mount| {
+            let stored = self
+                .store()
+                .stored(&mount.source)
+                .filter(|stored| mount.is_of_volume(&stored.config.name))?;
+            let lacks_size =
+                mount.is_of_cluster() && mount.volume.options.contains_key("size") && !stored.is_image;
+            let why = self
+                .obstacle(&mount.source)
+                .or(lacks_size.then_some("is being copied into a file system of its size"))?;
+            Some(format!("waiting for volume {}: it {why}", mount.source))
+        })
+    }
+
+    /// Makes a volume this node's own again if no cluster has assigned it, so that it can be removed.
+    ///
+    /// # Errors
+    /// When that cannot be recorded.
+    pub async fn release(&self, name: &str, is_in_cluster: bool) -> Result<(), VolumeError> {
+        let is_orphan =
+            self.0.assigned.borrow().as_ref().map_or(!is_in_cluster, |all| !all.contains_key(name));
+        match self.store().stored(name).and_then(|stored| stored.mark) {
+            Some(_) if is_orphan => self.store().set_mark(name, None).await,
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,296 @@
+//! The gRPC service `VolumeData`: what people and controllers ask about the cluster volumes of this node.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use agent_engine::storage::{Error, image, restic, rsync};
+use agent_engine::volume::{Role, Stored};
+use proto::v1::{self, volume_data_server::VolumeData};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status};
+
+use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
+use crate::clock::now_ms;
+
+/// How long the changes of a volume are watched, to tell how much would be left for the pause.
+const SAMPLE: Duration = Duration::from_secs(1);
+/// A directory's files that have changed this lately are taken to change during a move too.
+const BUSY_FILES_MS: u64 = 60_000;
+/// What a small server reads, sends and writes in a second.
+const BYTES_PER_SECOND: u64 = 100 << 20;
+/// What the last pass takes without any data.
+const FIXED_PAUSE_MS: u64 = 500;
+const MAX_SNAPSHOTS: usize = 100;
+const MAX_LABEL_BYTES: usize = 100;
+
+fn mebibytes(bytes: u64) -> String {
+    format!("{} MiB", bytes.div_ceil(1 << 20))
+}
+
+fn shown(name: &str) -> Option<v1::Snapshot> {
+    Some(v1::Snapshot {
+        name: snapshot_name::label(name)?.to_owned(),
+        created_at_ms: snapshot_name::time(name),
+    })
+}
+
+impl ClusterVolumes {
+    async fn held_image(&self, name: &str) -> Result<(Assigned, Stored), Fault> {
+        let held = self.held(name).await?;
+        if !held.1.is_image {
+            return Err(Fault::refused(format!(
+                "volume {name} is a plain directory; give it a size in its driver_opts first"
+            )));
+        }
+        Ok(held)
+    }
+
+    async fn check(&self, request: v1::CheckVolumeRequest) -> Result<(), Fault> {
+        rsync::check_host()?;
+        if request.needs_backups {
+            restic::check_host()?;
+        }
+        if request.needs_lease {
+            self.check_leases().await?;
+        }
+        let size = request.size_bytes;
+        if size == 0 {
+            return Ok(());
+        }
+        image::check_host()?;
+        let stored = self.store().stored(&request.name);
+        if let Some(stored) = stored.as_ref().filter(|stored| !stored.is_image) {
+            let used = self.directory(stored.data.clone()).bytes_changed_since(0).await?;
+            if used > size / 10 * 9 {
+                return Err(Fault::refused(format!(
+                    "its {} of data do not fit into {}",
+                    mebibytes(used),
+                    mebibytes(size)
+                )));
+            }
+        }
+        let has = stored.and_then(|stored| stored.image.size()).map_or(0, |has| has + image::RESERVE);
+        let needed = (size + image::RESERVE).saturating_sub(has);
+        let dir = &self.0.engine.config().data_dir;
+        match disk::Room::on(dir).map_err(Error::host("examine", dir))?.free {
+            free if free < needed => Err(Fault::refused(format!(
+                "it needs {}, and {} are free",
+                mebibytes(needed),
+                mebibytes(free)
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    async fn plan_move(&self, name: &str) -> Result<v1::PlanVolumeMoveResponse, Fault> {
+        let stored = self
+            .store()
+            .stored(name)
+            .ok_or_else(|| Fault::NotFound(format!("this node has no volume {name}")))?;
+        let (bytes, paused_bytes) = if stored.is_image {
+            let (assigned, _) = self.held(name).await?;
+            let image = &stored.image;
+            let mut last = self.0.snapshots.lock().await;
+            let names = [(); 2].map(|()| Self::next_snapshot(&mut last, &[], assigned.epoch, ""));
+            image.snapshot(&names[0]).await?;
+            tokio::time::sleep(SAMPLE).await;
+            image.snapshot(&names[1]).await?;
+            let changed = image.difference(&names[1], Some(&names[0])).await?;
+            image.delete_subvolumes(&names.map(|name| image.snapshot_path(&name))).await?;
+            (image.used().unwrap_or_default(), changed)
+        } else {
+            let directory = self.directory(stored.data);
+            (
+                directory.bytes_changed_since(0).await?,
+                directory.bytes_changed_since(now_ms() - BUSY_FILES_MS).await?,
+            )
+        };
+        Ok(v1::PlanVolumeMoveResponse {
+            bytes,
+            paused_bytes,
+            pause_ms: FIXED_PAUSE_MS + paused_bytes * 1000 / BYTES_PER_SECOND,
+        })
+    }
+
+    async fn grow(&self, name: &str, size: u64) -> Result<(), Fault> {
+        let (assigned, stored) = self.held_image(name).await?;
+        let has = stored.image.size().unwrap_or_default();
+        if size < has {
+            return Err(Fault::refused(format!(
+                "volume {name} has {}, of which {} are used, and can only grow; `ctl volume clone` makes a smaller one",
+                mebibytes(has),
+                mebibytes(stored.image.used().unwrap_or_default())
+            )));
+        }
+        self.using(&assigned, async { Ok(stored.image.grow(size).await?) }).await
+    }
+
+    async fn snapshot(&self, volume: &str, label: String) -> Result<String, Fault> {
+        let (assigned, stored) = self.held_image(volume).await?;
+        let label = match label.is_empty() {
+            true => jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S").to_string(),
+            false => label,
+        };
+        if !container_spec::mount::is_volume_name(&label) || label.len() > MAX_LABEL_BYTES {
+            return Err(Fault::refused(format!(
+                "a snapshot's name has 1 to {MAX_LABEL_BYTES} letters, digits, '_', '.' and '-'"
+            )));
+        }
+        let mut last = self.0.snapshots.lock().await;
+        let all = stored.image.snapshots().await?;
+        let labels: Vec<&str> = all.iter().filter_map(|name| snapshot_name::label(name)).collect();
+        if labels.contains(&label.as_str()) {
+            return Err(Fault::refused(format!("volume {volume} already has a snapshot {label}")));
+        }
+        if labels.len() >= MAX_SNAPSHOTS {
+            return Err(Fault::refused(format!(
+                "volume {volume} has {MAX_SNAPSHOTS} snapshots, the maximum; remove some"
+            )));
+        }
+        // It would not be among those that move.
+        if self.store().stored(volume).and_then(|now| now.mark).is_none_or(|mark| mark.role != Role::Live) {
+            return Err(Fault::refused(format!("volume {volume} is being moved; try again in a moment")));
+        }
+        let name = Self::next_snapshot(&mut last, &all, assigned.epoch, &label);
+        stored.image.snapshot(&name).await?;
+        Ok(name)
+    }
+}
+
+#[tonic::async_trait]
+impl VolumeData for ClusterVolumes {
+    type TakeContainerStream = ReceiverStream<Result<v1::TakeContainerResponse, Status>>;
+
+    async fn list_volume_status(
+        &self,
+        _: Request<v1::ListVolumeStatusRequest>,
+    ) -> Result<Response<v1::ListVolumeStatusResponse>, Status> {
+        let memory = self.0.memory.lock();
+        let status = |stored: Stored| {
+            let mark = stored.mark?;
+            let known = memory.get(&stored.config.name);
+            let age = known
+                .and_then(|known| known.current_at)
+                .filter(|_| mark.role == Role::Copy)
+                .map(|at| at.elapsed());
+            Some(v1::VolumeStatus {
+                id: mark.id,
+                epoch: mark.epoch,
+                is_live: mark.role != Role::Copy,
+                used_bytes: stored.image.used().unwrap_or_default(),
+                copy_age_ms: age.map(|age| u64::try_from(age.as_millis()).unwrap_or(u64::MAX)),
+                received_bytes: known.map_or(0, |known| known.progress.received.load(Ordering::Relaxed)),
+                expected_bytes: known.map_or(0, |known| known.progress.expected.load(Ordering::Relaxed)),
+                name: stored.config.name,
+            })
+        };
+        Ok(Response::new(v1::ListVolumeStatusResponse {
+            volumes: self.store().marked().into_iter().filter_map(status).collect(),
+        }))
+    }
+
+    async fn check_volume(
+        &self,
+        request: Request<v1::CheckVolumeRequest>,
+    ) -> Result<Response<v1::CheckVolumeResponse>, Status> {
+        self.check(request.into_inner()).await?;
+        Ok(Response::new(v1::CheckVolumeResponse {}))
+    }
+
+    async fn plan_volume_move(
+        &self,
+        request: Request<v1::PlanVolumeMoveRequest>,
+    ) -> Result<Response<v1::PlanVolumeMoveResponse>, Status> {
+        Ok(Response::new(self.plan_move(&request.get_ref().name).await?))
+    }
+
+    async fn grow_volume(
+        &self,
+        request: Request<v1::GrowVolumeRequest>,
+    ) -> Result<Response<v1::GrowVolumeResponse>, Status> {
+        self.grow(&request.get_ref().name, request.get_ref().size_bytes).await?;
+        Ok(Response::new(v1::GrowVolumeResponse {}))
+    }
+
+    async fn create_snapshot(
+        &self,
+        request: Request<v1::CreateSnapshotRequest>,
+    ) -> Result<Response<v1::CreateSnapshotResponse>, Status> {
+        let v1::CreateSnapshotRequest { volume, name } = request.into_inner();
+        Ok(Response::new(v1::CreateSnapshotResponse {
+            snapshot: shown(&self.snapshot(&volume, name).await?),
+        }))
+    }
+
+    async fn list_snapshots(
+        &self,
+        request: Request<v1::ListSnapshotsRequest>,
+    ) -> Result<Response<v1::ListSnapshotsResponse>, Status> {
+        let (_, stored) = self.held(&request.get_ref().volume).await?;
+        let all =
+            if stored.is_image { stored.image.snapshots().await.map_err(Fault::from)? } else { Vec::new() };
+        Ok(Response::new(v1::ListSnapshotsResponse {
+            snapshots: all.iter().filter_map(|name| shown(name)).collect(),
+        }))
+    }
+
+    async fn remove_snapshot(
+        &self,
+        request: Request<v1::RemoveSnapshotRequest>,
+    ) -> Result<Response<v1::RemoveSnapshotResponse>, Status> {
+        let (_, stored) = self.held(&request.get_ref().volume).await?;
+        let path = stored.image.snapshot_path(&self.find_snapshot(&stored, &request.get_ref().name).await?);
+        stored.image.delete_subvolumes(&[path]).await.map_err(Fault::from)?;
+        Ok(Response::new(v1::RemoveSnapshotResponse {}))
+    }
+
+    async fn create_backup(
+        &self,
+        request: Request<v1::CreateBackupRequest>,
+    ) -> Result<Response<v1::CreateBackupResponse>, Status> {
+        let this = self.clone();
+        let backup = tokio::spawn(async move { Box::pin(this.back_up(&request.get_ref().volume)).await });
+        let name = backup.await.map_err(|error| Status::internal(error.to_string()))??;
+        Ok(Response::new(v1::CreateBackupResponse {
+            backup: Some(v1::Snapshot { name, created_at_ms: now_ms() }),
+        }))
+    }
+
+    async fn list_backups(
+        &self,
+        request: Request<v1::ListBackupsRequest>,
+    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+        let (assigned, _) = self.held(&request.get_ref().volume).await?;
+        let all = self.backups_of(&assigned, false).await?.list().await.map_err(Fault::from)?;
+        let backups = all
+            .into_iter()
+            .map(|backup| v1::Snapshot { created_at_ms: backup.created_at_ms(), name: backup.id });
+        Ok(Response::new(v1::ListBackupsResponse { backups: backups.collect() }))
+    }
+
+    async fn verify_backups(
+        &self,
+        request: Request<v1::VerifyBackupsRequest>,
+    ) -> Result<Response<v1::VerifyBackupsResponse>, Status> {
+        let name = &request.get_ref().volume;
+        let (assigned, _) = self.held(name).await?;
+        // restic wants the repository for itself.
+        let _alone = self.remember(name, |memory| std::sync::Arc::clone(&memory.backup)).lock_owned().await;
+        self.backups_of(&assigned, false).await?.verify().await.map_err(Fault::from)?;
+        Ok(Response::new(v1::VerifyBackupsResponse {}))
+    }
+
+    async fn offer_container(
+        &self,
+        request: Request<v1::OfferContainerRequest>,
+    ) -> Result<Response<v1::OfferContainerResponse>, Status> {
+        Ok(Response::new(v1::OfferContainerResponse { ticket: self.offer(request.into_inner())? }))
+    }
+
+    async fn take_container(
+        &self,
+        request: Request<v1::TakeContainerRequest>,
+    ) -> Result<Response<Self::TakeContainerStream>, Status> {
+        Ok(Response::new(self.take(request.into_inner())))
+    }
+}

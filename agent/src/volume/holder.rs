@@ -1,0 +1,223 @@
+//! The part of the node that has a volume's live data: creating it, and keeping its mark and size as assigned.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use agent_engine::boot_ms;
+use agent_engine::storage::rsync::{self, Mirror};
+use agent_engine::volume::{Mark, Role, Stored, VolumeConfig};
+use agent_task::volume as rules;
+use proto::v1::volume_report::Kind;
+use proto::v1::{VolumeAssignment, VolumeOrigin};
+
+use super::backup::Schedule;
+use super::controllers::report;
+use super::worker::mark;
+use super::{Assigned, ClusterVolumes, Fault, snapshot_name};
+
+/// A volume with more directories, links and empty files is not empty.
+const MAX_EMPTY_ENTRIES: usize = 100;
+const NO_LEASES: &str =
+    "the keeper of this node is from before the upgrade and cannot enforce leases; drain and reboot the node";
+
+impl ClusterVolumes {
+    /// It stays a copy, which nobody sees, until it is complete.
+    pub(super) async fn create(&self, assigned: &VolumeAssignment) -> Result<(), Fault> {
+        let name = &assigned.name;
+        let store = self.store();
+        if store.stored(name).is_some() {
+            store.remove_marked(name).await?;
+        }
+        let config =
+            VolumeConfig { name: name.clone(), labels: assigned.labels.clone(), ..VolumeConfig::default() };
+        let stored =
+            store.create_marked(config, mark(assigned, Role::Copy), assigned.origin.is_some()).await?;
+        let filled = async {
+            if assigned.size_bytes != 0 {
+                stored.image.format(assigned.size_bytes).await?;
+                stored.image.create_live().await?;
+                store.switch_to_image(name).await?;
+            }
+            let data = store.stored(name).unwrap_or_else(|| stored.clone()).data;
+            match &assigned.origin {
+                Some(origin) if origin.is_backup => self.restore(assigned, origin, &data).await?,
+                Some(origin) => self.clone_into(origin, &data).await?,
+                None => {}
+            }
+            Ok::<_, Fault>(agent_engine::storage::tool::sync(&data).await?)
+        };
+        if let Err(fault) = Box::pin(filled).await {
+            store.remove_marked(name).await?;
+            return Err(too_small(fault, assigned.size_bytes));
+        }
+        Ok(store.set_mark(name, Some(mark(assigned, Role::Live))).await?)
+    }
+
+    async fn clone_into(&self, origin: &VolumeOrigin, target: &Path) -> Result<(), Fault> {
+        let (assigned, source) = self.held(&origin.volume).await?;
+        let work = async {
+            if !origin.snapshot.is_empty() {
+                let path = source.image.snapshot_path(&self.find_snapshot(&source, &origin.snapshot).await?);
+                return Ok(rsync::copy(&self.directory(path), target).await?);
+            }
+            if source.is_image {
+                let instant = [source.image.root().join(format!("clone-{}", boot_ms()))];
+                source.image.snapshot_to(&instant[0]).await?;
+                let copied = rsync::copy(&self.directory(instant[0].clone()), target).await;
+                return Ok(copied.and(source.image.delete_subvolumes(&instant).await)?);
+            }
+            let live = self.directory(source.data.clone());
+            let mut mirror = Mirror::new(target.to_owned());
+            mirror.pass(&live, live.clock_ms().await?, false).await?;
+            let frozen = self.freeze(std::slice::from_ref(&origin.volume)).await?;
+            mirror.pass(&live, 0, true).await?;
+            frozen.thaw().await;
+            Ok(())
+        };
+        self.using(&assigned, work).await
+    }
+
+    /// The name on the disk of a snapshot that a user took.
+    pub(super) async fn find_snapshot(&self, stored: &Stored, label: &str) -> Result<String, Fault> {
+        let all = if stored.is_image { stored.image.snapshots().await? } else { Vec::new() };
+        let found = all.into_iter().find(|name| snapshot_name::label(name) == Some(label));
+        found.ok_or_else(|| Fault::NotFound(format!("volume {} has no snapshot {label}", stored.config.name)))
+    }
+
+    /// Answers when to look again.
+    pub(super) async fn hold(
+        &self,
+        assigned: &Assigned,
+        backups: &mut Schedule,
+    ) -> Result<Option<Duration>, Fault> {
+        let name = &assigned.name;
+        let stored = self.store().stored(name).ok_or_else(|| Fault::Busy(String::new()))?;
+        self.update_mark(assigned, stored.mark).await?;
+        if stored.is_image {
+            self.store().mount_image(name).await?;
+            stored.image.grow(assigned.size_bytes).await?;
+        } else if assigned.size_bytes != 0
+            && assigned.r#move.is_none()
+            && (assigned.is_applied || !assigned.error.is_empty())
+        {
+            // Only once the controllers know that it is here, so that a new task can be prepared and the old one stops.
+            self.convert(assigned, &stored).await.map_err(|fault| too_small(fault, assigned.size_bytes))?;
+        }
+        if !assigned.is_applied || self.assignment(name).is_some_and(|now| !now.error.is_empty()) {
+            self.report(vec![report(assigned, Kind::Held)]).await;
+        }
+        let next_check = self.check_empty(assigned, &stored).await;
+        Ok(self.schedule_backup(assigned, backups).into_iter().chain(next_check).min())
+    }
+
+    /// Tells the controllers if they ask and do not know; answers when to look again.
+    async fn check_empty(&self, assigned: &VolumeAssignment, stored: &Stored) -> Option<Duration> {
+        let interval =
+            Some(Duration::from_millis(assigned.empty_check_interval_ms)).filter(|it| !it.is_zero())?;
+        let data = stored.data.clone();
+        let is_empty =
+            tokio::task::spawn_blocking(move || is_empty(data).unwrap_or(false)).await.unwrap_or(false);
+        if is_empty != assigned.is_known_empty {
+            self.report(vec![report(assigned, if is_empty { Kind::Empty } else { Kind::NotEmpty })]).await;
+        }
+        Some(interval)
+    }
+
+    async fn update_mark(&self, assigned: &VolumeAssignment, known: Option<Mark>) -> Result<(), Fault> {
+        let name = &assigned.name;
+        let had_lease = known.is_some_and(|mark| mark.needs_lease);
+        // Containers that run would be killed at once without one.
+        let has_lease = self.store().lease(name).is_some_and(|until_ms| until_ms > boot_ms());
+        let needs_lease = assigned.lease_ms != 0 && (had_lease || has_lease);
+        if needs_lease && !self.0.engine.enforces_leases().await {
+            return Err(Fault::refused(NO_LEASES));
+        }
+        let role = if rules::is_sealed(assigned) { Role::Sealed } else { Role::Live };
+        let wanted = Some(Mark { needs_lease, ..mark(assigned, role) });
+        if wanted != known {
+            self.store().set_mark(name, wanted).await?;
+        }
+        if needs_lease != had_lease || !assigned.is_applied && needs_lease {
+            self.0.engine.renew_lease(name, 0).await?;
+        }
+        match assigned.lease_ms != 0 && !needs_lease {
+            true => Err(Fault::Busy("it has no lease yet".to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    /// Copies a directory into an image: most of it while its containers run, and the rest when none does.
+    async fn convert(&self, assigned: &VolumeAssignment, stored: &Stored) -> Result<(), Fault> {
+        let name = &assigned.name;
+        let source = self.directory(stored.data.clone());
+        let converted = async {
+            if !stored.is_movable() {
+                return Err(Fault::refused("its data is with a plugin or a device, and cannot get a size"));
+            }
+            stored.image.format(assigned.size_bytes).await?;
+            stored.image.create_live().await?;
+            let mut mirror = Mirror::new(stored.image.live());
+            mirror.pass(&source, source.clock_ms().await?, false).await?;
+            while !self.0.engine.running_with(name).await.is_empty() {
+                tokio::time::sleep(10 * super::POLL).await;
+            }
+            self.retire_for_now(name, stored.mark).await?;
+            mirror.pass(&source, 0, true).await?;
+            Ok(self.store().switch_to_image(name).await?)
+        };
+        let is_same = |now: &VolumeAssignment, was: &VolumeAssignment| {
+            rules::is_same_part(now, was) && now.r#move.is_none() && now.revision == was.revision
+        };
+        let outcome = tokio::select! {
+            outcome = Box::pin(converted) => outcome,
+            () = self.changed(assigned, is_same) => Err(Fault::Busy(String::new())),
+        };
+        if outcome.as_ref().is_err_and(|fault| !matches!(fault, Fault::Busy(_)))
+            && self.store().stored(name).is_some_and(|now| !now.is_image)
+        {
+            stored.image.delete().await?;
+        }
+        self.update_mark(assigned, self.store().stored(name).and_then(|now| now.mark)).await?;
+        outcome
+    }
+
+    async fn retire_for_now(&self, name: &str, mark: Option<Mark>) -> Result<(), Fault> {
+        self.store().set_mark(name, mark.map(|mark| Mark { role: Role::Sealed, ..mark })).await?;
+        match self.0.engine.running_with(name).await.is_empty() {
+            true => Ok(()),
+            false => Err(Fault::Busy("a container has started meanwhile".to_owned())),
+        }
+    }
+
+    /// Fails unless this node can enforce leases.
+    pub(super) async fn check_leases(&self) -> Result<(), Fault> {
+        if self.0.engine.enforces_leases().await { Ok(()) } else { Err(Fault::refused(NO_LEASES)) }
+    }
+}
+
+/// Whether a directory has no file with content: at most the mount points of other volumes, and the like.
+fn is_empty(directory: PathBuf) -> std::io::Result<bool> {
+    let mut open = vec![directory];
+    let mut count = 0;
+    while let Some(directory) = open.pop() {
+        for entry in std::fs::read_dir(directory)? {
+            let entry = entry?;
+            let found = entry.metadata()?;
+            count += 1;
+            if count > MAX_EMPTY_ENTRIES || found.is_file() && found.len() != 0 {
+                return Ok(false);
+            }
+            open.extend(found.is_dir().then(|| entry.path()));
+        }
+    }
+    Ok(true)
+}
+
+fn too_small(fault: Fault, size: u64) -> Fault {
+    match fault {
+        Fault::Storage(error) if error.is_full() && size != 0 => {
+            Fault::refused(format!("its data does not fit into {} MiB; choose a larger size", size >> 20))
+        }
+        other => other,
+    }
+}

@@ -1,0 +1,261 @@
+//! Fetches the data of one volume from another node: a directory by rsync, an image by its snapshots.
+
+use std::io::Read;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use agent_engine::storage::Error;
+use agent_engine::storage::rsync::{Mirror, Source};
+use agent_engine::volume::{Mark, Stored, VolumeConfig};
+use futures::future::BoxFuture;
+use futures::{FutureExt as _, StreamExt as _};
+use proto::v1::transfer_client::TransferClient;
+use proto::v1::{OpenedVolume, RsyncRequest, SendSnapshotRequest, TransferData, VolumeClaim, WantedVolume};
+use tokio::io::{AsyncWriteExt, DuplexStream, ReadHalf};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::io::ReaderStream;
+use tonic::transport::Channel;
+use tonic::{Code, Response, Streaming};
+
+use super::{ClusterVolumes, Fault, snapshot_name};
+
+/// Begins the name of a file that holds a part of a snapshot's stream. The snapshot, `+` and its parent follow.
+const SPOOL: &str = "spool-";
+
+pub(super) type Client = TransferClient<Channel>;
+
+/// How far a transfer is.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub(super) received: AtomicU64,
+    pub(super) expected: AtomicU64,
+}
+
+impl Progress {
+    pub(super) fn add(&self, bytes: usize) {
+        self.received.fetch_add(bytes as u64, Ordering::Relaxed);
+    }
+}
+
+/// One volume on another node.
+pub(super) struct Remote {
+    pub(super) client: Client,
+    pub(super) claim: VolumeClaim,
+    pub(super) progress: Arc<Progress>,
+}
+
+impl Source for Remote {
+    fn serve(&self, changed_since_ms: u64, stream: DuplexStream) -> BoxFuture<'_, Result<(), Error>> {
+        let bridge = async move {
+            let (reader, mut writer) = tokio::io::split(stream);
+            let first =
+                RsyncRequest { claim: Some(self.claim.clone()), changed_since_ms, ..RsyncRequest::default() };
+            let call = call_rsync(self.client.clone(), first, reader);
+            let relayed = async {
+                let mut answers = call.await?.into_inner();
+                while let Some(answer) = answers.message().await? {
+                    self.progress.add(answer.data.len());
+                    if writer.write_all(&answer.data).await.is_err() {
+                        break;
+                    }
+                }
+                Ok::<_, tonic::Status>(())
+            };
+            let relayed = relayed.await;
+            // rsync waits for this; an error means that it has ended.
+            let _ = writer.shutdown().await;
+            relayed.map_err(|status| match status.code() {
+                Code::FailedPrecondition => Error::Refused(status.message().to_owned()),
+                _ => Error::Interrupted(status.message().to_owned()),
+            })
+        };
+        bridge.boxed()
+    }
+}
+
+fn call_rsync(
+    mut client: Client,
+    first: RsyncRequest,
+    rest: ReadHalf<DuplexStream>,
+) -> BoxFuture<'static, Result<Response<Streaming<TransferData>>, tonic::Status>> {
+    let (sender, requests) = mpsc::channel(4);
+    // It ends with either side.
+    tokio::spawn(async move {
+        let mut pieces = ReaderStream::new(rest);
+        let mut next = Some(first);
+        while let Some(request) = next
+            && sender.send(request).await.is_ok()
+        {
+            next = pieces
+                .next()
+                .await
+                .and_then(Result::ok)
+                .map(|data| RsyncRequest { data, ..RsyncRequest::default() });
+        }
+    });
+    async move { client.rsync(ReceiverStream::new(requests)).await }.boxed()
+}
+
+fn spools(dir: &Path) -> impl Iterator<Item = (String, PathBuf)> + use<> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
+    entries
+        .filter_map(|entry| Some((entry.file_name().to_str()?.strip_prefix(SPOOL)?.to_owned(), entry.path())))
+}
+
+/// Length and checksum of a file; of none, nothing.
+async fn checksum(path: PathBuf) -> (u64, u32) {
+    let read = tokio::task::spawn_blocking(move || {
+        let mut file = std::fs::File::open(path).ok()?;
+        let mut hasher = crc32fast::Hasher::new();
+        let mut buffer = vec![0; 1 << 20];
+        let mut length = 0;
+        loop {
+            match file.read(&mut buffer).ok()? {
+                0 => return Some((length, hasher.finalize())),
+                count => {
+                    hasher.update(&buffer[..count]);
+                    length += count as u64;
+                }
+            }
+        }
+    });
+    read.await.ok().flatten().unwrap_or_default()
+}
+
+impl Remote {
+    /// The stream goes through a file, so that a transfer that breaks off goes on where it was.
+    async fn fetch_snapshot(&self, stored: &Stored, snapshot: &str, parent: &str) -> Result<(), Fault> {
+        let spool = stored.dir.join(format!("{SPOOL}{snapshot}+{parent}"));
+        for (_, stale) in spools(&stored.dir).filter(|(_, path)| *path != spool) {
+            std::fs::remove_file(&stale).map_err(Error::host("delete", &stale))?;
+        }
+        let mut outcome = self.download(&spool, snapshot, parent).await;
+        if outcome.is_ok() {
+            outcome = stored.image.receive(snapshot, &spool).await.map_err(Fault::from);
+        }
+        if !outcome.as_ref().is_err_and(Fault::is_interruption) {
+            // It may never have been created.
+            let _ = tokio::fs::remove_file(&spool).await;
+        }
+        outcome
+    }
+
+    async fn download(&self, spool: &Path, snapshot: &str, parent: &str) -> Result<(), Fault> {
+        let (offset, crc32) = checksum(spool.to_owned()).await;
+        self.progress.received.fetch_add(offset, Ordering::Relaxed);
+        let claim = Some(self.claim.clone());
+        let request = SendSnapshotRequest {
+            claim,
+            snapshot: snapshot.to_owned(),
+            parent: parent.to_owned(),
+            offset,
+            crc32,
+        };
+        let opened = tokio::fs::File::options().create(true).append(true).open(spool).await;
+        let mut file = opened.map_err(Error::host("create", spool))?;
+        let mut pieces = self.client.clone().send_snapshot(request).await?.into_inner();
+        loop {
+            let piece = pieces.message().await;
+            file.flush().await.map_err(Error::host("write", spool))?;
+            match piece {
+                Ok(Some(piece)) => {
+                    self.progress.add(piece.data.len());
+                    file.write_all(&piece.data).await.map_err(Error::host("write", spool))?;
+                }
+                Ok(None) => return Ok(()),
+                Err(status) if status.code() == Code::DataLoss => {
+                    return Err(Fault::Busy(status.message().to_owned()));
+                }
+                Err(status) => return Err(status.into()),
+            }
+        }
+    }
+
+    /// Fetches those of the listed snapshots that are missing here.
+    pub(super) async fn fetch_snapshots(&self, stored: &Stored, opened: &OpenedVolume) -> Result<(), Fault> {
+        if !opened.snapshots.iter().all(|name| snapshot_name::is_valid(name)) || opened.parent.contains('/') {
+            return Err(Fault::refused("the other node named an invalid snapshot"));
+        }
+        let here = stored.image.snapshots().await?;
+        let mut parent = opened.parent.as_str();
+        for snapshot in opened.snapshots.iter().filter(|name| !here.contains(name)) {
+            match self.fetch_snapshot(stored, snapshot, parent).await {
+                // Old versions of btrfs do not find the source of a clone in a snapshot that has come back.
+                Err(Fault::Storage(error @ Error::Tool { .. })) if !parent.is_empty() && !error.is_full() => {
+                    tracing::info!(volume = stored.config.name, %error, "fetching a whole snapshot instead of its difference");
+                    self.fetch_snapshot(stored, snapshot, "").await?;
+                }
+                other => other?,
+            }
+            parent = snapshot;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn fetch_files(
+        &self,
+        mirror: &mut Mirror,
+        opened: &OpenedVolume,
+        is_final: bool,
+    ) -> Result<(), Fault> {
+        Ok(mirror.pass(self, opened.clock_ms, is_final).await?)
+    }
+}
+
+impl ClusterVolumes {
+    pub(super) async fn dial(&self, node_id: &str, address: &str) -> Result<Client, Fault> {
+        let channel =
+            crate::peer::dial(&*self.identity()?, node_id, address).await.map_err(Fault::interrupted)?;
+        Ok(TransferClient::new(channel))
+    }
+
+    /// Says what this node has of a volume.
+    pub(super) async fn wanted(&self, claim: VolumeClaim) -> Result<WantedVolume, Fault> {
+        let mut wanted = WantedVolume::default();
+        if let Some(stored) = self.store().stored(&claim.name).filter(|stored| stored.is_image) {
+            self.store().mount_image(&claim.name).await?;
+            wanted.snapshots = stored.image.snapshots().await?;
+            let mut begun =
+                spools(&stored.dir).filter_map(|(name, _)| Some(name.split_once('+')?.0.to_owned()));
+            // A crash may have left the file of one that is complete.
+            wanted.partial = begun.find(|name| !wanted.snapshots.contains(name)).unwrap_or_default();
+        }
+        Ok(WantedVolume { claim: Some(claim), ..wanted })
+    }
+
+    /// The copy that the data goes into: a directory or an image, as on the other node.
+    pub(super) async fn prepare_copy(&self, opened: &OpenedVolume, mark: Mark) -> Result<Stored, Fault> {
+        let store = self.store();
+        let name = &opened.name;
+        let stored = match store.stored(name) {
+            Some(stored) if stored.mark.is_some_and(|has| has.id == mark.id && has.role == mark.role) => {
+                stored
+            }
+            Some(_) => return Err(Fault::refused(format!("the node has another volume {name}"))),
+            None => {
+                let config = VolumeConfig {
+                    name: name.clone(),
+                    driver: String::new(),
+                    labels: opened.labels.clone().into_iter().collect(),
+                    // Others would have this host mount what another node names.
+                    options: opened.options.clone().into_iter().filter(|(key, _)| key == "size").collect(),
+                    anonymous: opened.anonymous,
+                };
+                store.create_marked(config, mark, opened.filled).await?
+            }
+        };
+        if stored.mark != Some(mark) {
+            store.set_mark(name, Some(mark)).await?;
+        }
+        if opened.size_bytes != 0 && !stored.is_image {
+            stored.image.format(opened.size_bytes).await?;
+            store.switch_to_image(name).await?;
+        } else if opened.size_bytes != 0 {
+            stored.image.delete_subvolumes(&[stored.image.live()]).await?;
+            stored.image.grow(opened.size_bytes).await?;
+        }
+        Ok(store.stored(name).unwrap_or(stored))
+    }
+}

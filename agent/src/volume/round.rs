@@ -1,0 +1,320 @@
+//! The part of a node that keeps a copy, or is the target of a move. The first volume of a group fetches all of it, round by
+//! round.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use agent_engine::image::{PullOptions, Reference};
+use agent_engine::storage::rsync::Mirror;
+use agent_engine::storage::{Error, tool};
+use agent_engine::volume::{Role as MarkRole, Stored};
+use agent_task::volume::{self as rules, Step};
+use proto::v1::volume_assignment::Role;
+use proto::v1::volume_report::Kind;
+use proto::v1::{OpenVolumesRequest, OpenedVolume, PeerNode, VolumeReport};
+
+use super::controllers::report;
+use super::pull::{Client, Remote};
+use super::worker::mark;
+use super::{Assigned, ClusterVolumes, Fault, on_disk, snapshot_name};
+use crate::error::of_service_image;
+
+const RETRY: Duration = Duration::from_millis(500);
+const BUSY_RETRY: Duration = Duration::from_millis(50);
+/// Until a copy that has failed is tried again, at most.
+const FAILED_RETRY: Duration = Duration::from_secs(30);
+/// How long tasks stay stopped for a source that cannot be reached.
+const MAX_SILENCE: Duration = Duration::from_secs(15);
+/// A pass that is quicker is short enough to stop the tasks for.
+const SHORT_PASS: Duration = Duration::from_millis(500);
+const MAX_PASSES: u32 = 8;
+/// The file that says which attempt of a move is complete on this disk. Another pass could only damage it.
+const SYNCED: &str = "synced";
+
+/// What is kept from round to round.
+#[derive(Default)]
+pub(super) struct Puller {
+    /// For which volume and epoch.
+    of: (u64, u64),
+    client: Option<Client>,
+    mirrors: BTreeMap<String, Mirror>,
+    /// The last round of a copy began then.
+    began: Option<Instant>,
+    /// The snapshot that it brought.
+    newest: String,
+    failing_since: Option<Instant>,
+}
+
+fn reports(group: &[Assigned], kind: Kind, fill: impl Fn(&mut VolumeReport)) -> Vec<VolumeReport> {
+    let mut reports: Vec<VolumeReport> = group.iter().map(|assigned| report(assigned, kind)).collect();
+    reports.iter_mut().for_each(fill);
+    reports
+}
+
+fn age_ms(at: Instant) -> u64 {
+    u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
+impl ClusterVolumes {
+    /// One turn; answers when the next one is due.
+    pub(super) async fn pull(&self, assigned: &Assigned, puller: &mut Puller) -> Option<Duration> {
+        let members = assigned.group.iter().filter_map(|name| self.assignment(name));
+        let group: Vec<Assigned> = members.filter(|member| member.role() == Role::Copy).collect();
+        if group.first().is_none_or(|first| first.name != assigned.name) {
+            // It may become the first without a change of its own.
+            return Some(FAILED_RETRY);
+        }
+        if puller.of != (assigned.id, assigned.epoch) {
+            *puller = Puller { of: (assigned.id, assigned.epoch), ..Puller::default() };
+        }
+        let turn = async {
+            match &assigned.r#move {
+                _ if !assigned.is_holder_ready => Ok(self.tell_age(&group, puller).await),
+                None => self.update_copy(&group, puller).await,
+                Some(moving) if moving.is_finishing => self.finish(&group, puller).await.map(|()| None),
+                Some(moving) if moving.is_precopied => Ok(None),
+                Some(_) => self.precopy(&group, puller).await.map(|()| None),
+            }
+        };
+        let outcome = tokio::select! {
+            outcome = Box::pin(turn) => outcome,
+            () = self.changed(assigned, rules::is_same_transfer) => return Some(Duration::ZERO),
+        };
+        match outcome {
+            Ok(pause) => {
+                puller.failing_since = None;
+                pause
+            }
+            Err(Fault::Busy(_)) => Some(BUSY_RETRY),
+            Err(fault) => Some(self.failed(&group, puller, &fault).await),
+        }
+    }
+
+    async fn failed(&self, group: &[Assigned], puller: &mut Puller, fault: &Fault) -> Duration {
+        let first = &group[0];
+        tracing::info!(volume = first.name, %fault, "cannot fetch a volume");
+        puller.client = None;
+        puller.began = None;
+        let is_lasting = puller.failing_since.get_or_insert_with(Instant::now).elapsed() > MAX_SILENCE;
+        let kind = match &first.r#move {
+            _ if fault.is_interruption() && !is_lasting => return RETRY,
+            Some(moving) if fault.is_interruption() && moving.is_finishing => Kind::Interrupted,
+            Some(_) if fault.is_interruption() => return RETRY,
+            Some(_) => Kind::MoveFailed,
+            None => Kind::Copied,
+        };
+        let error = match fault {
+            Fault::Storage(error) if error.is_full() => "the target has no space left".to_owned(),
+            other => other.to_string(),
+        };
+        self.report(reports(group, kind, |report| report.error.clone_from(&error))).await;
+        if kind != Kind::Copied {
+            *puller = Puller::default();
+        }
+        Duration::from_millis(first.copy_interval_ms).clamp(RETRY, FAILED_RETRY)
+    }
+
+    /// An unchanged volume is not reported, so only this node knows how little a failover would lose.
+    async fn tell_age(&self, group: &[Assigned], puller: &Puller) -> Option<Duration> {
+        let at = self
+            .remember(&group[0].name, |memory| memory.current_at)
+            .filter(|_| !puller.newest.is_empty())?;
+        self.tell_copied(group, &puller.newest, at).await;
+        None
+    }
+
+    async fn tell_copied(&self, group: &[Assigned], snapshot: &str, at: Instant) {
+        let fill = |report: &mut VolumeReport| {
+            snapshot.clone_into(&mut report.snapshot);
+            report.age_ms = age_ms(at);
+        };
+        self.report(reports(group, Kind::Copied, fill)).await;
+    }
+
+    async fn update_copy(&self, group: &[Assigned], puller: &mut Puller) -> Result<Option<Duration>, Fault> {
+        let interval = Duration::from_millis(
+            group.iter().map(|member| member.copy_interval_ms).min().unwrap_or_default(),
+        );
+        puller.mirrors.clear();
+        if puller.began.is_none_or(|began| began.elapsed() >= interval) {
+            let began = Instant::now();
+            self.round(group, puller, false).await?;
+            puller.began = Some(began);
+        }
+        Ok(Some(puller.began.map_or(Duration::ZERO, |began| interval.saturating_sub(began.elapsed()))))
+    }
+
+    async fn precopy(&self, group: &[Assigned], puller: &mut Puller) -> Result<(), Fault> {
+        self.fetch_images(group).await?;
+        // What an earlier move has left may have been deleted since.
+        puller.mirrors.retain(|name, _| self.store().stored(name).is_some());
+        let mut before = Duration::MAX;
+        for _ in 0..MAX_PASSES {
+            let began = Instant::now();
+            self.round(group, puller, false).await?;
+            let took = began.elapsed();
+            if took < SHORT_PASS || took > before / 4 * 3 {
+                break;
+            }
+            before = took;
+        }
+        self.report(reports(group, Kind::Precopied, |_| ())).await;
+        Ok(())
+    }
+
+    /// A volume must not go where its tasks cannot follow.
+    async fn fetch_images(&self, group: &[Assigned]) -> Result<(), Fault> {
+        let first = &group[0];
+        let source = [PeerNode {
+            node_id: first.holder_id.clone(),
+            address: first.holder_address.clone(),
+            has_image: true,
+        }];
+        for wanted in group.iter().flat_map(|member| &member.r#move).flat_map(|moving| &moving.images) {
+            let image: Reference =
+                wanted.image.parse().map_err(|error| Fault::refused(format!("{error}")))?;
+            let login = wanted
+                .auth
+                .as_ref()
+                .filter(|auth| auth.registry == image.domain())
+                .map(crate::api::credentials);
+            let options = PullOptions {
+                login,
+                peers: self.0.fetcher.neighbours().among(&source),
+                ..PullOptions::default()
+            };
+            let fetched = Box::pin(self.0.fetcher.ensure(&image, options)).await;
+            fetched.map_err(|error| {
+                Fault::refused(format!("the target cannot get an image: {}", of_service_image(&error)))
+            })?;
+        }
+        Ok(())
+    }
+
+    async fn finish(&self, group: &[Assigned], puller: &mut Puller) -> Result<(), Fault> {
+        let first = &group[0];
+        let attempt = format!("{} {} {}:", first.id, first.epoch, report(first, Kind::Synced).attempt);
+        let note = |stored: Stored| stored.dir.join(SYNCED);
+        let noted =
+            self.store().stored(&first.name).and_then(|stored| std::fs::read_to_string(note(stored)).ok());
+        let snapshot =
+            match noted.as_deref().and_then(|noted| noted.strip_prefix(&attempt)?.strip_suffix('\n')) {
+                Some(snapshot) => snapshot.to_owned(),
+                None => {
+                    let snapshot = self.round(group, puller, true).await?;
+                    let path = self.store().stored(&first.name).map(note).unwrap_or_default();
+                    std::fs::write(&path, format!("{attempt}{snapshot}\n"))
+                        .map_err(Error::host("write", &path))?;
+                    tool::sync(&path).await?;
+                    snapshot
+                }
+            };
+        let fill = |report: &mut VolumeReport| {
+            if self.store().stored(&report.name).is_some_and(|stored| stored.is_image) {
+                report.snapshot.clone_from(&snapshot);
+            }
+        };
+        self.report(reports(group, Kind::Synced, fill)).await;
+        Ok(())
+    }
+
+    /// Brings all volumes to one state of their source, and answers the snapshot that the images have of it.
+    async fn round(&self, group: &[Assigned], puller: &mut Puller, is_final: bool) -> Result<String, Fault> {
+        let first = &group[0];
+        if group.iter().any(|member| {
+            rules::step(on_disk(self.store().stored(&member.name).as_ref()), member) != Step::Done
+        }) {
+            return Err(Fault::Busy(String::new()));
+        }
+        let _permit = if is_final { None } else { self.0.transfers.acquire().await.ok() };
+        let client = match puller.client.clone() {
+            Some(client) => client,
+            None => puller.client.insert(self.dial(&first.holder_id, &first.holder_address).await?).clone(),
+        };
+        let mut request = OpenVolumesRequest::default();
+        for member in group {
+            request.volumes.push(self.wanted(rules::claim(member, is_final)).await?);
+        }
+        let began = Instant::now();
+        let opened = client.clone().open_volumes(request).await?.into_inner().volumes;
+        if !opened.iter().map(|volume| &volume.name).eq(group.iter().map(|member| &member.name)) {
+            return Err(Fault::refused("the other node answered about other volumes"));
+        }
+        for (member, opened) in group.iter().zip(&opened) {
+            let progress = self.remember(&member.name, |memory| Arc::clone(&memory.progress));
+            progress.received.store(0, Ordering::Relaxed);
+            progress.expected.store(opened.expected_bytes, Ordering::Relaxed);
+            let remote = Remote { client: client.clone(), claim: rules::claim(member, is_final), progress };
+            self.using(member, self.fetch(member, opened, &remote, puller, is_final)).await?;
+        }
+        if opened.iter().any(|volume| volume.is_resumed) {
+            return Err(Fault::Busy(String::new()));
+        }
+        puller.newest = opened.iter().find_map(|volume| volume.snapshots.last()).cloned().unwrap_or_default();
+        let mut copies: Vec<Assigned> =
+            group.iter().filter_map(|member| self.assignment(&member.name)).collect();
+        copies.retain(|copy| copy.copy_interval_ms != 0);
+        copies.retain(|copy| {
+            group.iter().any(|member| member.name == copy.name && rules::is_same_part(member, copy))
+        });
+        copies.iter().for_each(|copy| self.remember(&copy.name, |memory| memory.current_at = Some(began)));
+        let is_news = copies.iter().any(|copy| copy.snapshot != puller.newest || !copy.error.is_empty());
+        if is_news && !is_final && !puller.newest.is_empty() {
+            self.tell_copied(&copies, &puller.newest, began).await;
+        }
+        Ok(puller.newest.clone())
+    }
+
+    async fn fetch(
+        &self,
+        assigned: &Assigned,
+        opened: &OpenedVolume,
+        remote: &Remote,
+        puller: &mut Puller,
+        is_final: bool,
+    ) -> Result<(), Fault> {
+        let stored = self.prepare_copy(opened, mark(assigned, MarkRole::Copy)).await?;
+        if !stored.is_image {
+            let mirror = puller
+                .mirrors
+                .entry(assigned.name.clone())
+                .or_insert_with(|| Mirror::new(stored.data.clone()));
+            return remote.fetch_files(mirror, opened, is_final).await;
+        }
+        match remote.fetch_snapshots(&stored, opened).await {
+            Err(Fault::Storage(error)) if error.is_full() => {
+                return self.make_room(assigned, &stored, error).await;
+            }
+            other => other?,
+        }
+        if is_final || opened.is_resumed || opened.snapshots.is_empty() {
+            return Ok(());
+        }
+        let may_be_promoted = |name: &str| {
+            assigned.copy_interval_ms != 0
+                && snapshot_name::label(name).is_none()
+                && rules::copy_keeps(name, &assigned.snapshot)
+        };
+        Ok(stored
+            .image
+            .prune(|name| opened.snapshots.iter().any(|listed| listed == name) || may_be_promoted(name))
+            .await?)
+    }
+
+    /// An image may have no room for a whole snapshot beside the old ones. They go once the controllers no longer count on them.
+    async fn make_room(&self, assigned: &Assigned, stored: &Stored, error: Error) -> Result<(), Fault> {
+        let is_of_image = matches!(error, Error::Tool { .. });
+        if !is_of_image || stored.image.snapshots().await?.is_empty() {
+            return Err(error.into());
+        }
+        self.report(vec![report(assigned, Kind::Copied)]).await;
+        self.changed(assigned, |now, _| !now.snapshot.is_empty()).await;
+        if self.assignment(&assigned.name).is_some_and(|now| rules::is_same_part(&now, assigned)) {
+            stored.image.prune(|_| false).await?;
+            stored.image.reclaim().await?;
+        }
+        Err(Fault::Busy(String::new()))
+    }
+}

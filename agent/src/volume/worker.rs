@@ -1,0 +1,168 @@
+//! The worker of one volume: makes the disk what is assigned, one step at a time, and then plays the node's part.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_engine::volume::{Mark, Role as MarkRole, Stored};
+use agent_task::volume::{self as rules, Step};
+use proto::v1::volume_assignment::Role;
+use proto::v1::volume_report::Kind;
+use proto::v1::{VolumeAssignment, VolumeReport};
+use tracing::{info, warn};
+
+use super::controllers::report;
+use super::round::Puller;
+use super::{ClusterVolumes, Fault, POLL, on_disk};
+
+/// Until a step that has failed is tried again.
+const RETRY: Duration = Duration::from_secs(10);
+/// Characters of a volume's name that stay in the name under which its data is set aside.
+const MAX_KEPT_NAME: usize = 160;
+
+pub(super) fn mark(assigned: &VolumeAssignment, role: MarkRole) -> Mark {
+    Mark { id: assigned.id, epoch: assigned.epoch, role, needs_lease: false }
+}
+
+impl ClusterVolumes {
+    /// Returns when the volume is no longer assigned.
+    pub(super) async fn work(&self, name: &str) {
+        let mut puller = Puller::default();
+        let mut backups = super::backup::Schedule::default();
+        while let Some(assigned) = self.assignment(name) {
+            let outcome = match Box::pin(self.take_steps(&assigned)).await {
+                Ok(()) if assigned.role() == Role::Holder => {
+                    Box::pin(self.hold(&assigned, &mut backups)).await
+                }
+                Ok(()) if assigned.role() == Role::Copy => {
+                    Ok(Box::pin(self.pull(&assigned, &mut puller)).await)
+                }
+                Ok(()) => {
+                    self.report(vec![report(&assigned, Kind::Cleaned)]).await;
+                    Ok(None)
+                }
+                Err(fault) => Err(fault),
+            };
+            let error =
+                outcome.as_ref().err().filter(|fault| !matches!(fault, Fault::Busy(_))).map(Fault::to_string);
+            let known = self.remember(name, |memory| std::mem::replace(&mut memory.error, error.clone()));
+            if let Some(error) = error {
+                if known.as_ref() != Some(&error) {
+                    warn!(volume = name, error, "cannot serve a cluster volume");
+                }
+                self.report(vec![failure(&assigned, error)]).await;
+            }
+            let pause = match outcome {
+                Ok(pause) => pause.unwrap_or(Duration::MAX),
+                Err(Fault::Busy(_)) => 5 * POLL,
+                Err(_) => RETRY,
+            };
+            let is_same = |now: &VolumeAssignment, was: &VolumeAssignment| {
+                VolumeAssignment { error: was.error.clone(), ..now.clone() } == *was
+            };
+            let _ = tokio::time::timeout(pause, self.changed(&assigned, is_same)).await;
+        }
+    }
+
+    async fn take_steps(&self, assigned: &VolumeAssignment) -> Result<(), Fault> {
+        let name = &assigned.name;
+        let next = || rules::step(on_disk(self.store().stored(name).as_ref()), assigned);
+        if next() == Step::Done {
+            return Ok(());
+        }
+        let data = self.remember(name, |memory| Arc::clone(&memory.data));
+        let _alone = data.write().await;
+        loop {
+            let step = next();
+            match (step, self.store().stored(name)) {
+                (Step::Done, _) => return Ok(()),
+                (Step::Refuse(why), _) => return Err(Fault::refused(why)),
+                (Step::Create, _) => tokio::select! {
+                    created = Box::pin(self.create(assigned)) => created?,
+                    () = self.changed(assigned, rules::is_same_part) => return Err(Fault::Busy(String::new())),
+                },
+                (step, Some(stored)) => self.take_step(step, assigned, stored).await?,
+                (_, None) => return Err(Fault::Busy(String::new())),
+            }
+            info!(volume = name, epoch = assigned.epoch, ?step, "a cluster volume took a step");
+        }
+    }
+
+    async fn take_step(&self, step: Step, assigned: &VolumeAssignment, stored: Stored) -> Result<(), Fault> {
+        let name = &assigned.name;
+        let store = self.store();
+        if step == Step::Adopt {
+            return Ok(store.set_mark(name, Some(mark(assigned, MarkRole::Live))).await?);
+        }
+        self.retire(&stored).await?;
+        if stored.is_image && step != Step::Delete && stored.dir.exists() {
+            store.mount_image(name).await?;
+        }
+        match step {
+            Step::Promote => {
+                if stored.is_image {
+                    stored.image.promote(&assigned.snapshot).await?;
+                }
+                let needs_lease = assigned.lease_ms != 0;
+                store.set_mark(name, Some(Mark { needs_lease, ..mark(assigned, MarkRole::Live) })).await?;
+            }
+            Step::Demote => {
+                store.set_mark(name, Some(mark(assigned, MarkRole::Copy))).await?;
+                stored.image.delete_subvolumes(&[stored.image.live()]).await?;
+            }
+            Step::SetAside => self.set_aside(&stored).await?,
+            _ => store.remove_marked(name).await?,
+        }
+        Ok(())
+    }
+
+    /// Lets no container start on live data that is no longer this node's, and waits for those that run.
+    async fn retire(&self, stored: &Stored) -> Result<(), Fault> {
+        let name = &stored.config.name;
+        if let Some(live) = stored.mark.filter(|mark| mark.role == MarkRole::Live) {
+            self.store().set_mark(name, Some(Mark { role: MarkRole::Sealed, ..live })).await?;
+        }
+        self.check_unused(name).await
+    }
+
+    /// Tasks are stopped by the controllers; other containers by nobody.
+    pub(super) async fn check_unused(&self, name: &str) -> Result<(), Fault> {
+        let running = self.0.engine.running_with(name).await;
+        match running.iter().find(|container| container.config.task.is_none()) {
+            Some(other) => {
+                Err(Fault::refused(format!("container {} uses volume {name}; stop it", other.name)))
+            }
+            None if running.is_empty() => Ok(()),
+            None => Err(Fault::Busy(format!("the tasks of volume {name} have not stopped yet"))),
+        }
+    }
+
+    async fn set_aside(&self, stored: &Stored) -> Result<(), Fault> {
+        let name = &stored.config.name;
+        let Some(mark) = stored.mark else { return Ok(()) };
+        // A copy of an earlier volume of that name may be all that is left of it.
+        if mark.role == MarkRole::Copy && stored.dir.exists() {
+            let snapshots = if stored.is_image { stored.image.snapshots().await? } else { Vec::new() };
+            match snapshots.last() {
+                Some(newest) => stored.image.promote(newest).await?,
+                None => return Ok(self.store().remove_marked(name).await?),
+            }
+        }
+        let kept = format!("{name:.MAX_KEPT_NAME$}.kept-{}-{}", mark.id / 1000, mark.epoch);
+        self.store().set_aside(name, &kept).await?;
+        warn!(
+            volume = name,
+            kept, "another node has taken a volume over; what this one had is kept under another name"
+        );
+        Ok(())
+    }
+}
+
+fn failure(assigned: &VolumeAssignment, error: String) -> VolumeReport {
+    let kind = match assigned.role() {
+        Role::Holder => Kind::Held,
+        Role::Copy if assigned.r#move.is_some() => Kind::MoveFailed,
+        Role::Copy => Kind::Copied,
+        Role::Remove => Kind::Cleaned,
+    };
+    VolumeReport { error, ..report(assigned, kind) }
+}

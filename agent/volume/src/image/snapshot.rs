@@ -1,0 +1,210 @@
+//! The snapshots of an image: taking, sending, receiving and promoting them. The image is mounted for all of it.
+
+use std::ffi::OsString;
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use tokio::io::{AsyncBufReadExt, BufReader};
+
+use super::Image;
+use crate::Error;
+use crate::tool::{self, BTRFS, Running};
+
+/// About what one command of a stream takes, without its data.
+const COMMAND_BYTES: u64 = 64;
+
+impl Image {
+    pub(super) fn snapshots_dir(&self) -> PathBuf {
+        self.root().join("snapshots")
+    }
+
+    /// Where a snapshot is.
+    pub fn snapshot_path(&self, name: &str) -> PathBuf {
+        self.snapshots_dir().join(name)
+    }
+
+    /// The names of its complete snapshots, in the order of their names. One whose stream was cut off is still writable.
+    ///
+    /// # Errors
+    /// When btrfs fails.
+    pub async fn snapshots(&self) -> Result<Vec<String>, Error> {
+        let listed = BTRFS.command()?.args(["subvolume", "list", "-r"]).arg(self.root()).output().await?;
+        let names = listed.lines().filter_map(|line| line.split_once(" top level 5 path snapshots/"));
+        let mut names: Vec<String> = names.map(|(_, name)| name.to_owned()).collect();
+        names.sort_unstable();
+        Ok(names)
+    }
+
+    /// Fails if the live data has a subvolume inside it: a snapshot would leave that out, and `btrfs send` not say so.
+    ///
+    /// # Errors
+    /// Names it.
+    pub async fn check_nested(&self) -> Result<(), Error> {
+        let listed = BTRFS.command()?.args(["subvolume", "list", "-o"]).arg(self.live()).output().await?;
+        match listed.lines().next().and_then(|line| line.split_once(" path data/")) {
+            None => Ok(()),
+            Some((_, path)) => Err(Error::Refused(format!(
+                "{path:?} in the volume is a btrfs subvolume, which snapshots leave out; replace it by a directory"
+            ))),
+        }
+    }
+
+    /// Takes a snapshot of the live data.
+    ///
+    /// # Errors
+    /// As [`Image::check_nested`], or when btrfs fails.
+    pub async fn snapshot(&self, name: &str) -> Result<(), Error> {
+        self.snapshot_to(&self.snapshot_path(name)).await
+    }
+
+    /// As [`Image::snapshot`], at any path of the image.
+    ///
+    /// # Errors
+    /// As [`Image::snapshot`].
+    pub async fn snapshot_to(&self, path: &Path) -> Result<(), Error> {
+        self.check_nested().await?;
+        self.clone_subvolume(&["-r"], &self.live(), path).await
+    }
+
+    async fn clone_subvolume(&self, flags: &[&str], from: &Path, to: &Path) -> Result<(), Error> {
+        let run = async || {
+            BTRFS.command()?.args(["subvolume", "snapshot"]).args(flags).arg(from).arg(to).output().await
+        };
+        match run().await {
+            Err(error) if error.is_full() => {
+                self.use_reserve().await?;
+                run().await.map(drop)
+            }
+            other => other.map(drop),
+        }
+    }
+
+    /// Replaces the live data by a writable clone of a snapshot, durably.
+    ///
+    /// # Errors
+    /// When there is no such snapshot, or it is not complete.
+    pub async fn promote(&self, name: &str) -> Result<(), Error> {
+        if !self.snapshots().await?.iter().any(|known| known == name) {
+            return Err(Error::Refused(format!("this node's copy has no complete snapshot {name}")));
+        }
+        self.delete_subvolumes(&[self.live()]).await?;
+        // The call commits its transaction.
+        self.clone_subvolume(&[], &self.snapshot_path(name), &self.live()).await
+    }
+
+    /// Deletes those of these subvolumes that exist.
+    ///
+    /// # Errors
+    /// When btrfs fails, as for one that is being sent.
+    pub async fn delete_subvolumes(&self, paths: &[PathBuf]) -> Result<(), Error> {
+        let found: Vec<&PathBuf> = paths.iter().filter(|path| path.exists()).collect();
+        if !found.is_empty() {
+            BTRFS.command()?.args(["subvolume", "delete"]).args(found).output().await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes all snapshots but those to be kept, and all that are not complete.
+    ///
+    /// # Errors
+    /// When btrfs fails.
+    pub async fn prune(&self, keep: impl Fn(&str) -> bool) -> Result<(), Error> {
+        let mut kept = self.snapshots().await?;
+        kept.retain(|name| keep(name));
+        let dir = self.snapshots_dir();
+        let entries = fs::read_dir(&dir).map_err(Error::host("list", &dir))?.flatten();
+        let surplus = entries.filter(|entry| !kept.iter().any(|name| entry.file_name() == name.as_str()));
+        self.delete_subvolumes(&surplus.map(|entry| entry.path()).collect::<Vec<_>>()).await
+    }
+
+    /// Waits until the space of deleted subvolumes is free again.
+    ///
+    /// # Errors
+    /// When btrfs fails.
+    pub async fn reclaim(&self) -> Result<(), Error> {
+        // The first wakes the thread that frees it.
+        BTRFS.command()?.args(["filesystem", "sync"]).arg(self.root()).output().await?;
+        BTRFS.command()?.args(["subvolume", "sync"]).arg(self.root()).output().await?;
+        tool::sync(&self.root()).await
+    }
+
+    fn send_arguments(&self, name: &str, parent: Option<&str>) -> Vec<OsString> {
+        let parent = parent.into_iter().flat_map(|parent| ["-p".into(), self.snapshot_path(parent).into()]);
+        parent.chain([self.snapshot_path(name).into()]).collect()
+    }
+
+    /// Starts to write a snapshot as a stream, or its difference from `parent`.
+    ///
+    /// # Errors
+    /// When btrfs is missing.
+    pub fn send(&self, name: &str, parent: Option<&str>) -> Result<Running, Error> {
+        BTRFS.command()?.args(["--quiet", "send"]).args(self.send_arguments(name, parent)).spawn()
+    }
+
+    /// About how long that stream would be, in bytes; 0 if nothing has changed.
+    ///
+    /// # Errors
+    /// When btrfs fails.
+    pub async fn difference(&self, name: &str, parent: Option<&str>) -> Result<u64, Error> {
+        let (reader, writer) = std::io::pipe().map_err(Error::host("create a pipe for", &self.dir))?;
+        // `send` dies of SIGPIPE if the reader has left right after the last command.
+        let _open = reader.try_clone().map_err(Error::host("create a pipe for", &self.dir))?;
+        let send = BTRFS.command()?.args(["--quiet", "send", "--no-data"]);
+        let send = send.args(self.send_arguments(name, parent)).stdout(writer).spawn()?;
+        let mut dump = BTRFS.command()?.args(["receive", "--dump"]).stdin(reader).spawn()?;
+        let mut lines = BufReader::new(dump.stdout()).split(b'\n');
+        let mut bytes = 0_u64;
+        while let Some(line) =
+            lines.next_segment().await.map_err(Error::host("compare snapshots in", &self.dir))?
+        {
+            bytes = bytes.saturating_add(command_bytes(&String::from_utf8_lossy(&line)));
+        }
+        tokio::try_join!(biased; send.finish(), dump.finish())?;
+        Ok(bytes)
+    }
+
+    /// Creates the snapshot `name` from a file with its stream, durably.
+    ///
+    /// # Errors
+    /// When the stream is damaged, its parent is missing, or the image is full.
+    pub async fn receive(&self, name: &str, stream: &Path) -> Result<(), Error> {
+        match self.receive_once(name, stream).await {
+            Err(error) if error.is_full() => {
+                self.use_reserve().await?;
+                self.reclaim().await?;
+                self.receive_once(name, stream).await?;
+            }
+            other => other?,
+        }
+        if !self.snapshots().await?.iter().any(|known| known == name) {
+            return Err(Error::Refused(format!("the stream did not hold all of snapshot {name}")));
+        }
+        tool::sync(&self.root()).await
+    }
+
+    async fn receive_once(&self, name: &str, stream: &Path) -> Result<(), Error> {
+        let file = File::open(stream).map_err(Error::host("open", stream))?;
+        let partial = [self.snapshot_path(name)];
+        self.delete_subvolumes(&partial).await?;
+        // The stream names paths, and comes from another node.
+        let receive = BTRFS.supervised()?.args(["--quiet", "receive", "--chroot"]).arg(self.snapshots_dir());
+        let received = receive.stdin(file).stdout(Stdio::null()).spawn()?.finish().await;
+        if received.is_err() {
+            self.delete_subvolumes(&partial).await?;
+        }
+        received
+    }
+}
+
+/// What a line of `btrfs receive --dump` stands for.
+fn command_bytes(line: &str) -> u64 {
+    match line.split_once(' ').map(|(command, _)| command) {
+        Some("snapshot") => 0,
+        Some("update_extent") => {
+            let length = line.rsplit_once(" len=").and_then(|(_, length)| length.trim().parse::<u64>().ok());
+            length.unwrap_or_default().saturating_add(COMMAND_BYTES)
+        }
+        _ => COMMAND_BYTES,
+    }
+}

@@ -1,0 +1,168 @@
+//! Images on the real kernel. Each test is a way in which a plain btrfs on a loop device loses data or gets stuck.
+
+use std::io::Write;
+use std::process::Command;
+
+use super::*;
+
+const SIZE: u64 = 256 << 20;
+
+/// An image that is unmounted when the test ends.
+struct Scratch {
+    image: Image,
+    dir: tempfile::TempDir,
+}
+
+impl Scratch {
+    async fn new() -> Self {
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+        let image = Image::at(dir.path());
+        image.format(SIZE).await.unwrap();
+        Self { image, dir }
+    }
+
+    async fn live() -> Self {
+        let scratch = Self::new().await;
+        scratch.image.create_live().await.unwrap();
+        scratch
+    }
+
+    fn sh(&self, script: &str) -> String {
+        let output =
+            Command::new("sh").args(["-ec", script]).current_dir(self.image.live()).output().unwrap();
+        assert!(output.status.success(), "{script}: {}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    async fn stream(&self, name: &str, parent: Option<&str>) -> PathBuf {
+        let path = self.dir.path().join("stream");
+        let mut send = self.image.send(name, parent).unwrap();
+        let mut file = tokio::fs::File::create(&path).await.unwrap();
+        tokio::io::copy(&mut send.stdout(), &mut file).await.unwrap();
+        send.finish().await.unwrap();
+        path
+    }
+
+    async fn send_to(&self, other: &Self, name: &str, parent: Option<&str>) -> Result<(), Error> {
+        other.image.receive(name, &self.stream(name, parent).await).await
+    }
+}
+
+impl Drop for Scratch {
+    fn drop(&mut self) {
+        for path in [&self.image.root(), self.dir.path()] {
+            let _ = rustix::mount::unmount(path, UnmountFlags::DETACH);
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_driver_passes_the_suite() {
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    crate::suite::run(&ImageDriver { size: SIZE }, &Spec { dir: dir.path().join("v"), ..Spec::default() })
+        .await;
+}
+
+#[tokio::test]
+async fn the_file_stays_allocated_through_fstrim_and_growth() {
+    let scratch = Scratch::live().await;
+    let allocated = || fs::metadata(scratch.image.file()).unwrap().blocks() * 512;
+    scratch.sh("head -c 20M /dev/urandom >f; sync -f .; rm f; sync -f .; fstrim . || true");
+    assert!(allocated() >= SIZE, "{}", allocated());
+    scratch.image.grow(2 * SIZE).await.unwrap();
+    assert!(allocated() >= 2 * SIZE, "{}", allocated());
+    scratch.sh("fallocate -l 300M f");
+    let error = scratch.image.grow(1 << 43).await.unwrap_err();
+    assert!(error.to_string().contains("no room"), "{error}");
+    assert_eq!(scratch.image.size(), Some(2 * SIZE));
+}
+
+#[tokio::test]
+async fn a_volume_keeps_working_when_the_disk_of_its_host_is_full() {
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    rustix::mount::mount("tmpfs", dir.path(), "tmpfs", MountFlags::empty(), c"size=400m").unwrap();
+    let scratch = Scratch { image: Image::at(dir.path()), dir };
+    let error = scratch.image.format(2 * SIZE).await.unwrap_err();
+    assert!(error.to_string().contains("no room"), "{error}");
+    scratch.image.format(SIZE).await.unwrap();
+    scratch.image.create_live().await.unwrap();
+    let mut filler = File::create(scratch.dir.path().join("filler")).unwrap();
+    while filler.write_all(&[7; 1 << 16]).is_ok() {}
+    scratch.sh("dd if=/dev/zero of=f bs=1M count=150 conv=fsync");
+}
+
+#[tokio::test]
+async fn a_full_volume_can_still_be_snapshotted_and_sent() {
+    let source = Scratch::live().await;
+    let mut file = File::create(source.image.live().join("filler")).unwrap();
+    while file.write_all(&[7; 1 << 16]).is_ok() {}
+    tool::sync(&source.image.root()).await.unwrap();
+    let length = file.metadata().unwrap().len();
+    assert!(length < SIZE && source.image.used().unwrap() > SIZE / 100 * 95, "{length}");
+    source.image.snapshot("1").await.unwrap();
+    let target = Scratch::new().await;
+    source.send_to(&target, "1", None).await.unwrap();
+    assert_eq!(fs::metadata(target.image.snapshot_path("1").join("filler")).unwrap().len(), length);
+}
+
+#[tokio::test]
+async fn overwrites_do_not_fill_a_volume_that_has_room_for_twice_its_data() {
+    let scratch = Scratch::live().await;
+    scratch
+        .sh("for i in 1 2 3 4; do dd if=/dev/zero of=f bs=1M count=90 conv=notrunc,fsync; sync -f .; done");
+}
+
+#[tokio::test]
+async fn a_nested_subvolume_is_refused_and_not_left_out() {
+    let scratch = Scratch::live().await;
+    scratch.sh("btrfs subvolume create inner");
+    let error = scratch.image.snapshot("1").await.unwrap_err();
+    assert!(error.to_string().contains("\"inner\""), "{error}");
+}
+
+#[tokio::test]
+async fn a_cut_stream_is_never_promoted() {
+    let source = Scratch::live().await;
+    source.sh("head -c 4M /dev/urandom >f");
+    source.image.snapshot("1").await.unwrap();
+    let stream = source.stream("1", None).await;
+    File::options().write(true).open(&stream).unwrap().set_len(1 << 20).unwrap();
+    let target = Scratch::new().await;
+    assert!(target.image.receive("1", &stream).await.is_err());
+    // As a receiver leaves it that is killed.
+    BTRFS
+        .command()
+        .unwrap()
+        .args(["subvolume", "create"])
+        .arg(target.image.snapshot_path("1"))
+        .output()
+        .await
+        .unwrap();
+    assert!(target.image.promote("1").await.is_err() && !target.image.live().exists());
+    target.image.prune(|_| true).await.unwrap();
+    assert!(!target.image.snapshot_path("1").exists());
+}
+
+#[tokio::test]
+async fn metadata_arrives_and_reflinked_data_finds_its_way_back() {
+    let first = Scratch::live().await;
+    first.sh(crate::rsync::tests::ODD_FILES);
+    first.sh("head -c 4M /dev/urandom >original");
+    first.image.snapshot("1").await.unwrap();
+    first.image.snapshot("2").await.unwrap();
+    assert_eq!(first.image.difference("2", Some("1")).await.unwrap(), 0);
+    let second = Scratch::new().await;
+    first.send_to(&second, "1", None).await.unwrap();
+    second.image.promote("1").await.unwrap();
+    assert_eq!(second.sh(crate::rsync::tests::DESCRIBE), first.sh(crate::rsync::tests::DESCRIBE));
+
+    second.sh("cp --reflink=always original clone; head -c 1M /dev/urandom >new");
+    second.image.snapshot("3").await.unwrap();
+    assert!((1 << 20..2 << 20).contains(&second.image.difference("3", Some("1")).await.unwrap()));
+    // btrfs-progs before 6.3 do not find the source of the clone; a whole stream always works.
+    if second.send_to(&first, "3", Some("1")).await.is_err() {
+        second.send_to(&first, "3", None).await.unwrap();
+    }
+    first.image.promote("3").await.unwrap();
+    first.sh("cmp original clone");
+}

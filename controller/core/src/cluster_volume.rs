@@ -1,0 +1,243 @@
+//! Volumes that the cluster owns, and what the leader decides about them.
+//!
+//! ```text
+//! move:      Copying ──► Precopied ──► Finishing ──► the target holds it, in the next epoch
+//!               ▲  the tasks run          │ the tasks are stopped
+//!               └──── a node was lost ────┘
+//! failover:  the holder is lost ──► fence: no more leases ──► the last lease ends ──► a copy holds it
+//! ```
+//!
+//! Volumes that the same tasks mount form a [`group`]: they move, are copied and fail over together.
+
+mod copies;
+pub mod failover;
+pub mod group;
+pub mod moves;
+pub mod problems;
+
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+use container_spec::mount::{Kind, cluster::Options};
+
+pub(crate) use self::failover::Fences;
+use self::group::Groups;
+use crate::{
+    command::{Change, VolumeChange},
+    ids::NodeId,
+    object::{
+        Availability, Node, Service, Task, TaskSpec,
+        cluster_volume::{ClusterVolume, Pending},
+    },
+    reconcile::Outcome,
+    state::State,
+    time::Timestamp,
+    volume::{self, Source},
+};
+
+/// The first generation of controllers and agents that knows cluster volumes.
+pub const GENERATION: u32 = 8;
+
+/// What a node is to a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It has the live data.
+    Holder,
+    /// It keeps a copy, or a move leads to it.
+    Copy,
+    /// It is to get rid of its data.
+    Remove,
+}
+
+/// What a node has to do about a volume; `None`: leave its data alone.
+#[must_use]
+pub fn role(volume: &ClusterVolume, node: &NodeId) -> Option<Role> {
+    if volume.holder.as_ref() == Some(node) {
+        return Some(Role::Holder);
+    }
+    let copy = volume.copies.get(node)?;
+    if copy.is_wanted || volume.moving.as_ref().is_some_and(|moving| moving.to == *node) {
+        return Some(Role::Copy);
+    }
+    // The source of a move keeps its data until the target has confirmed that it can use its own.
+    (copy.handed_over == 0 || volume.pending.is_none()).then_some(Role::Remove)
+}
+
+/// How long a node may use a volume from the moment it asked. The State must be the newest.
+#[must_use]
+pub fn lease(state: &State, node: &NodeId, name: &str, id: u64, epoch: u64) -> Option<Duration> {
+    let volume = state.cluster_volume(name).filter(|volume| volume.id == id && volume.epoch == epoch)?;
+    let is_entitled = volume.holder.as_ref() == Some(node) && volume.fence.is_none();
+    volume.options.failover.as_ref().filter(|_| is_entitled).map(|failover| failover.lease)
+}
+
+fn may_mean_one(source: &Source<'_>) -> bool {
+    source.mount.kind == Kind::Volume && !source.mount.volume.per_node
+}
+
+/// The cluster volumes that a slot mounts, whatever driver its mounts name.
+pub fn of_slot<'a>(
+    state: &'a State,
+    spec: &'a TaskSpec,
+    slot: u32,
+) -> impl Iterator<Item = &'a Arc<ClusterVolume>> {
+    let has_any = !state.cluster_volumes.is_empty();
+    let named = volume::sources(&spec.service_name, &spec.options, slot).take_while(move |_| has_any);
+    let named = named.filter(may_mean_one).map(|source| source.name);
+    let anonymous = has_any.then(|| state.slot_volumes(&spec.service_name, slot)).into_iter().flatten();
+    named.chain(anonymous.map(|record| record.name.clone())).filter_map(|name| state.cluster_volume(&name))
+}
+
+fn mounts(task: &Task, name: &str) -> bool {
+    task.slot_volumes.iter().any(|own| own == name)
+        || volume::sources_of(task).any(|source| source.mount.kind == Kind::Volume && source.name == name)
+}
+
+/// The tasks that mount or mounted a volume of this name, on whatever node.
+pub fn tasks_with<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Arc<Task>> {
+    state.tasks().filter(move |task| mounts(task, name))
+}
+
+/// The names of the services that mount a volume of this name.
+#[must_use]
+pub fn services_with(state: &State, name: &str) -> Vec<String> {
+    let names = services_mounting(state, name).map(|service| service.spec.name.clone());
+    names.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The services that mount a volume of this name.
+pub fn services_mounting<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
+    let slots =
+        state.volumes().filter(|record| record.name == name).filter_map(|record| record.slot.as_ref());
+    let owners: Vec<&String> = slots.map(|(service, _)| service).collect();
+    state.services().filter(move |service| {
+        owners.contains(&&service.spec.name)
+            || volume::group::all_sources(&service.spec)
+                .any(|source| may_mean_one(&source) && source.name == name)
+    })
+}
+
+/// Why a name cannot come to mean the volume on this node everywhere: some task would lose its own data by it.
+pub(crate) fn name_obstacle(state: &State, name: &str, node: &NodeId) -> Option<String> {
+    let is_elsewhere = |record: &&Arc<crate::Volume>| record.name == name && !record.nodes.keys().eq([node]);
+    if let Some(record) = state.volumes().find(is_elsewhere) {
+        return Some(format!("stack {} has a volume {name} on another node", record.stack));
+    }
+    let is_global =
+        |task: &Task| state.service(&task.service).is_some_and(|service| service.spec.mode.is_global());
+    let mut others = tasks_with(state, name).filter(|task| task.holds_resources());
+    let other = others.find(|task| task.node != Some(*node) || is_global(task))?;
+    Some(format!("service {} has a volume {name} of its own on each node", other.spec.service_name))
+}
+
+/// The records that a task's volumes of the driver `cluster` lack when it is placed on this node.
+pub(crate) fn claims(state: &State, task: &Task, node: &Node) -> Vec<VolumeChange> {
+    let mut sources: Vec<Source<'_>> =
+        volume::sources_of(task).filter(|source| source.mount.is_of_cluster()).collect();
+    sources.retain(|source| state.cluster_volume(&source.name).is_none());
+    sources.sort_by(|one, other| one.name.cmp(&other.name));
+    sources.dedup_by(|one, other| one.name == other.name);
+    let stack = state.stack_of(&task.spec.container);
+    let claim = |source: Source<'_>| {
+        let known = stack.and_then(|stack| volume::locate(state, &stack.name, &source.name));
+        VolumeChange::Create {
+            node: node.id,
+            labels: source.mount.volume.labels.clone(),
+            options: Options::parse(&source.mount.volume.options).unwrap_or_default(),
+            pending: if known.is_some_and(|known| !known.is_new) { Pending::Adopt } else { Pending::Claim },
+            name: source.name,
+        }
+    };
+    sources.into_iter().map(claim).collect()
+}
+
+/// Whether the cluster volumes of a task let it be placed on this node now.
+pub(crate) fn admit(state: &State, task: &Task, node: &NodeId) -> bool {
+    let is_known =
+        |source: Source<'_>| !source.mount.is_of_cluster() || state.cluster_volume(&source.name).is_some();
+    let is_global = state.service(&task.service).is_some_and(|service| service.spec.mode.is_global());
+    is_global
+        || volume::sources_of(task).all(is_known)
+            && of_slot(state, &task.spec, task.slot)
+                .all(|volume| volume.holder == Some(*node) && !volume.is_finishing())
+}
+
+/// Whether a task has to stop: a volume of it is being moved, or is elsewhere by now.
+pub(crate) fn evicts(state: &State, task: &Task) -> bool {
+    task.node.is_some()
+        && of_slot(state, &task.spec, task.slot)
+            .any(|volume| volume.is_finishing() || volume.holder != task.node)
+}
+
+/// The drained node on which a task may still run, because its volumes have yet to leave it.
+pub(crate) fn drained_holder<'a>(state: &'a State, task: &'a Task) -> Option<&'a Arc<Node>> {
+    let is_leaving = |volume: &&Arc<ClusterVolume>| {
+        volume.moving.is_some() || volume.move_failure.as_ref().is_some_and(|failure| failure.is_drain)
+    };
+    let holder = state.node(&of_slot(state, &task.spec, task.slot).find(is_leaving)?.holder?)?;
+    let is_job = state.service(&task.service).is_none_or(|service| service.spec.mode.is_job());
+    (holder.is_ready() && holder.availability == Availability::Drain && !is_job).then_some(holder)
+}
+
+/// Why a node cannot have cluster volumes.
+pub(crate) fn version_obstacle(node: &Node) -> Option<String> {
+    let is_old = node.description.agent_generation < GENERATION;
+    is_old
+        .then(|| format!("the agent of node {} is too old for cluster volumes; upgrade it first", node.name))
+}
+
+/// Decides about all cluster volumes, and about those of stacks on drained nodes.
+pub(crate) fn plan(state: &State, fences: &mut Fences, now: Timestamp) -> Outcome {
+    let mut outcome = Outcome::default();
+    fences.follow(state, now);
+    let has_drained = || state.nodes().any(|node| node.availability == Availability::Drain);
+    if !state.records_cluster_volumes() || state.cluster_volumes.is_empty() && !has_drained() {
+        return outcome;
+    }
+    let groups = Groups::of(state);
+    let mut changes = declarations(state);
+    changes.extend(
+        state
+            .cluster_volumes()
+            .filter(|volume| is_stillborn(state, volume))
+            .map(|volume| VolumeChange::Remove { name: volume.name.clone() }),
+    );
+    failover::plan(state, &groups, fences, now, &mut changes, &mut outcome);
+    moves::advance(state, &groups, now, &mut changes, &mut outcome);
+    moves::drain(state, &groups, now, &mut changes, &mut outcome);
+    copies::plan(state, &groups, now, &mut changes, &mut outcome);
+    outcome.changes = changes.into_iter().map(|change| Change::Volume(Box::new(change))).collect();
+    outcome
+}
+
+/// Whether the node that the scheduler chose for a new volume cannot create it, so that the next task may try another.
+fn is_stillborn(state: &State, volume: &ClusterVolume) -> bool {
+    volume.pending == Some(Pending::Claim)
+        && failover::is_lost(state, volume)
+        && !tasks_with(state, &volume.name).any(|task| task.holds_resources())
+}
+
+/// Brings the options of volumes up to date with the services that declare them. Of several, the first by name counts.
+fn declarations(state: &State) -> Vec<VolumeChange> {
+    let declares =
+        |service: &&Arc<Service>| service.spec.options.mounts.iter().any(|mount| mount.is_of_cluster());
+    let mut services: Vec<&Arc<Service>> = state.services().filter(declares).collect();
+    services.sort_by_key(|service| &service.spec.name);
+    let mut seen = BTreeSet::new();
+    let mut changes = Vec::new();
+    for source in services.into_iter().flat_map(|service| volume::group::all_sources(&service.spec)) {
+        let mount = source.mount;
+        // Outside of stacks, a mount without options means the volume as it is.
+        let is_bare =
+            mount.volume.options.is_empty() && !mount.volume.labels.contains_key(crate::STACK_LABEL);
+        let Some(volume) = state.cluster_volume(&source.name).filter(|_| mount.is_of_cluster() && !is_bare)
+        else {
+            continue;
+        };
+        let Ok(options) = Options::parse(&mount.volume.options) else { continue };
+        let options = Options { size: options.size.max(volume.options.size), ..options };
+        if seen.insert(&volume.name) && options != volume.options {
+            changes.push(VolumeChange::Configure { name: source.name, options });
+        }
+    }
+    changes
+}

@@ -1,0 +1,200 @@
+//! What people, the leader and agents change of cluster volumes. How each is checked: `apply/cluster_volume.rs`.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use container_spec::mount::cluster::Options;
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    ids::NodeId,
+    object::cluster_volume::{MoveLimits, Pending},
+};
+
+/// One change. That of a move, named by any of its volumes, changes all of them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeChange {
+    /// Gives a name to a volume on a node.
+    Create {
+        /// Its name.
+        name: String,
+        /// Its holder.
+        node: NodeId,
+        /// Free text by key.
+        labels: BTreeMap<String, String>,
+        /// What is asked of it.
+        options: Options,
+        /// Where its data comes from.
+        pending: Pending,
+    },
+    /// Declares the data of a node to be that of a volume whose holder is gone or lacks it.
+    Relocate {
+        /// The volume.
+        name: String,
+        /// Its new holder.
+        node: NodeId,
+    },
+    /// Replaces the options. The size never shrinks.
+    Configure {
+        /// The volume.
+        name: String,
+        /// All of them.
+        options: Options,
+    },
+    /// Says which volumes are copied together with one, and to which nodes.
+    PlaceCopies {
+        /// The volume.
+        name: String,
+        /// It, and the others.
+        group: Vec<String>,
+        /// All that are to have a copy.
+        nodes: Vec<NodeId>,
+    },
+    /// Has the holder of an anonymous volume say whether it is empty. It becomes a cluster volume.
+    CheckEmpty {
+        /// The volume.
+        name: String,
+        /// Where it is.
+        node: NodeId,
+        /// How often; zero: no longer.
+        every: Duration,
+    },
+    /// Starts a move. Volumes of stacks become cluster volumes.
+    StartMove {
+        /// Those that move together.
+        volumes: Vec<String>,
+        /// Where they are.
+        from: NodeId,
+        /// The target.
+        to: NodeId,
+        /// What it may cost.
+        limits: MoveLimits,
+        /// A drain asks for it.
+        is_drain: bool,
+    },
+    /// Has the tasks stopped, and the rest copied.
+    FinishMove {
+        /// One of its volumes.
+        name: String,
+        /// As it was seen.
+        attempt: u64,
+    },
+    /// Lets the tasks run on the source again, and goes on copying.
+    InterruptMove {
+        /// One of its volumes.
+        name: String,
+        /// As it was seen.
+        attempt: u64,
+    },
+    /// Gives a move up.
+    AbortMove {
+        /// One of its volumes.
+        name: String,
+        /// As it was seen.
+        attempt: u64,
+        /// Why.
+        reason: String,
+    },
+    /// Forgets why a drain could not move a volume.
+    ClearMoveFailure {
+        /// The volume.
+        name: String,
+    },
+    /// Starts a failover: the holder gets no more leases.
+    Fence {
+        /// Those that fail over together.
+        volumes: Vec<String>,
+        /// Their holder.
+        from: NodeId,
+        /// The copy that somebody chose.
+        to: Option<NodeId>,
+    },
+    /// Calls a failover off.
+    Unfence {
+        /// The volume.
+        name: String,
+    },
+    /// Makes a copy the live data.
+    FailOver {
+        /// Each with the number of its fence.
+        volumes: Vec<(String, u64)>,
+        /// The node with the copies.
+        to: NodeId,
+    },
+    /// Has all data of a volume deleted.
+    Remove {
+        /// The volume.
+        name: String,
+    },
+    /// What one agent says.
+    Report {
+        /// Who.
+        node: NodeId,
+        /// They take effect together.
+        reports: Vec<VolumeReport>,
+    },
+}
+
+/// What an agent says of one volume. It counts only for the ID and epoch that it names.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VolumeReport {
+    /// The volume.
+    pub name: String,
+    /// As it was assigned.
+    pub id: u64,
+    /// As it was assigned.
+    pub epoch: u64,
+    /// What happened.
+    pub news: VolumeNews,
+    /// Why it did not; empty if it did.
+    pub error: String,
+}
+
+/// What happened to a volume on a node.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum VolumeNews {
+    /// The holder has the live data, as these options ask.
+    Held {
+        /// Of the options.
+        revision: u64,
+    },
+    /// A copy has a snapshot on its disk.
+    Copied {
+        /// Which; empty if it has to start again.
+        snapshot: String,
+        /// How long ago that was the current state.
+        age: Duration,
+    },
+    /// The node has no data of it any more.
+    Cleaned,
+    /// The target of a move has nearly all data.
+    Precopied {
+        /// Of the move.
+        attempt: u64,
+    },
+    /// It has all data on its disk.
+    Synced {
+        /// Of the move.
+        attempt: u64,
+        /// Which has it; empty for a directory.
+        snapshot: String,
+    },
+    /// It has lost the source while the tasks were stopped.
+    Interrupted {
+        /// Of the move.
+        attempt: u64,
+    },
+    /// It cannot take the volume.
+    MoveFailed {
+        /// Of the move.
+        attempt: u64,
+    },
+    /// The holder has made a backup.
+    BackedUp,
+    /// The holder has looked for data in it.
+    Checked {
+        /// It has found none.
+        is_empty: bool,
+    },
+}

@@ -1,0 +1,219 @@
+//! The ClusterVolumes service. Each change is one command; the leader and the nodes carry it out afterwards.
+
+pub(super) mod check;
+mod create;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use container_spec::mount::cluster::{MAX_SIZE, Options};
+use controller_core::cluster_volume::group::{Group, Groups};
+use controller_core::cluster_volume::{failover, moves};
+use controller_core::command::VolumeChange;
+use controller_core::object::cluster_volume::{ClusterVolume, MoveLimits};
+use controller_core::{Command, NodeId, State, try_apply};
+use proto::v1::{self, cluster_volumes_server::ClusterVolumes};
+use tonic::{Request, Response, Status};
+
+use super::node::find as find_node;
+use crate::caller::Caller;
+use crate::clock::clock;
+use crate::context::Context;
+use crate::convert::{self, cluster_volume::milliseconds};
+use crate::error::ApiError;
+
+/// Serves the ClusterVolumes service.
+#[derive(Clone, Debug)]
+pub(crate) struct ClusterVolumesApi(pub(crate) Context);
+
+#[tonic::async_trait]
+impl ClusterVolumes for ClusterVolumesApi {
+    async fn list_cluster_volumes(
+        &self,
+        _: Request<v1::ListClusterVolumesRequest>,
+    ) -> Result<Response<v1::ListClusterVolumesResponse>, Status> {
+        let state = self.0.store.state();
+        let groups = Groups::of(&state);
+        let all = state.cluster_volumes().chain(state.removed_cluster_volumes());
+        let volumes =
+            all.map(|volume| convert::cluster_volume::shown(&state, &groups, volume, clock())).collect();
+        Ok(Response::new(v1::ListClusterVolumesResponse { volumes }))
+    }
+
+    async fn create_cluster_volume(
+        &self,
+        request: Request<v1::CreateClusterVolumeRequest>,
+    ) -> Result<Response<v1::CreateClusterVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let change = create::create(&self.0, request.into_inner()).await?;
+        self.change(&caller, change).await?;
+        Ok(Response::new(v1::CreateClusterVolumeResponse {}))
+    }
+
+    async fn adopt_volume(
+        &self,
+        request: Request<v1::AdoptVolumeRequest>,
+    ) -> Result<Response<v1::AdoptVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let change = create::adopt(&self.0, request.into_inner()).await?;
+        self.change(&caller, change).await?;
+        Ok(Response::new(v1::AdoptVolumeResponse {}))
+    }
+
+    async fn move_volume(
+        &self,
+        request: Request<v1::MoveVolumeRequest>,
+    ) -> Result<Response<v1::MoveVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let request = request.into_inner();
+        let name = &request.name;
+        let state = self.0.store.state();
+        let group = group_of(&state, name)?;
+        let to = find_node(&state, &request.to)?;
+        let max_pause = (request.max_pause_ms != 0).then(|| Duration::from_millis(request.max_pause_ms));
+        let change = moves::start(&state, &group, to, MoveLimits { rate: request.rate, max_pause });
+        let change =
+            change.map_err(|why| ApiError::Precondition(format!("cannot move volume {name}: {why}")))?;
+        self.change_unless(request.dry_run, &caller, change).await?;
+        let from = node_name(&state, &group.node);
+        Ok(Response::new(v1::MoveVolumeResponse { volumes: group.names, from, to: to.name.clone() }))
+    }
+
+    async fn cancel_volume_move(
+        &self,
+        request: Request<v1::CancelVolumeMoveRequest>,
+    ) -> Result<Response<v1::CancelVolumeMoveResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let name = request.into_inner().name;
+        let attempt = find(&self.0.store.state(), &name)?.moving.as_ref().map_or(0, |moving| moving.attempt);
+        self.change(
+            &caller,
+            VolumeChange::AbortMove { name, attempt, reason: "it was cancelled".to_owned() },
+        )
+        .await?;
+        Ok(Response::new(v1::CancelVolumeMoveResponse {}))
+    }
+
+    async fn fail_over_volume(
+        &self,
+        request: Request<v1::FailOverVolumeRequest>,
+    ) -> Result<Response<v1::FailOverVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let request = request.into_inner();
+        let name = &request.name;
+        let state = self.0.store.state();
+        let from = find(&state, name)?.holder_name.clone();
+        let group = group_of(&state, name)?;
+        let to = (!request.to.is_empty()).then(|| find_node(&state, &request.to)).transpose()?;
+        let best = failover::best(&state, &group, to.map(|node| node.id), clock());
+        let best =
+            best.map_err(|why| ApiError::Precondition(format!("cannot fail volume {name} over: {why}")))?;
+        let change =
+            VolumeChange::Fence { volumes: group.names.clone(), from: group.node, to: Some(best.to.id) };
+        self.change_unless(request.dry_run, &caller, change).await?;
+        Ok(Response::new(v1::FailOverVolumeResponse {
+            volumes: failover::needed(&state, &group).cloned().collect(),
+            from,
+            to: best.to.name.clone(),
+            as_of_ms: best.as_of.0,
+            loss_ms: milliseconds(best.loss),
+            wait_ms: milliseconds(best.wait),
+        }))
+    }
+
+    async fn resize_cluster_volume(
+        &self,
+        request: Request<v1::ResizeClusterVolumeRequest>,
+    ) -> Result<Response<v1::ResizeClusterVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let v1::ResizeClusterVolumeRequest { name, size_bytes } = request.into_inner();
+        let state = self.0.store.state();
+        let volume = find(&state, &name)?;
+        let holder = volume.holder.and_then(|holder| state.node(&holder));
+        let holder = holder.ok_or_else(|| ApiError::not_found("node", &volume.holder_name))?;
+        if size_bytes > MAX_SIZE {
+            return Err(Status::invalid_argument("size_bytes: the maximum is 1024t"));
+        }
+        // The node first: if its disk has no room, the volume stays as it was.
+        let grow = v1::GrowVolumeRequest { name: name.clone(), size_bytes };
+        check::ask(&self.0, holder, async |mut node| node.grow_volume(grow).await).await?;
+        let options =
+            Options { size: Some(size_bytes), ..find(&self.0.store.state(), &name)?.options.clone() };
+        self.change(&caller, VolumeChange::Configure { name, options }).await?;
+        Ok(Response::new(v1::ResizeClusterVolumeResponse {}))
+    }
+
+    async fn remove_cluster_volume(
+        &self,
+        request: Request<v1::RemoveClusterVolumeRequest>,
+    ) -> Result<Response<v1::RemoveClusterVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        self.change(&caller, VolumeChange::Remove { name: request.into_inner().name }).await?;
+        Ok(Response::new(v1::RemoveClusterVolumeResponse {}))
+    }
+}
+
+impl ClusterVolumesApi {
+    async fn change(&self, caller: &Caller, change: VolumeChange) -> Result<(), ApiError> {
+        self.change_unless(false, caller, change).await
+    }
+
+    /// A dry run is refused like the real one.
+    async fn change_unless(
+        &self,
+        dry_run: bool,
+        caller: &Caller,
+        change: VolumeChange,
+    ) -> Result<(), ApiError> {
+        let command = Command::ChangeVolume { change: Box::new(change), at: clock() };
+        if dry_run {
+            try_apply(&mut self.0.store.state(), &command)?;
+        } else {
+            self.0.store.propose_as(caller, command).await?;
+        }
+        Ok(())
+    }
+}
+
+fn find<'a>(state: &'a State, name: &str) -> Result<&'a Arc<ClusterVolume>, ApiError> {
+    state.cluster_volume(name).ok_or_else(|| ApiError::not_found("cluster volume", name))
+}
+
+fn node_name(state: &State, id: &NodeId) -> String {
+    state.node(id).map(|node| node.name.clone()).unwrap_or_default()
+}
+
+fn group_of<'a>(state: &'a State, name: &str) -> Result<Group<'a>, Status> {
+    moves::group_of(state, &Groups::of(state), name).map_err(|why| match why {
+        Some(why) => Status::failed_precondition(why),
+        None => Status::not_found(format!(
+            "the cluster does not know a volume {name:.200}; hand it one of a node with  ctl volume adopt --node NODE {name:.200}"
+        )),
+    })
+}
+
+/// The data of a node that services use, and what a drain would do with it.
+pub(super) fn drain_forecast(state: &State, node: &str) -> Result<Vec<v1::StackVolume>, ApiError> {
+    let node = find_node(state, node)?;
+    let mut taken: BTreeMap<NodeId, u32> = BTreeMap::new();
+    let mut volumes = Vec::new();
+    for group in Groups::of(state).iter().filter(|group| group.node == node.id) {
+        let target = moves::drain_target(state, group, &taken);
+        if let Ok(target) = target {
+            *taken.entry(target.id).or_default() += 1;
+        }
+        volumes.extend(group.names.iter().map(|name| v1::StackVolume {
+            name: name.clone(),
+            nodes: vec![node.name.clone()],
+            services: match state.volumes().find(|record| record.name == *name && record.allows(&node.id)) {
+                Some(record) => controller_core::volume::services_with(state, record),
+                None => controller_core::cluster_volume::services_with(state, name),
+            },
+            drain_target: target.as_ref().map(|target| target.name.clone()).unwrap_or_default(),
+            drain_obstacle: target.as_ref().err().cloned().unwrap_or_default(),
+            ..v1::StackVolume::default()
+        }));
+    }
+    Ok(volumes)
+}

@@ -1,0 +1,126 @@
+//! New cluster volumes: empty, filled from another one or a backup, or adopted from a node.
+
+use std::collections::{BTreeMap, HashMap};
+
+use container_spec::mount::cluster::{Options, check_repository};
+use container_spec::mount::is_volume_name;
+use controller_core::cluster_volume::GENERATION;
+use controller_core::command::VolumeChange;
+use controller_core::object::cluster_volume::{Origin, Pending};
+use controller_core::{Node, Refusal, SpecError, State};
+use proto::v1;
+
+use super::{check, find};
+use crate::api::node::find as find_node;
+use crate::context::Context;
+use crate::error::ApiError;
+
+const MAX_LABEL_BYTES: usize = 32 << 10;
+
+fn invalid(field: &str, rule: impl Into<String>) -> ApiError {
+    SpecError { field: field.to_owned(), rule: rule.into() }.into()
+}
+
+fn options(name: &str, given: HashMap<String, String>) -> Result<Options, ApiError> {
+    if !is_volume_name(name) {
+        return Err(invalid(
+            "name",
+            "must be 1 to 200 letters, digits, '_', '.' and '-', beginning with a letter or digit",
+        ));
+    }
+    Options::parse(&given.into_iter().collect()).map_err(|rule| invalid("options", rule))
+}
+
+pub(super) async fn create(
+    context: &Context,
+    request: v1::CreateClusterVolumeRequest,
+) -> Result<VolumeChange, ApiError> {
+    let state = context.store.state();
+    let name = request.name;
+    let mut options = options(&name, request.options)?;
+    if request.labels.iter().map(|(key, value)| key.len() + value.len()).sum::<usize>() > MAX_LABEL_BYTES {
+        return Err(invalid("labels", format!("have at most {MAX_LABEL_BYTES} bytes together")));
+    }
+    if state.cluster_volume(&name).is_some() {
+        return Err(Refusal::Exists { object: format!("cluster volume {name}") }.into());
+    }
+    if let Some(node) = check::nodes_with(context, &state, &name).await.first() {
+        return Err(ApiError::Precondition(format!(
+            "node {0} has a volume {name}; choose another name, or keep its data with  ctl volume adopt --node {0} {name}",
+            node.name
+        )));
+    }
+    let source = request.origin.as_ref().filter(|origin| origin.repository.is_empty());
+    let source = source.map(|origin| find(&state, &origin.volume)).transpose()?;
+    options.size = options.size.or(source.and_then(|source| source.options.size));
+    let origin = request.origin.map(|origin| origin_of(&state, origin)).transpose()?;
+    let beside = source.and_then(|source| state.node(&source.holder?));
+    let node = match (&origin, beside) {
+        (Some(Origin::Volume { .. }), Some(beside)) => beside,
+        _ if !request.node.is_empty() => find_node(&state, &request.node)?,
+        // A folder of backups is on the node that made them.
+        (_, Some(beside)) if beside.takes_tasks() => beside,
+        _ => emptiest(&state)?,
+    };
+    check::secret(&state, &options)?;
+    check::node(context, node, &name, &options).await?;
+    let labels = request.labels.into_iter().collect();
+    Ok(VolumeChange::Create { name, node: node.id, labels, options, pending: Pending::Create(origin) })
+}
+
+fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError> {
+    let v1::VolumeOrigin { volume, snapshot, is_backup, mut repository, mut secret } = asked;
+    if !snapshot.is_empty() && !is_volume_name(&snapshot) {
+        return Err(invalid("origin.snapshot", "is not the name of a snapshot or the ID of a backup"));
+    }
+    if !is_backup {
+        return Ok(Origin::Volume { name: volume, snapshot });
+    }
+    if repository.is_empty() {
+        let backup = find(state, &volume)?.options.backup.as_ref();
+        let backup =
+            backup.ok_or_else(|| ApiError::Precondition(format!("volume {volume} has no backups")))?;
+        repository = backup.repository(&volume);
+        secret.clone_from(&backup.secret);
+    }
+    check_repository(&repository).map_err(|rule| invalid("origin.repository", rule))?;
+    check::has_secret(state, &secret)?;
+    Ok(Origin::Backup { repository, secret, id: snapshot })
+}
+
+fn emptiest(state: &State) -> Result<&Node, ApiError> {
+    let held = |node: &Node| state.cluster_volumes().filter(|volume| volume.holder == Some(node.id)).count();
+    let nodes = state.nodes().filter(|node| node.takes_tasks()).map(AsRef::as_ref);
+    let rank = |node: &&Node| {
+        (node.description.agent_generation < GENERATION, held(node), state.usage(&node.id).tasks)
+    };
+    nodes.min_by_key(rank).ok_or_else(|| ApiError::Precondition("no node is ready and active".to_owned()))
+}
+
+pub(super) async fn adopt(
+    context: &Context,
+    request: v1::AdoptVolumeRequest,
+) -> Result<VolumeChange, ApiError> {
+    let state = context.store.state();
+    let name = request.name;
+    let options = options(&name, request.options)?;
+    let node = find_node(&state, &request.node)?;
+    if !check::nodes_with(context, &state, &name).await.iter().any(|found| found.id == node.id) {
+        return Err(ApiError::Precondition(format!(
+            "node {} has no volume {name}, or does not answer",
+            node.name
+        )));
+    }
+    check::secret(&state, &options)?;
+    check::node(context, node, &name, &options).await?;
+    Ok(match state.cluster_volume(&name) {
+        Some(_) => VolumeChange::Relocate { name, node: node.id },
+        None => VolumeChange::Create {
+            name,
+            node: node.id,
+            labels: BTreeMap::new(),
+            options,
+            pending: Pending::Adopt,
+        },
+    })
+}

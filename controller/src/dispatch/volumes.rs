@@ -1,0 +1,96 @@
+//! Cluster volumes and their nodes: what each is told, with the secrets that it needs; what they report; and leases.
+
+use std::collections::BTreeSet;
+
+use controller_core::command::VolumeChange;
+use controller_core::{Command, FileKind, NodeId, State, cluster_volume, try_apply};
+use proto::v1::{self, volume_assignment::Role, volume_reports_server::VolumeReports};
+use tonic::{Request, Response, Status};
+
+use super::DispatchApi;
+use crate::ca::Ca;
+use crate::clock::clock;
+use crate::context::known_node;
+use crate::convert::{self, cluster_volume::milliseconds};
+use crate::error::ApiError;
+use crate::{file_value, registry_login};
+
+/// What one session has been told.
+#[derive(Default)]
+pub(super) struct Told {
+    version: Option<u64>,
+    volumes: v1::VolumeAssignments,
+}
+
+impl Told {
+    /// The node's volumes, if they have changed.
+    pub(super) fn next(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::VolumeAssignments> {
+        let version = Some(state.cluster_volumes_version());
+        if std::mem::replace(&mut self.version, version) == version {
+            return None;
+        }
+        let mut told = convert::volume_assignments(state, node);
+        told.volumes.iter_mut().for_each(|volume| lend(ca, state, volume));
+        (told != self.volumes).then(|| {
+            self.volumes.clone_from(&told);
+            told
+        })
+    }
+}
+
+fn lend(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
+    let secret =
+        |name: &str| file_value::newest(ca, state, FileKind::Secret, name).map(|data| v1::FileValue { data });
+    volume.origin_secret = volume.origin.as_ref().and_then(|origin| secret(&origin.secret));
+    if let Some(backup) = &mut volume.backup {
+        backup.secret = secret(&backup.secret_name);
+    }
+    let is_target = volume.role() == Role::Copy;
+    let Some(moving) = volume.r#move.as_mut().filter(|_| is_target) else { return };
+    let mut seen = BTreeSet::new();
+    for service in cluster_volume::services_mounting(state, &volume.name) {
+        let template = &service.template;
+        let login = service.login_for(template);
+        let auth =
+            login.and_then(|login| registry_login::open(ca, &service.id, &template.container.image, login));
+        if seen.insert(template.image()) {
+            moving.images.push(v1::MoveImage { image: template.image(), auth });
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl VolumeReports for DispatchApi {
+    async fn report_volumes(
+        &self,
+        request: Request<v1::ReportVolumesRequest>,
+    ) -> Result<Response<v1::ReportVolumesResponse>, Status> {
+        let node = known_node(&self.context, request.extensions())?;
+        let reports = convert::volume_reports(request.into_inner().reports).map_err(ApiError::from)?;
+        let command =
+            Command::ChangeVolume { change: Box::new(VolumeChange::Report { node, reports }), at: clock() };
+        // What is no news is not written.
+        if try_apply(&mut self.context.store.state(), &command).is_ok_and(|events| !events.is_empty()) {
+            self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
+        }
+        Ok(Response::new(v1::ReportVolumesResponse {}))
+    }
+
+    async fn renew_volume_leases(
+        &self,
+        request: Request<v1::RenewVolumeLeasesRequest>,
+    ) -> Result<Response<v1::RenewVolumeLeasesResponse>, Status> {
+        let node = known_node(&self.context, request.extensions())?;
+        // Another leader may have written a fence.
+        if !self.context.store.read().await {
+            return Err(ApiError::NotLeading.into());
+        }
+        let state = self.context.store.state();
+        let grant = |asked: v1::VolumeLease| {
+            let lease = cluster_volume::lease(&state, &node, &asked.name, asked.id, asked.epoch)?;
+            Some(v1::VolumeLease { lease_ms: milliseconds(lease), ..asked })
+        };
+        let granted = request.into_inner().leases.into_iter().filter_map(grant).collect();
+        Ok(Response::new(v1::RenewVolumeLeasesResponse { granted }))
+    }
+}

@@ -1,0 +1,71 @@
+//! `driver`, `driver_opts` and `x-backup` of a volume.
+
+use std::collections::BTreeMap;
+
+use container_spec::mount::{VolumeOptions, cluster};
+
+use super::Stack;
+use super::extensions::BACKUP;
+use super::keys::Keys;
+
+/// Sets driver and options. Backups are the cluster's work, so they imply its driver.
+pub(super) fn read(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut VolumeOptions) {
+    options.options = volume.pairs("driver_opts");
+    options.driver = Some(volume.text("driver")).filter(|driver| driver != "local").unwrap_or_default();
+    if volume.has(BACKUP) {
+        if options.driver.is_empty() && options.options.is_empty() {
+            cluster::DRIVER.clone_into(&mut options.driver);
+        }
+        if options.driver != cluster::DRIVER {
+            volume.error(BACKUP, "needs driver: cluster");
+        }
+        options.options.extend(backup(volume, stack));
+    }
+    if options.driver != cluster::DRIVER {
+        return;
+    }
+    if options.per_node {
+        volume.error("driver", "a cluster volume is on one node; remove x-per-node");
+    }
+    match cluster::Options::parse(&options.options) {
+        Err(rule) if rule.starts_with("backup-") && volume.has(BACKUP) => {
+            volume.error(BACKUP, rule.replace("backup-", ""));
+        }
+        Err(rule) => volume.error("driver_opts", rule),
+        Ok(_) => return,
+    }
+    // Else each mount would repeat the error.
+    options.options.clear();
+}
+
+/// `x-backup` as options of the driver.
+fn backup(volume: &Keys<'_>, stack: &Stack<'_>) -> BTreeMap<String, String> {
+    if !volume.is_object(BACKUP) {
+        volume.refuse(
+            BACKUP,
+            "write for example {to: \"s3:https://s3.example/shop\", secret: s3, every: 1h, keep: 7d}",
+        );
+        return BTreeMap::new();
+    }
+    let keys = volume.object(BACKUP);
+    let mut options = BTreeMap::new();
+    for key in ["to", "secret", "every", "keep", "before", "after", "service"] {
+        let Some(value) = keys.extension(key) else { continue };
+        let value = match key {
+            "secret" => stack.entry("secrets", &value).map(|entry| {
+                entry.skip_all();
+                stack.name_of("secrets", &value)
+            }),
+            "service" => stack.names.get(&value).cloned(),
+            _ => Some(value),
+        };
+        if value.is_none() {
+            keys.error(key, format!("names no {key} of this file; declare it under {key}s"));
+        }
+        options.extend(value.map(|value| (format!("backup-{key}"), value)));
+    }
+    if options.is_empty() {
+        volume.error(BACKUP, "needs to and secret");
+    }
+    options
+}

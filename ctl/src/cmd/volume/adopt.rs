@@ -1,0 +1,36 @@
+//! `ctl volume adopt`.
+
+use std::process::ExitCode;
+
+use proto::v1::AdoptVolumeRequest;
+
+use super::cluster;
+use crate::error::CommandError;
+use crate::global::Global;
+use crate::output;
+
+/// Make a node's volume a cluster volume
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// Name of the volume on the node that --node names
+    name: String,
+    /// Set an option of the driver cluster, such as size=20g or copies=2
+    #[arg(long, value_name = "OPTION", value_parser = super::pair)]
+    opt: Vec<(String, String)>,
+}
+
+pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    let node =
+        global.node.clone().ok_or_else(|| super::usage("name the node that has the volume with --node"))?;
+    let mut client = cluster::client(global).await?;
+    client
+        .adopt_volume(AdoptVolumeRequest {
+            name: args.name.clone(),
+            node,
+            options: args.opt.into_iter().collect(),
+        })
+        .await?;
+    cluster::confirmed(&mut client, &args.name).await?;
+    output::line(&args.name);
+    Ok(ExitCode::SUCCESS)
+}

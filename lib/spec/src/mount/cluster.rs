@@ -1,0 +1,272 @@
+//! The options of the volume driver `cluster`, whose volumes follow their tasks from node to node.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::notation;
+
+/// The driver's name.
+pub const DRIVER: &str = "cluster";
+/// The smallest `size`: btrfs cannot resize a smaller file system.
+pub const MIN_SIZE: u64 = 256 << 20;
+/// The largest `size`.
+pub const MAX_SIZE: u64 = 1 << 50;
+/// The most copies of one volume.
+pub const MAX_COPIES: u8 = 8;
+
+const MAX_VALUE_BYTES: usize = 4000;
+const MINUTE: Duration = Duration::from_secs(60);
+const HOUR: Duration = Duration::from_secs(3600);
+const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
+const DEFAULT_LEASE: Duration = Duration::from_secs(30);
+
+const KEYS: [&str; 13] = [
+    "size",
+    "copies",
+    "every",
+    "on-loss",
+    "max-loss",
+    "lease",
+    "backup-to",
+    "backup-secret",
+    "backup-every",
+    "backup-keep",
+    "backup-before",
+    "backup-after",
+    "backup-service",
+];
+
+/// Keys that mean nothing without another one.
+const NEEDS: [(&str, &str); 10] = [
+    ("copies", "size"),
+    ("every", "copies"),
+    ("backup-to", "backup-secret"),
+    ("backup-secret", "backup-to"),
+    ("backup-every", "backup-to"),
+    ("backup-keep", "backup-to"),
+    ("backup-before", "backup-to"),
+    ("backup-after", "backup-to"),
+    ("backup-service", "backup-to"),
+    ("max-loss", "on-loss"),
+];
+
+/// What is asked of a cluster volume. The default is a plain directory without copies or backups.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Options {
+    /// The hard limit in bytes, snapshots included. Only a volume with a size can have snapshots.
+    pub size: Option<u64>,
+    /// How many other nodes keep a copy.
+    pub copies: u8,
+    /// Between two updates of a copy.
+    pub every: Duration,
+    /// `on-loss: restore`; without it, tasks wait for a lost node.
+    pub failover: Option<Failover>,
+    /// Scheduled backups.
+    pub backup: Option<Backup>,
+}
+
+/// When the cluster replaces a lost node's volume by a copy.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failover {
+    /// A copy that lacks more than this is not used.
+    pub max_loss: Duration,
+    /// How long containers may use the volume without hearing from the controllers.
+    pub lease: Duration,
+}
+
+/// Where and when a volume is backed up.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Backup {
+    /// A folder of the volume's node, or `s3:URL`. Each volume has a restic repository below it.
+    pub to: String,
+    /// The secret with the repository's password and the store's keys.
+    pub secret: String,
+    /// Between two backups.
+    pub every: Duration,
+    /// Which backups are kept; `None`: all.
+    pub keep: Option<Retention>,
+    /// A shell command that runs in a container of the volume before each backup.
+    pub before: String,
+    /// As `before`, afterwards.
+    pub after: String,
+    /// The service in whose container these run; empty: any that writes the volume.
+    pub service: String,
+}
+
+/// Which backups are kept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Retention {
+    /// The newest so many.
+    Last(u32),
+    /// Those that are at most so many hours older than the newest.
+    Hours(u32),
+}
+
+impl Backup {
+    /// The restic repository of a volume.
+    pub fn repository(&self, volume: &str) -> String {
+        format!("{}/{volume}", self.to.trim_end_matches('/'))
+    }
+}
+
+/// Refuses what is no place for backups.
+pub fn check_repository(place: &str) -> Result<(), String> {
+    let is_s3 = place.strip_prefix("s3:").is_some_and(|rest| rest.contains('/') && !rest.contains('@'));
+    if (place.starts_with('/') || is_s3) && !place.contains(char::is_control) {
+        return Ok(());
+    }
+    Err(format!("{place:?} is neither an absolute path nor a bucket such as s3:https://s3.example/shop"))
+}
+
+/// Reads the size of a volume.
+pub fn size(text: &str) -> Result<u64, String> {
+    match notation::size(text)? {
+        bytes @ MIN_SIZE..=MAX_SIZE => Ok(bytes.next_multiple_of(1 << 20)),
+        _ => Err(format!("{text:?} is not between 256m and 1024t")),
+    }
+}
+
+fn duration(text: &str, least: Duration) -> Result<Duration, String> {
+    match notation::duration(text)? {
+        time if (least..=YEAR).contains(&time) => Ok(time),
+        _ => Err(format!("{text:?} is not between {}s and 365d", least.as_secs())),
+    }
+}
+
+fn retention(text: &str) -> Result<Retention, String> {
+    if let Ok(count @ 1..) = text.parse() {
+        return Ok(Retention::Last(count));
+    }
+    let hours = notation::duration(text).ok().map(|time| time.as_secs().div_ceil(HOUR.as_secs()));
+    match hours.and_then(|hours| u32::try_from(hours).ok()) {
+        Some(hours @ 1..) => Ok(Retention::Hours(hours)),
+        _ => Err(format!("{text:?} is neither a number of backups nor a time such as 7d")),
+    }
+}
+
+struct Given<'a>(&'a BTreeMap<String, String>);
+
+impl Given<'_> {
+    fn text(&self, key: &str) -> String {
+        self.0.get(key).cloned().unwrap_or_default()
+    }
+
+    fn parsed<T>(&self, key: &str, read: impl Fn(&str) -> Result<T, String>) -> Result<Option<T>, String> {
+        self.0.get(key).map(|text| read(text.trim()).map_err(|rule| format!("{key}: {rule}"))).transpose()
+    }
+
+    fn check_keys(&self) -> Result<(), String> {
+        for (key, value) in self.0 {
+            if !KEYS.contains(&key.as_str()) {
+                let key: String = key.chars().take(40).collect();
+                return Err(format!("the driver cluster has no option {key:?}; it has {}", KEYS.join(", ")));
+            }
+            if value.is_empty() || value.len() > MAX_VALUE_BYTES || value.contains('\0') {
+                return Err(format!("{key}: must be text of 1 to {MAX_VALUE_BYTES} bytes"));
+            }
+        }
+        let is_alone =
+            |(key, other): &&(&str, &str)| self.0.contains_key(*key) && !self.0.contains_key(*other);
+        NEEDS.iter().find(is_alone).map_or(Ok(()), |(key, other)| Err(format!("{key}: needs {other} too")))
+    }
+
+    fn failover(&self, copies: u8, every: Duration) -> Result<Option<Failover>, String> {
+        let max_loss = self.parsed("max-loss", |text| duration(text, Duration::from_secs(1)))?;
+        let lease = self.parsed("lease", |text| duration(text, Duration::from_secs(3)))?;
+        match self.text("on-loss").trim() {
+            "" | "wait" if max_loss.is_none() && lease.is_none() => Ok(None),
+            "" | "wait" => Err("max-loss and lease apply only with on-loss: restore".to_owned()),
+            "restore" if copies == 0 => Err("on-loss: restore needs copies".to_owned()),
+            "restore" => Ok(Some(Failover {
+                max_loss: max_loss.unwrap_or((5 * every).max(5 * MINUTE)),
+                lease: lease.unwrap_or(DEFAULT_LEASE),
+            })),
+            other => Err(format!("on-loss: {other:?} is neither wait nor restore")),
+        }
+    }
+
+    fn backup(&self) -> Result<Option<Backup>, String> {
+        let to = self.parsed("backup-to", |text| check_repository(text).map(|()| text.to_owned()))?;
+        let Some(to) = to else { return Ok(None) };
+        let every = self.parsed("backup-every", |text| duration(text, Duration::from_secs(1)))?;
+        Ok(Some(Backup {
+            to,
+            secret: self.text("backup-secret"),
+            every: every.unwrap_or(24 * HOUR),
+            keep: self.parsed("backup-keep", retention)?,
+            before: self.text("backup-before"),
+            after: self.text("backup-after"),
+            service: self.text("backup-service"),
+        }))
+    }
+}
+
+impl Options {
+    /// Reads `driver_opts`.
+    pub fn parse(given: &BTreeMap<String, String>) -> Result<Self, String> {
+        let given = Given(given);
+        given.check_keys()?;
+        let copies = given.parsed("copies", |text| {
+            let count = text.parse().ok().filter(|count| *count <= MAX_COPIES);
+            count.ok_or_else(|| format!("{text:?} is not a number from 0 to {MAX_COPIES}"))
+        })?;
+        let copies = copies.unwrap_or_default();
+        let every = given.parsed("every", |text| duration(text, Duration::from_secs(1)))?;
+        let every = every.unwrap_or(if copies == 0 { Duration::ZERO } else { MINUTE });
+        Ok(Self {
+            size: given.parsed("size", size)?,
+            copies,
+            every,
+            failover: given.failover(copies, every)?,
+            backup: given.backup()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parsed(text: &str) -> Result<Options, String> {
+        let pairs = text.split_whitespace().filter_map(|pair| pair.split_once('='));
+        Options::parse(&pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+    }
+
+    #[test]
+    fn what_is_left_out_has_a_safe_default() {
+        assert_eq!(parsed(""), Ok(Options::default()));
+        let copied = parsed("size=20g copies=2").unwrap();
+        assert_eq!((copied.size, copied.every, copied.failover), (Some(20 << 30), MINUTE, None));
+        let failover = parsed("size=1g copies=1 on-loss=restore").unwrap().failover;
+        assert_eq!(failover, Some(Failover { max_loss: 5 * MINUTE, lease: DEFAULT_LEASE }));
+        let backup = parsed("backup-to=/backup/ backup-secret=s").unwrap().backup.unwrap();
+        assert_eq!((backup.every, backup.keep), (24 * HOUR, None));
+        assert_eq!(backup.repository("db"), "/backup/db");
+        assert_eq!(retention("7d"), Ok(Retention::Hours(168)));
+        assert_eq!(retention("3"), Ok(Retention::Last(3)));
+    }
+
+    #[test]
+    fn a_mistake_is_refused_with_its_key() {
+        for (text, said) in [
+            ("copys=2", "no option \"copys\""),
+            ("copies=2", "copies: needs size"),
+            ("size=1m", "size: "),
+            ("size=1g copies=9", "copies: "),
+            ("size=1g copies=1 every=0", "every: "),
+            ("size=1g on-loss=restore", "needs copies"),
+            ("size=1g copies=1 on-loss=yes", "neither wait nor restore"),
+            ("size=1g copies=1 lease=5s", "only with on-loss: restore"),
+            ("backup-to=/b", "needs backup-secret"),
+            ("backup-to=rclone:x backup-secret=s", "backup-to: "),
+            ("backup-to=/b backup-secret=s backup-keep=0", "backup-keep: "),
+        ] {
+            assert!(parsed(text).is_err_and(|error| error.contains(said)), "{text}: {:?}", parsed(text));
+        }
+    }
+}
