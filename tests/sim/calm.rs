@@ -1,6 +1,11 @@
 //! What a cluster must come to once nothing goes wrong any more, and what keeps it from there, in words.
 
-use controller_core::{Service, State, TaskState, one_off, schedule};
+use std::collections::BTreeMap;
+
+use controller_core::cluster_volume::group::{Group, Groups};
+use controller_core::cluster_volume::{failover, moves};
+use controller_core::object::cluster_volume::ClusterVolume;
+use controller_core::{Availability, Service, State, TaskState, one_off, schedule};
 
 use crate::judge::one_off::OneOffs;
 use crate::member::Member;
@@ -30,6 +35,8 @@ impl World {
             .or_else(|| self.strays(state))
             .or_else(|| self.judge.stacks.unsettled(state))
             .or_else(|| self.misrouted(state))
+            .or_else(|| state.cluster_volumes().find_map(|volume| unsettled_volume(state, volume)))
+            .or_else(|| undrained(state))
     }
 
     /// Why the controllers are not those that the state names, all of them with the same log.
@@ -85,6 +92,9 @@ impl World {
         for volume in state.volumes() {
             self.tell(|| format!("{} is on {}", volume.title(), volume.place()));
         }
+        for volume in state.cluster_volumes() {
+            self.tell(|| format!("{volume:?}"));
+        }
     }
 
     /// Why a service is not as it was asked for. What a bad image comes to is nobody's promise.
@@ -138,4 +148,28 @@ impl World {
         }
         None
     }
+}
+
+/// Why a cluster volume is not at rest with all its copies. One whose node is gone waits for an operator.
+fn unsettled_volume(state: &State, volume: &ClusterVolume) -> Option<String> {
+    let name = &volume.name;
+    if volume.moving.is_some() || volume.fence.is_some() {
+        return Some(format!("volume {name} is still being moved or failed over"));
+    }
+    if failover::is_lost(state, volume) {
+        return None;
+    }
+    let is_behind = volume.copies.values().any(|copy| copy.error.is_empty() && copy.snapshot.is_empty());
+    (volume.pending.is_some() || is_behind).then(|| format!("volume {name} or a copy of it is not complete"))
+}
+
+/// Which volume is still on a drained node although another node can take it.
+fn undrained(state: &State) -> Option<String> {
+    let groups = Groups::of(state);
+    let is_due = |group: &&Group<'_>| {
+        state.node(&group.node).is_some_and(|node| node.availability == Availability::Drain)
+            && group.names.iter().any(|name| state.cluster_volume(name).is_some_and(|it| !it.is_new()))
+            && moves::drain_target(state, group, &BTreeMap::new()).is_ok()
+    };
+    groups.iter().find(is_due).map(|group| format!("{:?} are still on a drained node", group.names))
 }

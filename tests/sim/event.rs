@@ -3,9 +3,10 @@
 //! `life` is which start of a process an event was meant for: what comes after its crash is nobody's.
 
 use controller::consensus::Snapshot;
-use controller_core::{Command, NodeDescription, State};
+use controller_core::{Command, NodeDescription, NodeId, State};
 use proto::v1;
 
+use crate::host::cluster_volume::Renewal;
 use crate::people::Call;
 
 /// One thing that happens at one time.
@@ -55,6 +56,14 @@ pub(crate) enum Event {
     Exit { host: usize, boot: u32, task: String },
     /// An agent is started by its supervisor.
     StartAgent { host: usize },
+    /// Containers of a host write, and its agent works on cluster volumes.
+    Volumes { host: usize },
+    /// What a node says of its cluster volumes arrives.
+    VolumeReports { member: usize, node: NodeId, reports: Vec<v1::VolumeReport> },
+    /// A node's request for leases arrives.
+    AskLeases { member: usize, renewal: Renewal },
+    /// Its answer arrives.
+    Leases(Renewal),
     /// A person thinks of something to ask for.
     Think { person: usize },
     /// A request arrives at a controller.

@@ -16,10 +16,12 @@ use agent_task::assignment::AssignmentSet;
 use agent_task::machine::{Desired, Seen};
 use agent_task::status::Status;
 
+pub(crate) mod cluster_volume;
 pub(crate) mod engine;
 pub(crate) mod removal;
 pub(crate) mod session;
 pub(crate) mod tasks;
+mod transfer;
 pub(crate) mod volumes;
 
 /// The machine.
@@ -36,6 +38,8 @@ pub(crate) struct Host {
     pub(crate) life: u32,
     /// Until then the agent is stopped, and what arrives waits.
     pub(crate) asleep_until: Time,
+    /// Until then the agent neither registers nor sends heartbeats.
+    pub(crate) stuck_until: Time,
     /// By task; they survive the agent.
     pub(crate) containers: BTreeMap<String, Container>,
     /// By name; they survive their containers.
@@ -58,6 +62,8 @@ pub(crate) struct Container {
     pub(crate) task: Arc<TaskAssignment>,
     /// The names of the volumes that it writes while it runs.
     pub(crate) volumes: Vec<String>,
+    /// When the keeper kills it, unless its leases are renewed.
+    pub(crate) deadline: Option<Time>,
 }
 
 impl Container {
@@ -81,6 +87,7 @@ pub(crate) struct Agent {
     /// They are about to be sent.
     pub(crate) reporting: bool,
     pub(crate) set: AssignmentSet,
+    pub(crate) volumes: cluster_volume::Duties,
     pub(crate) line: Option<u64>,
     /// The controller has said everything once in this session.
     pub(crate) told: bool,
@@ -124,6 +131,7 @@ impl Host {
             boot: 0,
             life: 0,
             asleep_until: 0,
+            stuck_until: 0,
             containers: BTreeMap::new(),
             volumes: BTreeMap::new(),
             agent: None,

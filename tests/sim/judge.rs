@@ -14,6 +14,7 @@ use controller_core::{
 
 use crate::world::Broken;
 
+pub(crate) mod history;
 pub(crate) mod one_off;
 mod stack;
 
@@ -47,6 +48,7 @@ pub(crate) struct Judge {
     light_since: Option<Timestamp>,
     pub(crate) stacks: stack::Stacks,
     pub(crate) one_offs: one_off::OneOffs,
+    pub(crate) histories: history::Histories,
 }
 
 impl Judge {
@@ -92,7 +94,11 @@ impl Judge {
                 history(before, state, command)?;
                 command.map_or(Ok(()), |command| self.stacks.applied(before, state, command))?;
             }
-            if let Some(command) = command {
+            if let Some((before, command)) = self.states.last().zip(command) {
+                self.histories
+                    .applied(before, state, command)?
+                    .into_iter()
+                    .for_each(|it| self.stacks.count(it));
                 self.one_offs.applied(command);
             }
             if let Some(Command::RemoveNode { id, .. }) =
@@ -117,6 +123,11 @@ impl Judge {
             return Err(Broken::new("an entry that was applied stays what it is", what));
         }
         self.same_now_and_then(&format!("controller {}", member + 1), index, state)
+    }
+
+    /// The state after the newest entry.
+    pub(crate) fn state(&self) -> &State {
+        &self.states[self.states.len() - 1]
     }
 
     fn nodes(&self) -> usize {

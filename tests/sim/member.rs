@@ -14,9 +14,11 @@ use controller_core::{Clock, Command, Control, Ids, NodeId, State, TaskStatus};
 use self::group::Arrival;
 use self::session::Seat;
 use crate::disk::Disk;
+use crate::host::cluster_volume::Renewal;
 use crate::queue::Time;
 
 pub(crate) mod call;
+pub(crate) mod cluster_volume;
 pub(crate) mod group;
 pub(crate) mod lead;
 pub(crate) mod one_off;
@@ -58,8 +60,8 @@ pub(crate) struct Process {
     /// Proposals under way, and who waits for them.
     pub(crate) proposals: BTreeMap<u64, (Purpose, Vec<u8>)>,
     pub(crate) next_proposal: u64,
-    /// Reads under way: for whom, and their question.
-    pub(crate) reads: BTreeMap<u64, (usize, u64)>,
+    /// Reads under way, and who waits for them.
+    pub(crate) reads: BTreeMap<u64, Reader>,
     /// Reports that wait to be merged with later ones.
     pub(crate) reports: BTreeMap<NodeId, Vec<TaskStatus>>,
     /// The one session of each node that counts.
@@ -90,6 +92,13 @@ pub(crate) enum Coming {
     Reports,
     Push,
     Step,
+}
+
+/// Who waits for a read.
+#[derive(Debug)]
+pub(crate) enum Reader {
+    Person { person: usize, ask: u64 },
+    Node(Renewal),
 }
 
 /// Who waits for a proposal.

@@ -5,6 +5,7 @@ use controller_core::{
     UpdatePolicy,
 };
 
+use self::cluster_volume::VolumeWish;
 use self::stack::StackChange;
 use crate::event::{Answer, Event};
 use crate::network::Place;
@@ -12,6 +13,7 @@ use crate::queue::{MS, SECOND};
 use crate::rng::Rng;
 use crate::world::{Broken, World};
 
+pub(crate) mod cluster_volume;
 mod one_off;
 pub(crate) mod stack;
 
@@ -36,6 +38,8 @@ pub(crate) enum Call {
     Run(ServiceId),
     /// A change of a stack.
     Stack { name: &'static str, change: StackChange },
+    /// A move or failover.
+    Volume { name: String, wish: VolumeWish },
     /// A node is drained, or active again.
     Availability(NodeId, Availability),
 }
@@ -61,8 +65,16 @@ impl World {
         let call = match seen {
             Some(state) if self.rng.percent(80) => match self.rng.between(0, 99) {
                 0..=2 => node_wish(&mut self.rng, &state),
+                3..=30
+                    if self.plan.moves_data
+                        && let Some(call) = cluster_volume::wish(&mut self.rng, &state) =>
+                {
+                    call
+                }
                 _ if let Some(call) = one_off::wish(&mut self.rng, &state) => call,
-                _ if self.rng.percent(self.plan.stack_percent) => stack::wish(&mut self.rng, &state),
+                _ if self.rng.percent(self.plan.stack_percent) => {
+                    stack::wish(&mut self.rng, &state, self.plan.moves_data)
+                }
                 _ => wish(&mut self.rng, &state),
             },
             _ => Call::Look,
@@ -155,6 +167,7 @@ impl Call {
                 format!("stack {name} with {}", services.join(", "))
             }
             Self::Stack { name, change } => format!("{change:?} of stack {name}"),
+            Self::Volume { name, wish } => format!("{wish:?} of volume {name}"),
             Self::Availability(node, availability) => format!("{availability:?} for node {node}"),
         }
     }

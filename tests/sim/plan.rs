@@ -28,6 +28,8 @@ pub(crate) enum Fault {
     KillAgent(usize),
     /// An agent is stopped and goes on as if nothing had been.
     PauseAgent(usize),
+    /// An agent's session is stuck, while its other calls arrive.
+    StuckSession(usize),
     /// Hosts lose their power.
     PowerCut(Vec<usize>),
     /// Everything is switched off, and on again so many days later.
@@ -54,6 +56,8 @@ pub(crate) enum Fault {
     HandOver,
     /// A controller is stopped; when it goes on, people reach it and the other controllers do not, for as long again.
     Stranded(usize),
+    /// A host with a volume that could fail over, or with a copy of one, is lost. It becomes another fault when it strikes.
+    LoseData,
 }
 
 /// One fault and its time.
@@ -75,6 +79,8 @@ pub(crate) struct Plan {
     pub(crate) people: usize,
     /// How many of their wishes are about stacks, not single services.
     pub(crate) stack_percent: u64,
+    /// The agents know cluster volumes. Else they are of an older release, and no data moves.
+    pub(crate) moves_data: bool,
     /// From then on nothing goes wrong and nobody wants anything.
     pub(crate) calm_from: Time,
     /// Entries after which a controller writes a snapshot.
@@ -113,6 +119,8 @@ impl Fault {
             Self::Return(_) => "removed controllers back",
             Self::HandOver => "leaders that hand over",
             Self::Stranded(_) => "controllers stranded",
+            Self::StuckSession(_) => "sessions stuck",
+            Self::LoseData => "hosts with data lost",
         }
     }
 }
@@ -123,14 +131,16 @@ impl Plan {
         let members = *rng.pick(&[1, 3, 3, 3, 3, 5]);
         let hosts = 2 + rng.index(6);
         let begin = 8 * SECOND;
-        let calm_from = begin + rng.between(15, 50) * SECOND;
+        let moves_data = rng.percent(50);
+        let calm_from = begin + (rng.between(15, 50) + if moves_data { 25 } else { 0 }) * SECOND;
         let count = rng.between(2, 14);
         let mut plan = Self {
             members,
             spares: rng.index(3),
             hosts,
             people: 2 + rng.index(3),
-            stack_percent: *rng.pick(&[25, 50, 90]),
+            stack_percent: if moves_data { 90 } else { *rng.pick(&[25, 50, 90]) },
+            moves_data,
             calm_from,
             snapshot_every: rng.between(10, 120),
             keep: rng.between(0, 30),
@@ -142,7 +152,32 @@ impl Plan {
             let fault = plan.fault(rng);
             plan.strikes.push(Strike { from, until, fault });
         }
+        if moves_data {
+            plan.lose_hosts(rng);
+        }
         plan
+    }
+
+    /// Hosts are away for longer than a lease.
+    fn lose_hosts(&mut self, rng: &mut Rng) {
+        // Nothing is promised of a volume whose holder is cloned, or gets an old disk.
+        self.strikes.retain(|strike| !matches!(strike.fault, Fault::Twin(_) | Fault::OldDisk(_)));
+        for _ in 0..rng.between(2, 6) {
+            let from = rng.between(20 * SECOND, self.calm_from - 10 * SECOND);
+            let until = (from + rng.between(5 * SECOND, 30 * SECOND)).min(self.calm_from);
+            self.strikes.push(Strike { from, until, fault: Fault::LoseData });
+        }
+    }
+
+    /// One of the ways to lose a host.
+    pub(crate) fn loss_of(&self, host: usize, rng: &mut Rng) -> Fault {
+        match rng.between(0, 5) {
+            0 => Fault::PowerCut(vec![host]),
+            1 => Fault::PauseAgent(host),
+            2 => Fault::Cut((0..self.hosts).map(|other| (Place::Host(host), Place::Host(other))).collect()),
+            3 => Fault::StuckSession(host),
+            _ => Fault::Cut(self.around(Place::Host(host))),
+        }
     }
 
     fn fault(&self, rng: &mut Rng) -> Fault {

@@ -16,9 +16,17 @@ fn two_hundred_clusters_keep_every_rule() {
     assert!(output.status.success(), "{}", text(&output));
     let faults = text(&output).lines().filter(|line| line.contains("crash") || line.contains("disk")).count();
     assert!(faults >= 5, "too few kinds of faults:\n{}", text(&output));
-    for judged in
-        ["deploys completed", "deploys undone", "stacks removed", "starts on a volume", "one-off commands"]
-    {
+    for judged in [
+        "deploys completed",
+        "deploys undone",
+        "stacks removed",
+        "starts on a volume",
+        "one-off commands",
+        "volumes moved",
+        "failovers with a lease",
+        "failovers by hand",
+        "leases that ended",
+    ] {
         assert!(text(&output).contains(judged), "no {judged}:\n{}", text(&output));
     }
 }

@@ -1,16 +1,20 @@
 //! Faults as they begin and end.
 
+use controller_core::cluster_volume::{failover, group::Groups};
+
 use crate::disk::QUICK;
 use crate::event::Event;
 use crate::host::DiskImage;
 use crate::network::CALM;
-use crate::plan::Fault;
-use crate::queue::{MS, SECOND};
+use crate::plan::{Fault, Strike};
+use crate::queue::{MS, SECOND, Time};
 use crate::world::{Broken, World};
 
 impl World {
     /// A fault of the plan begins.
+    #[expect(clippy::too_many_lines, reason = "one arm for each kind of fault")]
     pub(crate) fn strike(&mut self, number: usize) -> Result<(), Broken> {
+        self.aim(number);
         let strike = self.plan.strikes[number].clone();
         let until = strike.until;
         let fault = strike.fault;
@@ -41,6 +45,10 @@ impl World {
                 let asleep = &mut self.hosts[host].asleep_until;
                 *asleep = until.max(*asleep);
             }
+            Fault::StuckSession(host) => {
+                let stuck = &mut self.hosts[host].stuck_until;
+                *stuck = until.max(*stuck);
+            }
             Fault::PowerCut(hosts) => hosts.into_iter().for_each(|host| self.power_off(host)),
             Fault::Holiday(days) => {
                 for member in 0..self.members.len() {
@@ -67,6 +75,7 @@ impl World {
                 self.copies.insert(host, old);
             }
             Fault::Liar(host) => self.lie(host),
+            Fault::LoseData => {}
             Fault::Join(machine, arrival) => self.let_in(machine, arrival)?,
             Fault::Leave(member) => self.take_out(member)?,
             Fault::Return(member) => self.bring_back(member),
@@ -78,6 +87,31 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// A fault that is not in the plan begins now, because it is worst at this moment.
+    pub(crate) fn strike_now(&mut self, fault: Fault, duration: Time) {
+        if self.now < self.plan.calm_from {
+            let until = (self.now + duration).min(self.plan.calm_from);
+            self.queue.put(self.now, Event::Fault(self.plan.strikes.len()));
+            self.plan.strikes.push(Strike { from: self.now, until, fault });
+        }
+    }
+
+    /// Turns [`Fault::LoseData`] into the loss of one host: mostly the holder of a volume that could fail over.
+    fn aim(&mut self, number: usize) {
+        if !matches!(self.plan.strikes[number].fault, Fault::LoseData) {
+            return;
+        }
+        let state = self.judge.state();
+        let groups = Groups::of(state);
+        let takeovers = groups.iter().filter_map(|group| {
+            Some([group.node, group.node, failover::best(state, group, None, state.time()).ok()?.to.id])
+        });
+        let host_of = |node| self.hosts.iter().position(|host| host.node == node);
+        let hosts: Vec<usize> = takeovers.flatten().filter_map(host_of).collect();
+        let host = if hosts.is_empty() { self.rng.index(self.plan.hosts) } else { *self.rng.pick(&hosts) };
+        self.plan.strikes[number].fault = self.plan.loss_of(host, &mut self.rng);
     }
 
     /// It ends.
@@ -123,8 +157,10 @@ impl World {
             | Fault::Pause(_)
             | Fault::KillAgent(_)
             | Fault::PauseAgent(_)
+            | Fault::StuckSession(_)
             | Fault::RemoveAbsent(_)
             | Fault::Liar(_)
+            | Fault::LoseData
             | Fault::Join(..)
             | Fault::Leave(_)
             | Fault::Return(_)

@@ -133,6 +133,8 @@ impl World {
             | Event::Push { member, .. }
             | Event::Step { member, .. }
             | Event::Located { member, .. }
+            | Event::VolumeReports { member, .. }
+            | Event::AskLeases { member, .. }
             | Event::Call { member, .. } => self.members[*member].asleep_until,
             Event::Up { line, .. } | Event::Hangup { line, by_member: false } => {
                 self.lines.get(line).map_or(0, |ends| self.members[ends.member].asleep_until)
@@ -146,6 +148,7 @@ impl World {
             | Event::Beat { host, .. }
             | Event::Report { host, .. }
             | Event::Worked { host, .. } => self.hosts[*host].asleep_until,
+            Event::Leases(renewal) => self.hosts[renewal.host].asleep_until,
             _ => 0,
         };
         if until > self.now {
@@ -203,6 +206,9 @@ impl World {
             Event::Hangup { line, by_member } => self.hung_up(line, by_member),
             Event::Call { person, ask, member, call } => self.call(member, person, ask, call),
             Event::Answer { person, ask, answer } => self.answer(person, ask, answer),
+            Event::Volumes { host } => self.tick_volumes(host),
+            Event::VolumeReports { member, node, reports } => self.take_volume_reports(member, node, reports),
+            Event::AskLeases { member, renewal } => self.renew_leases(member, renewal),
             Event::Fault(number) => self.strike(number),
             Event::Heal(number) => self.heal(number),
             other => {
@@ -221,6 +227,7 @@ impl World {
             Event::Report { host, life } if runs(host, life) => self.report(host),
             Event::Worked { host, life, task, work } if runs(host, life) => self.worked(host, &task, work),
             Event::Exit { host, boot, task } => self.exit(host, boot, &task),
+            Event::Leases(granted) => self.take_leases(granted),
             Event::StartAgent { host } => self.start_agent(host),
             Event::Think { person } => self.think(person),
             Event::GiveUp { person, ask } => self.give_up(person, ask),
@@ -278,6 +285,9 @@ impl World {
             let name = format!("n{}", host + 1);
             commands.push(Command::AdmitNode { id, name, token_hash: hash.clone(), at });
             self.power_on(host);
+            if self.plan.moves_data {
+                self.queue.put(self.now, Event::Volumes { host });
+            }
         }
         for command in commands {
             self.propose(leader, &command, Purpose::Decision)?;

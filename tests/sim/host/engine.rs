@@ -4,9 +4,11 @@ use std::sync::Arc;
 
 use proto::v1::TaskAssignment;
 
+use super::cluster_volume::Access;
 use super::{Container, Work, volumes};
 use crate::event::Event;
 use crate::people::is_good;
+use crate::people::stack::volume_name;
 use crate::queue::{MS, SECOND, Time};
 use crate::rng::Rng;
 use crate::world::World;
@@ -40,12 +42,14 @@ impl World {
     ) -> Result<(), String> {
         let task = assigned.task_id.as_str();
         let now = self.now / MS;
+        let deadline = self.check_volumes(host, assigned, work)?;
         let machine = &mut self.hosts[host];
         let known = machine.containers.get_mut(task);
         match (work, known) {
             (Work::Prepare, None) => {
                 let volumes = volumes::mounted(assigned);
-                let container = Container { seen: Seen::Created, task: Arc::clone(assigned), volumes };
+                let container =
+                    Container { seen: Seen::Created, task: Arc::clone(assigned), volumes, deadline };
                 if container.image().starts_with("missing") {
                     return Err("no such image".to_owned());
                 }
@@ -58,6 +62,7 @@ impl World {
             (Work::Start, None) => return Err("there is no such container".to_owned()),
             (Work::Start, Some(container)) => {
                 container.seen = Seen::Running { address: None, pid: 100, health: Health::Good };
+                container.deadline = deadline;
                 let is_one_off = container.is_one_off();
                 if is_one_off || !is_good(container.image()) {
                     let at = self.now + self.rng.between(50 * MS, 2 * SECOND);
@@ -77,11 +82,46 @@ impl World {
             (Work::Stop, Some(container)) => {
                 if matches!(container.seen, Seen::Running { .. }) {
                     container.seen = exited(143, None, now);
+                    // A database writes as it stops.
+                    if let Err(broken) = self.write_once(host, task) {
+                        self.broken.get_or_insert(broken);
+                    }
                 }
             }
             (Work::Remove, Some(_)) => _ = machine.containers.remove(task),
         }
         Ok(())
+    }
+
+    /// The engine creates no cluster volume by itself, and starts nothing on one that is not live or has no lease. Answers
+    /// when the first lease ends.
+    fn check_volumes(&self, host: usize, task: &TaskAssignment, work: Work) -> Result<Option<Time>, String> {
+        if !matches!(work, Work::Prepare | Work::Start) || !self.plan.moves_data {
+            return Ok(None);
+        }
+        let machine = &self.hosts[host];
+        let names = volumes::mounted(task);
+        let mounts = task.options.iter().flat_map(|options| &options.mounts);
+        let of_cluster: Vec<String> = mounts
+            .filter(|mount| mount.driver == "cluster")
+            .map(|mount| volume_name(&mount.source, task.slot))
+            .collect();
+        for name in &names {
+            let is_usable = match machine.volumes.get(name).map(|volume| volume.mark) {
+                None => work == Work::Prepare && !of_cluster.contains(name),
+                Some(None) => !of_cluster.contains(name),
+                Some(Some(mark)) => mark.access == Access::Live,
+            };
+            if !is_usable {
+                return Err(format!("volume {name} is not on this node"));
+            }
+        }
+        match machine.deadline(&names) {
+            Some(until) if work == Work::Start && until <= self.now => {
+                Err("a volume has no lease".to_owned())
+            }
+            deadline => Ok(deadline),
+        }
     }
 
     /// A container ends by itself.

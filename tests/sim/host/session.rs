@@ -1,7 +1,7 @@
 //! What the session of an agent does: finds who leads, registers, beats, takes assignments and sends reports.
 
-use controller_core::{DISK_FULL, NodeDescription, Resources, Task};
-use proto::v1::{Assignments, Report, TaskState};
+use controller_core::{DISK_FULL, NodeDescription, Resources, Task, cluster_volume};
+use proto::v1::{Assignments, Report, TaskState, VolumeAssignments};
 
 use super::{Agent, Entry};
 use crate::event::{Event, Up};
@@ -35,7 +35,8 @@ impl World {
         let node = machine.node;
         let Some(agent) = machine.agent.as_mut().filter(|agent| agent.line.is_none()) else { return };
         let member = agent.member;
-        let reachable = self.network.connects(Place::Host(host), Place::Member(member));
+        let reachable = machine.stuck_until <= self.now
+            && self.network.connects(Place::Host(host), Place::Member(member));
         let process = self.members[member].process.as_ref();
         if !reachable || process.is_none_or(|process| !process.standing.leading) {
             agent.member = (member + 1) % self.members.len();
@@ -50,7 +51,8 @@ impl World {
         let member_life = self.members[member].life;
         self.lines.insert(line, Line::new(host, member, member_life, node));
         let disk_percent = if self.hosts[host].full { DISK_FULL } else { 0 };
-        let description = NodeDescription { disk_percent, ..description(host) };
+        let agent_generation = if self.plan.moves_data { cluster_volume::GENERATION } else { 0 };
+        let description = NodeDescription { disk_percent, agent_generation, ..description(host) };
         self.send_up(line, Up::Register(Box::new(description)));
         self.queue.put(self.now + SECOND, Event::Beat { host, life, line });
     }
@@ -58,18 +60,25 @@ impl World {
     /// An agent says that it is alive.
     pub(crate) fn beat(&mut self, host: usize, life: u32, line: u64) {
         if self.hosts[host].agent.as_ref().is_some_and(|agent| agent.line == Some(line)) {
-            self.send_up(line, Up::Heartbeat);
+            if self.hosts[host].stuck_until <= self.now {
+                self.send_up(line, Up::Heartbeat);
+            }
             self.queue.put(self.now + SECOND, Event::Beat { host, life, line });
         }
     }
 
     /// Assignments arrive.
-    pub(crate) fn down(&mut self, line: u64, message: Assignments) {
+    pub(crate) fn down(&mut self, line: u64, mut message: Assignments) {
         let Some(host) = self.lines.get(&line).map(|ends| ends.host) else { return };
         let Some(agent) = self.hosts[host].agent.as_mut().filter(|agent| agent.line == Some(line)) else {
             return;
         };
         agent.told |= message.complete;
+        if let Some(told) =
+            message.volumes.take().or_else(|| message.complete.then(VolumeAssignments::default))
+        {
+            agent.volumes.tell(told.volumes);
+        }
         match agent.set.apply(message) {
             Ok(change) => {
                 self.report_soon(host);

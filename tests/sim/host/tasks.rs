@@ -5,9 +5,10 @@ use std::sync::Arc;
 
 use proto::v1::{TaskAssignment, TaskState};
 
+use super::volumes::Volume;
 use super::{Agent, Container, Entry, Work, volumes};
 use crate::event::Event;
-use crate::queue::MS;
+use crate::queue::{MS, Time};
 use crate::world::World;
 use agent_task::assignment::Change;
 use agent_task::machine::{self, Action, Desired, Observed, Seen, Task, retry_pause};
@@ -63,22 +64,32 @@ impl Agent {
     }
 
     /// The next move of a task, unless it is busy or the controller has not named it yet.
-    fn next(&mut self, containers: &BTreeMap<String, Container>, id: &str, now: u64) -> Option<Action> {
+    fn next(
+        &mut self,
+        containers: &BTreeMap<String, Container>,
+        disk: &BTreeMap<String, Volume>,
+        id: &str,
+        now: Time,
+    ) -> Option<Action> {
         let entry = self.entries.get(id).filter(|entry| entry.busy.is_none())?;
         let (task, desired) = entry.wanted.as_ref()?;
         let container = containers.get(id);
         let seen = container.map_or(Seen::Absent, |known| known.seen.clone());
         let is_to_start = *desired == Desired::Running && seen == Seen::Created;
+        let wait_reason = || {
+            let for_volumes = || self.volumes.obstacle(disk, &container?.volumes, now);
+            volumes::wait_reason(self, containers, task).or_else(for_volumes)
+        };
         let observed = Observed {
             container: seen,
             fault: entry.fault.clone(),
             retry_at_ms: entry.retry_at_ms,
-            wait_reason: if is_to_start { volumes::wait_reason(self, containers, task) } else { None },
+            wait_reason: if is_to_start { wait_reason() } else { None },
             slot_volumes: container.and_then(|known| volumes::anonymous(&known.task)).into_iter().collect(),
             ports: entry.ports.ports(task),
         };
         let known = Task { state: entry.state(), reported: entry.status.clone(), ..Task::default() };
-        let action = machine::step(&known, *desired, &observed, now);
+        let action = machine::step(&known, *desired, &observed, now / MS);
         if observed.wait_reason.is_some() {
             self.blocked.insert(id.to_owned());
         }
@@ -128,11 +139,12 @@ impl World {
 
     /// Moves one task on until it waits or works.
     pub(crate) fn drive(&mut self, host: usize, id: &str) {
-        let now = self.now / MS;
         loop {
             let machine = &mut self.hosts[host];
             let (life, Some(agent)) = (machine.life, &mut machine.agent) else { return };
-            let Some(action) = agent.next(&machine.containers, id, now) else { return };
+            let Some(action) = agent.next(&machine.containers, &machine.volumes, id, self.now) else {
+                return;
+            };
             let Some(entry) = agent.entries.get_mut(id) else { return };
             let work = match action {
                 Action::Wait if entry.awaits_port(machine.containers.get(id)) => Work::Probe,
@@ -165,9 +177,23 @@ impl World {
     /// A piece of work has ended.
     pub(crate) fn worked(&mut self, host: usize, id: &str, work: Work) {
         let Some(task) = self.assignment(host, id) else { return };
+        let machine = &self.hosts[host];
+        let is_ready = if work == Work::Prepare { machine.is_ready_for(&task, self.now) } else { Ok(true) };
+        let entry = machine.agent.as_ref().and_then(|agent| agent.entries.get(id));
+        if is_ready == Ok(false) && entry.is_some_and(|entry| entry.kept_running().is_some()) {
+            let life = machine.life;
+            return self
+                .queue
+                .put(self.now + 200 * MS, Event::Worked { host, life, task: id.to_owned(), work });
+        }
         // Now and then a container does not let itself be stopped or removed at once.
         let stuck = matches!(work, Work::Stop | Work::Remove) && self.rng.percent(3);
-        let result = if stuck { Err("it is busy".to_owned()) } else { self.effect(host, &task, work) };
+        let result = match is_ready {
+            Err(why) => Err(why),
+            Ok(false) => Err("not wanted any more".to_owned()),
+            Ok(true) if stuck => Err("it is busy".to_owned()),
+            Ok(true) => self.effect(host, &task, work),
+        };
         let now = self.now / MS;
         let Some(agent) = &mut self.hosts[host].agent else { return };
         let Some(entry) = agent.entries.get_mut(id) else { return };
@@ -200,12 +226,17 @@ impl World {
     /// The agent dies; of what it was doing, some is done. A supervisor starts it again if the host has power.
     pub(crate) fn kill_agent(&mut self, host: usize, restart: bool) {
         let machine = &mut self.hosts[host];
+        let is_waiting = |task: &TaskAssignment| machine.is_ready_for(task, self.now) != Ok(true);
+        let assigned =
+            machine.agent.iter().flat_map(|agent| agent.entries.values()).filter_map(|it| it.wanted.as_ref());
+        let waiting: BTreeSet<String> =
+            assigned.filter(|(task, _)| is_waiting(task)).map(|(task, _)| task.task_id.clone()).collect();
         let Some(agent) = machine.agent.take() else { return };
         machine.asleep_until = 0;
         for (task, work) in
             agent.entries.into_values().filter_map(|entry| Some((entry.wanted?.0, entry.busy?)))
         {
-            if self.rng.percent(50) {
+            if self.rng.percent(50) && !(work == Work::Prepare && waiting.contains(&task.task_id)) {
                 // Nobody is left to hear of a failure.
                 let _ = self.effect(host, &task, work);
             }

@@ -3,11 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use agent_task::overlap::{self, Data, Writer};
+use agent_task::overlap::{self, Writer};
 use controller_core::one_off;
 use proto::v1::TaskAssignment;
 
+use super::cluster_volume::{Access, Mark};
 use super::{Agent, Container, Host, Work};
+use crate::judge::history::Content;
 use crate::people::stack::{PER_NODE, ROLE_LABEL, WITH_VOLUME, volume_name};
 use crate::world::{Broken, World};
 
@@ -19,14 +21,39 @@ const ANONYMOUS_SUFFIX: &str = ".var-lib";
 /// One volume on one disk.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Volume {
+    pub(super) data: Data,
+    /// `None`: it is the host's own.
+    pub(super) mark: Option<Mark>,
+    pub(super) is_image: bool,
+    pub(super) snapshots: BTreeMap<String, Data>,
+    /// Its files were copied while they changed.
+    pub(super) is_torn: bool,
+}
+
+/// What is in a volume.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Data {
     /// The tasks that have written to it; none: it is empty.
     writers: BTreeSet<String>,
+    pub(super) content: Content,
+}
+
+impl Volume {
+    /// Whether it only stands by for a volume of another node, and nobody sees it.
+    pub(crate) fn is_copy(&self) -> bool {
+        self.mark.is_some_and(|mark| mark.access == Access::Copy)
+    }
 }
 
 /// The volume that the image of a stack's task asks for, which its slot keeps.
 pub(super) fn anonymous(task: &TaskAssignment) -> Option<String> {
     let has_one = task.stack.is_some() && task.container.as_ref()?.image.ends_with(WITH_VOLUME);
     has_one.then(|| format!("{}.{}{ANONYMOUS_SUFFIX}", task.service_name, task.slot))
+}
+
+/// Where data moves, only databases write to the volumes of their images.
+pub(super) fn is_used(name: &str) -> bool {
+    !name.ends_with(ANONYMOUS_SUFFIX) || name.contains("_db")
 }
 
 /// All volumes that a task mounts.
@@ -48,7 +75,7 @@ pub(super) fn wait_reason(
             task: Some(id.clone()),
             compose_project: None,
             is_running: container.is_running() || matches!(work, Some(Work::Start | Work::Stop)),
-            data: container.volumes.iter().cloned().map(Data::Volume).collect(),
+            data: container.volumes.iter().cloned().map(overlap::Data::Volume).collect(),
         }
     };
     let writers: Vec<Writer> =
@@ -88,9 +115,10 @@ impl World {
                 let what = format!("{title} starts on n{}, but {name} is on n{}", host + 1, other + 1);
                 return Err(Broken::new("no task starts on an empty stand-in for its volume", what));
             }
-            self.hosts[host].volumes.entry(name.clone()).or_default().writers.insert(id.to_owned());
+            let volume = self.hosts[host].volumes.entry(name.clone()).or_default();
+            volume.data.writers.extend((!self.plan.moves_data || is_used(name)).then(|| id.to_owned()));
         }
-        Ok(())
+        self.write_once(host, id)
     }
 
     /// The host that has the data of a volume, if this one has none. Data that an old disk image has wiped out is on no
@@ -101,6 +129,11 @@ impl World {
         if name.ends_with(PER_NODE) || host >= originals.len() {
             return None;
         }
+        // What a cluster volume begins with is judged when its node gets it.
+        if originals[host].volumes.get(name).is_some_and(|volume| volume.mark.is_some_and(|it| it.epoch > 1))
+        {
+            return None;
+        }
         // Only its agent knows of an image's volume. A task that is cut off before it can tell is replaced elsewhere, and
         // may start all the same; no client ever reaches it.
         let is_anonymous = name.ends_with(ANONYMOUS_SUFFIX);
@@ -109,7 +142,7 @@ impl World {
         }
         let counts = |task: &String| !is_anonymous || self.judge.stacks.has_served(task);
         let has_data =
-            |host: &Host| host.volumes.get(name).is_some_and(|volume| volume.writers.iter().any(counts));
+            |host: &Host| host.volumes.get(name).is_some_and(|volume| volume.data.writers.iter().any(counts));
         originals.iter().position(has_data).filter(|_| !has_data(&originals[host]))
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use controller::consensus::RaftInput;
 use controller_core::{Command, ImageSource};
 
-use super::Purpose;
+use super::{Purpose, Reader, cluster_volume};
 use crate::event::{Answer, Event};
 use crate::network::Place;
 use crate::people::Call;
@@ -25,7 +25,7 @@ impl World {
             Call::Look => {
                 process.next_proposal += 1;
                 let id = process.next_proposal;
-                process.reads.insert(id, (person, ask));
+                process.reads.insert(id, Reader::Person { person, ask });
                 return self.feed(member, RaftInput::Read { id });
             }
             Call::Create(spec) => {
@@ -37,6 +37,10 @@ impl World {
             Call::Remove(id) => Command::RemoveService { id, at },
             Call::Run(origin) => return self.run_one_off(member, person, ask, &origin),
             Call::Stack { name, change } => return self.change_stack(member, person, ask, name, change),
+            Call::Volume { name, wish } => {
+                let planned = cluster_volume::plan(&process.state, name, wish, at);
+                return self.propose_planned(member, person, ask, planned.map(|command| (command, None)));
+            }
             Call::Availability(id, availability) => {
                 Command::UpdateNode { id, availability: Some(availability), labels: BTreeMap::new(), at }
             }

@@ -3,6 +3,7 @@
 use controller::convert;
 use controller_core::assign::{self, AssignmentDiff, AssignmentSet};
 use controller_core::{Command, Input, NodeDescription, NodeId};
+use proto::v1::{Assignments, VolumeAssignments};
 
 use super::{Coming, Purpose};
 use crate::event::{Answer, Event, Up};
@@ -17,6 +18,7 @@ pub(crate) struct Seat {
     welcome: bool,
     count: u64,
     sent: Option<AssignmentSet>,
+    volumes: VolumeAssignments,
 }
 
 impl World {
@@ -56,12 +58,13 @@ impl World {
     ) -> Result<(), Broken> {
         let at = self.clock(member);
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
+        let at = at.max(process.state.time());
         let known = process.state.node(&node).cloned();
         if !process.standing.leading {
             self.hang_up(line, true);
             return Ok(());
         }
-        let seat = Seat { line, welcome: false, count: 0, sent: None };
+        let seat = Seat { line, welcome: false, count: 0, sent: None, volumes: VolumeAssignments::default() };
         if let Some(old) = process.seats.insert(node, seat) {
             self.hang_up(old.line, true);
         }
@@ -97,7 +100,10 @@ impl World {
         let Some(process) = &mut self.members[member].process else { return };
         let version = process.state.version();
         let since = std::mem::replace(&mut process.pushed, version);
-        let touched: Vec<_> = process.state.nodes_touched_since(since).collect();
+        let touched: Vec<_> = match self.plan.moves_data && process.state.cluster_volumes_version() > since {
+            true => process.seats.keys().copied().collect(),
+            false => process.state.nodes_touched_since(since).collect(),
+        };
         for node in touched {
             self.push_to(member, node);
         }
@@ -116,8 +122,13 @@ impl World {
             }
         };
         let line = seat.line;
-        let is_news = applies_to.is_none() || !diff.is_empty();
-        let message = is_news.then(|| convert::assignments(&diff, applies_to, name(seat.count + 1)));
+        let volumes = convert::volume_assignments(&process.state, &node);
+        let volumes = (std::mem::replace(&mut seat.volumes, volumes.clone()) != volumes).then_some(volumes);
+        let is_news = applies_to.is_none() || !diff.is_empty() || volumes.is_some();
+        let message = is_news.then(|| Assignments {
+            volumes,
+            ..convert::assignments(&diff, applies_to, name(seat.count + 1))
+        });
         seat.count += u64::from(is_news);
         seat.sent = Some(set);
         if let Some(message) = message {

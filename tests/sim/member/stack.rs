@@ -111,7 +111,8 @@ impl World {
                 && host.agent.is_some()
                 && host.asleep_until <= self.now
                 && self.network.connects(Place::Member(member), Place::Host(index));
-            let found = host.volumes.keys().map(|name| (name.clone(), Found::default()));
+            let found = host.volumes.iter().filter(|(_, volume)| !volume.is_copy());
+            let found = found.map(|(name, _)| (name.clone(), Found::default()));
             answers.then(|| (node.id, found.collect()))
         });
         answers.collect()

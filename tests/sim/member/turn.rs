@@ -6,7 +6,7 @@ use controller::consensus::{
 use controller_core::{Clock, Control, Event as Change, Ids, State, apply};
 
 use super::group::LOOK;
-use super::{Coming, Process, Purpose};
+use super::{Coming, Process, Purpose, Reader};
 use crate::event::{Answer, Event};
 use crate::network::Place;
 use crate::queue::MS;
@@ -144,11 +144,16 @@ impl World {
             }
             RaftOutput::Read { id, served } => {
                 let Some(process) = &mut self.members[member].process else { return Ok(()) };
-                let Some((person, ask)) = process.reads.remove(&id) else { return Ok(()) };
                 let index = process.applied;
                 let state = Box::new(process.state.clone());
-                let answer = if served { Answer::State { index, state } } else { Answer::NotLeader };
-                self.reply(member, person, ask, answer);
+                match process.reads.remove(&id) {
+                    Some(Reader::Person { person, ask }) => {
+                        let answer = if served { Answer::State { index, state } } else { Answer::NotLeader };
+                        self.reply(member, person, ask, answer);
+                    }
+                    Some(Reader::Node(renewal)) if served => self.grant_leases(member, &state, renewal),
+                    _ => {}
+                }
             }
             RaftOutput::Standing(standing) => {
                 let Some(process) = &mut self.members[member].process else { return Ok(()) };

@@ -3,6 +3,8 @@
 //! A stack has up to one service of each role. A service keeps its role when it is renamed, which is how the judges
 //! recognise its predecessors.
 
+use std::collections::BTreeMap;
+
 use controller_core::{
     Dependency, FailureAction, Order, PublishedPort, STACK_LABEL, ServiceSpec, StackContent, StackService,
     StackState, State, UpdatePolicy,
@@ -26,6 +28,14 @@ const STACKS: [(&str, u16); 2] = [("shop", 8080), ("blog", 8090)];
 /// A service depends only on those before it.
 const ROLES: [&str; 3] = ["db", "worker", "front"];
 const VOLUMES: [&str; 4] = ["data", "files", "part{{.Task.Slot}}", PER_NODE];
+/// Volumes of the driver `cluster`, with their options. Short times, so that a run has failovers.
+const CLUSTER_VOLUMES: [(&str, &str); 5] = [
+    ("plain", ""),
+    ("copied", "size=1g copies=1 every=2s"),
+    ("leased", "size=1g copies=2 every=1s on-loss=restore lease=9s"),
+    ("leased{{.Task.Slot}}", "size=1g copies=2 every=1s on-loss=restore lease=4s"),
+    ("strict", "size=1g copies=1 every=5s on-loss=restore lease=3s max-loss=8s"),
+];
 
 /// What is to become of a stack.
 #[derive(Clone, Debug)]
@@ -52,7 +62,7 @@ pub(crate) fn describe(spec: &ServiceSpec) -> String {
 }
 
 /// What somebody may want of a stack who sees this state.
-pub(super) fn wish(rng: &mut Rng, state: &State) -> Call {
+pub(super) fn wish(rng: &mut Rng, state: &State, moves_data: bool) -> Call {
     let (name, first_port) = STACKS[usize::from(rng.percent(25))];
     let stack = state.stack(name);
     let in_progress = stack.filter(|stack| stack.rollout.is_some()).and_then(|stack| stack.revisions.last());
@@ -67,7 +77,7 @@ pub(super) fn wish(rng: &mut Rng, state: &State) -> Call {
         (None, _) => {
             let current = stack.and_then(|stack| stack.current());
             let services = current.map(|current| current.content.services.clone()).unwrap_or_default();
-            let mut file = File { stack: name, first_port, services };
+            let mut file = File { stack: name, first_port, moves_data, services };
             file.edit(rng);
             StackChange::Deploy(Box::new(StackContent { services: file.services, ..StackContent::default() }))
         }
@@ -79,6 +89,8 @@ pub(super) fn wish(rng: &mut Rng, state: &State) -> Call {
 struct File {
     stack: &'static str,
     first_port: u16,
+    /// It may use the driver `cluster`.
+    moves_data: bool,
     /// In the order of [`ROLES`].
     services: Vec<StackService>,
 }
@@ -98,7 +110,7 @@ impl File {
             match rng.between(0, 13) {
                 0..=3 => spec.container.image = image(rng),
                 4 => spec.replicas = *rng.pick(&[0, 1, 2, 3]),
-                5..=6 => toggle_volume(rng, self.stack, spec),
+                5..=6 => toggle_volume(rng, self.stack, self.moves_data, spec),
                 7..=8 => self.rename(index),
                 9..=10 => self.move_port(rng, index),
                 11 => self.move_route(rng, index),
@@ -123,7 +135,10 @@ impl File {
                 depends_on.push(Dependency { service, started_is_enough: rng.percent(50), restart: false });
             }
         }
-        let spec = new_service(rng, self.stack, ROLES[rank]);
+        let mut spec = new_service(rng, self.stack, ROLES[rank]);
+        for _ in 0..rng.between(0, 2) {
+            toggle_volume(rng, self.stack, self.moves_data, &mut spec);
+        }
         self.services.insert(position, StackService { spec, depends_on, ..StackService::default() });
     }
 
@@ -182,9 +197,6 @@ fn new_service(rng: &mut Rng, stack: &str, role: &str) -> ServiceSpec {
         failure_action: *rng.pick(&[FailureAction::Rollback, FailureAction::Rollback, FailureAction::Pause]),
         ..spec.rollback
     };
-    for _ in 0..rng.between(0, 2) {
-        toggle_volume(rng, stack, &mut spec);
-    }
     spec
 }
 
@@ -193,15 +205,23 @@ fn image(rng: &mut Rng) -> String {
     format!("{name}{}", if rng.percent(35) { WITH_VOLUME } else { "" })
 }
 
-fn toggle_volume(rng: &mut Rng, stack: &str, spec: &mut ServiceSpec) {
-    let index = rng.index(VOLUMES.len());
-    let source = format!("{stack}_{}", VOLUMES[index]);
+fn toggle_volume(rng: &mut Rng, stack: &str, moves_data: bool, spec: &mut ServiceSpec) {
+    let (name, volume) = if moves_data && rng.percent(75) {
+        let (name, options) = *rng.pick(&CLUSTER_VOLUMES);
+        let options: BTreeMap<&str, &str> =
+            options.split(' ').filter_map(|pair| pair.split_once('=')).collect();
+        (name, json!({ "driver": "cluster", "options": options }))
+    } else {
+        let name = *rng.pick(&VOLUMES);
+        (name, json!({ "per_node": name == PER_NODE }))
+    };
+    let source = format!("{stack}_{name}");
     let mut options = (*spec.options).clone();
     if options.mounts.iter().any(|mount| mount.source == source) {
         options.mounts.retain(|mount| mount.source != source);
     } else {
-        let volume = json!({ "per_node": VOLUMES[index] == PER_NODE });
-        let mount = json!({ "source": source, "target": format!("/mnt/{index}"), "volume": volume });
+        let target = format!("/mnt/{}", volume_name(name, 0));
+        let mount = json!({ "source": source, "target": target, "volume": volume });
         options.mounts.push(serde_json::from_value(mount).expect("it is a mount"));
     }
     spec.options = options.into();
