@@ -81,6 +81,7 @@ soak: ## Run races, 10,000 containers, killed controllers and power cuts; needs 
 	@$(CARGO) build --locked --workspace --bins
 	@SOAK_CYCLES=10000 $(CARGO) test --locked --workspace --test engine soak:: -- --nocapture
 	@ROADSTEAD_KILL_SECONDS=1200 ROADSTEAD_POWER_CUTS=300 $(CARGO) test --locked --workspace --test cluster control:: -- --nocapture
+	@ROADSTEAD_ROUNDS=20 $(CARGO) test --locked --workspace --test cluster -- volumes::moves::databases volumes::failover::a_power_cut
 	@RACE_STARTS=2000 $(CARGO) test --locked --workspace --test containers -- attacks::race --nocapture
 	@RACE_COPIES=500 $(CARGO) test --locked --workspace --test engine -- files::race --nocapture
 	@ROADSTEAD_FUZZ=100000 $(CARGO) test --locked --workspace --test conformance fuzz -- --nocapture
@@ -126,7 +127,8 @@ fuzz: ## Fuzz the tar reader against other tar programs, for ten minutes (FUZZ_S
 .PHONY: bench
 bench: build ## Benchmark against Docker and Swarm (PARTS="run memory" selects); needs root
 	@tests/install bench
-	@$(CARGO) run --release --locked --features controller/jemalloc --bin bench -- $(PARTS)
+	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin bench
+	@$(RELEASE)/bench $(PARTS)
 
 .PHONY: deb
 deb: build ## Build Debian packages, in target/debian

@@ -2,7 +2,7 @@
 //! agent. It goes through updates, crashes, drains, partitions and reboots, and loses nothing that it has acknowledged.
 
 mod client;
-mod node;
+pub(crate) mod node;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -250,16 +250,10 @@ impl Site<'_> {
     fn drain(&self, service: &str, volume: &str) {
         let before = self.task(service);
         let node = text(&before, "node");
-        let (_, said) = crate::failure(&programs::output(&mut self.command(&format!("node drain {node}"))));
-        assert!(said.contains(volume) && said.contains("--yes"), "{said}");
-        assert_eq!(self.task(service)["id"], before["id"], "a refused drain stops nothing");
-
-        self.ctl(&format!("node drain --yes {node}"));
-        wait::until("the task has stopped, and its successor waits for the volume", TIMEOUT, || {
-            let tasks = self.ctl(&format!("service ps --output json docs_{service}"));
-            if self.running(service).is_empty() && tasks.contains(volume) { Ok(()) } else { Err(tasks) }
-        });
+        let moved = self.ctl(&format!("node drain {node}"));
+        assert_ne!(self.task(service)["node"], node, "{moved}");
+        let left = self.ctl(&format!("volume ls --quiet --node {node}"));
+        assert!(self.ctl("volume ls --quiet").contains(volume), "{left}");
         self.ctl(&format!("node activate {node}"));
-        assert_eq!(self.task(service)["node"], node);
     }
 }

@@ -20,6 +20,7 @@ mod services;
 mod terminal;
 mod transcript;
 mod two_nodes;
+mod volumes;
 
 use itest::dev::Dev;
 use itest::wait;

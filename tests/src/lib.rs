@@ -8,6 +8,7 @@
 
 pub mod calls;
 pub mod controllers;
+pub mod databases;
 pub mod dev;
 pub mod disk;
 pub mod host;

@@ -29,7 +29,7 @@ pub fn provide(dev: &Dev<'_>, node: &[&str], name: &str) {
 }
 
 /// A layer with all applets.
-fn busybox() -> Vec<u8> {
+pub fn busybox() -> Vec<u8> {
     let mut tree = image::busybox_tree(&["bin"]);
     let listed = programs::succeed(Command::new("busybox").arg("--list"));
     for applet in listed.lines().filter(|applet| *applet != "busybox") {

@@ -9,14 +9,16 @@ use itest::{dev, programs, wait};
 use crate::data::{take_all, words};
 use crate::{SOON, before, generation_before, ids, replace_agent};
 
-/// `db` has a named volume, an anonymous one and a folder of the project; `web` has one name on both nodes.
+/// `db` has a named volume, an anonymous one and a folder of the project; `web` has one name on both nodes; `store`
+/// can move.
 const FILE: &str = r"
 x-task: &task {image: roadstead/hello, environment: {ROUND: first}}
 x-shell: &shell /bin/busybox:/bin/busybox:ro
 services:
   db: {<<: *task, volumes: [*shell, 'db:/named', /anonymous, './data:/folder'], deploy: {update_config: {monitor: 1s}}}
   web: {<<: *task, volumes: [*shell, 'cache:/cache'], deploy: {replicas: 2, update_config: {monitor: 1s}}}
-volumes: {db: , cache: }
+  store: {<<: *task, volumes: [*shell, 'store:/named'], deploy: {update_config: {monitor: 1s}}}
+volumes: {db: , cache: , store: }
 ";
 const FILES: [(&str, &str); 5] = [
     ("db.1", "/named/a"),
@@ -53,6 +55,7 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
         }
     };
     each_file(&group, "touch");
+    group.ctl(&words("exec app_store.1 /bin/busybox touch /named/f"));
     let tasks = [ids(&group, "app_db"), ids(&group, "app_web")];
 
     take_all(None);
@@ -60,6 +63,11 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
         group.kill(place, "TERM");
         group.restart(place);
         group.wait_for_voters(2);
+    }
+    if generation_before() < 8 {
+        let create = words("volume create --driver cluster new");
+        let said = programs::said(&programs::output(&mut dev::ctl(&hosts[0], dir.path(), &create)));
+        assert!(said.contains("too old"), "{said}");
     }
     (0..2).for_each(|place| replace_agent(&group, &mut agents, place));
     wait::until("the cluster knows the volumes of db", SOON, || {
@@ -77,6 +85,13 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
     group.ctl(&words("stack rollback --yes --to 1 app"));
     each_file(&group, "ls");
     assert!(project.join("data/c").exists());
+    let moved =
+        group.json(&["node", "ls"]).expect("it answers").as_array().into_iter().flatten().any(|node| {
+            let line = ["volume", "move", "app_store", "--to", node["name"].as_str().unwrap_or_default()];
+            programs::output(&mut dev::ctl(&hosts[0], dir.path(), &line)).status.success()
+        });
+    assert!(moved, "a volume of the earlier programs cannot move");
+    group.ctl(&words("exec app_store.1 /bin/busybox ls /named/f"));
     agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
     agents.iter_mut().for_each(|agent| drop(agent.wait()));
 }

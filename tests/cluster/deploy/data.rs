@@ -46,6 +46,10 @@ fn runs(project: &Project<'_>, service: &str) -> serde_json::Value {
     })
 }
 
+fn other_node(project: &Project<'_>) -> String {
+    project.names("node").into_iter().find(|name| name != "n1").expect("there are two")
+}
+
 /// Deploys [`FILE`] with `db` on `n1`, as if its volume had been made there by Compose, and writes a row.
 fn deploy_with_db_on_n1(project: &Project<'_>) {
     project.write("compose.yaml", FILE);
@@ -83,6 +87,8 @@ fn data_is_found_again_after_updates_crashes_a_rename_and_a_drain() {
             (&"n1".into(), &"app_postgres".into()),
             "{listed}"
         );
+        // With no node to go to.
+        project.ctl(&format!("node pause {}", other_node(project)));
         project.refused("node drain n1", 2, "volume app_db stays on the node; app_postgres will stop");
         project.refused("node update --availability drain n1", 2, "--yes");
         project.ctl("node drain --yes n1");
@@ -96,7 +102,7 @@ fn data_is_found_again_after_updates_crashes_a_rename_and_a_drain() {
                 told => Err(told),
             }
         });
-        project.ctl("node activate n1");
+        project.ctl(&format!("node activate n1 {}", other_node(project)));
         runs(project, "app_postgres");
         assert_eq!(project.ctl("exec app_postgres.1 ls /data"), "row\n");
 

@@ -10,9 +10,9 @@ use itest::{dev, inventory, programs, wait};
 
 use super::TIMEOUT;
 
-pub(super) struct Node<'h> {
-    pub(super) name: String,
-    pub(super) host: &'h Host,
+pub(crate) struct Node<'h> {
+    pub(crate) name: String,
+    pub(crate) host: &'h Host,
     root: PathBuf,
     /// The agent's arguments that say how to join.
     join: Vec<String>,
@@ -23,9 +23,11 @@ pub(super) struct Node<'h> {
 
 fn boot(root: &Path) -> Child {
     let script = r#"cat /proc/sys/kernel/random/uuid >"$0"; mount --make-rshared /
-        mount --bind "$0" /proc/sys/kernel/random/boot_id; echo booted; exec cat"#;
+        mount --bind "$0" /proc/sys/kernel/random/boot_id
+        [ ! -e "$1/disk" ] || mount -o loop "$1/disk" "$1/data/agent"
+        echo booted; exec cat"#;
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-ec", script]).arg(root.join("boot-id"));
+    command.args(["--mount", "sh", "-ec", script]).arg(root.join("boot-id")).arg(root);
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("unshare starts");
     let said = BufReader::new(child.stdout.take().expect("it is piped")).lines().next();
     assert_eq!(said.and_then(Result::ok).as_deref(), Some("booted"));
@@ -33,20 +35,26 @@ fn boot(root: &Path) -> Child {
 }
 
 impl<'h> Node<'h> {
-    pub(super) fn start(name: String, host: &'h Host, root: &Path, join: &[&str]) -> Self {
+    pub(crate) fn start(name: String, host: &'h Host, root: &Path, join: &[&str]) -> Self {
         let root = root.join(&name);
-        std::fs::create_dir(&root).expect("/tmp is writable");
+        std::fs::create_dir_all(&root).expect("/tmp is writable");
         let join = join.iter().map(ToString::to_string).collect();
         let mut node = Self { name, host, boot: boot(&root), root, join, agent: None };
         node.start_agent();
         node
     }
 
-    pub(super) fn start_agent(&mut self) {
+    /// Gives the node that will start with this name an ext4 of its own, which loses what is not synced when its power goes.
+    pub(crate) fn make_disk(name: &str, root: &Path) {
+        let disk = root.join(name).join("disk");
+        std::fs::create_dir_all(root.join(name).join("data/agent")).expect("/tmp is writable");
+        programs::succeed(Command::new("mkfs.ext4").arg("-q").arg(disk).arg("8g"));
+    }
+
+    pub(crate) fn start_agent(&mut self) {
         let listen = format!("{}:7444", self.host.address());
-        let mut command = self.host.command("nsenter");
-        command.arg(format!("--mount=/proc/{}/ns/mnt", self.boot.id())).arg(programs::ours("agent"));
-        command.arg("--data-dir").arg(self.root.join("data/agent"));
+        let mut command = self.command(programs::ours("agent"));
+        command.arg("--data-dir").arg(self.data()).arg("--plugin-dir").arg(self.root.join("plugins"));
         command.arg("--run-dir").arg(self.root.join("data/run"));
         command.args([
             "--name",
@@ -68,20 +76,41 @@ impl<'h> Node<'h> {
         self.agent = Some(command.spawn().expect("nsenter starts"));
     }
 
+    /// Its agent's data directory.
+    pub(crate) fn data(&self) -> PathBuf {
+        self.root.join("data/agent")
+    }
+
+    /// Runs a program with its mounts.
+    pub(crate) fn command(&self, program: impl AsRef<std::ffi::OsStr>) -> Command {
+        let mut command = self.host.command("nsenter");
+        command.arg(format!("--mount=/proc/{}/ns/mnt", self.boot.id())).arg(program);
+        command
+    }
+
     /// Its containers go on.
-    pub(super) fn kill_agent(&mut self) {
+    pub(crate) fn kill_agent(&mut self) {
         if let Some(mut agent) = self.agent.take() {
             agent.kill().and_then(|()| agent.wait()).expect("it is our child");
         }
     }
 
     /// Kills everything that runs on it. No connection is closed first.
-    pub(super) fn power_off(&mut self, lan: &Lan) {
+    pub(crate) fn power_off(&mut self, lan: &Lan) {
         lan.plug(self.host, false);
+        let disk = self.root.join("disk");
+        if disk.exists() {
+            // ext4 knows this call too. It writes nothing more, not even its journal.
+            programs::succeed(self.command("xfs_io").args(["-x", "-c", "shutdown"]).arg(self.data()));
+        }
         self.kill_all();
+        wait::until("its disk is free", TIMEOUT, || {
+            let devices = programs::succeed(Command::new("losetup").arg("--associated").arg(&disk));
+            devices.is_empty().then_some(()).ok_or(devices)
+        });
     }
 
-    pub(super) fn power_on(&mut self, lan: &Lan) {
+    pub(crate) fn power_on(&mut self, lan: &Lan) {
         std::fs::remove_dir_all(self.root.join("data/run")).expect("its mounts went with their namespace");
         lan.restart(self.host);
         self.boot = boot(&self.root);
