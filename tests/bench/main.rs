@@ -4,7 +4,7 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer`, `raft`.
+//! `lists`, `layer`, `raft`, `volumes`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod build;
@@ -25,6 +25,7 @@ mod run;
 mod runc;
 mod scale;
 mod shell;
+mod volumes;
 
 use std::path::{Path, PathBuf};
 
@@ -48,26 +49,35 @@ fn main() {
     if is_wanted("raft") {
         quorum::print(dir.path());
     }
+    if is_wanted("volumes") {
+        volumes::print(&dir.path().join("volumes"));
+    }
+    if parts.is_empty() || parts.iter().any(|part| part != "raft" && part != "volumes") {
+        beside_docker(dir.path(), is_wanted);
+    }
+}
+
+fn beside_docker(dir: &Path, is_wanted: impl Fn(&str) -> bool) {
     let ours = Host::new("ours");
     let theirs = Host::new("peers");
-    let registry = Registry::start(&ours, dir.path());
+    let registry = Registry::start(&ours, dir);
     let busybox = image::busybox(&["sleep", "1000000"]);
     registry.push("bench", "1", &busybox);
-    let docker = docker::Docker::start(&theirs, &dir.path().join("docker"));
+    let docker = docker::Docker::start(&theirs, &dir.join("docker"));
     docker.import(&busybox);
     println!("{}", docker.version());
 
-    if ["run", "rate", "memory", "lists", "dns"].into_iter().any(is_wanted) {
-        let solo = Solo::start_with(&ours, &dir.path().join("solo"), &["--network-pool", "8"]);
+    if ["run", "rate", "memory", "lists", "dns"].into_iter().any(&is_wanted) {
+        let solo = Solo::start_with(&ours, &dir.join("solo"), &["--network-pool", "8"]);
         solo.ctl(&["container", "run", "--rm", &format!("{ADDRESS}/{IMAGE}"), "true"]);
         println!("{}", solo.ctl(&["--version"]).trim());
         if is_wanted("run") {
-            let podman = podman::Podman::new(&theirs, dir.path(), &busybox);
-            let runc = runc::Runc::new(dir.path(), &busybox);
-            let floor = floor::Floor::new(dir.path());
+            let podman = podman::Podman::new(&theirs, dir, &busybox);
+            let runc = runc::Runc::new(dir, &busybox);
+            let floor = floor::Floor::new(dir);
             println!("\none container that runs `true`; ratios to the first row");
             run::print(&run::Sides {
-                dir: dir.path(),
+                dir,
                 ours: &ours,
                 theirs: &theirs,
                 solo: &solo,
@@ -87,29 +97,29 @@ fn main() {
             lists::print(&solo);
         }
         if is_wanted("dns") {
-            names::print(dir.path(), &ours, &solo, &theirs);
+            names::print(dir, &ours, &solo, &theirs);
         }
     }
     if is_wanted("build") {
-        let podman = podman::Podman::new(&theirs, &dir.path().join("builds"), &busybox);
-        build::print(dir.path(), &ours, &theirs, &docker, &podman);
+        let podman = podman::Podman::new(&theirs, &dir.join("builds"), &busybox);
+        build::print(dir, &ours, &theirs, &docker, &podman);
     }
     if is_wanted("images") {
-        let podman = podman::Podman::new(&theirs, &dir.path().join("images"), &busybox);
-        images::print(dir.path(), &ours, &theirs, &docker, &podman);
+        let podman = podman::Podman::new(&theirs, &dir.join("images"), &busybox);
+        images::print(dir, &ours, &theirs, &docker, &podman);
     }
     if is_wanted("scale") {
-        let dev = Dev::start(&ours, &dir.path().join("dev"), &[]);
+        let dev = Dev::start(&ours, &dir.join("dev"), &[]);
         scale::print(&dev, &docker);
     }
     if is_wanted("net") {
-        let dev = Dev::start(&ours, &dir.path().join("net"), &[]);
+        let dev = Dev::start(&ours, &dir.join("net"), &[]);
         net::print_ways(&dev, &ours, &theirs, &docker);
         net::print_networks(&dev, &docker);
         net::print_services(&dev);
     }
     if is_wanted("layer") {
-        net::print_layer(dir.path());
+        net::print_layer(dir);
     }
 }
 
