@@ -138,7 +138,7 @@ fn check_service(state: &State, spec: &ServiceSpec) -> Result<(), String> {
     match sources().find(|source| restores(source)).zip(sources().find(|source| !restores(source))) {
         Some((one, other)) => Err(format!(
             "volume {} has on-loss: restore, but its tasks also need {}, which would be lost with the node; give that the \
-             same options, or x-per-node: true",
+             same options or x-per-node: true, or add :ro if it is a file or folder that they only read",
             one.name,
             volume::title(&other.name)
         )),
