@@ -29,6 +29,7 @@ const TASK: &str = "x-task: &task {image: busybox, command: sleep 9999, init: tr
 
 struct Site<'h> {
     lan: &'h Lan,
+    manager: &'h Host,
     laptop: &'h Host,
     /// The project, whose stack is `app`.
     project: PathBuf,
@@ -57,26 +58,48 @@ fn on_nodes_in(dir: &TempDir, count: usize, test: impl FnOnce(&mut Site<'_>)) {
     let hosts: Vec<Host> = (0..count).map(|number| lan.host(&format!("n{number}"))).collect();
     let manager = lan.host("controller");
     let laptop = lan.host("laptop");
-    let address = format!("{}:7443", manager.address());
-    let controller = Controller::start(&manager, dir.path(), &address);
-    let token = controller.ctl(&["cluster", "token"]);
-    let join = ["--join", &address, "--token", token.trim()];
-    let start = |(number, host)| Node::start(format!("n{number}"), host, dir.path(), &join);
-    let nodes = hosts.iter().enumerate().map(start).collect();
-    controller.wait_for_nodes(count);
     let project = dir.path().join("laptop/app");
     std::fs::create_dir_all(&project).expect("/tmp is writable");
-    let mut site = Site { lan: &lan, laptop: &laptop, project, controller, nodes };
-    let bundle = dir.path().join("controller/admin");
-    site.ctl(&format!("context create cluster --controller {address} --bundle {}", bundle.display()));
-    site.write("busybox.tar.gz", stand_ins::busybox());
-    for node in &site.nodes {
-        site.ctl(&format!("image import --node {} busybox.tar.gz busybox", node.name));
-    }
+    let controller = Controller::start(&manager, dir.path(), &controller_address(&manager));
+    let mut site =
+        Site { lan: &lan, manager: &manager, laptop: &laptop, project, controller, nodes: Vec::new() };
+    site.join(hosts.iter().collect(), dir.path());
     test(&mut site);
 }
 
-impl Site<'_> {
+fn controller_address(manager: &Host) -> String {
+    format!("{}:7443", manager.address())
+}
+
+impl<'h> Site<'h> {
+    /// Makes these hosts the nodes of the controller that has its data in `dir`, and the laptop its client.
+    fn join(&mut self, hosts: Vec<&'h Host>, dir: &Path) {
+        let address = controller_address(self.manager);
+        let token = self.controller.ctl(&["cluster", "token"]);
+        let join = ["--join", &address, "--token", token.trim()];
+        let start = |(number, host)| Node::start(format!("n{number}"), host, dir, &join);
+        self.nodes = hosts.into_iter().enumerate().map(start).collect();
+        self.controller.wait_for_nodes(self.nodes.len());
+        let bundle = dir.join("controller/admin");
+        self.ctl(&format!("context create cluster --controller {address} --bundle {}", bundle.display()));
+        self.write("busybox.tar.gz", stand_ins::busybox());
+        for node in &self.nodes {
+            self.ctl(&format!("image import --node {} busybox.tar.gz busybox", node.name));
+        }
+    }
+
+    /// Loses the controller and all nodes with their disks, and sets up a new cluster on their hosts.
+    fn replace_cluster(&mut self) {
+        let hosts: Vec<&Host> = self.nodes.drain(..).map(|node| node.host).collect();
+        hosts.iter().for_each(|host| self.lan.restart(host));
+        self.controller.stop();
+        std::fs::remove_file(self.root().join("config.json")).expect("the laptop has a context");
+        let dir = self.root().with_file_name("new");
+        std::fs::create_dir(&dir).expect("/tmp is writable");
+        self.controller = Controller::start(self.manager, &dir, &controller_address(self.manager));
+        self.join(hosts, &dir);
+    }
+
     fn root(&self) -> &Path {
         self.project.parent().expect("it is in the laptop's folder")
     }

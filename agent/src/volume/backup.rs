@@ -99,7 +99,8 @@ impl ClusterVolumes {
         let outcome = self.using(&assigned, self.run_backup(&assigned, &stored)).await;
         let error = outcome.as_ref().err().map(Fault::to_string).unwrap_or_default();
         if assigned.backup.is_some() {
-            self.report(vec![VolumeReport { error, ..report(&assigned, Kind::BackedUp) }]).await;
+            let snapshot = outcome.as_ref().cloned().unwrap_or_default();
+            self.report(vec![VolumeReport { snapshot, error, ..report(&assigned, Kind::BackedUp) }]).await;
         }
         outcome
     }
@@ -112,6 +113,8 @@ impl ClusterVolumes {
         let saved = Box::pin(self.save(&repository, &owner, stored)).await;
         let after = self.hook(&assigned.name, &settings.service, &settings.after).await;
         let id = saved?;
+        // Before retention, which may delete the backup that the controllers know as the latest.
+        after?;
         let by_number = (settings.keep_last != 0).then_some(Keep::Last(settings.keep_last));
         repository
             .forget(
@@ -119,7 +122,7 @@ impl ClusterVolumes {
                 by_number.or((settings.keep_hours != 0).then_some(Keep::Hours(settings.keep_hours))),
             )
             .await?;
-        after.map(|()| id)
+        Ok(id)
     }
 
     async fn save(&self, repository: &Repository, owner: &str, stored: &Stored) -> Result<String, Fault> {
@@ -137,11 +140,19 @@ impl ClusterVolumes {
         if !stored.is_movable() {
             return Err(Fault::refused("its data is with a plugin or a device"));
         }
+        // A draft that an interrupted backup has left may lack changes that no ctime tells of.
+        repository.forget(owner, None).await?;
+        let directory = self.directory(stored.data.clone());
+        let since_ms = directory.clock_ms().await?;
         let began = Instant::now();
         repository.back_up(owner, &stored.dir, true).await?;
         let limit = MIN_FREEZE_LIMIT.max(2 * began.elapsed());
         let frozen = self.freeze(std::slice::from_ref(&stored.config.name)).await?;
-        let saved = tokio::time::timeout(limit, repository.back_up(owner, &stored.dir, false)).await;
+        let rest = async {
+            directory.touch_changed_since(since_ms).await?;
+            repository.back_up(owner, &stored.dir, false).await
+        };
+        let saved = tokio::time::timeout(limit, rest).await;
         frozen.thaw().await;
         Ok(saved.map_err(|_| {
             Fault::refused(format!("its containers were paused for {limit:?}, and the store was not done"))

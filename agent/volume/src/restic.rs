@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use rustix::fs::FsWord;
 use serde::Deserialize;
 
 use crate::Error;
@@ -18,6 +19,8 @@ const VARIABLES: [&str; 4] =
 const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 /// Marks a backup of files that were being written. It only makes the next one quick.
 const DRAFT: &str = "draft";
+const TMPFS_MAGIC: FsWord = 0x0102_1994;
+const OVERLAYFS_MAGIC: FsWord = 0x794c_7630;
 
 /// Fails unless this host has the programs.
 ///
@@ -101,6 +104,12 @@ fn variables(secret: &[u8]) -> Result<BTreeMap<String, String>, String> {
     }
 }
 
+/// Whether a path is, or would be created, on a tmpfs or in the writable layer of a container.
+fn is_volatile(path: &Path) -> bool {
+    let found = path.ancestors().find_map(|path| rustix::fs::statfs(path).ok());
+    found.is_some_and(|found| [TMPFS_MAGIC, OVERLAYFS_MAGIC].contains(&found.f_type))
+}
+
 impl Repository {
     /// `secret` has the lines `RESTIC_PASSWORD=...` and, for S3, `AWS_ACCESS_KEY_ID=...` and so on.
     ///
@@ -122,6 +131,24 @@ impl Repository {
         Ok(run)
     }
 
+    fn check_folder(&self, is_for_writing: bool) -> Result<(), Error> {
+        let location = &self.location;
+        let folder = Path::new(location);
+        // The cache is beside the volumes.
+        if is_for_writing && is_volatile(folder) && !is_volatile(&self.cache) {
+            return Err(Error::Refused(format!(
+                "backups in {location} would be lost at a restart: it is in memory, or in the agent's own container; \
+                 choose a folder on a disk, or S3"
+            )));
+        }
+        if !is_for_writing && !folder.exists() {
+            return Err(Error::Refused(format!(
+                "this node has no folder {location}; backups to a folder stay on the node that made them"
+            )));
+        }
+        Ok(())
+    }
+
     /// Checks store and password, and removes the locks of programs that have died. With `create`, a missing repository is
     /// created.
     ///
@@ -129,6 +156,9 @@ impl Repository {
     /// When the store cannot be reached, or the password is wrong.
     pub async fn open(&self, create: bool) -> Result<(), Error> {
         let location = &self.location;
+        if location.starts_with('/') {
+            self.check_folder(create)?;
+        }
         let opened = tokio::time::timeout(OPEN_TIMEOUT, async {
             match self.restic()?.arg("unlock").output().await {
                 Err(Error::Tool { said, .. }) if said.contains("wrong password") => Err(Error::Refused(
@@ -224,9 +254,14 @@ impl Repository {
         let all = self.list().await?;
         let location = &self.location;
         let mut matching = all.iter().rev().filter(|backup| id.is_empty() || id.starts_with(&backup.id));
-        let backup = matching
-            .next()
-            .ok_or_else(|| Error::Refused(format!("{location} has no backup {id}").trim().to_owned()))?;
+        let backup = matching.next().ok_or_else(|| {
+            Error::Refused(match all.last() {
+                Some(newest) => {
+                    format!("{location} has no backup {id}; its newest is {} of {}", newest.id, newest.time)
+                }
+                None => format!("{location} has no backups"),
+            })
+        })?;
         // A new, empty volume of the same name has the latest backup too.
         if let Some(other) = matching.find(|other| other.owner != backup.owner) {
             return Err(Error::Refused(format!(

@@ -80,11 +80,28 @@ impl Directory {
         find.finish_with(&[1]).await.map(|_| blocks.saturating_mul(512))
     }
 
+    /// Gives the files that were changed since [`Directory::clock_ms`] a new ctime, and syncs them so that their next change
+    /// does too. A program that tells changes by ctime then misses none that was made through a memory map.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub async fn touch_changed_since(&self, since_ms: u64) -> Result<(), Error> {
+        let sandbox = FIND.confined(&["CAP_DAC_OVERRIDE", "CAP_FOWNER"])?.arg("--bind").arg(&self.path);
+        let find = find_changed(sandbox.arg("/volume/data"), since_ms);
+        let find = find.args(["-exec", "touch", "-a", "-c", "{}", "+", "-exec", "sync", "-d", "{}", "+"]);
+        find.output().await.map(drop)
+    }
+
     fn find(&self, since_ms: u64) -> Result<Run, Error> {
         let sandbox = FIND.confined(&READER[..1])?.arg("--ro-bind").arg(&self.path).arg("/volume/data");
-        let find = sandbox.args(["--chdir", "/volume", "find", "data", "-ignore_readdir_race", "-type", "f"]);
-        Ok(find.arg("-newerct").arg(format!("@{}", since_ms / 1000)))
+        Ok(find_changed(sandbox, since_ms))
     }
+}
+
+/// Runs `find` over the files in the sandbox's `/volume/data` whose ctime is later. The caller adds the action.
+fn find_changed(sandbox: Run, since_ms: u64) -> Run {
+    let find = sandbox.args(["--chdir", "/volume", "find", "data", "-ignore_readdir_race", "-type", "f"]);
+    find.arg("-newerct").arg(format!("@{}", since_ms / 1000))
 }
 
 impl Source for Directory {

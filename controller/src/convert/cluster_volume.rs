@@ -70,7 +70,7 @@ pub(crate) fn shown(
         move_error: volume.move_failure.as_ref().map(|failure| failure.reason.clone()).unwrap_or_default(),
         is_failing_over: volume.fence.is_some(),
         repository: options.backup.as_ref().map(|backup| backup.repository(&volume.name)).unwrap_or_default(),
-        backup_at_ms: volume.backup_at.unwrap_or_default().0,
+        backup_at_ms: volume.last_backup.as_ref().map_or(0, |last| last.at.0),
         problems: problems(state, groups, volume, now),
         is_removed: volume.holder.is_none(),
         cleaning_nodes: volume.copies.keys().filter(is_cleaning).map(name_of).collect(),
@@ -177,7 +177,7 @@ fn backup(volume: &ClusterVolume, wanted: &Backup) -> v1::AssignedBackup {
         secret: None,
         secret_name: wanted.secret.clone(),
         interval_ms: milliseconds(wanted.every),
-        last_at_ms: volume.backup_at.unwrap_or_default().0,
+        last_at_ms: volume.last_backup.as_ref().map_or(0, |last| last.at.0),
         keep_last,
         keep_hours,
         before: wanted.before.clone(),
@@ -210,7 +210,7 @@ pub fn volume_reports(reports: Vec<v1::VolumeReport>) -> Result<Vec<VolumeReport
             Kind::Synced => VolumeNews::Synced { attempt, snapshot },
             Kind::Interrupted => VolumeNews::Interrupted { attempt },
             Kind::MoveFailed => VolumeNews::MoveFailed { attempt },
-            Kind::BackedUp => VolumeNews::BackedUp,
+            Kind::BackedUp => VolumeNews::BackedUp { id: snapshot },
             Kind::Empty | Kind::NotEmpty => VolumeNews::Checked { is_empty: kind == Kind::Empty },
         };
         Ok(VolumeReport { name, id, epoch, news, error: error.chars().take(MAX_ERROR_CHARS).collect() })

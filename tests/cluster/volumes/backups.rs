@@ -1,5 +1,6 @@
 //! Backups are restic repositories, in a folder or in S3.
 
+use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
@@ -75,7 +76,7 @@ fn a_backup_in_s3_is_restored_by_the_cluster_by_a_new_one_and_by_plain_restic() 
         );
 
         // With nothing but the place and the keys.
-        site.ctl("stack rm --volumes --force app");
+        site.replace_cluster();
         site.write("wrong", format!("RESTIC_PASSWORD=other\n{KEYS}"));
         site.ctl("secret create wrong wrong");
         site.ctl("secret create right keys");
@@ -110,5 +111,61 @@ fn a_directory_is_backed_up_on_schedule_and_old_backups_go() {
             row["cluster"]["backup_at"] != first["cluster"]["backup_at"]
         });
         assert_eq!(site.ctl("volume snapshots app_data").matches("app_data@").count(), 1);
+    });
+}
+
+/// As LMDB writes. Only the first write to a page changes the file's times, by which restic tells what to read again.
+#[test]
+fn a_backup_has_what_was_written_through_a_memory_map() {
+    const WRITER: &str = "
+import mmap, sys
+file = open(sys.argv[1], 'r+b')
+pages = mmap.mmap(file.fileno(), 0)
+for line in sys.stdin.buffer:
+    pages[:] = line
+    print(flush=True)";
+    on_nodes(1, |site| {
+        site.write("keys", "RESTIC_PASSWORD=sesame\n");
+        let to = site.root().join("backups");
+        site.deploy(&file(&format!("{{x-backup: {{to: {}, secret: keys}}}}", to.display())));
+        site.sh("app_db.1", "echo nil >/data/mapped");
+        let mut python = site.nodes[0].command("python3");
+        python.args(["-c", WRITER]).arg(site.nodes[0].data().join("volumes/all/app_data/data/mapped"));
+        let mut writer =
+            Server(python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("python starts"));
+        let mut input = writer.0.stdin.take().expect("it is piped");
+        let mut answers = BufReader::new(writer.0.stdout.take().expect("it is piped")).lines();
+        for word in ["one", "two"] {
+            writeln!(input, "{word}").expect("it reads");
+            answers.next().expect("it answers").expect("with a line");
+            site.ctl("volume backup app_data");
+        }
+        site.ctl("volume restore app_data --as restored");
+        assert_eq!(site.on_volume("n0", "restored", "cat mapped"), "two\n");
+    });
+}
+
+#[test]
+fn the_latest_backup_is_never_an_older_one_in_the_folder_of_another_node() {
+    on_nodes(2, |site| {
+        let to = site.root().join("backups");
+        for node in &site.nodes {
+            let script = "mkdir -p $0 $0-$1; mount --bind $0-$1 $0";
+            programs::succeed(node.command("sh").args(["-ec", script]).arg(&to).arg(&node.name));
+        }
+        site.write("keys", "RESTIC_PASSWORD=sesame\n");
+        site.ctl("secret create keys keys");
+        site.ctl(&format!(
+            "volume create --node n0 --driver cluster --opt backup-to={} --opt backup-secret=keys data",
+            to.display()
+        ));
+        for (node, next) in [("n0", "n1"), ("n1", "n0")] {
+            site.on_volume(node, "data", &format!("echo {node} >file"));
+            site.ctl("volume backup data");
+            site.ctl(&format!("volume move data --to {next}"));
+        }
+        site.refused("volume restore data --as stale --node n0", "has no backup");
+        site.ctl("volume restore data --as latest");
+        assert_eq!(site.on_volume("n1", "latest", "cat file"), "n1\n");
     });
 }

@@ -192,7 +192,7 @@ fn configure(volume: &mut ClusterVolume, options: &Options) {
     if options.backup.as_ref().map(|backup| &backup.to)
         != volume.options.backup.as_ref().map(|backup| &backup.to)
     {
-        volume.backup_at = None;
+        volume.last_backup = None;
         volume.backup_error.clear();
     }
     let lease = options.failover.as_ref().map(|failover| failover.lease).unwrap_or_default();

@@ -54,7 +54,7 @@ pub fn problems(state: &State, groups: &Groups<'_>, volume: &ClusterVolume, now:
         problems.push(format!("move to {} failed: {}", name_of(&failure.to), failure.reason));
     }
     if let Some(backup) = &volume.options.backup {
-        let last = volume.backup_at.unwrap_or(Timestamp(volume.id));
+        let last = volume.last_backup.as_ref().map_or(Timestamp(volume.id), |last| last.at);
         if !volume.backup_error.is_empty() {
             problems.push(format!("backup failed: {}", volume.backup_error));
         } else if now.since(last) > 2 * backup.every + BACKUP_GRACE {

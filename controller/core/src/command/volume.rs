@@ -191,7 +191,10 @@ pub enum VolumeNews {
         attempt: u64,
     },
     /// The holder has made a backup.
-    BackedUp,
+    BackedUp {
+        /// restic's ID of it.
+        id: String,
+    },
     /// The holder has looked for data in it.
     Checked {
         /// It has found none.

@@ -52,10 +52,21 @@ pub struct ClusterVolume {
     pub fence: Option<Fence>,
     /// Numbers attempts of moves and fences, so that a late message about one does not count for the next.
     pub serial: u64,
-    /// When its last good backup was made.
-    pub backup_at: Option<Timestamp>,
+    /// Its last good backup.
+    pub last_backup: Option<LastBackup>,
     /// Why the one after it failed.
     pub backup_error: String,
+}
+
+/// What "the latest backup" means. In a folder that is not shared, each node that has held the volume has another latest one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastBackup {
+    /// restic's ID of it.
+    pub id: String,
+    /// The node that made it.
+    pub node: NodeId,
+    /// When it was complete.
+    pub at: Timestamp,
 }
 
 /// How a holder gets its live data.

@@ -6,7 +6,7 @@ use container_spec::mount::cluster::{Options, check_repository};
 use container_spec::mount::is_volume_name;
 use controller_core::cluster_volume::GENERATION;
 use controller_core::command::VolumeChange;
-use controller_core::object::cluster_volume::{Origin, Pending};
+use controller_core::object::cluster_volume::{ClusterVolume, Origin, Pending};
 use controller_core::{Node, Refusal, SpecError, State};
 use proto::v1;
 
@@ -55,10 +55,10 @@ pub(super) async fn create(
     options.size = options.size.or(source.and_then(|source| source.options.size));
     let origin = request.origin.map(|origin| origin_of(&state, origin)).transpose()?;
     let beside = source.and_then(|source| state.node(&source.holder?));
-    let node = match (&origin, beside) {
+    let node: &Node = match (&origin, beside) {
         (Some(Origin::Volume { .. }), Some(beside)) => beside,
         _ if !request.node.is_empty() => find_node(&state, &request.node)?,
-        // A folder of backups is on the node that made them.
+        _ if let Some(node) = source.and_then(|source| node_with_backups(&state, source)) => node,
         (_, Some(beside)) if beside.takes_tasks() => beside,
         _ => emptiest(&state)?,
     };
@@ -68,8 +68,14 @@ pub(super) async fn create(
     Ok(VolumeChange::Create { name, node: node.id, labels, options, pending: Pending::Create(origin) })
 }
 
+/// The node whose folder has a volume's latest backup, if it is up.
+fn node_with_backups<'a>(state: &'a State, volume: &ClusterVolume) -> Option<&'a Node> {
+    volume.options.backup.as_ref().filter(|backup| backup.is_to_folder())?;
+    state.node(&volume.last_backup.as_ref()?.node).filter(|node| node.is_ready()).map(AsRef::as_ref)
+}
+
 fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError> {
-    let v1::VolumeOrigin { volume, snapshot, is_backup, mut repository, mut secret } = asked;
+    let v1::VolumeOrigin { volume, mut snapshot, is_backup, mut repository, mut secret } = asked;
     if !snapshot.is_empty() && !is_volume_name(&snapshot) {
         return Err(invalid("origin.snapshot", "is not the name of a snapshot or the ID of a backup"));
     }
@@ -77,11 +83,15 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
         return Ok(Origin::Volume { name: volume, snapshot });
     }
     if repository.is_empty() {
-        let backup = find(state, &volume)?.options.backup.as_ref();
+        let known = find(state, &volume)?;
+        let backup = known.options.backup.as_ref();
         let backup =
             backup.ok_or_else(|| ApiError::Precondition(format!("volume {volume} has no backups")))?;
         repository = backup.repository(&volume);
         secret.clone_from(&backup.secret);
+        if let Some(last) = known.last_backup.as_ref().filter(|_| snapshot.is_empty()) {
+            snapshot.clone_from(&last.id);
+        }
     }
     check_repository(&repository).map_err(|rule| invalid("origin.repository", rule))?;
     check::has_secret(state, &secret)?;

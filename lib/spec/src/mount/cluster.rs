@@ -108,6 +108,11 @@ pub enum Retention {
 }
 
 impl Backup {
+    /// Whether it goes to a folder, which may be another one on each node.
+    pub fn is_to_folder(&self) -> bool {
+        self.to.starts_with('/')
+    }
+
     /// The restic repository of a volume.
     pub fn repository(&self, volume: &str) -> String {
         format!("{}/{volume}", self.to.trim_end_matches('/'))

@@ -6,7 +6,7 @@ use super::moves;
 use crate::{
     command::{VolumeNews, VolumeReport},
     ids::NodeId,
-    object::cluster_volume::{ClusterVolume, VolumeCopy},
+    object::cluster_volume::{ClusterVolume, LastBackup, VolumeCopy},
     refusal::Refusal,
     state::State,
     time::Timestamp,
@@ -48,10 +48,10 @@ fn of_holder(volume: &mut ClusterVolume, report: &VolumeReport, at: Timestamp) {
             }
         }
         VolumeNews::Checked { is_empty } => volume.is_empty = is_empty && !volume.empty_check.is_zero(),
-        VolumeNews::BackedUp => {
+        VolumeNews::BackedUp { ref id } => {
             volume.backup_error.clone_from(&report.error);
             if report.error.is_empty() {
-                volume.backup_at = Some(at);
+                volume.last_backup = volume.holder.map(|node| LastBackup { id: id.clone(), node, at });
             }
         }
         _ => {}
