@@ -12,7 +12,6 @@ mod snapshot;
 mod tests;
 
 use std::fs::{self, File};
-use std::io::ErrorKind;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
@@ -166,12 +165,22 @@ impl Image {
     /// When the kernel refuses.
     pub async fn delete(&self) -> Result<(), Error> {
         self.unmount().await?;
-        match fs::remove_file(self.file()) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(Error::host("delete", &self.file())(error))
-            }
-            _ => Ok(()),
+        if self.size().is_none() {
+            return Ok(());
         }
+        self.detach_stale_devices().await?;
+        // Freeing gigabytes takes seconds.
+        tokio::fs::remove_file(self.file()).await.map_err(Error::host("delete", &self.file()))
+    }
+
+    /// An interrupted [`Image::mount`] leaves a loop device that outlasts its mounts, and would keep the file's space.
+    async fn detach_stale_devices(&self) -> Result<(), Error> {
+        let list = LOSETUP.command()?.args(["--noheadings", "--raw", "--output", "NAME,AUTOCLEAR"]);
+        let devices = list.arg("--associated").arg(self.file()).output().await?;
+        for device in devices.lines().filter_map(|line| line.strip_suffix(" 0")) {
+            LOSETUP.command()?.args(["--detach", device]).output().await?;
+        }
+        Ok(())
     }
 
     /// Makes the mounted image as large as `size`, while it is in use. It never shrinks.

@@ -166,3 +166,33 @@ async fn metadata_arrives_and_reflinked_data_finds_its_way_back() {
     first.image.promote("3").await.unwrap();
     first.sh("cmp original clone");
 }
+
+#[tokio::test]
+async fn deleting_frees_the_loop_device_of_an_interrupted_mount() {
+    let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+    let image = Image::at(dir.path());
+    format(&image.file(), SIZE).await.unwrap();
+    LOSETUP.command().unwrap().arg("--find").arg(image.file()).output().await.unwrap();
+    image.delete().await.unwrap();
+    let list = LOSETUP.command().unwrap().args(["--raw", "--output", "AUTOCLEAR,BACK-FILE"]);
+    let devices = list.output().await.unwrap();
+    assert!(!devices.contains(&format!("0 {}", image.file().display())), "{devices}");
+}
+
+/// A receiver that reads from a pipe sees only the end of its input when the agent dies.
+#[tokio::test]
+async fn a_stream_that_ends_between_two_commands_is_no_snapshot() {
+    const STREAM_HEADER: usize = 17;
+    const COMMAND_HEADER: usize = 10;
+    let source = Scratch::live().await;
+    source.sh("echo data >f");
+    source.image.snapshot("1").await.unwrap();
+    let stream = source.stream("1", None).await;
+    let bytes = fs::read(&stream).unwrap();
+    let first = u32::from_le_bytes(bytes[STREAM_HEADER..][..4].try_into().unwrap()) as usize;
+    fs::write(&stream, &bytes[..STREAM_HEADER + COMMAND_HEADER + first]).unwrap();
+    let target = Scratch::new().await;
+    let receive = BTRFS.command().unwrap().args(["receive", "-f"]).arg(stream);
+    assert!(receive.arg(target.image.snapshots_dir()).output().await.is_err());
+    assert!(target.image.snapshot_path("1").exists() && target.image.snapshots().await.unwrap().is_empty());
+}
