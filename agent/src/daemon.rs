@@ -197,6 +197,7 @@ async fn serve(
     let publisher = Publisher::new(engine.clone());
     let neighbours = fetcher.neighbours().clone();
     let volumes = ClusterVolumes::new(engine.clone(), fetcher.clone());
+    let fabric = Fabric::open(engine.clone(), publisher.clone(), config).await;
     let world = Containers::new(
         engine.clone(),
         fetcher.clone(),
@@ -204,8 +205,8 @@ async fn serve(
         neighbours.clone(),
         link_seen.clone(),
         volumes.clone(),
+        fabric.clone(),
     );
-    let fabric = Fabric::open(engine.clone(), publisher.clone(), config).await;
     engine.names().complete();
     if let Err(error) = publisher.refresh().await {
         warn!(error = describe(&error), "published ports of adopted containers are not up to date");

@@ -110,6 +110,11 @@ impl Fabric {
         self.inner.apply(state, message).await;
     }
 
+    /// Whether no other task of this task's service takes connections.
+    pub async fn is_last_replica(&self, task_id: &str) -> bool {
+        self.inner.state.lock().await.known.is_last_replica(task_id)
+    }
+
     /// Uses the cluster's own port from the next whole message on.
     pub async fn set_port(&self, port: u32) {
         self.inner.state.lock().await.port = port;

@@ -341,6 +341,14 @@ impl ClusterVolumes {
         }
     }
 
+    /// Whether the last pass of a move waits for a container with these mounts to stop.
+    pub fn is_leaving(&self, mounts: &[Mount]) -> bool {
+        mounts.iter().any(|mount| {
+            let assigned = self.assignment(&mount.source);
+            assigned.is_some_and(|assigned| mount.is_of_volume(&assigned.name) && rules::is_sealed(&assigned))
+        })
+    }
+
     /// Why a task's container with these mounts must not start yet.
     pub fn wait_reason(&self, mounts: &[Mount]) -> Option<String> {
         mounts.iter().find_map(|mount| {

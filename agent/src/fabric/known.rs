@@ -137,6 +137,14 @@ impl Known {
         self.tasks.get(id)
     }
 
+    /// Whether no other task of this task's service takes connections.
+    pub(super) fn is_last_replica(&self, id: &str) -> bool {
+        self.task(id).is_some_and(|task| {
+            let mut others = self.tasks.values().filter(|other| other.task_id != id);
+            !others.any(|other| other.service_id == task.service_id && other.ready)
+        })
+    }
+
     /// The network with this id.
     pub(super) fn network(&self, id: &str) -> Option<&FabricNetwork> {
         self.networks.get(id)

@@ -25,6 +25,7 @@ use super::world::{Failure, World};
 use super::{archive, file, generic, probe, stack, writers};
 use crate::api::credentials;
 use crate::error::{describe, of_service_image};
+use crate::fabric::Fabric;
 use crate::peer::Neighbours;
 use crate::publish::Publisher;
 use crate::session::{Link, host};
@@ -48,6 +49,7 @@ pub struct Containers {
     neighbours: Neighbours,
     link: watch::Receiver<Link>,
     volumes: ClusterVolumes,
+    fabric: Fabric,
 }
 
 impl Containers {
@@ -59,8 +61,17 @@ impl Containers {
         neighbours: Neighbours,
         link: watch::Receiver<Link>,
         volumes: ClusterVolumes,
+        fabric: Fabric,
     ) -> Self {
-        Self { engine, fetcher, publisher, neighbours, link, volumes }
+        Self { engine, fetcher, publisher, neighbours, link, volumes, fabric }
+    }
+
+    /// Whether a task keeps running for [`DRAIN`]. If it stops for a move and no replica is left to take its connections,
+    /// that would only make the pause longer.
+    async fn needs_drain(&self, task_id: &str, container: &Container) -> bool {
+        let is_reached = container.state.is_alive() && !container.config.networks.is_empty();
+        let is_moving = self.volumes.is_leaving(&container.config.mounts);
+        is_reached && !(is_moving && self.fabric.is_last_replica(task_id).await)
     }
 
     fn find(&self, task_id: &str) -> Option<Container> {
@@ -295,9 +306,9 @@ impl World for Containers {
         if container.as_ref().is_some_and(|container| !container.config.ports.is_empty()) {
             self.publisher.leave(task_id).await;
         }
-        let is_reached =
-            |container: &Container| container.state.is_alive() && !container.config.networks.is_empty();
-        if container.as_ref().is_some_and(is_reached) {
+        if let Some(container) = &container
+            && self.needs_drain(task_id, container).await
+        {
             tokio::time::sleep(DRAIN).await;
         }
         match self.engine.stop(task_id, None).await {

@@ -13,6 +13,7 @@ use futures::{FutureExt as _, StreamExt as _};
 use proto::v1::transfer_client::TransferClient;
 use proto::v1::{OpenedVolume, RsyncRequest, SendSnapshotRequest, TransferData, VolumeClaim, WantedVolume};
 use tokio::io::{AsyncWriteExt, DuplexStream, ReadHalf};
+use tokio::net::unix::pipe;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::io::ReaderStream;
@@ -129,7 +130,13 @@ impl Remote {
     async fn fetch_snapshot(&self, stored: &Stored, snapshot: &str, parent: &str) -> Result<(), Fault> {
         let spool = stored.dir.join(format!("{SPOOL}{snapshot}+{parent}"));
         for (_, stale) in spools(&stored.dir).filter(|(_, path)| *path != spool) {
-            std::fs::remove_file(&stale).map_err(Error::host("delete", &stale))?;
+            tokio::fs::remove_file(&stale).await.map_err(Error::host("delete", &stale))?;
+        }
+        if self.claim.final_attempt != 0 && !spool.exists() {
+            match self.pipe_snapshot(stored, snapshot, parent).await {
+                Err(Fault::Storage(error)) if error.is_full() => {}
+                other => return other,
+            }
         }
         let mut outcome = self.download(&spool, snapshot, parent).await;
         if outcome.is_ok() {
@@ -140,6 +147,31 @@ impl Remote {
             let _ = tokio::fs::remove_file(&spool).await;
         }
         outcome
+    }
+
+    /// For the last pass, which is small and which stopped tasks wait for: it is applied while it arrives.
+    async fn pipe_snapshot(&self, stored: &Stored, snapshot: &str, parent: &str) -> Result<(), Fault> {
+        let ends = pipe::pipe().and_then(|(writer, reader)| Ok((writer, reader.into_blocking_fd()?)));
+        let (mut writer, reader) = ends.map_err(Error::host("create a pipe for", &stored.dir))?;
+        let request = SendSnapshotRequest {
+            claim: Some(self.claim.clone()),
+            snapshot: snapshot.to_owned(),
+            parent: parent.to_owned(),
+            ..SendSnapshotRequest::default()
+        };
+        let download = async move {
+            let mut pieces = self.client.clone().send_snapshot(request).await?.into_inner();
+            while let Some(piece) = pieces.message().await? {
+                self.progress.add(piece.data.len());
+                // The receiver has failed, and says why.
+                if writer.write_all(&piece.data).await.is_err() {
+                    break;
+                }
+            }
+            Ok::<_, Fault>(())
+        };
+        let (downloaded, received) = tokio::join!(download, stored.image.receive_from(snapshot, reader));
+        downloaded.and(received.map_err(Fault::from))
     }
 
     async fn download(&self, spool: &Path, snapshot: &str, parent: &str) -> Result<(), Fault> {

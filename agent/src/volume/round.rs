@@ -207,7 +207,7 @@ impl ClusterVolumes {
                     let path = self.store().stored(&first.name).map(note).unwrap_or_default();
                     std::fs::write(&path, format!("{attempt}{snapshot}\n"))
                         .map_err(Error::host("write", &path))?;
-                    tool::sync(&path).await?;
+                    tool::sync_file(&path).await?;
                     snapshot
                 }
             };

@@ -29,18 +29,37 @@ const MAX_GROUP: usize = 1000;
 pub(super) type Data = Pin<Box<dyn Stream<Item = Result<TransferData, Status>> + Send>>;
 pub(super) type Sink = mpsc::Sender<Result<TransferData, Status>>;
 
+/// When bytes that were read are sent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Flush {
+    /// Their writer may wait for an answer.
+    AtOnce,
+    /// `btrfs send` writes each command by itself, and a message for each costs time and memory on both nodes.
+    WhenFull,
+}
+
 /// Sends all of a stream, at `rate` bytes a second unless that is 0.
-pub(super) async fn pour(mut source: impl AsyncRead + Unpin, sink: &Sink, rate: u64) -> Result<(), Fault> {
+pub(super) async fn pour(
+    mut source: impl AsyncRead + Unpin,
+    sink: &Sink,
+    rate: u64,
+    flush: Flush,
+) -> Result<(), Fault> {
     let pace = (rate != 0).then(|| Pace::new(rate));
     loop {
         let mut data = bytes::BytesMut::with_capacity(PIECE);
-        let count =
-            source.read_buf(&mut data).await.map_err(|error| Fault::interrupted(error.to_string()))?;
-        if count == 0 {
+        loop {
+            let count =
+                source.read_buf(&mut data).await.map_err(|error| Fault::interrupted(error.to_string()))?;
+            if count == 0 || flush == Flush::AtOnce || data.len() >= PIECE {
+                break;
+            }
+        }
+        if data.is_empty() {
             return Ok(());
         }
         if let Some(pace) = &pace {
-            pace.take(count).await;
+            pace.take(data.len()).await;
         }
         sink.send(Ok(TransferData { data: data.freeze() }))
             .await
@@ -313,7 +332,7 @@ impl Transfer for ClusterVolumes {
                 return Err(Status::data_loss("the stream is not the one that was begun"));
             }
             let work = async {
-                pour(stream, &sink, claim.rate).await?;
+                pour(stream, &sink, claim.rate, Flush::WhenFull).await?;
                 Ok(send.finish().await?)
             };
             Ok(this.serving(assigned, work).await?)
@@ -345,7 +364,7 @@ impl Transfer for ClusterVolumes {
             let work = async {
                 tokio::select! {
                     never = inward => never,
-                    done = async { tokio::try_join!(served, pour(reader, &sink, claim.rate)) } => done.map(drop),
+                    done = async { tokio::try_join!(served, pour(reader, &sink, claim.rate, Flush::AtOnce)) } => done.map(drop),
                 }
             };
             Ok(this.serving(assigned, work).await?)

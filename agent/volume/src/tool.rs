@@ -109,6 +109,8 @@ impl Run {
     }
 
     pub(crate) fn spawn(mut self) -> Result<Running, Error> {
+        let arguments: Vec<&OsStr> = self.command.as_std().get_args().collect();
+        tracing::debug!(program = self.program, ?arguments, "running a program");
         let mut child = self.command.spawn().map_err(Error::host("run", Path::new(self.program)))?;
         let said = tokio::spawn(tail(child.stderr.take()));
         Ok(Running { program: self.program, child, said })
@@ -182,6 +184,15 @@ async fn tail(stream: Option<impl AsyncRead + Unpin>) -> String {
 /// When the disk fails.
 pub async fn sync(path: &Path) -> Result<(), Error> {
     on_file("sync", path, |file| Ok(rustix::fs::syncfs(file)?)).await
+}
+
+/// Writes one file and its name to the disk, without waiting for what others have written to that file system.
+///
+/// # Errors
+/// When the disk fails.
+pub async fn sync_file(path: &Path) -> Result<(), Error> {
+    on_file("sync", path, std::fs::File::sync_all).await?;
+    on_file("sync", path.parent().unwrap_or(path), std::fs::File::sync_all).await
 }
 
 /// Does something slow to a file or directory that exists.

@@ -152,3 +152,9 @@ fn no_two_nodes_lead_clients_on_from_one_port() {
     }
     assert_eq!(Known::default().leading("n1"), 1024..=u16::MAX);
 }
+
+#[test]
+fn a_task_is_the_last_replica_while_no_other_is_ready() {
+    let known = Known::new(everything());
+    assert_eq!(["t1", "t2", "unknown"].map(|id| known.is_last_replica(id)), [true, false, false]);
+}

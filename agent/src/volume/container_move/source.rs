@@ -15,7 +15,7 @@ use tokio_util::io::{StreamReader, SyncIoBridge};
 use tonic::Response;
 
 use super::{Journal, Offer};
-use crate::volume::serve::{Data, PIECE, pour, streamed};
+use crate::volume::serve::{Data, Flush, PIECE, pour, streamed};
 use crate::volume::{ClusterVolumes, Fault};
 
 /// Between two questions to the target.
@@ -120,7 +120,7 @@ impl ClusterVolumes {
                     let pieces = engine.images().save(&image, None).await.map_err(EngineError::from)?;
                     let pieces =
                         ReceiverStream::new(pieces).map(|piece| piece.map_err(std::io::Error::other));
-                    return pour(StreamReader::new(pieces), &sink, request.rate).await;
+                    return pour(StreamReader::new(pieces), &sink, request.rate, Flush::WhenFull).await;
                 }
                 let (reader, writer) = tokio::io::duplex(PIECE);
                 let writer = SyncIoBridge::new(writer);
@@ -130,7 +130,7 @@ impl ClusterVolumes {
                         Part::Logs | Part::Image => Ok(engine.write_logs(&container, writer).await?),
                     }
                 };
-                tokio::try_join!(write, pour(reader, &sink, 0)).map(drop)
+                tokio::try_join!(write, pour(reader, &sink, 0, Flush::WhenFull)).map(drop)
             };
             Ok(send.await?)
         }))

@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
@@ -169,31 +170,35 @@ impl Image {
     /// # Errors
     /// When the stream is damaged, its parent is missing, or the image is full.
     pub async fn receive(&self, name: &str, stream: &Path) -> Result<(), Error> {
-        match self.receive_once(name, stream).await {
+        let open = || File::open(stream).map_err(Error::host("open", stream));
+        match self.receive_from(name, open()?.into()).await {
             Err(error) if error.is_full() => {
                 self.use_reserve().await?;
                 self.reclaim().await?;
-                self.receive_once(name, stream).await?;
+                self.receive_from(name, open()?.into()).await
             }
-            other => other?,
+            other => other,
         }
-        if !self.snapshots().await?.iter().any(|known| known == name) {
-            return Err(Error::Refused(format!("the stream did not hold all of snapshot {name}")));
-        }
-        tool::sync(&self.root()).await
     }
 
-    async fn receive_once(&self, name: &str, stream: &Path) -> Result<(), Error> {
-        let file = File::open(stream).map_err(Error::host("open", stream))?;
+    /// As [`Image::receive`], from a stream that can be read only once. It does not make room in a full image.
+    ///
+    /// # Errors
+    /// As [`Image::receive`].
+    pub async fn receive_from(&self, name: &str, stream: OwnedFd) -> Result<(), Error> {
         let partial = [self.snapshot_path(name)];
         self.delete_subvolumes(&partial).await?;
         // The stream names paths, and comes from another node.
         let receive = BTRFS.supervised()?.args(["--quiet", "receive", "--chroot"]).arg(self.snapshots_dir());
-        let received = receive.stdin(file).stdout(Stdio::null()).spawn()?.finish().await;
+        let received = receive.stdin(stream).stdout(Stdio::null()).spawn()?.finish().await;
         if received.is_err() {
             self.delete_subvolumes(&partial).await?;
         }
-        received
+        received?;
+        if !self.snapshots().await?.iter().any(|known| known == name) {
+            return Err(Error::Refused(format!("the stream did not hold all of snapshot {name}")));
+        }
+        tool::sync(&self.root()).await
     }
 }
 
