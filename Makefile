@@ -138,6 +138,7 @@ deb: build ## Build Debian packages, in target/debian
 
 .PHONY: image
 image: build ## Pack the programs for `ctl image import`, into target/roadstead-image.tar
+	@tests/install image
 	@charts/image/pack $(RELEASE) target/roadstead-image.tar
 
 .PHONY: install

@@ -155,3 +155,54 @@ fn a_cluster_is_founded_lost_and_begun_anew_by_the_charts_commands() {
     wait_for_voters(&first, 2);
     Pod::new(&place, &hosts[3], "test", &Release::new("agents.enabled=false").find("Pod")["spec"]).complete();
 }
+
+#[test]
+fn agents_in_pods_move_and_back_up_volumes() {
+    // On a disk, which /tmp may not be.
+    let scratch =
+        tempfile::Builder::new().prefix("rt-").tempdir_in("/var/tmp").expect("/var/tmp is writable");
+    let lan = Lan::new();
+    let place = Place::new(scratch.path());
+    let hosts = [lan.host("k0"), lan.host("k1")];
+    let release = Release::new("controllers.replicas=1");
+    release.install(&place, &hosts[0]);
+    let mut controllers = [release.controller(&place, &hosts[0], 0)];
+    start(&place, &hosts, &mut controllers);
+    let attempt = |line: &str| controllers[0].exec(&format!("/usr/bin/ctl {line}"));
+    let ctl = |line: &str| {
+        let output = attempt(line);
+        assert!(output.status.success(), "ctl {line}: {}", programs::said(&output));
+        programs::said(&output)
+    };
+    let mut agents = [0, 1].map(|number| {
+        // Agents on one kernel tell their cgroups apart by this path.
+        let release = Release::new(&format!("agents.dataDir=/data/n{number}"));
+        let template = &release.find("DaemonSet")["spec"]["template"]["spec"];
+        Pod::new(&place, &hosts[number], &format!("n{number}"), template)
+    });
+    agents.iter_mut().for_each(Pod::start);
+    wait::until("the nodes are ready", SOON, || {
+        let said = ctl("node ls");
+        if said.matches("ready").count() == 2 { Ok(()) } else { Err(said) }
+    });
+    let home = place.claim(&format!("data-{NAME}-0"));
+    fs::write(home.join("keys"), "RESTIC_PASSWORD=sesame").expect("the test's directory is writable");
+    ctl("secret create keys /var/lib/roadstead/keys");
+
+    let create = "volume create --node n0 --driver cluster --opt backup-secret=keys";
+    ctl(&format!("{create} --opt backup-to=/data/n1/backups directory"));
+    ctl(&format!("{create} --opt backup-to=/backups --opt size=256m sized"));
+    let file = |node: &str, volume: &str| {
+        place.claim(&format!("{node}/data/{node}")).join("volumes/all").join(volume).join("data/file")
+    };
+    fs::write(file("n0", "directory"), "kept").expect("the volume is there");
+    ctl("volume snapshot sized@first");
+    ctl("volume move directory --to n1");
+    ctl("volume move sized --to n1");
+    assert!(ctl("volume snapshots sized").contains("sized@first"));
+    ctl("volume backup directory");
+    ctl("volume restore directory --as again --node n1");
+    assert_eq!(fs::read_to_string(file("n1", "again")).expect("it is restored"), "kept");
+    let said = programs::said(&attempt("volume backup sized"));
+    assert!(said.contains("would be lost"), "a folder of the pod goes with it: {said}");
+}

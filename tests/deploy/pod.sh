@@ -17,6 +17,8 @@ for name in proc dev; do
     mkdir -p "$top/root/$name"
     mount --rbind "/$name" "$top/root/$name"
 done
+mkdir -p "$top/root/sys"
+mount -t sysfs sysfs "$top/root/sys"
 while read -r source target mode; do
     mkdir -p "$(dirname "$top/root$target")"
     if [ -d "$source" ]; then mkdir -p "$top/root$target"; else touch "$top/root$target"; fi

@@ -88,7 +88,8 @@ impl Place {
         let named = |kind: &str, field: &str| Some(self.root.join(kind).join(volume[kind][field].as_str()?));
         if let Some(path) = volume["hostPath"]["path"].as_str() {
             // The kernel's own; anything else is of the pod's host alone.
-            return if path.starts_with("/sys/") { path.into() } else { self.claim(&format!("{pod}{path}")) };
+            let is_of_kernel = path.starts_with("/sys/") || path == "/dev";
+            return if is_of_kernel { path.into() } else { self.claim(&format!("{pod}{path}")) };
         }
         let claim = volume["persistentVolumeClaim"]["claimName"].as_str();
         let given = named("secret", "secretName").or_else(|| named("configMap", "name"));

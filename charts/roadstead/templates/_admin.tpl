@@ -1,4 +1,4 @@
-{{/* Pods in which an administrator runs `ctl`. The image has no shell, so one container runs after the other: the first writes
+{{/* Pods in which an administrator runs `ctl`. One container runs after the other: the first writes
 the administrator's certificate. Call these with a dict: root; command or args; mounts, if there are more. */}}
 
 {{- define "roadstead.adminIdentity" -}}

@@ -92,6 +92,9 @@ spec:
               mountPath: {{ .runDir }}
             - name: cgroup
               mountPath: /sys/fs/cgroup
+            # Loop devices are created on demand, for volumes with a size.
+            - name: devices
+              mountPath: /dev
             - name: modules
               mountPath: /lib/modules
               readOnly: true
@@ -107,6 +110,10 @@ spec:
         - name: cgroup
           hostPath:
             path: /sys/fs/cgroup
+            type: Directory
+        - name: devices
+          hostPath:
+            path: /dev
             type: Directory
         - name: modules
           hostPath:

@@ -254,6 +254,9 @@ spec:
               mountPath: /run/fleet
             - name: cgroup
               mountPath: /sys/fs/cgroup
+            # Loop devices are created on demand, for volumes with a size.
+            - name: devices
+              mountPath: /dev
             - name: modules
               mountPath: /lib/modules
               readOnly: true
@@ -269,6 +272,10 @@ spec:
         - name: cgroup
           hostPath:
             path: /sys/fs/cgroup
+            type: Directory
+        - name: devices
+          hostPath:
+            path: /dev
             type: Directory
         - name: modules
           hostPath:
