@@ -7,6 +7,7 @@ mod failover;
 mod moves;
 mod plugins;
 mod snapshots;
+mod sweep;
 mod writer;
 
 use std::path::{Path, PathBuf};

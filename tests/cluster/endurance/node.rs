@@ -34,6 +34,18 @@ fn boot(root: &Path) -> Child {
     child
 }
 
+/// Of the files on a disk, which is named as `MAJOR:MINOR`. They belong to the kernel, which all nodes share.
+fn detach_loop_devices_on(disk: &str) {
+    let all = programs::succeed(Command::new("losetup").args(["-nO", "NAME,BACK-MAJ:MIN,AUTOCLEAR"]));
+    for line in all.lines() {
+        if let [device, on, "0"] = line.split_whitespace().collect::<Vec<_>>()[..]
+            && on == disk
+        {
+            programs::succeed(Command::new("losetup").args(["--detach", device]));
+        }
+    }
+}
+
 impl<'h> Node<'h> {
     pub(crate) fn start(name: String, host: &'h Host, root: &Path, join: &[&str]) -> Self {
         let root = root.join(&name);
@@ -105,7 +117,10 @@ impl<'h> Node<'h> {
         }
         self.kill_all();
         wait::until("its disk is free", TIMEOUT, || {
-            let devices = programs::succeed(Command::new("losetup").arg("--associated").arg(&disk));
+            let devices = programs::succeed(
+                Command::new("losetup").args(["-nO", "MAJ:MIN", "--associated"]).arg(&disk),
+            );
+            detach_loop_devices_on(devices.trim());
             devices.is_empty().then_some(()).ok_or(devices)
         });
     }

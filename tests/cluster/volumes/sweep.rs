@@ -1,0 +1,175 @@
+//! Holds a move before each program that its two agents run, and kills one party there or cuts its power.
+//!
+//! With `ROADSTEAD_SWEEP` every fault strikes at every step; otherwise a sample does.
+
+use std::fs;
+use std::path::PathBuf;
+
+use itest::{dev, programs, wait};
+
+use super::{Site, TIMEOUT, on_disks};
+
+/// Stands in front of the real program. Each call adds a line to `calls`, and the Nth waits while `hold-N` exists.
+const WRAPPER: &str = r#"#!/bin/sh
+[ ! -e "$gate/calls" ] || step=$(flock "$gate" sh -c 'printf "%s\n" "$1" >>"$0"; wc -l <"$0"' "$gate/calls" "$node ${0##*/} $*")
+while [ -e "$gate/hold-$step" ]; do sleep 0.05; done
+[ -e "/proc/$PPID" ] || exit 1
+PATH=/usr/sbin:/usr/bin:/sbin:/bin exec "${0##*/}" "$@"
+"#;
+
+#[derive(Debug, Clone, Copy)]
+enum Fault {
+    KillSource,
+    KillTarget,
+    KillController,
+    PowerOffSource,
+    PowerOffTarget,
+}
+
+const FAULTS: [Fault; 5] = [
+    Fault::KillSource,
+    Fault::KillTarget,
+    Fault::KillController,
+    Fault::PowerOffSource,
+    Fault::PowerOffTarget,
+];
+
+struct Sweep<'s, 'h> {
+    site: &'s mut Site<'h>,
+    /// The directory through which the wrappers are steered.
+    gate: PathBuf,
+    writes: usize,
+    acknowledged: Vec<usize>,
+}
+
+impl Sweep<'_, '_> {
+    /// Until the node's next boot. rsync and find run through `bwrap`.
+    fn wrap_programs(&self, node: usize) {
+        let wrapper = WRAPPER.replacen('\n', &format!("\ngate={} node=n{node}\n", self.gate.display()), 1);
+        let script = r#"mkdir -p "$1"; cd "$1"
+            for name in btrfs mkfs.btrfs losetup bwrap; do printf %s "$0" >$name; chmod +x $name; done
+            mount --bind . /usr/local/sbin"#;
+        let mut sh = self.site.nodes[node].command("sh");
+        programs::succeed(sh.args(["-ec", script, &wrapper]).arg(self.gate.join(node.to_string())));
+    }
+
+    fn calls(&self) -> Vec<String> {
+        let calls = fs::read_to_string(self.gate.join("calls")).expect("each move creates it");
+        calls.lines().map(str::to_owned).collect()
+    }
+
+    /// Has the task write and sync a number, if it runs. Answers all that it has written.
+    fn write(&mut self) -> Result<String, String> {
+        self.writes += 1;
+        let script = format!("echo {} >>/data/log; sync -f /data/log; cat /data/log", self.writes);
+        let output = programs::output(self.site.command("exec app_db.1 sh -ec").arg(script));
+        if !output.status.success() {
+            return Err(programs::said(&output));
+        }
+        self.acknowledged.push(self.writes);
+        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    }
+
+    /// Whether the volume has left this node, with all its files.
+    fn has_left(&self, node: usize) -> bool {
+        let node = &self.site.nodes[node];
+        let dir = node.data().join("volumes/all/app_data");
+        !programs::output(node.command("test").arg("-e").arg(dir)).status.success()
+    }
+
+    fn strike(&mut self, fault: Fault, source: usize) {
+        let number =
+            if matches!(fault, Fault::KillSource | Fault::PowerOffSource) { source } else { 1 - source };
+        let node = &mut self.site.nodes[number];
+        match fault {
+            Fault::KillController => {
+                dev::kill(self.site.controller.id(), "KILL");
+                self.site.controller.revive();
+            }
+            Fault::KillSource | Fault::KillTarget => {
+                node.kill_agent();
+                node.start_agent();
+            }
+            Fault::PowerOffSource | Fault::PowerOffTarget => {
+                node.power_off(self.site.lan);
+                node.power_on(self.site.lan);
+                self.wrap_programs(number);
+            }
+        }
+    }
+
+    /// Moves the volume to the other node. Answers whether the move had so many steps, so that the fault has struck.
+    fn move_with(&mut self, fault: Fault, step: usize) -> bool {
+        self.site.controller.wait_for_nodes(2);
+        let source = self.site.holder("app_data");
+        let hold = self.gate.join(format!("hold-{step}"));
+        fs::write(self.gate.join("calls"), "").expect("/tmp is writable");
+        fs::write(&hold, "").expect("/tmp is writable");
+        self.site.ctl(&format!("volume move -d app_data --to n{}", 1 - source));
+        let held = wait::until("the move is held, or over", TIMEOUT, || match self.calls().get(step - 1) {
+            Some(call) => Ok(Some(call.clone())),
+            None if self.has_left(source) => Ok(None),
+            None => Err(self.site.volume("app_data").to_string()),
+        });
+        if let Some(call) = &held {
+            eprintln!("{fault:?} at step {step} of a move from n{source}: {call:.100}");
+            // It fails if the task is stopped by now.
+            let _ = self.write();
+            self.strike(fault, source);
+        }
+        fs::remove_file(hold).expect("nobody else removes it");
+        wait::until("it has moved", TIMEOUT, || {
+            self.has_left(source).then_some(()).ok_or_else(|| self.site.volume("app_data").to_string())
+        });
+        let log = wait::until("the task takes writes", TIMEOUT, || self.write());
+        assert_eq!(self.site.runs_on("app_db"), format!("n{}", 1 - source));
+        for number in &self.acknowledged {
+            assert!(log.lines().any(|line| line == number.to_string()), "write {number} is lost");
+        }
+        self.site.sh("app_db.1", "md5sum -c /data/sum");
+        held.is_some()
+    }
+}
+
+fn sweep(volume: &str) {
+    on_disks(2, |site| {
+        site.deploy(&format!(
+            "services: {{db: {{<<: *task, restart: always, volumes: ['data:/data']}}}}\nvolumes: {{data: {volume}}}"
+        ));
+        site.sh(
+            "app_db.1",
+            "head -c 1000000 /dev/urandom >/data/big; md5sum /data/big >/data/sum; sync -f /data",
+        );
+        let gate = site.root().join("gate");
+        let mut sweep = Sweep { site, gate, writes: 0, acknowledged: Vec::new() };
+        (0..2).for_each(|node| sweep.wrap_programs(node));
+        if std::env::var_os("ROADSTEAD_SWEEP").is_some() {
+            for fault in FAULTS {
+                let steps = (1..usize::MAX).take_while(|step| sweep.move_with(fault, *step)).count();
+                assert!(steps >= FAULTS.len(), "a move has only {steps} steps");
+            }
+            return;
+        }
+        // A move that is never held counts the steps.
+        sweep.move_with(Fault::KillSource, usize::MAX);
+        let steps = sweep.calls().len();
+        assert!(steps >= FAULTS.len(), "a move has only {steps} steps");
+        for (index, fault) in FAULTS.into_iter().enumerate() {
+            let mut step = steps * (index + 1) / FAULTS.len();
+            // How many passes a move takes depends on the machine's load.
+            while !sweep.move_with(fault, step) {
+                step = sweep.calls().len();
+            }
+        }
+    });
+}
+
+#[test]
+fn a_directory_keeps_every_write_at_whatever_step_a_party_dies() {
+    sweep("{driver: cluster}");
+}
+
+#[test]
+fn an_image_keeps_every_write_at_whatever_step_a_party_dies() {
+    sweep("{driver: cluster, driver_opts: {size: 256m}}");
+}
