@@ -29,6 +29,8 @@ pub(super) struct Moves {
     offers: Mutex<BTreeMap<String, Offer>>,
     /// Held while a container that has left is stopped or settled.
     settling: tokio::sync::Mutex<()>,
+    /// Held while a container arrives: two could bring volumes of one name.
+    arriving: tokio::sync::Mutex<()>,
 }
 
 /// A container that one other node may fetch.
@@ -45,8 +47,10 @@ struct Offer {
 enum Journal {
     /// It is stopped here.
     Leaving { offer: Offer, was_running: bool, restart: RestartPolicy, started_at_ms: Option<u64> },
-    /// Its name and those of its volumes were free here.
-    Arriving { name: String, volumes: Vec<String> },
+    /// Its volumes are being copied. Somebody else may take their names, or its own, meanwhile.
+    Arriving { volumes: Vec<String> },
+    /// Its volumes are here, and its name was still free. It is not started before its `id` is recorded.
+    Creating { name: String, volumes: Vec<String>, id: Option<String> },
     /// It is here.
     Taken,
 }
@@ -96,12 +100,13 @@ impl ClusterVolumes {
     }
 
     pub(super) async fn recover_container_moves(&self) {
+        let _alone = self.0.moves.arriving.lock().await;
         let entries = std::fs::read_dir(self.journals()).into_iter().flatten().flatten();
         let tickets: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         for ticket in tickets {
             match self.read_journal(&ticket) {
                 Ok(Some(Journal::Leaving { .. })) => self.settle_later(ticket),
-                Ok(Some(Journal::Arriving { .. })) => {
+                Ok(Some(Journal::Arriving { .. } | Journal::Creating { .. })) => {
                     if let Err(error) = self.conclude(&ticket, false).await {
                         tracing::warn!(%error, "cannot undo the move of a container");
                     }

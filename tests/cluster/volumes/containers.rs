@@ -89,3 +89,26 @@ fn a_container_runs_on_one_node_with_its_data_whoever_is_killed() {
         }
     });
 }
+
+#[test]
+fn what_takes_a_name_on_the_target_during_a_move_is_not_mistaken_for_what_moves() {
+    on_nodes(2, |site| {
+        site.ctl("run -d --node n0 --name web --init -v first:/first -v second:/second busybox sleep 9999");
+        site.sh("--node n0 web", "head -c 8388608 /dev/urandom >/first/big; echo kept >/second/file");
+        let move_while = |line: &str| {
+            let mut command = site.command("container move --node n0 web --to n1 --rate 1m");
+            let moving = command.stderr(Stdio::piped()).spawn().expect("ctl starts");
+            wait::until("the copy has begun", TIMEOUT, || {
+                site.nodes[1].data().join("volumes/all/first").exists().then_some(()).ok_or_else(String::new)
+            });
+            site.ctl(line);
+            let (_, said) = crate::failure(&moving.wait_with_output().expect("it is our child"));
+            assert_eq!(site.sh("--node n0 web", "cat /second/file"), "kept\n", "{said}");
+        };
+        move_while("volume create --node n1 second");
+        assert_eq!(site.ctl("volume ls -q --node n1"), "second\n");
+        site.ctl("volume rm --node n1 second");
+        move_while("run -d --node n1 --name web --init busybox sleep 9999");
+        site.sh("--node n1 web", "test ! -e /first");
+    });
+}

@@ -67,7 +67,7 @@ impl ClusterVolumes {
         let this = self.clone();
         tokio::spawn(async move {
             let progress = Arc::<Progress>::default();
-            let (step, current) = watch::channel("checking");
+            let (step, current) = watch::channel("waiting for its turn");
             let tell = async {
                 loop {
                     let _ = answers.try_send(Ok(TakeContainerResponse {
@@ -99,6 +99,8 @@ impl ClusterVolumes {
         progress: Arc<Progress>,
         step: watch::Sender<&'static str>,
     ) -> Result<String, Fault> {
+        let _alone = self.0.moves.arriving.lock().await;
+        step.send_replace("checking");
         let client = self.dial(&request.from_id, &request.from_address).await?;
         let taking = Taking { client, request, progress, step };
         let ticket = &taking.request.ticket;
@@ -108,9 +110,8 @@ impl ClusterVolumes {
         }
         let description: Description = serde_json::from_slice(&described.description)
             .map_err(|error| Fault::refused(error.to_string()))?;
-        let name = self.check_room(&description, &described.volumes)?;
-        self.write_journal(ticket, Some(Journal::Arriving { name, volumes: described.volumes.clone() }))
-            .await?;
+        self.check_room(&description, &described.volumes)?;
+        self.write_journal(ticket, Some(Journal::Arriving { volumes: described.volumes.clone() })).await?;
         let outcome = Box::pin(self.fetch_container(&taking, description, &described.volumes)).await;
         let is_taken = self.conclude(ticket, outcome.is_ok()).await?;
         match taking.client.clone().settle_container(taking.ticket()).await {
@@ -124,14 +125,20 @@ impl ClusterVolumes {
         outcome
     }
 
-    /// Refuses what is known to fail, before the container is stopped. Answers its name.
-    fn check_room(&self, description: &Description, volumes: &[String]) -> Result<String, Fault> {
-        let engine = &self.0.engine;
-        let config = &description.config;
-        let name = config.name.clone().unwrap_or_default();
-        if engine.list().iter().any(|other| other.name == name) {
+    /// The container's name, unless another one has it here.
+    fn free_name(&self, description: &Description) -> Result<String, Fault> {
+        let name = description.config.name.clone().unwrap_or_default();
+        if self.0.engine.list().iter().any(|other| other.name == name) {
             return Err(Fault::refused(format!("the target has a container {name}; rename one of them")));
         }
+        Ok(name)
+    }
+
+    /// Refuses what is known to fail, before the container is stopped.
+    fn check_room(&self, description: &Description, volumes: &[String]) -> Result<(), Fault> {
+        let engine = &self.0.engine;
+        let config = &description.config;
+        self.free_name(description)?;
         if let Some(volume) =
             volumes.iter().find(|name| self.store().stored(name).is_some() || self.assignment(name).is_some())
         {
@@ -153,7 +160,7 @@ impl ClusterVolumes {
                 missing.network
             )));
         }
-        Ok(name)
+        Ok(())
     }
 
     async fn fetch_container(
@@ -189,6 +196,9 @@ impl ClusterVolumes {
         let was_running =
             taking.client.clone().stop_container(taking.ticket()).await?.into_inner().was_running;
         self.fetch_volumes(taking, volumes, &mut mirrors, true).await?;
+        let name = self.free_name(&description)?;
+        let creating = |id| Some(Journal::Creating { name: name.clone(), volumes: volumes.to_vec(), id });
+        self.write_journal(&taking.request.ticket, creating(None)).await?;
         for name in volumes {
             self.store().set_mark(name, None).await?;
         }
@@ -196,6 +206,7 @@ impl ClusterVolumes {
         let id = engine.create_described(description, reader(taking.part(Part::Layer).await?)).await?;
         engine.read_logs(&id, reader(taking.part(Part::Logs).await?)).await?;
         tool::sync(&engine.config().data_dir).await?;
+        self.write_journal(&taking.request.ticket, creating(Some(id.clone()))).await?;
         if was_running {
             taking.step.send_replace("starting it");
             engine.start(&id).await?;
@@ -238,9 +249,19 @@ impl ClusterVolumes {
 
     /// Decides a move for good, and answers whether the container is here. One that has run here may have acknowledged writes.
     pub(super) async fn conclude(&self, ticket: &str, is_complete: bool) -> Result<bool, Fault> {
-        let Some(Journal::Arriving { name, volumes }) = self.read_journal(ticket)? else { return Ok(false) };
+        let journal = self.read_journal(ticket)?;
+        let Some(Journal::Arriving { volumes } | Journal::Creating { volumes, .. }) = &journal else {
+            return Ok(false);
+        };
+        let owns_volumes = matches!(journal, Some(Journal::Creating { .. }));
         let engine = &self.0.engine;
-        let container = engine.list().into_iter().find(|container| container.name == name);
+        let container = engine.list().into_iter().find(|container| match &journal {
+            Some(Journal::Creating { id: Some(id), .. }) => container.id == *id,
+            Some(Journal::Creating { name, .. }) => {
+                container.name == *name && container.started_at_ms.is_none()
+            }
+            _ => false,
+        });
         if is_complete || container.as_ref().is_some_and(|container| container.started_at_ms.is_some()) {
             self.write_journal(ticket, Some(Journal::Taken)).await?;
             return Ok(true);
@@ -248,10 +269,10 @@ impl ClusterVolumes {
         if let Some(container) = container {
             engine.remove(&container.id, true).await?;
         }
-        for name in &volumes {
+        for name in volumes {
             match self.store().stored(name).map(|stored| stored.mark) {
                 Some(Some(ARRIVING)) => self.store().remove_marked(name).await?,
-                Some(None) => engine.remove_volume(name).await?,
+                Some(None) if owns_volumes => engine.remove_volume(name).await?,
                 _ => {}
             }
         }
