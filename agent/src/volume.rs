@@ -12,7 +12,6 @@ mod api;
 mod backup;
 mod container_move;
 mod controllers;
-mod freeze;
 mod holder;
 mod pull;
 mod round;
@@ -187,10 +186,17 @@ impl ClusterVolumes {
 
     /// Finishes what a crash has left, and then keeps a worker for each assigned volume.
     pub async fn run(self, stop: CancellationToken) {
-        self.thaw_all().await;
         let all =
             async { tokio::join!(self.keep_workers(), self.keep_leases(), self.recover_container_moves()) };
         stop.run_until_cancelled(Box::pin(all)).await;
+    }
+
+    /// Reads volumes as they are at one instant.
+    async fn while_frozen<T>(&self, volumes: &[String], read: impl Future<Output = T>) -> Result<T, Fault> {
+        let outcome = self.0.engine.while_frozen(volumes, read).await?;
+        outcome.ok_or_else(|| {
+            Fault::interrupted("one of its containers was stopped or sent a signal meanwhile; try again")
+        })
     }
 
     async fn keep_workers(&self) {

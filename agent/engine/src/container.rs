@@ -22,6 +22,7 @@ pub(crate) mod event;
 pub mod exec;
 pub(crate) mod files;
 pub(crate) mod fleeting;
+pub(crate) mod freeze;
 pub mod health;
 pub(crate) mod identity;
 pub mod isolation;

@@ -9,6 +9,7 @@ use tokio::sync::watch;
 use crate::attestor::Attestor;
 use crate::blocking::blocking;
 use crate::config::{ImageGc, private_dir};
+use crate::container::freeze::Freezer;
 use crate::container::registry::Registry;
 use crate::content::LocalContent;
 use crate::dns::{self, Directory, DnsConfig, DnsServer};
@@ -37,6 +38,7 @@ pub(crate) struct Context {
     pub(crate) networks: Networks,
     pub(crate) told: Events,
     pub(crate) registry: Arc<Registry>,
+    pub(crate) freezer: Arc<Freezer>,
     pub(crate) records: Records,
     /// When unused images are removed to free disk space; never without it.
     pub(crate) image_gc: watch::Sender<Option<ImageGc>>,
@@ -75,8 +77,10 @@ impl Context {
         let images = images.unpacking_by(config.keeper_program.clone());
         let (network, networks, dns) = open_networks(&config, &records, told.clone()).await?;
         let config = Arc::new(config);
+        let registry = Arc::new(Registry::open(Arc::clone(&config), &records).await?);
         Ok(Context {
-            registry: Arc::new(Registry::open(Arc::clone(&config), &records).await?),
+            freezer: Freezer::new(&config, &registry),
+            registry,
             keeper: Arc::new(Keeper::new(&config)),
             attestor: Arc::default(),
             host: Arc::new(host),

@@ -40,7 +40,6 @@ mod files;
 mod find_data;
 mod housekeeping;
 mod images;
-mod locks;
 mod networks;
 mod open;
 mod transfer;

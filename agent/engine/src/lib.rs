@@ -16,6 +16,7 @@ mod error;
 pub mod files;
 pub mod host;
 mod keeper;
+mod locks;
 mod recovery;
 pub mod volume;
 pub mod web;

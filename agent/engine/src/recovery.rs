@@ -19,6 +19,7 @@ use crate::EngineError;
 use crate::blocking::blocking;
 use crate::container::exec::Execs;
 use crate::container::files;
+use crate::container::freeze::Freezer;
 use crate::container::isolation::NetworkMode;
 use crate::container::life::{Event, Phase};
 use crate::container::lifecycle::Lifecycle;
@@ -95,6 +96,7 @@ pub(crate) struct Recovery {
     snapshots: Snapshots,
     networks: Networks,
     registry: Arc<Registry>,
+    freezer: Arc<Freezer>,
     networking: Arc<Networking>,
     mounter: Arc<Mounter>,
     execs: Arc<Execs>,
@@ -117,6 +119,7 @@ impl Recovery {
             snapshots: context.snapshots.clone(),
             networks: context.networks.clone(),
             registry: Arc::clone(&context.registry),
+            freezer: Arc::clone(&context.freezer),
             networking: Arc::clone(networking),
             mounter: Arc::clone(mounter),
             execs: Arc::clone(execs),
@@ -166,6 +169,7 @@ impl Recovery {
         if entry.live().record.life.removed {
             return Ok(());
         }
+        self.freezer.thaw(entry).await;
         let status = match status {
             None => self.held(&entry.id).await?,
             Some(known) => known,

@@ -22,7 +22,7 @@ const RETRY: Duration = Duration::from_secs(300);
 /// Between two looks at one that runs.
 const LOOK: Duration = Duration::from_secs(1);
 const HOOK_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
-/// The containers of a directory stay paused for at least this long before a store that hangs is given up.
+/// The containers of a directory stay frozen for at least this long before a store that hangs is given up.
 const MIN_FREEZE_LIMIT: Duration = Duration::from_secs(30);
 const MAX_HOOK_OUTPUT: usize = 400;
 
@@ -147,15 +147,14 @@ impl ClusterVolumes {
         let began = Instant::now();
         repository.back_up(owner, &stored.dir, true).await?;
         let limit = MIN_FREEZE_LIMIT.max(2 * began.elapsed());
-        let frozen = self.freeze(std::slice::from_ref(&stored.config.name)).await?;
         let rest = async {
             directory.touch_changed_since(since_ms).await?;
             repository.back_up(owner, &stored.dir, false).await
         };
-        let saved = tokio::time::timeout(limit, rest).await;
-        frozen.thaw().await;
+        let limited = Box::pin(async { tokio::time::timeout(limit, rest).await });
+        let saved = self.while_frozen(std::slice::from_ref(&stored.config.name), limited).await?;
         Ok(saved.map_err(|_| {
-            Fault::refused(format!("its containers were paused for {limit:?}, and the store was not done"))
+            Fault::refused(format!("its containers were frozen for {limit:?}, and the store was not done"))
         })??)
     }
 

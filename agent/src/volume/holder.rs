@@ -69,9 +69,8 @@ impl ClusterVolumes {
             let live = self.directory(source.data.clone());
             let mut mirror = Mirror::new(target.to_owned());
             mirror.pass(&live, live.clock_ms().await?, false).await?;
-            let frozen = self.freeze(std::slice::from_ref(&origin.volume)).await?;
-            mirror.pass(&live, 0, true).await?;
-            frozen.thaw().await;
+            self.while_frozen(std::slice::from_ref(&origin.volume), Box::pin(mirror.pass(&live, 0, true)))
+                .await??;
             Ok(())
         };
         self.using(&assigned, work).await

@@ -214,11 +214,13 @@ impl ClusterVolumes {
         let epoch = images.iter().map(|offer| offer.assigned.epoch).max().unwrap_or_default();
         let mut current = Self::next_snapshot(&mut last, &existing.concat(), epoch, "");
         let names: Vec<String> = images.iter().map(|offer| offer.assigned.name.clone()).collect();
-        let frozen = self.freeze(if names.len() > 1 { &names } else { &[] }).await?;
-        for offer in images {
-            offer.stored.image.snapshot(&current).await?;
-        }
-        frozen.thaw().await;
+        let snapshot_all = async {
+            for offer in images {
+                offer.stored.image.snapshot(&current).await?;
+            }
+            Ok::<_, Fault>(())
+        };
+        self.while_frozen(if names.len() > 1 { &names } else { &[] }, snapshot_all).await??;
         let is_final = images
             .iter()
             .any(|offer| offer.wanted.claim.as_ref().is_some_and(|claim| claim.final_attempt != 0));

@@ -161,3 +161,19 @@ volumes: {{leased: {RESTORE}, waiting: {{driver: cluster}}}}"
         assert_eq!(site.volume("app_leased")["cluster"]["epoch"], 1);
     });
 }
+
+/// A task with several volumes is frozen for each copy.
+#[test]
+fn exec_works_while_copies_are_taken() {
+    on_nodes(2, |site| {
+        let volume = "{driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s}}";
+        site.deploy(&format!(
+            "services: {{db: {{<<: *task, volumes: ['one:/a', 'two:/b']}}}}\nvolumes: {{one: {volume}, two: {volume}}}"
+        ));
+        copied(site, "app_one", 1);
+        let began = Instant::now();
+        while began.elapsed() < Duration::from_secs(8) {
+            assert_eq!(site.sh("app_db.1", "echo line | tee -a /a/file /b/file"), "line\n");
+        }
+    });
+}

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use agent_base::now_ms;
 use futures::future::BoxFuture;
-use tokio::sync::SetOnce;
+use tokio::sync::{OwnedRwLockReadGuard, SetOnce};
 
 use super::collectors::Collectors;
 use super::event::Announcer;
+use super::freeze::Freezer;
 use super::health::Health;
 use super::launch::Launcher;
 use super::launch::Timings;
@@ -35,12 +36,15 @@ struct Run {
     exit: Option<Exit>,
     /// Neither cgroup nor network is left.
     freed: bool,
+    /// Delays a freeze of its volumes until the container is known to run.
+    volume_guards: Vec<OwnedRwLockReadGuard<()>>,
 }
 
 /// Drives containers through their lives.
 #[derive(Debug)]
 pub(crate) struct Lifecycle {
     registry: Arc<Registry>,
+    freezer: Arc<Freezer>,
     announcer: Arc<Announcer>,
     probes: Arc<Probes>,
     collectors: Arc<Collectors>,
@@ -63,6 +67,7 @@ impl Lifecycle {
     ) -> Arc<Self> {
         Arc::new(Self {
             registry: Arc::clone(&context.registry),
+            freezer: Arc::clone(&context.freezer),
             announcer: Arc::clone(announcer),
             probes: Arc::clone(probes),
             collectors: Arc::clone(collectors),
@@ -222,6 +227,7 @@ impl Lifecycle {
             Action::AnnounceAttached(true) => self.announcer.tell_connected(entry),
             Action::AnnounceAttached(false) => self.announcer.tell_disconnected(entry),
             Action::Launch => {
+                run.volume_guards = self.freezer.admit_start(entry).await;
                 let pid;
                 (pid, run.timings) = self.launcher.launch(entry, run.trace.take()).await?;
                 // Known from the first moment on, so that nobody takes it for one that is not checked.

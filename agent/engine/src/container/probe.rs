@@ -80,10 +80,10 @@ impl Probes {
 
     async fn probe(self: &Arc<Self>, entry: &Arc<Entry>, check: &Check) -> HealthResult {
         let started_at_ms = now_ms();
-        let (exit_code, output) = match tokio::time::timeout(check.timeout, self.ask(entry, check)).await {
-            Ok(Ok(answer)) => answer,
-            Ok(Err(error)) => (-1, error.to_string()),
-            Err(_) => {
+        let (exit_code, output) = match entry.timeout(check.timeout, self.ask(entry, check)).await {
+            Some(Ok(answer)) => answer,
+            Some(Err(error)) => (-1, error.to_string()),
+            None => {
                 let text = format!("health check timed out after {} ms", check.timeout.as_millis());
                 (-1, text)
             }

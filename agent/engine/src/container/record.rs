@@ -9,6 +9,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::health::Health;
 use super::life::{Life, Phase};
@@ -128,6 +129,8 @@ pub(crate) struct Entry {
     pub(crate) id: String,
     /// Held by whoever changes the container on the host.
     pub(crate) work: tokio::sync::Mutex<()>,
+    /// Set while it is frozen for a snapshot; the token aborts that snapshot.
+    pub(super) freeze: watch::Sender<Option<CancellationToken>>,
     live: Counted<Live>,
     state: watch::Sender<ContainerState>,
     shown: Mutex<Option<Shown>>,
@@ -188,6 +191,7 @@ impl Entry {
         Entry {
             id: record.id.clone(),
             work: tokio::sync::Mutex::default(),
+            freeze: watch::Sender::default(),
             live: Counted::new(Live {
                 record,
                 mounts: None,

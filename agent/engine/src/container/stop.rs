@@ -64,7 +64,7 @@ impl Signals {
         };
         let grace = options.grace.or(configured).unwrap_or(DEFAULT_GRACE);
         self.signal(entry, signal).await?;
-        if let Ok(exit) = tokio::time::timeout(grace, entry.wait()).await {
+        if let Some(exit) = entry.timeout(grace, entry.wait()).await {
             return exit;
         }
         self.kill_and_wait(entry).await
@@ -73,13 +73,14 @@ impl Signals {
     /// SIGKILL, and the end it brings.
     pub(super) async fn kill_and_wait(&self, entry: &Entry) -> Result<Exit, EngineError> {
         self.signal(entry, SIGKILL).await?;
-        tokio::time::timeout(AFTER_KILL, entry.wait()).await.unwrap_or_else(|_| {
+        entry.timeout(AFTER_KILL, entry.wait()).await.unwrap_or_else(|| {
             let id = entry.live().record.short_id();
             Err(EngineError::Keeper(format!("container {id} did not exit within {AFTER_KILL:?} of SIGKILL")))
         })
     }
 
     pub(super) async fn signal(&self, entry: &Entry, signal: i32) -> Result<(), EngineError> {
+        entry.thaw_for_signal().await;
         let id = entry.id.clone();
         // Before the end that it may bring. What is no signal is refused.
         if (1..=LAST_SIGNAL).contains(&signal) {

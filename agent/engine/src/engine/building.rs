@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use disk::Room;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedMutexGuard, mpsc};
+use tokio::sync::{OwnedRwLockWriteGuard, mpsc};
 
 use super::{Engine, VolumeInUse};
 use crate::EngineError;
@@ -332,7 +332,7 @@ impl Building {
     }
 
     /// Waits until no step of any build holds this name, and holds it until the guard is dropped.
-    pub async fn lock(&self, name: &str) -> OwnedMutexGuard<()> {
+    pub async fn lock(&self, name: &str) -> OwnedRwLockWriteGuard<()> {
         self.engine.duties.build_locks.lock(name).await
     }
 }

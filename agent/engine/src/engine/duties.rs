@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use super::locks::Locks;
 use crate::container::attach::Streams;
 use crate::container::collectors::Collectors;
 use crate::container::create::Creator;
@@ -18,6 +17,7 @@ use crate::container::remove::Teardown;
 use crate::container::stop::Signals;
 use crate::context::Context;
 use crate::files::view::Copier;
+use crate::locks::Locks;
 use crate::recovery::Recovery;
 
 /// Those that the engine's verbs call.

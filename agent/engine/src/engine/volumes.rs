@@ -183,6 +183,19 @@ impl Engine {
         running
     }
 
+    /// Does `work` while the containers of these volumes are frozen and no other starts with them. `None` if it was
+    /// aborted because a stop or another signal had waited too long.
+    ///
+    /// # Errors
+    /// When a process does not freeze; then all go on.
+    pub async fn while_frozen<T>(
+        &self,
+        volumes: &[String],
+        work: impl Future<Output = T>,
+    ) -> Result<Option<T>, EngineError> {
+        self.context.freezer.while_frozen(volumes.iter().cloned().collect(), Box::pin(work)).await
+    }
+
     fn entries_with(&self, volume: &str) -> Vec<Arc<Entry>> {
         let mut entries = self.context.registry.all();
         entries

@@ -7,7 +7,7 @@ use agent_engine::{ContainerState, Engine, EngineError};
 use crate::host::{NEVER, log, on_a_host, run, script, until, until_async, until_logged};
 use crate::recovery::{crash, reopen};
 
-const COUNTS: &str = "i=0; while :; do echo $i; i=$((i+1)); sleep 0.01; done";
+pub(crate) const COUNTS: &str = "i=0; while :; do echo $i; i=$((i+1)); sleep 0.01; done";
 
 async fn running(engine: &Engine, text: &str) -> String {
     let id = engine.create(script(text)).await.unwrap();
@@ -16,17 +16,17 @@ async fn running(engine: &Engine, text: &str) -> String {
 }
 
 /// How many lines it writes in a while.
-async fn progress(engine: &Engine, id: &str) -> usize {
+pub(crate) async fn progress(engine: &Engine, id: &str) -> usize {
     let before = log(engine, id, false).await.lines().count();
     tokio::time::sleep(Duration::from_millis(300)).await;
     log(engine, id, false).await.lines().count() - before
 }
 
-fn state(engine: &Engine, id: &str) -> ContainerState {
+pub(crate) fn state(engine: &Engine, id: &str) -> ContainerState {
     engine.inspect(id).unwrap().state
 }
 
-fn actions(engine: &Engine) -> Vec<String> {
+pub(crate) fn actions(engine: &Engine) -> Vec<String> {
     engine.listen().past.iter().map(|event| event.action.clone()).collect()
 }
 

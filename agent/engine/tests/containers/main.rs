@@ -4,6 +4,7 @@
 
 mod attach;
 mod control;
+mod freeze;
 mod host;
 mod joining;
 mod killed;

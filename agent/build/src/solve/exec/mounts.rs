@@ -8,7 +8,7 @@ use agent_engine::container::{ContainerConfig, MemoryFile};
 use agent_engine::content::Digest;
 use agent_engine::files::Tree;
 use buildkit::pb::{self, CacheSharingOpt, ExecOp, MountType};
-use tokio::sync::OwnedMutexGuard;
+use tokio::sync::OwnedRwLockWriteGuard;
 
 use crate::error::{Failure, Invalid, Result};
 use crate::graph::{Selection, clean, is_output};
@@ -26,7 +26,7 @@ pub(super) struct Mounts {
     sockets: Vec<SshSocket>,
     /// Volumes that one step at a time may use. All steps lock them in this order, so there is no deadlock.
     exclusive: BTreeSet<String>,
-    locks: Vec<OwnedMutexGuard<()>>,
+    locks: Vec<OwnedRwLockWriteGuard<()>>,
 }
 
 impl Mounts {
