@@ -10,9 +10,10 @@ use itest::{dev, programs, wait};
 use super::{Site, TIMEOUT, on_disks};
 
 /// Stands in front of the real program. Each call adds a line to `calls`, and the Nth waits while `hold-N` exists.
+/// It ends with its agent, or it would keep the disk of a node without power mounted.
 const WRAPPER: &str = r#"#!/bin/sh
 [ ! -e "$gate/calls" ] || step=$(flock "$gate" sh -c 'printf "%s\n" "$1" >>"$0"; wc -l <"$0"' "$gate/calls" "$node ${0##*/} $*")
-while [ -e "$gate/hold-$step" ]; do sleep 0.05; done
+while [ -e "$gate/hold-$step" ] && [ -e "/proc/$PPID" ]; do sleep 0.05; done
 [ -e "/proc/$PPID" ] || exit 1
 PATH=/usr/sbin:/usr/bin:/sbin:/bin exec "${0##*/}" "$@"
 "#;
