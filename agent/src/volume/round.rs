@@ -305,7 +305,10 @@ impl ClusterVolumes {
 
     /// An image may have no room for a whole snapshot beside the old ones. They go once the controllers no longer count on them.
     async fn make_room(&self, assigned: &Assigned, stored: &Stored, error: Error) -> Result<(), Fault> {
-        let is_of_image = matches!(error, Error::Tool { .. });
+        let is_of_image = match &error {
+            Error::Host { path, .. } => path.starts_with(stored.image.root()),
+            other => matches!(other, Error::Tool { .. }),
+        };
         if !is_of_image || stored.image.snapshots().await?.is_empty() {
             return Err(error.into());
         }

@@ -5,6 +5,7 @@
 //! image                  the file: the volume's size, and a reserve
 //! mnt/data               the live subvolume; a copy has none
 //! mnt/snapshots/NAME     read-only subvolumes
+//! mnt/unsynced-NAME      marks a received snapshot that is not yet safe on the disk
 //! ```
 
 mod snapshot;

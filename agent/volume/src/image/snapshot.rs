@@ -25,11 +25,23 @@ impl Image {
         self.snapshots_dir().join(name)
     }
 
+    /// Exists until a received snapshot is synced. `btrfs receive` commits the read-only flag before the files' data, so
+    /// after a power cut a damaged snapshot would look complete. That commit includes this file.
+    fn unsynced_marker(&self, name: &str) -> PathBuf {
+        self.root().join(format!("unsynced-{name}"))
+    }
+
     /// The names of its complete snapshots, in the order of their names. One whose stream was cut off is still writable.
     ///
     /// # Errors
     /// When btrfs fails.
     pub async fn snapshots(&self) -> Result<Vec<String>, Error> {
+        let mut names = self.read_only_snapshots().await?;
+        names.retain(|name| matches!(self.unsynced_marker(name).try_exists(), Ok(false)));
+        Ok(names)
+    }
+
+    async fn read_only_snapshots(&self) -> Result<Vec<String>, Error> {
         let listed = BTRFS.command()?.args(["subvolume", "list", "-r"]).arg(self.root()).output().await?;
         let names = listed.lines().filter_map(|line| line.split_once(" top level 5 path snapshots/"));
         let mut names: Vec<String> = names.map(|(_, name)| name.to_owned()).collect();
@@ -116,7 +128,18 @@ impl Image {
         let dir = self.snapshots_dir();
         let entries = fs::read_dir(&dir).map_err(Error::host("list", &dir))?.flatten();
         let surplus = entries.filter(|entry| !kept.iter().any(|name| entry.file_name() == name.as_str()));
-        self.delete_subvolumes(&surplus.map(|entry| entry.path()).collect::<Vec<_>>()).await
+        let names: Vec<String> = surplus.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        self.delete_snapshots(&names).await
+    }
+
+    async fn delete_snapshots(&self, names: &[String]) -> Result<(), Error> {
+        self.delete_subvolumes(&names.iter().map(|name| self.snapshot_path(name)).collect::<Vec<_>>())
+            .await?;
+        for name in names {
+            // Most have none.
+            let _ = fs::remove_file(self.unsynced_marker(name));
+        }
+        Ok(())
     }
 
     /// Waits until the space of deleted subvolumes is free again.
@@ -186,18 +209,22 @@ impl Image {
     /// # Errors
     /// As [`Image::receive`].
     pub async fn receive_from(&self, name: &str, stream: OwnedFd) -> Result<(), Error> {
-        let partial = [self.snapshot_path(name)];
-        self.delete_subvolumes(&partial).await?;
+        let partial = [name.to_owned()];
+        self.delete_snapshots(&partial).await?;
+        let marker = self.unsynced_marker(name);
+        fs::write(&marker, "").map_err(Error::host("create", &marker))?;
         // The stream names paths, and comes from another node.
         let receive = BTRFS.supervised()?.args(["--quiet", "receive", "--chroot"]).arg(self.snapshots_dir());
         let received = receive.stdin(stream).stdout(Stdio::null()).spawn()?.finish().await;
         if received.is_err() {
-            self.delete_subvolumes(&partial).await?;
+            self.delete_snapshots(&partial).await?;
         }
         received?;
-        if !self.snapshots().await?.iter().any(|known| known == name) {
+        if !self.read_only_snapshots().await?.iter().any(|known| known == name) {
             return Err(Error::Refused(format!("the stream did not hold all of snapshot {name}")));
         }
+        tool::sync(&self.root()).await?;
+        fs::remove_file(&marker).map_err(Error::host("delete", &marker))?;
         tool::sync(&self.root()).await
     }
 }

@@ -27,6 +27,20 @@ impl Scratch {
         scratch
     }
 
+    /// A copy of what has reached the disk, with another UUID so that both can be mounted.
+    fn after_power_cut(&self) -> Self {
+        let dir = tempfile::tempdir_in("/var/tmp").unwrap();
+        let image = Image::at(dir.path());
+        let script = "cp --sparse=always $0 $1; btrfstune -f -u $1";
+        let copied = Command::new("sh")
+            .args(["-ec", script])
+            .args([self.image.file(), image.file()])
+            .output()
+            .unwrap();
+        assert!(copied.status.success(), "{copied:?}");
+        Self { image, dir }
+    }
+
     fn sh(&self, script: &str) -> String {
         let output =
             Command::new("sh").args(["-ec", script]).current_dir(self.image.live()).output().unwrap();
@@ -195,4 +209,38 @@ async fn a_stream_that_ends_between_two_commands_is_no_snapshot() {
     let receive = BTRFS.command().unwrap().args(["receive", "-f"]).arg(stream);
     assert!(receive.arg(target.image.snapshots_dir()).output().await.is_err());
     assert!(target.image.snapshot_path("1").exists() && target.image.snapshots().await.unwrap().is_empty());
+}
+
+/// `btrfs receive` commits the read-only flag while the data of the files is still in memory.
+#[tokio::test]
+async fn a_snapshot_that_was_not_synced_before_a_power_cut_is_received_again() {
+    let source = Scratch::live().await;
+    source.sh("echo data >f");
+    source.image.snapshot("1").await.unwrap();
+    let target = Scratch::live().await;
+    // With the pipe open, the receiver waits for another stream after this one.
+    let (reader, mut writer) = std::io::pipe().unwrap();
+    writer.write_all(&fs::read(source.stream("1", None).await).unwrap()).unwrap();
+    let power_cut = async {
+        let list = || BTRFS.command().unwrap().args(["subvolume", "list", "-r"]).arg(target.image.root());
+        while list().output().await.unwrap().is_empty() {}
+        // Creating a snapshot waits for the commit, and flushes no other subvolume's data.
+        target.image.snapshot_to(&target.image.root().join("other")).await.unwrap();
+        let disk = target.after_power_cut();
+        drop(writer);
+        disk
+    };
+    let (received, rebooted) = tokio::join!(target.image.receive_from("1", reader.into()), power_cut);
+    received.unwrap();
+    let acknowledged = target.after_power_cut();
+
+    rebooted.image.mount().await.unwrap();
+    let content = fs::read(rebooted.image.snapshot_path("1").join("f"));
+    assert!(rebooted.image.promote("1").await.is_err(), "it was promoted with {content:?}");
+    source.send_to(&rebooted, "1", None).await.unwrap();
+    for scratch in [rebooted, acknowledged] {
+        scratch.image.mount().await.unwrap();
+        scratch.image.promote("1").await.unwrap();
+        assert_eq!(scratch.sh("cat f"), "data\n");
+    }
 }
