@@ -4,7 +4,7 @@ use serde_json::{Value as Json, json};
 
 use crate::node::{Node, Value};
 use crate::schema::Shape;
-use crate::units;
+use crate::{translate, units};
 
 pub(crate) fn show(node: &Node, shape: &Shape) -> Json {
     match (shape, &node.value) {
@@ -53,9 +53,18 @@ fn field(parent: &Node, key: &str, shape: &Shape) -> Option<Json> {
 }
 
 /// Adds the `x-` keys.
-pub(crate) fn extensions(node: &Node, mut shown: Json) -> Json {
+pub(crate) fn extensions(node: &Node, shown: Json) -> Json {
+    with_keys(node, shown, |key| key.starts_with("x-"))
+}
+
+/// Adds the `x-` keys that Roadstead reads, so that the printed model deploys like its files.
+pub(crate) fn known_extensions(node: &Node, shown: Json) -> Json {
+    with_keys(node, shown, translate::extensions::is_known)
+}
+
+fn with_keys(node: &Node, mut shown: Json, is_added: fn(&str) -> bool) -> Json {
     if let Some(map) = shown.as_object_mut() {
-        let own = node.entries().iter().filter(|(key, _)| key.starts_with("x-"));
+        let own = node.entries().iter().filter(|(key, _)| is_added(key));
         map.extend(own.map(|(key, node)| (key.clone(), show(node, &Shape::Any))));
     }
     shown

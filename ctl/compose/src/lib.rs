@@ -72,7 +72,8 @@ impl Project {
         &self.directory
     }
 
-    /// What `docker compose config --format json` prints, except that `$` is not doubled and services keep their `x-` keys.
+    /// What `docker compose config --format json` prints, except that `$` is not doubled, services keep all their `x-` keys,
+    /// and volumes and the secrets of services keep Roadstead's.
     pub fn to_json(&self) -> serde_json::Value {
         let mut shown = json::show(&self.model, &schema::PROJECT);
         // Compose leaves the top-level models out of its JSON.

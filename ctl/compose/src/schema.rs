@@ -115,7 +115,7 @@ const ULIMITS: Shape =
     Named(&Whole(&Shown(json::ulimit, &Either(&Int, &Object(&[("soft", Int), ("hard", Int)])))));
 const FILE_USE: Shape =
     Object(&[("source", Text), ("target", Text), ("uid", Scalar), ("gid", Scalar), ("mode", Keep(&Mode))]);
-const FILE_USES: Shape = Set(&Short(short::source, &FILE_USE), by_target);
+const FILE_USES: Shape = Set(&Short(short::source, &Shown(json::known_extensions, &FILE_USE)), by_target);
 
 pub(crate) const PROJECT: Shape = Shown(
     json::extensions,
@@ -125,7 +125,7 @@ pub(crate) const PROJECT: Shape = Shown(
         ("include", List(&Short(short::path, &INCLUDE))),
         ("services", Always(&Named(&SERVICE))),
         ("networks", Named(&Short(short::external, &NETWORK))),
-        ("volumes", Named(&Short(short::external, &VOLUME))),
+        ("volumes", Named(&Short(short::external, &Shown(json::known_extensions, &VOLUME)))),
         ("secrets", Named(&Short(short::external, &SECRET))),
         ("configs", Named(&Short(short::external, &CONFIG))),
         ("models", Named(&MODEL)),

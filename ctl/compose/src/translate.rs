@@ -4,7 +4,7 @@
 //! translated or named in a [`Finding`].
 
 mod deploy;
-mod extensions;
+pub(crate) mod extensions;
 mod files;
 mod isolation;
 mod keys;

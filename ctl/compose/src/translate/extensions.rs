@@ -22,6 +22,11 @@ const PLACES: [(&str, &str); 6] = [
     (SCHEDULE, "services.NAME"),
 ];
 
+/// Whether a key is one of Roadstead's.
+pub(crate) fn is_known(key: &str) -> bool {
+    PLACES.iter().any(|(known, _)| *known == key)
+}
+
 /// The warning for an `x-` key that nothing has read, if it looks like one of Roadstead's.
 pub(super) fn misplaced(key: &str, value: &Node, is_top_level: bool) -> Option<String> {
     let is_close =

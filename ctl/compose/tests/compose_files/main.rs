@@ -139,6 +139,24 @@ fn values_keep_their_file_and_line() {
 }
 
 #[test]
+fn the_printed_model_keeps_the_keys_of_roadstead() {
+    let file = "
+services:
+  db: {image: a, volumes: ['data:/data', 'cache:/cache'], secrets: [{source: key, x-env: KEY}]}
+volumes:
+  data: {driver: cluster, x-backup: {to: /backups, secret: key}, x-other: 1}
+  cache: {x-per-node: true}
+secrets:
+  key: {external: true}";
+    let printed = load(file).unwrap().to_json();
+    assert_eq!(printed["volumes"]["data"]["x-backup"], json!({"to": "/backups", "secret": "key"}));
+    assert_eq!(printed["volumes"]["data"].get("x-other"), None);
+    assert_eq!(printed["volumes"]["cache"]["x-per-node"], true);
+    assert_eq!(printed["services"]["db"]["secrets"][0]["x-env"], "KEY");
+    assert_eq!(load(&printed.to_string()).unwrap().to_json(), printed);
+}
+
+#[test]
 fn services_keep_their_own_keys_and_oddities_are_warned_about() {
     let project =
         load("services:\n  web:\n    image: a$TAG\n    command: a && b\n    x-route: {port: 80}").unwrap();
