@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use agent_engine::storage::Error;
 use agent_engine::storage::rsync::{Mirror, Source};
+use agent_engine::storage::{Error, large_file, tool};
 use agent_engine::volume::{Mark, Stored, VolumeConfig};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
@@ -130,7 +130,7 @@ impl Remote {
     async fn fetch_snapshot(&self, stored: &Stored, snapshot: &str, parent: &str) -> Result<(), Fault> {
         let spool = stored.dir.join(format!("{SPOOL}{snapshot}+{parent}"));
         for (_, stale) in spools(&stored.dir).filter(|(_, path)| *path != spool) {
-            tokio::fs::remove_file(&stale).await.map_err(Error::host("delete", &stale))?;
+            large_file::delete(&stale).await?;
         }
         if self.claim.final_attempt != 0 && !spool.exists() {
             match self.pipe_snapshot(stored, snapshot, parent).await {
@@ -144,7 +144,7 @@ impl Remote {
         }
         if !outcome.as_ref().is_err_and(Fault::is_interruption) {
             // It may never have been created.
-            let _ = tokio::fs::remove_file(&spool).await;
+            let _ = large_file::delete(&spool).await;
         }
         outcome
     }
@@ -211,6 +211,10 @@ impl Remote {
             return Err(Fault::refused("the other node named an invalid snapshot"));
         }
         let here = stored.image.snapshots().await?;
+        if opened.snapshots.iter().all(|name| here.contains(name)) {
+            // The agent that received the last one may have been killed just before its final sync.
+            return Ok(tool::sync(&stored.image.root()).await?);
+        }
         let mut parent = opened.parent.as_str();
         for snapshot in opened.snapshots.iter().filter(|name| !here.contains(name)) {
             match self.fetch_snapshot(stored, snapshot, parent).await {

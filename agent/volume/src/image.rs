@@ -22,7 +22,7 @@ use rustix::fs::FallocateFlags;
 use rustix::mount::{MountFlags, UnmountFlags};
 
 use crate::tool::{self, BTRFS, BWRAP, LOSETUP, MKFS};
-use crate::{Driver, Error, Spec};
+use crate::{Driver, Error, Spec, large_file};
 
 /// Left unused at the end of the file. A full btrfs can take no snapshot, and so could not move; it then grows into this.
 pub const RESERVE: u64 = 64 << 20;
@@ -170,8 +170,17 @@ impl Image {
             return Ok(());
         }
         self.detach_stale_devices().await?;
-        // Freeing gigabytes takes seconds.
+        if self.device().await?.is_none() {
+            return large_file::delete(&self.file()).await;
+        }
+        // Somebody still uses its file system, so it must stay whole until they are done.
         tokio::fs::remove_file(self.file()).await.map_err(Error::host("delete", &self.file()))
+    }
+
+    /// The loop device that it is attached to.
+    async fn device(&self) -> Result<Option<String>, Error> {
+        let list = LOSETUP.command()?.args(["--noheadings", "--output", "NAME", "--associated"]);
+        Ok(list.arg(self.file()).output().await?.split_whitespace().next().map(str::to_owned))
     }
 
     /// An interrupted [`Image::mount`] leaves a loop device that outlasts its mounts, and would keep the file's space.
@@ -201,9 +210,8 @@ impl Image {
                 File::options().write(true).open(self.file()).and_then(|file| file.set_len(before + RESERVE));
             return Err(error);
         }
-        let list = LOSETUP.command()?.args(["--noheadings", "--output", "NAME", "--associated"]);
-        let device = list.arg(self.file()).output().await?;
-        LOSETUP.command()?.arg("--set-capacity").arg(device.trim()).output().await?;
+        let device = self.device().await?;
+        LOSETUP.command()?.arg("--set-capacity").args(device).output().await?;
         self.resize(&size.to_string()).await
     }
 

@@ -12,6 +12,7 @@
 mod driver;
 mod error;
 pub mod image;
+pub mod large_file;
 pub mod plugin;
 pub mod restic;
 pub mod rsync;

@@ -195,6 +195,16 @@ async fn deleting_frees_the_loop_device_of_an_interrupted_mount() {
 
 /// A receiver that reads from a pipe sees only the end of its input when the agent dies.
 #[tokio::test]
+async fn a_file_that_is_open_stays_readable_when_its_image_is_deleted() {
+    let scratch = Scratch::live().await;
+    let expected = scratch.sh("seq 100000 | tee file; sync file; dd if=file iflag=nocache count=0");
+    let file = File::open(scratch.image.live().join("file")).unwrap();
+    scratch.image.delete().await.unwrap();
+    assert_eq!(scratch.image.size(), None);
+    assert_eq!(std::io::read_to_string(file).unwrap(), expected);
+}
+
+#[tokio::test]
 async fn a_stream_that_ends_between_two_commands_is_no_snapshot() {
     const STREAM_HEADER: usize = 17;
     const COMMAND_HEADER: usize = 10;
