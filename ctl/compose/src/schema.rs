@@ -115,7 +115,7 @@ const ULIMITS: Shape =
     Named(&Whole(&Shown(json::ulimit, &Either(&Int, &Object(&[("soft", Int), ("hard", Int)])))));
 const FILE_USE: Shape =
     Object(&[("source", Text), ("target", Text), ("uid", Scalar), ("gid", Scalar), ("mode", Keep(&Mode))]);
-const FILE_USES: Shape = Set(&Short(short::source, &Shown(json::known_extensions, &FILE_USE)), by_target);
+const FILE_USES: Shape = Set(&Short(short::source, &FILE_USE), by_target);
 
 pub(crate) const PROJECT: Shape = Shown(
     json::extensions,
@@ -269,7 +269,7 @@ const SERVICE_KEYS: &[(&str, Shape)] = &[
     ("restart", Text),
     ("runtime", Text),
     ("scale", Keep(&Int)),
-    ("secrets", Set(&Short(short::secret, &FILE_USE), by_target)),
+    ("secrets", Set(&Short(short::secret, &Shown(json::known_extensions, &FILE_USE)), by_target)),
     ("security_opt", UNIQUE),
     ("shm_size", Size),
     ("stdin_open", Bool),
