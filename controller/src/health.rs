@@ -9,27 +9,14 @@
 //! A failing check is 503 with a one-line reason. The checks reveal no secret and change nothing. There is no TLS, because
 //! kubelets have no certificate of the cluster, and no keep-alive.
 
-use std::sync::Arc;
-use std::time::Duration;
-
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
 use http::StatusCode;
-use hyper::server::conn::http1;
-use hyper_util::rt::TokioIo;
-use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 
 use crate::store::Store;
-
-/// Further connections wait to be accepted.
-const MAX_CONNECTIONS: usize = 16;
-/// For a whole connection: one request and its response.
-const TIMEOUT: Duration = Duration::from_secs(5);
-/// The smallest limit that hyper accepts.
-const MAX_REQUEST_BYTES: usize = 8192;
 
 /// `None` until the log is read.
 type Opened = watch::Receiver<Option<Store>>;
@@ -46,24 +33,7 @@ pub async fn serve(listener: TcpListener, store: Opened) {
         .route("/readyz", get(ready))
         .fallback((StatusCode::NOT_FOUND, "not found; use /livez, /startupz or /readyz\n"))
         .with_state(store);
-    // Not `axum::serve`, which limits neither the number of connections nor their time.
-    let mut http = http1::Builder::new();
-    http.keep_alive(false).half_close(true).header_read_timeout(None).max_buf_size(MAX_REQUEST_BYTES);
-    let permits = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    while let Ok(permit) = Arc::clone(&permits).acquire_owned().await {
-        let Ok((stream, _)) = listener.accept().await else {
-            // Most likely the process is out of descriptors; do not spin until some are closed.
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            continue;
-        };
-        let connection =
-            http.serve_connection(TokioIo::new(stream), TowerToHyperService::new(router.clone()));
-        tokio::spawn(async move {
-            // A client that is too slow or hangs up gets no response.
-            let _ = tokio::time::timeout(TIMEOUT, connection).await;
-            drop(permit);
-        });
-    }
+    metrics::serve_routes(listener, router).await;
 }
 
 async fn started(State(store): State<Opened>) -> Check {
@@ -120,7 +90,7 @@ mod tests {
         let _silent = TcpStream::connect(address).await.unwrap();
         assert_eq!(ask(address, "/livez").await, "200");
         let mut endless = TcpStream::connect(address).await.unwrap();
-        let _ = endless.write_all(&[b'x'; 3 * MAX_REQUEST_BYTES]).await;
+        let _ = endless.write_all(&[b'x'; 24 << 10]).await;
         let mut rest = Vec::new();
         let _ = endless.read_to_end(&mut rest).await;
         // The reset of the connection may overtake the refusal.
