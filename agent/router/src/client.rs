@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 
 use crate::control::{self, Reply, Request};
-use crate::{Config, Error};
+use crate::{Config, Error, Requests};
 
 /// Talks to the router of this host. Each call uses a connection of its own, and takes at most 30 seconds.
 #[derive(Clone, Debug)]
@@ -76,6 +76,18 @@ impl Client {
         }
     }
 
+    /// The requests that the router and those before it have answered, sorted by route and service. Empty if none is running.
+    ///
+    /// # Errors
+    /// As [`Client::status`]; [`Error::Refused`] from a router of a version that counts nothing.
+    pub async fn traffic(&self) -> Result<Vec<Requests>, Error> {
+        match self.call(&Request::Traffic).await {
+            Ok(Reply::Traffic(traffic)) => Ok(traffic),
+            Err(Error::NotRunning(_)) => Ok(Vec::new()),
+            other => Err(refusal(other?)),
+        }
+    }
+
     /// Stops the router, if one is running. Its ports and control socket are gone on return; the process exits
     /// once the requests in progress are answered, after 10 seconds at most.
     ///
@@ -88,7 +100,7 @@ impl Client {
         }
     }
 
-    async fn call(&self, request: &Request) -> Result<Reply, Error> {
+    pub(crate) async fn call(&self, request: &Request) -> Result<Reply, Error> {
         let failed = Error::io(format!("talk to the router at {}", self.socket.display()));
         let mut stream = match UnixStream::connect(&self.socket).await {
             Ok(stream) => stream,

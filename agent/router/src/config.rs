@@ -191,7 +191,7 @@ pub struct RateLimit {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Backend {
-    /// The service's name, for the access log.
+    /// The service's name, for the access log and the counts of requests.
     pub service: String,
     /// Its share of the route's requests, relative to the other backends that have tasks. With 0 it gets new
     /// clients only while no backend with a weight has a task.

@@ -17,7 +17,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 
 use crate::listener::Port;
-use crate::{Config, Status};
+use crate::{Config, Requests, Status};
 
 /// The largest message: room for about 10,000 certificates.
 const MAX_MESSAGE: u32 = 64 << 20;
@@ -33,6 +33,9 @@ pub(crate) enum Request {
     /// The configuration is still up to date.
     Confirm,
     Status,
+    Traffic,
+    /// From the previous router: what it has answered since it handed over.
+    AddTraffic(Vec<Requests>),
     Stop,
     /// From a new router. It gets [`Reply::Handover`] and the sockets, and sends one byte once it serves.
     TakeOver,
@@ -45,11 +48,14 @@ pub(crate) enum Reply {
         problems: Vec<String>,
     },
     Status(Status),
+    Traffic(Vec<Requests>),
     Refused(String),
     /// The control socket follows, then one listening socket for each port.
     Handover {
         config: Option<Box<Config>>,
         ports: Vec<Port>,
+        #[serde(default)]
+        traffic: Vec<Requests>,
     },
 }
 

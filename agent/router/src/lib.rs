@@ -22,6 +22,7 @@ mod proxy;
 mod stale;
 mod table;
 mod tls;
+mod traffic;
 mod workers;
 
 pub use client::{Client, Status};
@@ -31,3 +32,4 @@ pub use config::{
 };
 pub use error::Error;
 pub use process::run;
+pub use traffic::{LATENCY_BOUNDS, Requests};

@@ -7,6 +7,7 @@ use std::net::TcpListener;
 use std::os::fd::AsFd;
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,10 +22,12 @@ use crate::listener::{self, Listener, Port};
 use crate::stale::Check;
 use crate::table::Table;
 use crate::workers::Workers;
-use crate::{Config, Error, Status};
+use crate::{Client, Config, Error, Requests, Status};
 
 /// How long requests in progress may take once the router is told to stop.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a router that was replaced tells the new one what it has still answered.
+const PASS_TRAFFIC_EVERY: Duration = Duration::from_secs(1);
 
 /// Runs the router until it is stopped (by [`Client::stop`](crate::Client::stop) or `SIGTERM`) or replaced. Call it
 /// outside any tokio runtime. If a router already runs at `control_socket`, this one takes over its sockets and
@@ -40,6 +43,7 @@ pub fn run(control_socket: &Path) -> Result<(), Error> {
         workers,
         config: None,
         listeners: BTreeMap::new(),
+        passed_traffic: None,
         is_stale: false,
         staleness_changes: pending().boxed_local(),
     };
@@ -47,11 +51,15 @@ pub fn run(control_socket: &Path) -> Result<(), Error> {
         let mut terminate = signal(SignalKind::terminate()).map_err(Error::io("handle SIGTERM"))?;
         let control = router.start(control_socket).await?;
         let timeout = router.obey(control, control_socket, &mut terminate).await;
-        let _ = tokio::time::timeout(timeout, async {
-            terminate_or(&mut terminate, router.workers.drained()).await;
-            let _ = tokio::time::timeout(STOP_TIMEOUT, router.workers.drained()).await;
-        })
-        .await;
+        let workers = router.workers.clone();
+        let mut drain = pin!(tokio::time::timeout(timeout, async {
+            terminate_or(&mut terminate, workers.drained()).await;
+            let _ = tokio::time::timeout(STOP_TIMEOUT, workers.drained()).await;
+        }));
+        while tokio::time::timeout(PASS_TRAFFIC_EVERY, &mut drain).await.is_err() {
+            router.pass_traffic(control_socket).await;
+        }
+        router.pass_traffic(control_socket).await;
         Ok(())
     })
 }
@@ -68,6 +76,8 @@ struct Router {
     workers: Arc<Workers>,
     config: Option<Box<Config>>,
     listeners: BTreeMap<Port, Listener>,
+    /// Once this router is replaced: the counts that the new one has.
+    passed_traffic: Option<Vec<Requests>>,
     /// Whether the ports are closed because the table is stale.
     is_stale: bool,
     /// Returns when `is_stale` is no longer right.
@@ -97,7 +107,10 @@ impl Router {
     async fn take_over(&mut self, mut old: UnixStream) -> io::Result<UnixListener> {
         control::send(&mut old, &Request::TakeOver).await?;
         let (config, ports) = match control::receive(&mut old).await? {
-            Reply::Handover { config, ports } => (config, ports),
+            Reply::Handover { config, ports, traffic } => {
+                self.workers.table.get().traffic.add(&traffic);
+                (config, ports)
+            }
             other => return Err(io::Error::other(crate::client::refusal(other))),
         };
         let mut sockets = control::receive_sockets(&old).await?.into_iter();
@@ -158,6 +171,11 @@ impl Router {
             Ok(Request::Configure(config)) => {
                 Reply::Done { problems: self.configure(config, BTreeMap::new()).await }
             }
+            Ok(Request::Traffic) => Reply::Traffic(self.workers.table.get().traffic.report()),
+            Ok(Request::AddTraffic(traffic)) => {
+                self.workers.table.get().traffic.add(&traffic);
+                Reply::Done { problems: Vec::new() }
+            }
             Ok(Request::Confirm) => Reply::Done { problems: self.set_stale(false).await },
             Ok(Request::Stop) => return Ok(Some(End::Stopped(Some(stream)))),
             Ok(Request::TakeOver) => return self.hand_over(stream, control).await.map(Some),
@@ -168,14 +186,29 @@ impl Router {
 
     /// Both routers accept from the same sockets for a moment, so no connection is refused. If the new one
     /// fails before it confirms, this one carries on.
-    async fn hand_over(&self, mut new: UnixStream, control: &UnixListener) -> io::Result<End> {
+    async fn hand_over(&mut self, mut new: UnixStream, control: &UnixListener) -> io::Result<End> {
         let ports = self.listeners.keys().copied().collect();
-        control::send(&mut new, &Reply::Handover { config: self.config.clone(), ports }).await?;
+        let traffic = self.workers.table.get().traffic.report();
+        let handover = Reply::Handover { config: self.config.clone(), ports, traffic: traffic.clone() };
+        control::send(&mut new, &handover).await?;
         let mut sockets = vec![control.as_fd()];
         sockets.extend(self.listeners.values().map(|listener| listener.socket().as_fd()));
         control::send_sockets(&new, &sockets).await?;
         new.read_u8().await?;
+        self.passed_traffic = Some(traffic);
         Ok(End::Replaced)
+    }
+
+    async fn pass_traffic(&mut self, control_socket: &Path) {
+        let Some(passed) = &mut self.passed_traffic else { return };
+        let traffic = self.workers.table.get().traffic.report();
+        if traffic != *passed {
+            let added =
+                traffic.iter().filter(|requests| requests.count() > 0).map(|requests| requests.since(passed));
+            // Not sent again, which might count them twice. The new router may be gone, or too old to count.
+            let _ = Client::new(control_socket).call(&Request::AddTraffic(added.collect())).await;
+            *passed = traffic;
+        }
     }
 
     /// Applies as much of `config` as possible, and returns what is wrong with the rest.

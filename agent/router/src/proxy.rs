@@ -23,7 +23,7 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Version, header};
 
 use self::download::Content;
 pub(crate) use self::download::Download;
-use self::exchange::Exchange;
+use self::exchange::{Exchange, Pending};
 use self::forward::Wishes;
 use self::forwarded::Origin;
 pub(crate) use self::forwarded::Peer;
@@ -36,6 +36,7 @@ pub(crate) use self::upload::Upload;
 use crate::connection::{Connection, Interim};
 use crate::inbound::Inbound;
 use crate::table::{Closed, Found, Route, Table};
+use crate::traffic::Reached;
 
 const CHALLENGES: &str = "/.well-known/acme-challenge/";
 
@@ -125,11 +126,13 @@ async fn answer(
         Found::Nothing => return without_route(path, Page::NoRoute, table),
     };
     let routed = Routed { table, route, origin, target, path: if route.strip_prefix { rest } else { path } };
-    let mut response = match (serve(request, &routed, exchange).await, &route.maintenance_page) {
+    let mut pending = Pending::new(exchange, &route.counters);
+    let mut response = match (serve(request, &routed, pending.exchange).await, &route.maintenance_page) {
         (Ok(response), _) => response,
         (Err(Page::Maintenance | Page::NoTask), Some(html)) => page::maintenance(html.clone()),
         (Err(page), _) => page.into(),
     };
+    pending.status = response.status().as_u16();
     route.response_headers.apply(response.headers_mut());
     response
 }
@@ -158,6 +161,7 @@ async fn serve(
     if let Some((status, to)) = &routed.route.redirect {
         return Err(Page::Redirect(*status, format!("{to}{}", routed.target.with_query(routed.path))));
     }
+    exchange.reached = Reached::NoTask;
     forward::forward(request, wishes, &routed, exchange).await
 }
 

@@ -26,6 +26,7 @@ use crate::access_log::Log;
 use crate::counter::Counter;
 use crate::pool::Connectors;
 use crate::tls::Keys;
+use crate::traffic::Traffic;
 use crate::{Config, Timeouts};
 
 /// The table in effect. A request keeps the one that it started with.
@@ -61,6 +62,7 @@ pub(crate) struct Table {
     /// The responses that are being compressed.
     pub(crate) compressing: Counter,
     pub(crate) hashing: Arc<Hashing>,
+    pub(crate) traffic: Arc<Traffic>,
     connectors: Connectors,
 }
 
@@ -83,7 +85,7 @@ impl Table {
             let mut report = |why: String| problems.push(format!("cannot use the route {:?}: {why}", name()));
             let siblings = previous.routes.get(&wanted.host).map_or(&[][..], Vec::as_slice);
             let route = Route::new(wanted, siblings, &config.timeouts, &mut connectors).map_err(&mut report);
-            let Some(route) = route.ok().or_else(|| Route::invalid(wanted)) else { continue };
+            let Some(mut route) = route.ok().or_else(|| Route::invalid(wanted)) else { continue };
             let Ok(list) = routes.entry(&wanted.host).map_err(report) else { continue };
             if let Some(line) = route.basic_auth.as_ref().and_then(|auth| auth.users.invalid_lines.first()) {
                 problems.push(format!(
@@ -92,8 +94,10 @@ impl Table {
                     name()
                 ));
             }
+            route.counters = previous.traffic.of_route(wanted);
             list.insert(list.partition_point(|other| other.prefix.len() >= route.prefix.len()), route);
         }
+        previous.traffic.prune();
         let log = Log::open(&config.access_log, previous.log.as_ref()).unwrap_or_else(|error| {
             problems.push(error.to_string());
             None
@@ -111,6 +115,7 @@ impl Table {
             held: previous.held.clone(),
             compressing: previous.compressing.clone(),
             hashing: previous.hashing.clone(),
+            traffic: previous.traffic.clone(),
             connectors,
         }
     }

@@ -25,6 +25,7 @@ use crate::clock;
 use crate::inbound::Inbound;
 use crate::pool::{Failure, Lease};
 use crate::table::{Balancer, NO_LIMIT, Route, Task};
+use crate::traffic::Reached;
 
 /// How many tasks a request tries to connect to, before it is held.
 const MAX_TASKS: usize = 5;
@@ -97,6 +98,9 @@ impl<'a> Delivery<'a> {
                 entry.service = Some(task.service.clone());
                 entry.backend = Some(task.address);
             });
+            if self.message.is_from_client {
+                self.exchange.reached = Reached::Service(task.service.clone());
+            }
             let open = balancer.count(task);
             let pool = &self.exchange.connection.pool;
             let is_upgrade = self.message.is_upgrade;

@@ -8,12 +8,17 @@ use super::forwarded::Origin;
 use crate::access_log::{Entry, Log, text};
 use crate::clock;
 use crate::connection::{Connection, Interim};
+use crate::traffic::{Reached, RouteCounters};
+
+/// The status of a request whose client left before the response, as in nginx.
+const CLIENT_LEFT: u16 = 499;
 
 /// Keeps its connection from counting as idle, and writes the access log's entry when dropped.
 pub(super) struct Exchange {
     pub(super) connection: Arc<Connection>,
     /// `None` for a client that cannot take 1xx responses.
     pub(super) interim: Option<Arc<Interim>>,
+    pub(super) reached: Reached,
     has_own_limit: bool,
     /// With the time at which the request began.
     log: Option<(Log, Box<Entry>, u64)>,
@@ -39,7 +44,7 @@ impl Exchange {
             ),
             path: text(request.uri().path().as_bytes()),
             user_agent: text(header(header::USER_AGENT)),
-            status: 499,
+            status: CLIENT_LEFT,
             bytes: 0,
             duration_ms: 0,
             service: None,
@@ -47,7 +52,7 @@ impl Exchange {
             error: None,
         };
         let log = log.map(|log| (log.clone(), Box::new(entry()), clock::nanos()));
-        Self { connection, interim: None, has_own_limit: false, log }
+        Self { connection, interim: None, reached: Reached::Router, has_own_limit: false, log }
     }
 
     /// Keeps the connection open through this much silence, as long as this request lasts.
@@ -71,5 +76,25 @@ impl Drop for Exchange {
             entry.duration_ms = (clock::nanos() - began_at) / 1_000_000;
             log.write(entry);
         }
+    }
+}
+
+/// A request that waits for its response. It is counted when this is dropped, so also if its client leaves.
+pub(super) struct Pending<'a> {
+    pub(super) exchange: &'a mut Exchange,
+    pub(super) status: u16,
+    counters: &'a RouteCounters,
+    began_at: u64,
+}
+
+impl<'a> Pending<'a> {
+    pub(super) fn new(exchange: &'a mut Exchange, counters: &'a RouteCounters) -> Self {
+        Self { exchange, status: CLIENT_LEFT, counters, began_at: clock::nanos() }
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.counters.count(&self.exchange.reached, self.status, (clock::nanos() - self.began_at) / 1000);
     }
 }

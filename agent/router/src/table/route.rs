@@ -16,6 +16,7 @@ use super::rate::Limiter;
 use crate::counter::Counter;
 use crate::pool::Connectors;
 use crate::proxy::is_hop_by_hop;
+use crate::traffic::RouteCounters;
 use crate::{Backend, Protocol, Redirect, RouteTimeouts, Timeouts, config};
 
 /// A time limit that is never reached: a year.
@@ -37,6 +38,7 @@ pub(crate) struct Route {
     pub(crate) limits: Limits,
     /// The requests that wait for a task.
     pub(crate) held: Counter,
+    pub(crate) counters: RouteCounters,
     allow: Ranges,
     deny: Ranges,
     pub(crate) basic_auth: Option<BasicAuth>,
@@ -132,6 +134,7 @@ impl Route {
             balancer: Balancer::new(&route.backends, &tls, previous.map(|old| &old.balancer)),
             limits: Limits::new(route.timeouts, timeouts),
             held: previous.map(|old| old.held.clone()).unwrap_or_default(),
+            counters: RouteCounters::default(),
             allow: Ranges::new(&route.allow)?,
             deny: Ranges::new(&route.deny)?,
             basic_auth: basic_auth.transpose()?,

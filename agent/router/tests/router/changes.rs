@@ -18,6 +18,7 @@ use crate::protocols::{assert_echoes, websocket};
 #[derive(Default)]
 struct Load {
     answered: AtomicUsize,
+    answered_to_curl: AtomicUsize,
     is_over: AtomicBool,
 }
 
@@ -58,6 +59,7 @@ async fn no_request_fails_while_routers_and_configurations_are_replaced() {
         while !curl_load.is_over.load(Relaxed) {
             let output = curl.output().await.unwrap();
             assert_eq!(output.stdout, [b'x'; 100], "{}", String::from_utf8_lossy(&output.stderr));
+            curl_load.answered_to_curl.fetch_add(100, Relaxed);
         }
     });
     for round in 0..10 {
@@ -75,6 +77,9 @@ async fn no_request_fails_while_routers_and_configurations_are_replaced() {
     for client in clients.into_iter().chain([http2]) {
         client.await.unwrap();
     }
+    let answered = load.answered.load(Relaxed) + load.answered_to_curl.load(Relaxed);
+    let counted = router.client.traffic().await.unwrap();
+    assert_eq!(counted[0].statuses, [0, answered as u64, 0, 0, 0], "each request is counted once");
 }
 
 #[tokio::test]

@@ -14,3 +14,4 @@ mod peers;
 mod protocols;
 mod routing;
 mod tls;
+mod traffic;
