@@ -7,6 +7,7 @@
 //!        ◄─ Welcome ──────────────   then Input::Connected
 //!        ◄─ Assignments, complete ─
 //!        ── Heartbeat, Report ────►  inbound: checked, then Input::{Heartbeat, Report}
+//!        ── UsageSample ──────────►  inbound: to `usage`, never to the log
 //!        ◄─ Assignments, chained ──  outbound: after each change of the node, merged for 20 ms
 //! ```
 //!

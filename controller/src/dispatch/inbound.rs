@@ -1,4 +1,4 @@
-//! From the agent: heartbeats and reports. What does not parse ends the session
+//! From the agent: heartbeats, reports and usage. What does not parse ends the session
 //! of this agent and touches no other; what comes too fast waits in the agent.
 
 use std::time::Duration;
@@ -37,6 +37,7 @@ pub(super) async fn run(
                     context.leader.send(Input::Report { node, statuses }).await;
                 }
             }
+            Some(Up::Usage(sample)) => context.usage.receive(&context.store.state(), node, sample),
             Some(Up::Register(_)) => {
                 return Err(ApiError::Protocol("a session has one Register, its first message").into());
             }

@@ -74,12 +74,14 @@ async fn run(
     let Some(Up::Register(register)) = register.and_then(|request| request.message) else {
         return Err(ApiError::Protocol("the first message of a session must be Register").into());
     };
+    let metrics_address = register.metrics_address.parse().ok();
     let description = convert::description(register, clock()).map_err(ApiError::from)?;
     let generation = description.generation();
     let is_cut = context.store.state().behind(generation).is_some();
     let description = description.kept_since(context.store.state().generation());
     let mut registration = sessions.register(node);
     let name = admit(context, node, description).await?;
+    context.usage.set_metrics_address(&context.store.state(), node, metrics_address);
     let lease = context.store.state().cluster().map_or(LEASE, Cluster::lease);
     let welcome = v1::Welcome {
         node_id: node.to_string(),
@@ -87,6 +89,7 @@ async fn run(
         heartbeat_ms: milliseconds(HEARTBEAT.min(lease / 3)),
         lease_ms: milliseconds(lease),
         controllers: addresses(&context.store.state()),
+        usage_interval_ms: milliseconds(crate::usage::INTERVAL),
     };
     let welcome = v1::SessionResponse { message: Some(Down::Welcome(welcome)) };
     if sender.send(Ok(welcome)).await.is_err() {

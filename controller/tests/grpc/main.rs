@@ -16,3 +16,4 @@ mod rig;
 mod secrets;
 mod stacks;
 mod trace;
+mod usage;
