@@ -27,6 +27,7 @@ pub use self::outbox::{Letter, Outbox};
 pub use self::settings::{OpenError, RaftSettings};
 pub use self::snapshot::{SnapshotError, SnapshotPolicy};
 pub use self::step::{Member, MemberChange, Persist, Proposal, RaftInput, RaftOutput, Standing};
+pub(crate) use self::sync_times::SyncTimes;
 pub use self::task::{RaftError, RaftThread, start, start_in_group};
 
 mod afresh;
@@ -42,6 +43,7 @@ mod settings;
 mod snapshot;
 mod step;
 mod storage;
+mod sync_times;
 mod task;
 mod turn;
 mod waiting;

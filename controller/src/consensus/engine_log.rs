@@ -19,6 +19,7 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Instant;
 
 use disk::Reserve;
 use parking_lot::{Mutex, MutexGuard};
@@ -28,6 +29,7 @@ use raft_engine::{Command, Engine, LogBatch};
 
 use super::codec::EntryFormat;
 use super::log_store::{Batch, Contents, LogError, LogStore, Snapshot};
+use super::sync_times::SyncTimes;
 use position::{Note, Position};
 use snapshot_file::SnapshotFile;
 
@@ -88,10 +90,12 @@ impl EngineLog {
     fn write(&self, inner: &mut Inner, batch: &mut LogBatch) -> Result<(), LogError> {
         let Some(engine) = &inner.engine else { return Err(self.failed()) };
         self.reserve.make_room();
+        let began = Instant::now();
         let written = match catch_unwind(AssertUnwindSafe(|| engine.write(batch, true))) {
             Ok(result) => result.map(drop).map_err(|error| LogError::write(&self.directory, error)),
             Err(_) => Err(LogError::write(&self.directory, "fdatasync failed; see the previous log line")),
         };
+        SyncTimes::record(began.elapsed());
         if written.is_err() {
             std::mem::forget(inner.engine.take());
             return written;
