@@ -74,7 +74,7 @@ fn named(argument: Arg, which: Which) -> Arg {
     // `--volume` and its like have a notation, in which a name is a part.
     let is_option = argument.get_long().is_some();
     let kind = match value.unwrap_or_else(|| argument.get_id().as_str().to_ascii_uppercase()).as_str() {
-        "CONTAINER" | "CONTAINERS" => Kind::Container(which),
+        "CONTAINER" | "CONTAINERS" | "CONTAINER|SERVICE" => Kind::Container(which),
         "IMAGE" | "IMAGES" => Kind::Image,
         "VOLUME" | "VOLUMES" if !is_option => Kind::Volume,
         "SERVICE" | "SERVICES" if !is_option => Kind::Service,

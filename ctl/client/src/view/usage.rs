@@ -1,10 +1,13 @@
 //! What containers use, in columns as Docker's. Rates and parts are made here, of two answers of the agent.
 
+mod cluster;
+
 use std::time::Duration;
 
 use proto::v1::ContainerUsageResponse;
 use serde::Serialize;
 
+pub use self::cluster::ClusterUsageRow;
 use super::{Row, bytes, short};
 
 /// What a container of this host uses.

@@ -1,29 +1,37 @@
 //! `ctl container stats`: what containers use, once a second until Ctrl-C. On a terminal the table stays in its place;
-//! elsewhere each round is a table of its own, or a line of JSON for each container.
+//! elsewhere each round is a table of its own, or a line of JSON for each container. What is no container of the host is
+//! asked of the cluster.
+
+mod cluster;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::process::ExitCode;
 use std::time::Duration;
 
+use ctl_client::Target;
 use proto::v1::{ContainerUsageResponse, ListContainerUsageRequest};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
+use crate::client::Node;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
-use crate::output::shape::{self, Shape};
+use crate::moment;
+use crate::output::shape::{self, Named, Shape};
 use crate::output::{self, Format, rows::UsageRow};
 
 /// Between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
 /// A rate needs two looks; so long between them when only one answer is wanted.
 const GLANCE: Duration = Duration::from_millis(500);
+/// Of an ID as tables show it.
+const SHORT_ID_LENGTH: usize = 12;
 
-/// Show live resource usage of running containers
+/// Show resource usage of containers, or of services, tasks, nodes, volumes and routes
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Include containers that are not running
-    #[arg(long, short = 'a')]
+    #[arg(long, short = 'a', conflicts_with_all = ["type", "since"])]
     all: bool,
     /// Print one sample and exit
     #[arg(long)]
@@ -35,33 +43,99 @@ pub struct Args {
     /// or table TEMPLATE
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
     format: Option<Shape>,
-    /// Show only these containers: names, IDs or ID prefixes
-    containers: Vec<String>,
+    /// Show the cluster's objects of this type instead of the host's containers
+    #[arg(long, value_enum)]
+    r#type: Option<cluster::Type>,
+    /// Show the cluster's past usage since this time: a duration (12h), a timestamp or Unix time in seconds
+    #[arg(long, value_name = "WHEN", value_parser = moment::when)]
+    since: Option<u64>,
+    /// Show past usage until this time [default: now]
+    #[arg(long, value_name = "WHEN", value_parser = moment::when, requires = "since")]
+    until: Option<u64>,
+    /// Merge the past into at most this many rows per object; 0 merges nothing [default: 26, or 1 without names]
+    #[arg(long, value_name = "N", requires = "since")]
+    points: Option<u32>,
+    /// Show only these: containers (names, IDs or ID prefixes), or services and tasks (web, web.1), or objects of --type
+    #[arg(value_name = "CONTAINER|SERVICE")]
+    names: Vec<String>,
 }
 
 type Answers = BTreeMap<String, ContainerUsageResponse>;
 
-/// Shows what containers use.
+/// Shows what the host's containers use, or else the cluster's objects.
 ///
 /// # Errors
-/// When the agent can't be asked, or a container that was named does not exist.
+/// When neither agent nor cluster can be asked, or something that was named does not exist.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let mut agent = crate::cmd::agent(global).await?;
-    let shape = args.format.unwrap_or(Shape::Plain(global.output));
-    let request = ListContainerUsageRequest {
-        containers: args.containers.clone(),
-        all: args.all || !args.containers.is_empty(),
+    let shape = args.format.clone().unwrap_or(Shape::Plain(global.output));
+    let target = Target::from(global);
+    let of_cluster = async |cluster| Box::pin(cluster::run(cluster, &args, &shape)).await;
+    if args.r#type.is_some() || args.since.is_some() {
+        if let Some(node) = &global.node {
+            return Err(CommandError::new(Kind::Usage, "--node cannot be used with --type or --since")
+                .hint(format!("for the node itself:  ctl stats --type node {node}")));
+        }
+        return of_cluster(target.cluster().await?).await;
+    }
+    let mut local = Containers::find(&target, &args).await;
+    let may_mean_cluster = match &local {
+        Ok(found) => args.names.iter().any(|name| found.is_only_a_prefix(name)),
+        // Without names only if the context has no agent: one that is down is an error.
+        Err(error) if error.is_no_agent() => !args.names.is_empty() || error.kind == Kind::Environment,
+        Err(error) => error.kind == Kind::NotFound,
     };
+    if may_mean_cluster && global.node.is_none() && global.agent_socket.is_none() && has_context(global) {
+        let shown = async { of_cluster(target.cluster().await?).await }.await;
+        let Err(remote) = shown else { return shown };
+        local = local.map_err(|error| match error.kind == Kind::Environment || remote.kind == Kind::Usage {
+            true => remote,
+            false => error.hint(format!("in the cluster: {remote}")),
+        });
+    }
+    watch(local?, &args, shape).await
+}
+
+fn has_context(global: &Global) -> bool {
+    crate::context::Config::known().is_ok_and(|config| config.select(global.context.as_deref()).is_ok())
+}
+
+/// The containers that are meant, with their first sample.
+struct Containers {
+    agent: Node,
+    request: ListContainerUsageRequest,
+    first: Answers,
+}
+
+impl Containers {
+    async fn find(target: &Target, args: &Args) -> Result<Self, CommandError> {
+        let mut agent = target.agent().await?;
+        let request = ListContainerUsageRequest {
+            containers: args.names.clone(),
+            all: args.all || !args.names.is_empty(),
+        };
+        let first = by_id(agent.list_container_usage(request.clone()).await?.into_inner().usages);
+        Ok(Self { agent, request, first })
+    }
+
+    /// A service called `db` goes before a container whose ID happens to begin so.
+    fn is_only_a_prefix(&self, name: &str) -> bool {
+        name.len() < SHORT_ID_LENGTH
+            && self.first.keys().any(|id| id.starts_with(name))
+            && self.first.values().all(|usage| usage.name != name)
+    }
+}
+
+async fn watch(containers: Containers, args: &Args, shape: Shape) -> Result<ExitCode, CommandError> {
+    let Containers { mut agent, request, first: mut before } = containers;
     let mut ask = async || -> Result<Vec<ContainerUsageResponse>, CommandError> {
         Ok(agent.list_container_usage(request.clone()).await?.into_inner().usages)
     };
-    let mut before = by_id(ask().await?);
     if args.no_stream {
         sleep(GLANCE).await;
         shape::print(&shape, &rows(&ask().await?, &before, args.no_trunc))?;
         return Ok(ExitCode::SUCCESS);
     }
-    let screen = Screen { shape, is_terminal: output::is_drawable(&io::stdout()) };
+    let screen = Screen::new(shape);
     let mut interrupted = std::pin::pin!(tokio::signal::ctrl_c());
     let mut rounds = interval(ROUND);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -101,8 +175,12 @@ struct Screen {
 }
 
 impl Screen {
+    fn new(shape: Shape) -> Self {
+        Self { shape, is_terminal: output::is_drawable(&io::stdout()) }
+    }
+
     /// What to print for a round.
-    fn text(&self, rows: &[UsageRow]) -> Result<String, CommandError> {
+    fn text(&self, rows: &[impl Named]) -> Result<String, CommandError> {
         if self.shape == Shape::Plain(Format::Json) {
             let line = |row| serde_json::to_string(row).unwrap_or_default() + "\n";
             return Ok(rows.iter().map(line).collect());
