@@ -2,11 +2,13 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
+        "alert",
         "build",
         "cluster_volume",
         "container",
         "control",
         "controllers",
+        "dashboard",
         "dispatch",
         "errors",
         "events",
@@ -25,9 +27,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "route",
         "secret",
         "stack",
+        "status",
         "steer",
         "swarm",
+        "task_logs",
         "types",
+        "usage",
         "user",
         "volume",
         "volume_data",
@@ -44,6 +49,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     // A password must not be printed by whoever prints a request.
     let keys = ".roadstead.v1.GetKeysResponse";
     let passphrase = ".roadstead.v1.BackupRequest";
+    let receiver = ".roadstead.v1.SetReceiverRequest";
     let secrets =
         [".roadstead.v1.RegistryAuth", ".roadstead.v1.FileValue", ".roadstead.v1.ExternalAccountBinding"];
     // Layers pass through by the gigabyte: their bytes are not copied once more.
@@ -55,10 +61,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".roadstead.v1.Route")
         .btree_map(".roadstead.v1.Routing")
         .btree_map(".roadstead.v1.VolumeAssignment")
+        .btree_map(".roadstead.v1.ClusterEvent")
         .boxed(isolation)
         .boxed(options)
         .boxed(previous)
-        .skip_debug(secrets.into_iter().chain([keys, passphrase]))
+        .skip_debug(secrets.into_iter().chain([keys, passphrase, receiver]))
         .bytes(layer)
         .bytes(".roadstead.v1.TransferData")
         .bytes(".roadstead.v1.RsyncRequest")

@@ -46,6 +46,12 @@ pub mod v1 {
         }
     }
 
+    impl std::fmt::Debug for SetReceiverRequest {
+        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+            f.debug_struct("SetReceiverRequest").field("receiver", &self.receiver).finish_non_exhaustive()
+        }
+    }
+
     impl std::fmt::Debug for FileValue {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
             write!(f, "FileValue({} bytes)", self.data.len())
