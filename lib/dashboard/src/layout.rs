@@ -1,0 +1,174 @@
+//! What surrounds every page: the document, the navigation and the heading.
+
+use maud::{DOCTYPE, Markup, html};
+
+use crate::page::Page;
+use crate::url::Url;
+use crate::view::View;
+use crate::{Site, assets, ui};
+
+struct Section {
+    path: &'static str,
+    label: &'static str,
+    /// Opens it when pressed after `g`.
+    key: char,
+    /// An SVG path in a square of 16.
+    icon: &'static str,
+}
+
+const fn section(path: &'static str, label: &'static str, key: char, icon: &'static str) -> Section {
+    Section { path, label, key, icon }
+}
+
+const DISK: &str = "M3 4c0-2.6 10-2.6 10 0s-10 2.6-10 0v8c0 2.6 10 2.6 10 0V4M3 8c0 2.6 10 2.6 10 0";
+const CLUSTER: &[Section] = &[
+    section("", "Overview", 'o', "M1.5 8.5h3l2-5.5 3 10 2-4.5h3"),
+    section("stacks", "Stacks", 't', "M8 2l6 3-6 3-6-3zM2 8l6 3 6-3M2 11l6 3 6-3"),
+    section("services", "Services", 's', "M2.5 2.5h4v4h-4zM9.5 2.5h4v4h-4zM2.5 9.5h4v4h-4zM9.5 9.5h4v4h-4z"),
+    section("nodes", "Nodes", 'n', "M2 2.5h12V7H2zM2 9h12v4.5H2zM4.5 4.8h.5M4.5 11.2h.5"),
+    section("routes", "Routes", 'r', "M2 8h3l3-4h6M5 8l3 4h6M12 2l2 2-2 2M12 10l2 2-2 2"),
+    section("volumes", "Volumes", 'v', DISK),
+    section("logs", "Logs", 'l', "M2.5 3.5h11M2.5 6.5h7M2.5 9.5h11M2.5 12.5h5"),
+    section("events", "Events", 'e', "M8 2a6 6 0 100 12A6 6 0 008 2M8 5v3l2 1.5"),
+    section("alerts", "Alerts", 'a', "M2.5 11.5h11L12 9V6a4 4 0 00-8 0v3zM7 14h2"),
+];
+const HOST: &[Section] = &[
+    section("containers", "Containers", 'c', "M1.5 4h13v8h-13zM5 6.5v3M8 6.5v3M11 6.5v3"),
+    section("images", "Images", 'i', "M8 1.5l5.5 3v7l-5.5 3-5.5-3v-7zM2.5 4.5l5.5 3 5.5-3M8 7.5v7"),
+    section("builds", "Builds", 'b', "M2 14h6M5 14V2l9 3H2l3-3M12 5v4M10.5 9h3v2.5h-3z"),
+    section("local-volumes", "Local volumes", 'd', DISK),
+];
+
+/// A document without navigation.
+pub(crate) fn bare(title: &str, script: &str, body: &Markup) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                title { (title) " · Roadstead" }
+                link rel="icon" href=(assets::url("logo.svg"));
+                link rel="stylesheet" href=(assets::url("layout.css"));
+                link rel="stylesheet" href=(assets::url("parts.css"));
+                script type="module" blocking="render" src=(assets::url(script)) {}
+            }
+            body { (body) #toast role="status" {} }
+        }
+    }
+}
+
+pub(crate) fn login(site: &Site) -> Markup {
+    bare(
+        "Log in",
+        "login.js",
+        &html! {
+            main.login {
+                img src=(assets::url("logo.svg")) alt="" width="44" height="44";
+                h1 { "Log in to Roadstead" }
+                p #refusal.notice.bad role="alert" {}
+                p.muted { "There is no password. This command gives you a link that works once:" }
+                (ui::command(&site.login_command))
+            }
+        },
+    )
+}
+
+pub(crate) fn document(view: &View, page: Page) -> Markup {
+    let title = format!("{} · {}", page.title, view.connection.name);
+    let mut parts = parts(view, page).into_iter();
+    bare(
+        &title,
+        "main.js",
+        &html! {
+            .app {
+                aside.part { (parts.next().unwrap_or_default()) }
+                main #main {
+                    p #stale.notice.warn role="status" {}
+                    @for part in parts { .part { (part) } }
+                }
+            }
+            dialog #action aria-labelledby="action-title" {}
+            dialog #keys aria-label="Keyboard shortcuts" {
+                form method="dialog" {
+                    h2 { "Keyboard shortcuts" }
+                    dl.keys {
+                        dt { kbd { "/" } } dd { "Filter or search" }
+                        dt { kbd { "j" } kbd { "k" } } dd { "Next, previous row" }
+                        @for section in sections(view).iter().chain(HOST) {
+                            dt { kbd { "g" } kbd { (section.key) } } dd { (section.label) }
+                        }
+                    }
+                    footer { button { "Close" } }
+                }
+            }
+        },
+    )
+}
+
+fn sections(view: &View) -> &'static [Section] {
+    if view.connection.cluster.is_some() { CLUSTER } else { &[] }
+}
+
+/// The pieces of a page that are replaced separately; the first is the navigation.
+pub(crate) fn parts(view: &View, page: Page) -> Vec<Markup> {
+    let current = match view.url.section.as_str() {
+        "tasks" => "services",
+        "" if view.connection.cluster.is_none() => "containers",
+        other => other,
+    };
+    let node = page.host.as_deref().unwrap_or_default();
+    let parent =
+        CLUSTER.iter().chain(HOST).find(|section| section.path == current && !view.url.object.is_empty());
+    let heading = html! {
+        header.heading {
+            .title {
+                @if let Some(parent) = parent {
+                    a.parent href=(Url::section(parent.path).with("node", node)) { (parent.label) }
+                }
+                h1 { (page.title) }
+                (page.state)
+            }
+            .controls { (page.controls) }
+        }
+        @if view.is_stale() {
+            p.notice.warn {
+                "The cluster has no leader. This is what one controller last knew, so it may be out of date. "
+                "Running tasks are not affected."
+            }
+        }
+    };
+    [navigation(view, current, node), heading].into_iter().chain(page.parts).collect()
+}
+
+fn navigation(view: &View, current: &str, node: &str) -> Markup {
+    let problems = ui::finding::problems(view).count();
+    let link = |section: &Section, node: &str| {
+        html! {
+            a href=(Url::section(section.path).with("node", node)) data-key=(section.key)
+                aria-current=[(section.path == current).then_some("page")] {
+                svg viewBox="0 0 16 16" aria-hidden="true" { path d=(section.icon) {} }
+                (section.label)
+                @if section.path == "alerts" && problems > 0 { span.count { (problems) } }
+            }
+        }
+    };
+    html! {
+        a.skip.button href="#main" { "Skip to content" }
+        a.brand href="/" {
+            img src=(assets::url("logo.svg")) alt="" width="30" height="30";
+            span { strong { "Roadstead" } small { (view.connection.name) } }
+        }
+        nav aria-label="Pages" {
+            @for section in sections(view) { (link(section, "")) }
+            @if view.connection.cluster.is_some() { small { "One host" } }
+            @for section in HOST { (link(section, node)) }
+        }
+        .account {
+            @if let Some(user) = &view.user { p { strong { (user.name) } " " span.tag { (user.role) } } }
+            button.quiet #theme { "Theme" }
+            button.quiet.wide #help { "Keys" }
+            button.quiet #logout { "Log out" }
+        }
+    }
+}

@@ -1,0 +1,169 @@
+//! Nodes and controllers: what fills each host.
+
+use std::cmp::Reverse;
+
+use maud::{Markup, html};
+use proto::v1::controllers_client::ControllersClient;
+use proto::v1::node::{Availability, Status};
+use proto::v1::{self, Node, UsageKind};
+
+use super::{Page, events, services, tasks};
+use crate::ui::list::{self, Listing};
+use crate::ui::usage::{CPU, DISK, Graphs, MEMORY, NETWORK};
+use crate::ui::{self, Badge, Tone, fact, finding};
+use crate::url::Url;
+use crate::view::{Usage, View};
+use crate::{Result, action, format};
+
+/// Of all nodes of a page together.
+const MAX_BLOCKS: usize = 400;
+
+fn state(node: &Node) -> Badge {
+    match (node.status(), node.availability()) {
+        (Status::Down, _) => Tone::Bad.badge("down"),
+        (Status::Unknown, _) => Tone::Warn.badge("unknown"),
+        (_, Availability::Drain) if node.tasks > 0 => Tone::Busy.badge("draining"),
+        (_, Availability::Drain) => Tone::Idle.badge("drained"),
+        (_, Availability::Pause) => Tone::Idle.badge("paused"),
+        (_, Availability::Active) => Tone::Good.badge("ready"),
+    }
+}
+
+struct Meters {
+    cpu: Markup,
+    memory: Markup,
+    disk: Markup,
+}
+
+fn meters(node: &Node, usage: &Usage) -> Meters {
+    let used = usage.of(&node.name);
+    let reserved = node.reserved.unwrap_or_default();
+    let capacity = node.capacity.unwrap_or_default();
+    Meters {
+        cpu: ui::meter(
+            used.cpu_cores,
+            reserved.nano_cpus as f64 / 1e9,
+            capacity.nano_cpus as f64 / 1e9,
+            format::cores,
+        ),
+        memory: ui::meter(
+            used.memory_bytes,
+            reserved.memory_bytes as f64,
+            capacity.memory_bytes as f64,
+            format::bytes,
+        ),
+        disk: ui::meter(used.disk_bytes, 0.0, used.disk_limit_bytes.unwrap_or(0.0), format::bytes),
+    }
+}
+
+fn empty(view: &View) -> Markup {
+    ui::empty("No nodes yet. Add a host over ssh:", &view.ctl(&["node", "add", "USER@HOST"]))
+}
+
+/// A few nodes, those with a problem first.
+pub(super) async fn summary(view: &View, limit: usize) -> Result<Markup> {
+    let mut nodes = view.nodes().await?;
+    if nodes.is_empty() {
+        return Ok(empty(view));
+    }
+    nodes.sort_by_key(|node| Reverse(state(node).tone));
+    nodes.truncate(limit);
+    let usage = view.usage(UsageKind::Node).await;
+    Ok(list::table(
+        &html! { th { "Name" } th { "State" } th.wide { "CPU" } th { "Memory" } },
+        &nodes,
+        |node| {
+            html! {
+                @let meters = meters(node, &usage);
+                td { (ui::link("nodes", &node.name)) } td { (state(node)) } td.wide { (meters.cpu) } td { (meters.memory) }
+            }
+        },
+    ))
+}
+
+pub(super) async fn list(view: &View) -> Result<Page> {
+    let (nodes, usage, tasks, controllers) = tokio::join!(
+        view.nodes(),
+        view.usage(UsageKind::Node),
+        view.tasks(v1::ListTasksRequest::default()),
+        controllers(view)
+    );
+    let tasks = tasks?;
+    let listing = Listing::new(&view.url, nodes?, |node| {
+        format!("{} {} {}", node.name, node.address, state(node).text)
+    });
+    let headings = html! { th { "Name" } th { "State" } th.wide { "CPU" } th { "Memory" } th.widest { "Disk" } th.wide { "Tasks" } };
+    let table = list::table(&headings, &listing.items, |node| {
+        let meters = meters(node, &usage);
+        let own = tasks.iter().filter(|task| task.node_id == node.id && tasks::is_alive(task)).collect();
+        html! {
+            td { (ui::link("nodes", &node.name)) small { (services::host(node)) } }
+            td { (state(node)) }
+            td.wide { (meters.cpu) } td { (meters.memory) } td.widest { (meters.disk) }
+            td.wide.third { (tasks::blocks(own, MAX_BLOCKS / listing.items.len())) }
+        }
+    });
+    let parts = vec![listing.panel(&table, &empty(view)), ui::panel("Controllers", "", controllers)];
+    Ok(Page::new("Nodes", list::filter(&view.url), parts))
+}
+
+async fn controllers(view: &View) -> Result<Markup> {
+    let listed =
+        ControllersClient::new(view.cluster.clone()).list_controllers(v1::ListControllersRequest {}).await?;
+    let headings =
+        html! { th { "Name" } th { "State" } th { "Role" } th.wide { "Address" } th.wide { "Version" } };
+    Ok(list::table(&headings, &listed.get_ref().controllers, |controller| {
+        html! {
+            td { (controller.name) }
+            td {
+                @match controller.reachable {
+                    Some(true) => (Tone::Good.badge("reachable")),
+                    Some(false) => (Tone::Bad.badge("unreachable")),
+                    None => (Tone::Idle.badge("unknown")),
+                }
+            }
+            td { (controller.status) } td.wide.mono.muted { (controller.address) } td.wide.muted { (controller.version) }
+        }
+    }))
+}
+
+pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
+    let node = view.node(name).await?;
+    let name = &node.name;
+    let owner = format!("node={name}");
+    let tasks = view.tasks(v1::ListTasksRequest { node: node.id.clone(), ..Default::default() }).await?;
+    let graphs = Graphs::of(UsageKind::Node, name, &[CPU, MEMORY, NETWORK, DISK], owner.clone());
+    let (usage, graphs, tasks, events) = tokio::join!(
+        view.usage(UsageKind::Node),
+        graphs.render(view),
+        tasks::panel(view, tasks),
+        events::recent(view, &owner)
+    );
+    let meters = meters(&node, &usage);
+    let summary = html! {
+        .panel {
+            dl.summary {
+                (fact("CPU", meters.cpu)) (fact("Memory", meters.memory)) (fact("Disk", meters.disk))
+                (fact("Tasks", node.tasks)) (fact("Address", services::host(&node)))
+            }
+        }
+    };
+    let host = html! {
+        dl.facts {
+            (fact("Status", &node.status_message))
+            (fact("System", format!("{}, {}", node.os, node.architecture)))
+            (fact("Kernel", &node.kernel))
+            (fact("Agent", &node.agent_version))
+            (fact("Joined", ui::ago(node.joined_at_ms)))
+            (fact("Labels", ui::labels(&node.labels)))
+        }
+    };
+    let controls = html! {
+        a.button href=(Url::section("containers").with("node", name)) { "Containers" }
+        @if node.availability() != Availability::Active { (action::ACTIVATE.button(view, name)) }
+        @if node.availability() != Availability::Drain { (action::DRAIN.button(view, name)) }
+    };
+    let columns = html! { .columns { (ui::panel("Host", "", Ok(host))) (events) } };
+    Ok(Page::new(name, controls, vec![finding::of(view, "node", name), summary, graphs, tasks, columns])
+        .with_state(state(&node)))
+}

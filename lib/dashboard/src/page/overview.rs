@@ -1,0 +1,71 @@
+//! The first page: whether anything is wrong, and what to do about it. Its size does not grow with the cluster's.
+
+use maud::{Markup, html};
+use proto::v1::{GetStatusResponse, UsageKind};
+
+use super::{Page, events, nodes, services};
+use crate::ui::usage::{CPU, Graphs, MEMORY, REQUESTS};
+use crate::ui::{self, Tone, finding};
+use crate::view::View;
+use crate::{Result, format};
+
+const MAX_FINDINGS: usize = 6;
+const MAX_SERVICES: usize = 8;
+const MAX_NODES: usize = 6;
+
+pub(super) async fn show(view: &View) -> Result<Page> {
+    let mut services = view.services().await?;
+    let all_services = html! { a href="/services" { "All " (services.len()) } };
+    services::sort_worst_first(view, &mut services);
+    services.truncate(MAX_SERVICES);
+    let graphs = Graphs::of(UsageKind::Cluster, "", &[CPU, MEMORY, REQUESTS], String::new());
+    let (table, graphs, nodes, events) = tokio::join!(
+        services::table(view, &services),
+        graphs.render(view),
+        nodes::summary(view, MAX_NODES),
+        events::recent(view, "")
+    );
+    let problems = finding::problems(view).count();
+    let state = html! {
+        @if let Some(worst) = finding::problems(view).next() {
+            (finding::tone(worst.severity()).badge(format::count(problems, "problem")))
+        } @else if view.status.is_ok() { (Tone::Good.badge("healthy")) }
+    };
+    let parts = vec![
+        view.status.as_ref().map_or_else(ui::error, |status| health(view, status)),
+        graphs,
+        ui::panel(
+            "Services",
+            all_services,
+            Ok(if services.is_empty() { services::empty(view) } else { table }),
+        ),
+        html! { .columns { (ui::panel("Nodes", html! { a href="/nodes" { "All nodes" } }, nodes)) (events) } },
+    ];
+    Ok(Page::new("Overview", html! {}, parts).with_state(state))
+}
+
+fn health(view: &View, status: &GetStatusResponse) -> Markup {
+    let tallies = [
+        ("Services healthy", "/services", status.services),
+        ("Tasks running", "/services", status.tasks),
+        ("Nodes ready", "/nodes", status.nodes),
+        ("Controllers reachable", "/nodes", status.controllers),
+    ];
+    html! {
+        .panel.tallies {
+            @for (label, url, tally) in tallies {
+                @let tally = tally.unwrap_or_default();
+                a.warn[tally.healthy < tally.total] href=(url) {
+                    small { (label) } strong { (tally.healthy) } span.muted { " / " (tally.total) }
+                }
+            }
+        }
+        @if !status.findings.is_empty() {
+            (ui::panel(
+                "Needs attention",
+                html! { @if status.findings.len() > MAX_FINDINGS { a href="/alerts" { "All " (status.findings.len()) } } },
+                Ok(finding::list(view, status.findings.iter().take(MAX_FINDINGS))),
+            ))
+        }
+    }
+}

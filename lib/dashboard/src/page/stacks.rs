@@ -1,0 +1,135 @@
+//! Stacks, and the services and deploys of one.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use proto::v1::stack_revision::State;
+use proto::v1::{self, Stack, StackRevision, UsageKind};
+use tonic::Status;
+
+use super::services::{self, spec};
+use super::{Page, events};
+use crate::ui::list::{self, Listing};
+use crate::ui::usage::{CPU, Graphs, MEMORY, REQUESTS};
+use crate::ui::{self, Badge, Tone, finding};
+use crate::url::Url;
+use crate::view::View;
+use crate::{Result, action, format};
+
+/// Also those of `docker stack deploy`, which are only a label on services and have no revisions.
+async fn all(view: &View) -> Result<BTreeMap<String, Stack>> {
+    let listed = view.stacks().list_stacks(v1::ListStacksRequest {}).await?.into_inner().stacks;
+    let mut stacks = BTreeMap::<String, Stack>::new();
+    for service in view.services().await?.into_iter().filter(|it| !services::stack(it).is_empty()) {
+        let name = services::stack(&service).to_owned();
+        stacks.entry(name.clone()).or_insert(Stack { name, ..Stack::default() }).services.push(service);
+    }
+    stacks.extend(listed.into_iter().map(|stack| (stack.name.clone(), stack)));
+    Ok(stacks)
+}
+
+fn outcome(revision: &StackRevision) -> Badge {
+    let tone = match revision.state() {
+        State::Deployed => Tone::Good,
+        State::Deploying | State::Removing => Tone::Busy,
+        State::RollingBack | State::RolledBack => Tone::Warn,
+        State::Failed => Tone::Bad,
+    };
+    tone.badge(format::variant(revision.state().as_str_name(), "STATE_"))
+}
+
+/// The worst of its last deploy and its services.
+fn state(view: &View, stack: &Stack) -> Badge {
+    let services = stack.services.iter().map(|service| services::state(view, service));
+    services.chain(stack.revisions.last().map(outcome)).max().unwrap_or_else(|| Tone::Idle.badge("empty"))
+}
+
+pub(crate) fn differences(differences: &[v1::StackDifference]) -> Markup {
+    html! {
+        ul.differences {
+            @for it in differences {
+                li {
+                    span.tag { (format::variant(it.action().as_str_name(), "ACTION_")) } " " (it.kind) " " strong { (it.name) }
+                    " " span.muted { (it.rollout) }
+                    (ui::lines(it.details.clone()))
+                }
+            }
+        }
+    }
+}
+
+pub(super) async fn list(view: &View) -> Result<Page> {
+    let (stacks, usage, nodes) = tokio::join!(all(view), view.usage(UsageKind::Service), view.nodes());
+    let nodes = nodes.unwrap_or_default();
+    let listing =
+        Listing::new(&view.url, stacks?.into_values().collect(), |stack: &Stack| stack.name.clone());
+    let headings = html! {
+        th { "Name" } th { "State" } th.num { "Services" } th.num.wide { "CPU" } th.num.wide { "Memory" }
+        th.widest { "Deployed" } th.wide { "Address" }
+    };
+    let table = list::table(&headings, &listing.items, |stack| {
+        let figures = stack.services.iter().map(|service| usage.of(&spec(service).name));
+        let total = |figure: fn(v1::UsageFigures) -> Option<f64>| {
+            figures.clone().filter_map(figure).reduce(|a, b| a + b)
+        };
+        html! {
+            td { (ui::link("stacks", &stack.name)) }
+            td { (state(view, stack)) }
+            td.num { (stack.services.len()) }
+            td.num.wide { (ui::figure(total(|it| it.cpu_cores), format::percent)) }
+            td.num.wide { (ui::figure(total(|it| it.memory_bytes), format::bytes)) }
+            td.widest.muted { @if let Some(last) = stack.revisions.last() { (ui::ago(last.started_at_ms)) " by " (last.user) } }
+            td.wide { (ui::few(stack.services.iter().flat_map(|service| services::addresses(service, &nodes)))) }
+        }
+    });
+    let empty = ui::empty("No stacks yet. In a directory with a Compose file, run:", &view.ctl(&["deploy"]));
+    Ok(Page::new("Stacks", list::filter(&view.url), vec![listing.panel(&table, &empty)]))
+}
+
+pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
+    let stack = all(view)
+        .await?
+        .remove(name)
+        .ok_or_else(|| Status::not_found(format!("there is no stack {name}")))?;
+    let owner = format!("stack={name}");
+    let names = stack.services.iter().map(|service| spec(service).name.clone()).collect();
+    let graphs =
+        Graphs { names, metrics: &[CPU, MEMORY, REQUESTS], owner: owner.clone(), ..Graphs::default() };
+    let (services, graphs, events) = tokio::join!(
+        services::listing(view, stack.services.clone()),
+        graphs.render(view),
+        events::recent(view, &owner)
+    );
+    let controls = html! {
+        a.button href=(Url::section("logs").with("of", &owner)) { "Logs" }
+        @if stack.revisions.len() > 1 { (action::ROLL_BACK_STACK.button(view, name)) }
+    };
+    let parts = vec![
+        html! { (finding::of(view, "stack", name)) @if !stack.progress.is_empty() { p.notice.busy { (stack.progress) } } },
+        ui::panel("Services", list::filter(&view.url), Ok(services)),
+        graphs,
+        html! { .columns { (ui::panel("Deploys", "", Ok(deploys(view, &stack)))) (events) } },
+    ];
+    Ok(Page::new(name, controls, parts).with_state(state(view, &stack)))
+}
+
+fn deploys(view: &View, stack: &Stack) -> Markup {
+    html! {
+        @if stack.revisions.is_empty() { (ui::empty("Only stacks of ctl deploy have revisions.", "")) }
+        @for (age, revision) in stack.revisions.iter().rev().enumerate() {
+            .deploy {
+                details open[age == 0] {
+                    summary {
+                        strong { "Revision " (revision.number) } (outcome(revision))
+                        span.muted { (ui::ago(revision.started_at_ms)) " by " (revision.user) }
+                    }
+                    @if !revision.message.is_empty() { p.notice.warn { (revision.message) } }
+                    (differences(&revision.differences))
+                }
+                @if age > 0 && revision.state() == State::Deployed {
+                    .actions { (action::ROLL_BACK_STACK.button_with(view, &stack.name, "value", &revision.number.to_string())) }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,186 @@
+//! The building blocks of pages. Their styles are in `assets/`.
+
+pub(crate) mod finding;
+pub(crate) mod graph;
+pub(crate) mod list;
+pub(crate) mod range;
+pub(crate) mod usage;
+
+use maud::{Markup, Render, html};
+use tonic::{Code, Status};
+
+use crate::url::Url;
+use crate::{Result, format};
+
+/// How many colours tell tasks and series apart.
+pub(crate) const COLOURS: usize = 8;
+const MAX_LINKS: usize = 5;
+
+/// What a colour says, from the harmless to the worst.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tone {
+    Idle,
+    Good,
+    Busy,
+    Warn,
+    Bad,
+}
+
+impl Render for Tone {
+    fn render_to(&self, class: &mut String) {
+        class.push_str(match self {
+            Self::Idle => "idle",
+            Self::Good => "good",
+            Self::Busy => "busy",
+            Self::Warn => "warn",
+            Self::Bad => "bad",
+        });
+    }
+}
+
+/// The state of an object, in a colour and in words.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Badge {
+    pub(crate) tone: Tone,
+    pub(crate) text: String,
+}
+
+impl Tone {
+    pub(crate) fn badge(self, text: impl Into<String>) -> Badge {
+        Badge { tone: self, text: text.into() }
+    }
+}
+
+impl Render for Badge {
+    fn render(&self) -> Markup {
+        html! { span.badge.(self.tone) { (self.text) } }
+    }
+}
+
+/// The class of the colour that a name always gets. Neighbouring slots get different ones.
+pub(crate) fn colour(name: &str) -> String {
+    format!("c{}", name.bytes().map(usize::from).sum::<usize>() % COLOURS)
+}
+
+/// Why a call failed, as a sentence.
+pub(crate) fn reason(status: &Status) -> String {
+    let mut letters = match (status.code(), status.message()) {
+        (Code::Unimplemented, _) => "this needs a newer controller or agent. Upgrade the cluster to see it",
+        (code, "") => code.description(),
+        (_, message) => message.trim_end_matches('.'),
+    }
+    .chars();
+    letters.next().into_iter().flat_map(char::to_uppercase).chain(letters).chain(['.']).collect()
+}
+
+pub(crate) fn error(status: &Status) -> Markup {
+    html! { p.notice.bad { (reason(status)) } }
+}
+
+/// A box with a heading and something beside that. If its content failed, it says why.
+pub(crate) fn panel(title: &str, beside: impl Render, content: Result<Markup>) -> Markup {
+    html! {
+        section.panel {
+            header { h2 { (title) } (beside) }
+            (content.unwrap_or_else(|status| error(&status)))
+        }
+    }
+}
+
+/// Says that there is nothing, and which command would change that.
+pub(crate) fn empty(text: &str, next_command: &str) -> Markup {
+    html! { .empty { p { (text) } (command(next_command)) } }
+}
+
+/// A command line that a click copies.
+pub(crate) fn command(line: &str) -> Markup {
+    html! { @if !line.is_empty() { button.command type="button" title="Copy" { (line) } } }
+}
+
+/// A time, which the script shows in the browser's time zone: `relative`, `exact` or `precise`.
+pub(crate) fn time(ms: u64, style: &str) -> Markup {
+    let text = format::timestamp(ms);
+    html! { @if ms == 0 { (unknown()) } @else { time datetime=(text) data-style=(style) { (text) } } }
+}
+
+pub(crate) fn ago(ms: u64) -> Markup {
+    time(ms, "relative")
+}
+
+pub(crate) fn unknown() -> Markup {
+    html! { span.muted { "–" } }
+}
+
+pub(crate) fn figure(value: Option<f64>, unit: fn(f64) -> String) -> Markup {
+    value.map_or_else(unknown, |value| unit(value).render())
+}
+
+/// A link to an object of the cluster; nothing for an empty name.
+pub(crate) fn link(section: &str, name: &str) -> Markup {
+    html! { @if !name.is_empty() { a href=(Url::object(section, name)) { (name) } } }
+}
+
+/// The first few of a list, side by side.
+pub(crate) fn few(items: impl IntoIterator<Item = Markup>) -> Markup {
+    let items = Vec::from_iter(items);
+    html! {
+        @if !items.is_empty() {
+            span.few {
+                @for item in items.iter().take(MAX_LINKS) { (item) }
+                @if items.len() > MAX_LINKS { span.muted { "+" (items.len() - MAX_LINKS) } }
+            }
+        }
+    }
+}
+
+pub(crate) fn links(section: &str, names: &[String]) -> Markup {
+    few(names.iter().map(|name| link(section, name)))
+}
+
+/// A link that leaves the dashboard.
+pub(crate) fn external(is_https: bool, address: &str, label: &str) -> Markup {
+    let scheme = if is_https { "https" } else { "http" };
+    html! { a.external href={ (scheme) "://" (address) } target="_blank" rel="noreferrer" { (label) } }
+}
+
+/// An entry of a `dl`; nothing for an empty value.
+pub(crate) fn fact(name: &str, value: impl Render) -> Markup {
+    let value = value.render();
+    html! { @if !value.0.is_empty() { div { dt { (name) } dd { (value) } } } }
+}
+
+/// Lines in a fixed-width font.
+pub(crate) fn lines(lines: impl IntoIterator<Item = String>) -> Markup {
+    html! { @for line in lines.into_iter().filter(|it| !it.is_empty()) { .mono { (format::truncate(&line, 1024)) } } }
+}
+
+pub(crate) fn labels(labels: &std::collections::HashMap<String, String>) -> Markup {
+    lines(
+        labels.iter().map(|(key, value)| format!("{key}={value}")).collect::<std::collections::BTreeSet<_>>(),
+    )
+}
+
+/// `NAME=value` without its value, which may be a secret.
+pub(crate) fn masked(variable: &str) -> String {
+    variable.split_once('=').map_or_else(|| variable.to_owned(), |(name, _)| format!("{name}=••••••"))
+}
+
+/// A bar of what is used, above a thin one of what is reserved.
+pub(crate) fn meter(used: Option<f64>, reserved: f64, capacity: f64, unit: fn(f64) -> String) -> Markup {
+    if capacity <= 0.0 {
+        return figure(used, unit);
+    }
+    let width = |value: f64| format!("{:.1}%", (100.0 * value / capacity).clamp(0.0, 100.0));
+    html! {
+        .meter.full[used > Some(0.9 * capacity)] {
+            span { (figure(used.map(|used| (100.0 * used / capacity).round() / 100.0), format::percent)) }
+            " " span.muted { "of " (unit(capacity)) }
+            svg aria-hidden="true" {
+                rect.track width="100%" height="4" rx="2" {}
+                rect width=(width(used.unwrap_or(0.0))) height="4" rx="2" {}
+                rect.reserved y="5" width=(width(reserved)) height="2" {}
+            }
+            @if reserved > 0.0 { small { (unit(reserved)) " reserved" } }
+        }
+    }
+}
