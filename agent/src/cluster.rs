@@ -28,6 +28,7 @@ use crate::server;
 use crate::session::backoff::Backoff;
 use crate::session::{Link, Node, Session};
 use crate::task::supervisor::Handle;
+use crate::usage::Sampler;
 
 /// The part of the agent that is there only in a cluster.
 #[derive(Debug, Clone)]
@@ -46,6 +47,8 @@ pub struct Cluster {
     pub neighbours: Neighbours,
     /// Where statuses come from.
     pub reports: Reports,
+    /// Where usage samples come from.
+    pub sampler: Sampler,
     /// Told what becomes of the session.
     pub link: watch::Sender<Link>,
     /// Served over TLS.
@@ -120,6 +123,7 @@ impl Cluster {
             duties,
             neighbours: self.neighbours,
             reports: self.reports,
+            sampler: Some(self.sampler),
             link: self.link,
             stop: self.stop.clone(),
         };

@@ -58,6 +58,9 @@ pub struct Config {
     /// How floating addresses are held.
     #[command(flatten)]
     pub floating: crate::floating::Options,
+    /// How metrics are served.
+    #[command(flatten)]
+    pub prometheus: crate::prometheus::Options,
     /// Name of this node in the cluster [default: the hostname]
     #[arg(long, value_name = "NODE")]
     pub name: Option<String>,
@@ -108,6 +111,10 @@ pub struct Config {
     /// or a promotion [default: root]
     #[arg(long, value_name = "NAME")]
     pub controller_user: Option<String>,
+    /// Option for the controller while this node is a manager, such as --controller-arg=--metrics=0.0.0.0:7481; may be
+    /// repeated. A change restarts the controller
+    #[arg(long = "controller-arg", value_name = "OPTION", allow_hyphen_values = true)]
+    pub controller_args: Vec<String>,
     /// TOML file with registry mirrors, certificates and other registry settings
     /// [default: /etc/roadstead/registries.toml, if it exists]
     #[arg(long, value_name = "FILE")]
@@ -133,6 +140,12 @@ pub struct Config {
         value_parser = clap::value_parser!(u8).range(..=64)
     )]
     pub network_pool: u8,
+    /// How long to keep the logs of removed tasks; 0 keeps none
+    #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = container_spec::notation::duration)]
+    pub task_logs_max_age: Duration,
+    /// Disk space for the logs of removed tasks; they get less when the disk fills
+    #[arg(long, value_name = "SIZE", default_value = "1GiB", value_parser = container_spec::notation::size)]
+    pub task_logs_max_size: u64,
     /// Disk usage, in percent, at which garbage collection starts to remove unused images that can be pulled
     /// again; 0 disables it [default: 85 in a cluster, otherwise 0]
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u8).range(..=100))]

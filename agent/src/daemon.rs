@@ -8,11 +8,13 @@
 //! docker socket -> agent_docker ----------------------------+
 //! ```
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use agent_engine::image::SettingsError;
 use agent_engine::{Engine, EngineConfig, EngineError};
 use proto::v1::local_cluster_server::LocalClusterServer;
+use tokio::net::TcpListener;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -40,6 +42,7 @@ use crate::swarm::{Files, Swarm};
 use crate::task::container::Containers;
 use crate::task::fetch::Fetcher;
 use crate::task::supervisor::{self, Handle};
+use crate::usage::Sampler;
 use crate::volume::ClusterVolumes;
 
 /// Why the agent ended, other than by being told to.
@@ -69,6 +72,12 @@ pub enum Failure {
     /// The Node API.
     #[error(transparent)]
     Server(#[from] ServerError),
+    /// The address of `--metrics` is taken, or not this host's.
+    #[error("cannot listen on {0}: {1}; choose another address with --metrics")]
+    Metrics(SocketAddr, #[source] std::io::Error),
+    /// The controller does not accept `--controller-arg`.
+    #[error("cannot use --controller-arg: {0}; see `controller --help`")]
+    ControllerOptions(String),
     /// Something the operating system refused.
     #[error("{0}: {1}")]
     System(&'static str, #[source] std::io::Error),
@@ -80,7 +89,8 @@ impl Failure {
         match self {
             Self::Obstacle(obstacle) => obstacle.exit_code(),
             Self::Identity(_) => 16,
-            Self::NoToken | Self::Registries(_) => 2,
+            Self::NoToken | Self::Registries(_) | Self::ControllerOptions(_) => 2,
+            Self::Metrics(..) => 15,
             Self::Join(_) => 17,
             // Like a kernel without overlayfs.
             Self::Engine(EngineError::DataDirectory { .. }) => 11,
@@ -112,6 +122,13 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
     let preflight::Held { locks: _locks, listener } =
         preflight::check(&files.with_saved_listen(&config), in_cluster)?;
     let identity = known_identity(&config, &store)?;
+    Controller::new(&config).check_options().await.map_err(Failure::ControllerOptions)?;
+    let metrics = match config.prometheus.metrics {
+        Some(address) => {
+            Some(TcpListener::bind(address).await.map_err(|error| Failure::Metrics(address, error))?)
+        }
+        None => None,
+    };
     // Before a keeper runs, which nobody would expect of an agent that could not start.
     docker::make_way(&config)?;
     let shutdown = Shutdown::new(config.stop_containers_on_exit);
@@ -121,13 +138,17 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
     }
     let engine = Engine::open(engine_config(&config)?).await?;
     engine.set_image_gc(config.image_gc(in_cluster));
+    engine.set_log_retention(agent_engine::LogRetention {
+        max_age: config.task_logs_max_age,
+        max_bytes: config.task_logs_max_size,
+    });
     for lack in engine.host().lacks() {
         info!("this host has no {}: {}", lack.name, lack.detail);
     }
     for orphan in &engine.swept().removed {
         warn!("removed an orphan: {orphan}");
     }
-    let served = Box::pin(serve(&config, &engine, store, identity, listener, &shutdown)).await;
+    let served = Box::pin(serve(&config, &engine, store, identity, listener, metrics, &shutdown)).await;
     let stopping = shutdown.stop_containers() && served.is_ok();
     if served.is_err() {
         engine.abandon().await?;
@@ -187,6 +208,7 @@ async fn serve(
     store: Store,
     identity: Option<Identity>,
     nodes: Option<std::net::TcpListener>,
+    metrics: Option<TcpListener>,
     shutdown: &Shutdown,
 ) -> Result<(), Failure> {
     hello::import(engine).await?;
@@ -218,6 +240,13 @@ async fn serve(
     parts.spawn(done(follow_events(engine.clone(), tasks.clone(), stop.clone())));
     parts.spawn(done(copies::keep(engine.clone(), neighbours.clone(), link_seen.clone(), stop.clone())));
     parts.spawn(done(volumes.clone().run(stop.clone())));
+    let sampler = Sampler::new(engine.clone(), config);
+    let metrics_address = metrics.as_ref().and_then(|listener| listener.local_addr().ok());
+    if let Some(listener) = metrics {
+        let serving =
+            crate::prometheus::serve(listener, config.prometheus.clone(), sampler.clone(), link_seen.clone());
+        parts.spawn(done(stop.clone().run_until_cancelled_owned(serving)));
+    }
     let builder = agent_build::Builder::new(engine.clone());
     let api = Api {
         engine: engine.clone(),
@@ -229,7 +258,7 @@ async fn serve(
     };
     let socket = config.agent_socket();
     let listener = server::bind_unix(&socket)?;
-    let node = node(config, name);
+    let node = node(config, name, metrics_address);
     let cluster = Cluster {
         config: config.clone(),
         store,
@@ -238,6 +267,7 @@ async fn serve(
         fabric,
         neighbours,
         reports,
+        sampler,
         link,
         api: api.clone(),
         controller_port: None,
@@ -264,7 +294,7 @@ async fn serve(
     result
 }
 
-async fn done(part: impl Future<Output = ()>) -> Result<(), Failure> {
+async fn done(part: impl Future) -> Result<(), Failure> {
     part.await;
     Ok(())
 }
@@ -285,9 +315,10 @@ async fn until_stopped(
     }
 }
 
-fn node(config: &Config, name: String) -> Node {
+fn node(config: &Config, name: String, metrics_address: Option<SocketAddr>) -> Node {
     Node {
         name,
+        metrics_address,
         address: advertised(config),
         data_address: config.data_address,
         labels: config.labels(),

@@ -19,6 +19,7 @@
 //! | [`api`], [`server`], [`error`] | the Node API, where it is served, its errors |
 //! | [`halt`] | `agent shutdown`: ending all of it from outside |
 //! | [`hello`] | the embedded image |
+//! | [`usage`], [`prometheus`] | what the host and its containers use: samples for the controller, and metrics |
 //! | [`telemetry`] | logs and traces |
 //! | [`oci`] | the command line of an OCI runtime, another program but for its file |
 #![forbid(unsafe_code)]
@@ -41,6 +42,7 @@ pub mod membership;
 pub mod oci;
 pub mod peer;
 pub mod preflight;
+pub mod prometheus;
 pub mod publish;
 pub mod report;
 pub mod router;
@@ -52,4 +54,5 @@ pub mod systemd;
 pub mod task;
 pub mod telemetry;
 pub mod tls;
+pub mod usage;
 pub mod volume;

@@ -1,5 +1,5 @@
 //! The session with the controller: one stream over mutual TLS. Up go who this
-//! node is, heartbeats and the states of its tasks; down come assignments. When
+//! node is, heartbeats, usage and the states of its tasks; down come assignments. When
 //! it breaks, it is begun again after a pause that grows; the containers never
 //! notice.
 
@@ -8,7 +8,7 @@ pub mod host;
 mod stream;
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -23,6 +23,7 @@ use crate::duties::Duties;
 use crate::identity::Identity;
 use crate::peer::Neighbours;
 use crate::report::Reports;
+use crate::usage::Sampler;
 use backoff::Backoff;
 use stream::SessionError;
 
@@ -53,6 +54,8 @@ pub struct Node {
     pub address: String,
     /// Where packets of containers reach it; `None`: by its own address.
     pub data_address: Option<IpAddr>,
+    /// Where it serves Prometheus metrics.
+    pub metrics_address: Option<SocketAddr>,
     /// Labels for placement.
     pub labels: BTreeMap<String, String>,
     /// What it has beyond processor and memory.
@@ -76,6 +79,8 @@ pub struct Session {
     pub neighbours: Neighbours,
     /// Where statuses come from.
     pub reports: Reports,
+    /// Where usage samples come from, if there is a host to have any.
+    pub sampler: Option<Sampler>,
     /// Told what becomes of the session.
     pub link: watch::Sender<Link>,
     /// Ends it.

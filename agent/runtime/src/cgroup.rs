@@ -15,6 +15,7 @@ mod files;
 mod freeze;
 mod layout;
 mod real_time;
+mod sample;
 mod usage;
 
 use std::collections::BTreeSet;
@@ -33,6 +34,7 @@ pub use favor::Favor;
 pub(crate) use files::read_all as read_text;
 use layout::Hierarchy;
 pub use layout::Layout;
+pub use sample::Sample;
 pub use usage::{BlockIo, Usage};
 
 use crate::plan::step::DeviceRule;
@@ -304,11 +306,15 @@ impl Cgroup {
 
     /// Whether the kernel killed a process of it for want of memory.
     pub fn oom_killed(&self) -> bool {
-        let Some(hierarchy) = self.layout.of("memory") else { return false };
+        self.oom_kills().is_some_and(|count| count > 0)
+    }
+
+    /// How many of its processes the kernel killed for want of memory.
+    pub fn oom_kills(&self) -> Option<u64> {
+        let hierarchy = self.layout.of("memory")?;
         let file = if hierarchy.is_v2() { "memory.events" } else { "memory.oom_control" };
         let text = files::read(hierarchy, &format!("{}/{file}", self.path)).unwrap_or_default();
-        let count = text.lines().find_map(|line| line.strip_prefix("oom_kill "));
-        count.is_some_and(|count| count.trim() != "0")
+        text.lines().find_map(|line| line.strip_prefix("oom_kill "))?.trim().parse().ok()
     }
 
     /// The ids of the processes in it, as this process sees them; empty when it does not exist.

@@ -41,6 +41,7 @@ pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> R
         name: node.name.clone(),
         address,
         data_address: data_address.map(|address| address.to_string()).unwrap_or_default(),
+        metrics_address: node.metrics_address.map(|address| address.to_string()).unwrap_or_default(),
         labels: node.labels.clone().into_iter().collect(),
         capacity: Some(capacity()),
         generic_resources: node.generic_resources.clone(),

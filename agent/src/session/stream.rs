@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::time::Duration;
 
+use prost::Message as _;
 use proto::v1::dispatch_client::DispatchClient;
 use proto::v1::session_request::Message as Up;
 use proto::v1::session_response::Message as Down;
@@ -30,6 +31,8 @@ const QUEUE: usize = 64;
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// The largest set of assignments, in bytes.
 const MESSAGE_MAX: usize = 64 * 1024 * 1024;
+/// A larger message would make the controller end the session.
+const MAX_SAMPLE_BYTES: usize = 16 * 1024 * 1024;
 /// Between two looks at the disk.
 const DISK: Duration = Duration::from_secs(5);
 /// Heartbeats go out this much more often than the controller asks for.
@@ -103,11 +106,32 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
         connected: true,
         controllers: welcome.controllers.clone(),
     });
+    let _sampling = start_sampling(session, workers, up.clone(), &welcome);
     tokio::select! {
         ended = converse(session, workers, &up, &mut down, &welcome) => ended,
         () = has_other_roots(session, &identity) => Err(SessionError::OtherRoots),
         () = disk_changes(session, disk) => Err(SessionError::Disk),
     }
+}
+
+/// Sends usage samples until the result is dropped. They are taken on `workers`, so no heartbeat waits for one.
+fn start_sampling(
+    session: &Session,
+    workers: &Handle,
+    up: mpsc::Sender<SessionRequest>,
+    welcome: &Welcome,
+) -> Option<AbortOnDropHandle<()>> {
+    let sampler = session.sampler.clone().filter(|_| welcome.usage_interval_ms > 0)?;
+    let sampling = sampler.run(Duration::from_millis(welcome.usage_interval_ms.into()), move |sample| {
+        let request = SessionRequest { message: Some(Up::Usage(sample)) };
+        if request.encoded_len() > MAX_SAMPLE_BYTES {
+            warn!("this node has too many tasks, volumes and routes to report their usage");
+        } else if up.capacity() > QUEUE - 4 {
+            // On a connection that is falling behind, a gap in the figures is better than a late heartbeat.
+            let _ = up.try_send(request);
+        }
+    });
+    Some(AbortOnDropHandle::new(workers.spawn(sampling)))
 }
 
 /// Returns when the node's certificate is of other roots than this session was opened with.

@@ -50,6 +50,7 @@ impl Peer {
             heartbeat_ms: 40,
             lease_ms: 300,
             controllers: Vec::new(),
+            usage_interval_ms: 0,
         };
         self.say(Down::Welcome(welcome)).await;
     }
@@ -163,6 +164,7 @@ impl Bench {
             name,
             address,
             data_address: None,
+            metrics_address: None,
             labels,
             generic_resources: Vec::new(),
             data_dir: "/".into(),
@@ -185,6 +187,7 @@ impl Bench {
             },
             neighbours,
             reports,
+            sampler: None,
             link,
             stop: ended,
         };

@@ -33,6 +33,8 @@ const STOP_TIMEOUT: Timespec = Timespec { tv_sec: 10, tv_nsec: 0 };
 const MAX_LOG_BYTES: u64 = 16 << 20;
 /// The controller's exit code when its address is taken.
 const CANNOT_LISTEN: i32 = 3;
+/// As in Swarm, a manager that is away stays a manager. Only the user's options follow this one.
+const LAST_OWN_OPTION: &str = "--remove-dead-after=0";
 
 /// Why the controller does not do what it should.
 #[derive(Debug, thiserror::Error)]
@@ -68,6 +70,8 @@ pub struct Controller {
     /// The agent's directory, as of its start: once its file has been replaced, the kernel names it differently.
     programs: PathBuf,
     user: Option<String>,
+    /// From `--controller-arg`.
+    options: Vec<String>,
 }
 
 impl Controller {
@@ -80,7 +84,32 @@ impl Controller {
             log: files.path("controller.log"),
             programs: agent.parent().map(Path::to_owned).unwrap_or_default(),
             user: config.controller_user.clone(),
+            options: config.controller_args.clone(),
         }
+    }
+
+    /// Has the program parse the user's options, so that a typing error stops no running controller.
+    ///
+    /// # Errors
+    /// What is wrong with them.
+    pub async fn check_options(&self) -> Result<(), String> {
+        if self.options.is_empty() {
+            return Ok(());
+        }
+        let mut command = Command::new(self.program().map_err(|error| error.to_string())?);
+        // With the options that the agent sets, which must not be repeated.
+        command.args([
+            "--data-dir=/",
+            "--listen=127.0.0.1:1",
+            "--advertise=a:1",
+            "--name=a",
+            LAST_OWN_OPTION,
+        ]);
+        let output =
+            command.args(&self.options).arg("--help").output().await.map_err(|error| error.to_string())?;
+        let message = String::from_utf8_lossy(&output.stderr);
+        let reason = message.lines().next().unwrap_or_default().trim_start_matches("error: ");
+        if output.status.success() { Ok(()) } else { Err(reason.to_owned()) }
     }
 
     /// Whether this node has a cluster's state or keys.
@@ -115,11 +144,14 @@ impl Controller {
         words.windows(2).any(|pair| pair[0] == "--data-dir" && pair[1] == self.data_dir).then_some(pid)
     }
 
-    /// Whether an upgrade has replaced the program that this process runs.
+    /// Whether an upgrade has replaced the program that this process runs, or its options have changed.
     pub(super) fn is_outdated(&self, pid: i32) -> bool {
         let running = fs::read_link(format!("/proc/{pid}/exe"));
-        running.is_ok_and(|path| path.as_os_str().as_bytes().ends_with(b" (deleted)"))
-            && self.program().is_ok()
+        let is_replaced = running.is_ok_and(|path| path.as_os_str().as_bytes().ends_with(b" (deleted)"));
+        let has_other_options = fs::read_to_string(format!("/proc/{pid}/cmdline")).is_ok_and(|line| {
+            line.split_terminator('\0').skip_while(|word| *word != LAST_OWN_OPTION).skip(1).ne(&self.options)
+        });
+        (is_replaced || has_other_options) && self.program().is_ok()
     }
 
     fn program(&self) -> Result<PathBuf, Error> {
@@ -170,8 +202,7 @@ impl Controller {
         }
         command
             .args([format!("--listen={}", addresses.listen), format!("--advertise={}", addresses.advertise)]);
-        // As in Swarm, a manager that is away stays a manager.
-        command.args([format!("--name={name}").as_str(), "--remove-dead-after=0"]);
+        command.args([format!("--name={name}").as_str(), LAST_OWN_OPTION]).args(&self.options);
         // A controller that was killed leaves it behind.
         let _ = fs::remove_file(self.data_dir.join("unlock.sock"));
         let started = self.spawn(command, addresses).await;
@@ -198,7 +229,8 @@ impl Controller {
                 return Ok(());
             }
             status = child.wait() => match status?.code() {
-                Some(CANNOT_LISTEN) => return Err(Error::Listen(addresses.listen)),
+                // The user's options may name further addresses.
+                Some(CANNOT_LISTEN) if self.options.is_empty() => return Err(Error::Listen(addresses.listen)),
                 _ => last_line(&fs::read(&self.log)?),
             },
             () = tokio::time::sleep(START_TIMEOUT) => {

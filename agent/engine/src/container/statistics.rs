@@ -61,7 +61,7 @@ pub(crate) async fn statistics(config: &EngineConfig, entry: &Arc<Entry>) -> Res
 }
 
 /// `/proc/PID/net/dev`: a line for each interface with eight numbers of what was received and eight of what was sent.
-fn interfaces(devices: &str) -> BTreeMap<String, Interface> {
+pub fn interfaces(devices: &str) -> BTreeMap<String, Interface> {
     let one = |line: &str| {
         let (name, numbers) = line.split_once(':').filter(|(name, _)| name.trim() != "lo")?;
         let numbers: Vec<u64> =

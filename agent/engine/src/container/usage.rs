@@ -1,11 +1,15 @@
 //! What running containers use. Asked of the kernel each time; nothing is kept, so rates are the caller's to make of
 //! two answers.
 
+mod meter;
+
 use std::sync::Arc;
 
+pub use agent_runtime::cgroup::Sample;
 use agent_runtime::cgroup::{self, Cgroup};
 use rustix::time::{ClockId, clock_gettime};
 
+pub use self::meter::Meter;
 use super::isolation::NetworkMode;
 use super::record::Entry;
 use crate::EngineConfig;

@@ -2,11 +2,22 @@
 
 use super::{Engine, to_its_end};
 use crate::container::life::Event;
+use crate::container::usage::Meter;
 use crate::container::{Process, PruneFilter, Pruned, StopOptions, Update, prune, rename, top, update};
 use crate::{Attachment, EngineError, Exit};
 use agent_base::events::{Events, Listening, Subject};
 
 impl Engine {
+    /// A meter for each container that runs or is paused.
+    pub fn meters(&self) -> Vec<Meter> {
+        let alive = self.list().into_iter().filter(|container| container.state.is_alive());
+        let meters = alive.filter_map(|container| {
+            let entry = self.context.registry.get(&container.id)?;
+            Meter::new(&self.context.config, container, entry)
+        });
+        meters.collect()
+    }
+
     /// Makes a running container's processes stand still until [`Engine::unpause`].
     ///
     /// # Errors

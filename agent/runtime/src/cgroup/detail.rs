@@ -14,6 +14,8 @@ pub struct Detail {
     pub memory_bytes: u64,
     /// The most it was.
     pub memory_peak_bytes: Option<u64>,
+    /// Swap in bytes.
+    pub swap_bytes: Option<u64>,
     /// `memory.stat`.
     pub memory: BTreeMap<String, u64>,
     /// What went to and from block devices.
@@ -42,11 +44,14 @@ impl Cgroup {
             false => ("memory.usage_in_bytes", "memory.max_usage_in_bytes"),
         };
         let bytes = self.text("memory", usage).and_then(|text| number(&text));
+        let stat = self.text("memory", "memory.stat").map(|text| table(&text)).unwrap_or_default();
+        let swap = || self.text("memory", "memory.swap.current").and_then(|text| number(&text)).ok();
         Ok(Detail {
             cpu: self.cpu(),
             memory_bytes: bytes.map_err(|source| self.failed("read", memory, source))?,
             memory_peak_bytes: self.text("memory", peak).and_then(|text| number(&text)).ok(),
-            memory: self.text("memory", "memory.stat").map(|text| table(&text)).unwrap_or_default(),
+            swap_bytes: stat.get("total_swap").copied().or_else(swap),
+            memory: stat,
             block: self.transfers(),
         })
     }
@@ -72,7 +77,7 @@ impl Cgroup {
     }
 
     fn transfers(&self) -> Vec<Transfer> {
-        if self.layout.of("io").is_some_and(super::layout::Hierarchy::is_v2) {
+        if self.layout.of("blkio").is_some_and(super::layout::Hierarchy::is_v2) {
             return self.text("io", "io.stat").map(|text| io_stat(&text)).unwrap_or_default();
         }
         let recursive = self.text("blkio", "blkio.throttle.io_service_bytes_recursive");
@@ -81,7 +86,7 @@ impl Cgroup {
     }
 }
 
-fn number(text: &str) -> io::Result<u64> {
+pub(super) fn number(text: &str) -> io::Result<u64> {
     text.trim().parse().map_err(|_| io::ErrorKind::InvalidData.into())
 }
 

@@ -119,7 +119,7 @@ fn cpu_ns(directory: &Path, v2: bool) -> io::Result<u64> {
 }
 
 /// Version 2: `254:0 rbytes=1 wbytes=2 rios=3 ...`, a line for each device.
-fn io_stat(text: &str) -> BlockIo {
+pub(super) fn io_stat(text: &str) -> BlockIo {
     let sum = |name: &str| {
         let values = text.split_ascii_whitespace().filter_map(|word| word.strip_prefix(name));
         values.filter_map(|value| value.parse::<u64>().ok()).fold(0, u64::saturating_add)
@@ -128,7 +128,7 @@ fn io_stat(text: &str) -> BlockIo {
 }
 
 /// Version 1: `254:0 Read 1`, a line for each device and operation, and a last line without a device.
-fn io_service_bytes(text: &str) -> BlockIo {
+pub(super) fn io_service_bytes(text: &str) -> BlockIo {
     let sum = |operation: &str| {
         let value = |line: &str| {
             let mut words = line.split_ascii_whitespace();

@@ -65,6 +65,9 @@ fn what_a_container_uses_is_counted() {
     assert_eq!((usage.pids, usage.pids_limit), (3, Some(10)));
     assert_eq!(usage.memory_limit_bytes, Some(64 << 20));
     assert!((1..64 << 20).contains(&usage.memory_bytes) && usage.cpu_ns > 0, "{usage:?}");
+    let sample = lab.cgroup().sample().expect("its sample");
+    assert_eq!((sample.pids, sample.block_io.is_some()), (3, usage.block_io.is_some()));
+    assert!((1..64 << 20).contains(&sample.memory_bytes) && sample.cpu_ns >= usage.cpu_ns, "{sample:?}");
     drop(running);
     assert!(lab.cgroup().usage().is_err(), "a cgroup that is gone uses nothing, which is no zero");
 }
