@@ -83,6 +83,18 @@ networkPolicy:
   # Clients always need a certificate or a join token.
   clients: []
 
+metrics:
+  # Serve Prometheus metrics, without authentication: controllers on port 7481, agents on `agentPort` of their node.
+  enabled: false
+  agentPort: 7482
+  # Who may scrape the controllers, as in a NetworkPolicy's `from`. Empty allows everyone.
+  clients: []
+  # Objects for the Prometheus Operator: one that scrapes all pods, and one with the alert rules.
+  podMonitor: false
+  prometheusRule: false
+  # Extra labels for these two, by which your Prometheus selects them.
+  labels: {}
+
 agents:
   # Run an agent on every node, as a DaemonSet. Its containers stop whenever its pod does. On hosts outside Kubernetes use the
   # Debian packages, where containers keep running while the agent restarts.

@@ -113,6 +113,7 @@ fn values_that_cannot_be_meant_are_refused() {
         ("controllers.storage.size=8", "size"),
         ("image.digest=sha256:12", "digest"),
         ("agents.dataDir=data", "dataDir"),
+        ("metrics.podMonitor=true", "metrics.enabled"),
         ("service.port=0", "port"),
         ("keys.controllersSecret=mine", "name both Secrets"),
         ("patches.Statefulset.spec.replicas=2", "Statefulset"),
@@ -124,6 +125,32 @@ fn values_that_cannot_be_meant_are_refused() {
         let said = programs::said(&output);
         assert!(!output.status.success() && said.contains(words), "{value}: {said}");
     }
+}
+
+#[test]
+fn the_prometheus_operator_gets_the_pods_and_the_rules() {
+    let values =
+        "metrics.enabled=true,metrics.podMonitor=true,metrics.prometheusRule=true,agents.enabled=true";
+    let all = objects(&["--set", values, "--set", "metrics.labels.release=monitoring"]);
+    let of = |kind: &str| all.iter().find(|object| object["kind"] == kind).expect(kind);
+    let rules = fs::read_to_string(root().join("charts/roadstead/files/prometheus-rules.yaml")).unwrap();
+    assert_eq!(of("PrometheusRule")["spec"], serde_norway::from_str::<Value>(&rules).unwrap());
+    assert_eq!(of("PodMonitor")["metadata"]["labels"]["release"], "monitoring");
+    let monitor = &of("PodMonitor")["spec"];
+    for pod in ["StatefulSet", "DaemonSet"].map(|kind| &of(kind)["spec"]["template"]) {
+        let selector = monitor["selector"]["matchLabels"].as_object().unwrap();
+        assert!(selector.iter().all(|(key, value)| pod["metadata"]["labels"][key] == *value));
+        let ports = pod["spec"]["containers"][0]["ports"].as_array().unwrap();
+        assert!(ports.iter().any(|port| port["name"] == monitor["podMetricsEndpoints"][0]["port"]));
+    }
+}
+
+#[test]
+fn the_values_of_a_release_from_before_metrics_can_be_reused() {
+    assert_eq!(
+        objects(&["--set", "agents.enabled=true,metrics=null"]),
+        objects(&["--set", "agents.enabled=true"])
+    );
 }
 
 #[test]

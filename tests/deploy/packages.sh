@@ -47,6 +47,7 @@ dpkg --install /tmp/packages/*.deb
 for unit in agent controller; do
     systemd-analyze verify "/usr/lib/systemd/system/roadstead-$unit.service"
     [ ! -e "/etc/systemd/system/multi-user.target.wants/roadstead-$unit.service" ] || fail "$unit was enabled"
+    [ -s "/usr/share/roadstead-$unit/prometheus-rules.yaml" ] || fail "$unit has no alert rules"
 done
 # Out of 100: how much of the host the controller could reach.
 systemd-analyze security --offline=true --threshold=20 /usr/lib/systemd/system/roadstead-controller.service >/dev/null

@@ -1,6 +1,7 @@
 {{- define "roadstead.agents" }}
 {{- $name := include "roadstead.name" . }}
 {{- $part := dict "root" . "part" "agent" }}
+{{- $metricsPort := (.Values.metrics).agentPort | default 7482 }}
 {{- with .Values.agents }}
 apiVersion: apps/v1
 kind: DaemonSet
@@ -51,6 +52,9 @@ spec:
             - --advertise=$(NODE_ADDRESS):{{ .port }}
             - --join={{ $name }}.{{ $.Release.Namespace }}.svc:{{ $.Values.service.port }}
             - --stop-containers-on-exit
+            {{- if ($.Values.metrics).enabled }}
+            - --metrics=$(NODE_ADDRESS):{{ $metricsPort }}
+            {{- end }}
             {{- range .options }}
             - {{ . | quote }}
             {{- end }}
@@ -76,6 +80,11 @@ spec:
             - name: node
               containerPort: {{ .port }}
               hostPort: {{ .port }}
+            {{- if ($.Values.metrics).enabled }}
+            - name: metrics
+              containerPort: {{ $metricsPort }}
+              hostPort: {{ $metricsPort }}
+            {{- end }}
           # Ready when containers can be started. There is no liveness probe, because a restart would stop them.
           readinessProbe:
             exec:

@@ -99,6 +99,9 @@ spec:
             - --advertise=$(POD_NAME).{{ $name }}-peers.$(POD_NAMESPACE).svc:7443
             - --name=$(POD_NAME)
             - --health=0.0.0.0:7480
+            {{- if ($.Values.metrics).enabled }}
+            - --metrics=0.0.0.0:7481
+            {{- end }}
             - --keys=/etc/roadstead/keys/keys.json
             - --token=@/etc/roadstead/keys/token
             {{- range .Values.controllers.options }}
@@ -124,6 +127,10 @@ spec:
               containerPort: 7443
             - name: health
               containerPort: 7480
+            {{- if ($.Values.metrics).enabled }}
+            - name: metrics
+              containerPort: 7481
+            {{- end }}
           # Replaying a long Raft log can take minutes.
           startupProbe:
             httpGet:

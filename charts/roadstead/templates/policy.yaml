@@ -22,6 +22,13 @@ spec:
               app.kubernetes.io/instance: {{ $.Release.Name }}
         {{- toYaml . | nindent 8 }}
       {{- end }}
+    {{- if (.Values.metrics).enabled }}
+    - ports:
+        - port: metrics
+      {{- with .Values.metrics.clients }}
+      from: {{- toYaml . | nindent 8 }}
+      {{- end }}
+    {{- end }}
 {{- end }}
 {{- if .Values.networkPolicy.enabled }}
 {{- include "roadstead.patched" (list . "roadstead.policy") }}

@@ -31,6 +31,12 @@ spec:
               app.kubernetes.io/instance: fleet
         - ipBlock:
             cidr: 192.0.2.0/24
+    - ports:
+        - port: metrics
+      from:
+        - namespaceSelector:
+            matchLabels:
+              kubernetes.io/metadata.name: monitoring
 
 ---
 # Source: roadstead/templates/disruption.yaml
@@ -211,6 +217,7 @@ spec:
             - --advertise=$(NODE_ADDRESS):7555
             - --join=fleet.apps.svc:443
             - --stop-containers-on-exit
+            - --metrics=$(NODE_ADDRESS):7556
             - "--label"
             - "disk=ssd"
           env:
@@ -235,6 +242,9 @@ spec:
             - name: node
               containerPort: 7555
               hostPort: 7555
+            - name: metrics
+              containerPort: 7556
+              hostPort: 7556
           # Ready when containers can be started. There is no liveness probe, because a restart would stop them.
           readinessProbe:
             exec:
@@ -378,6 +388,7 @@ spec:
             - --advertise=$(POD_NAME).fleet-peers.$(POD_NAMESPACE).svc:7443
             - --name=$(POD_NAME)
             - --health=0.0.0.0:7480
+            - --metrics=0.0.0.0:7481
             - --keys=/etc/roadstead/keys/keys.json
             - --token=@/etc/roadstead/keys/token
             - "--network-pool"
@@ -402,6 +413,8 @@ spec:
               containerPort: 7443
             - name: health
               containerPort: 7480
+            - name: metrics
+              containerPort: 7481
           # Replaying a long Raft log can take minutes.
           startupProbe:
             httpGet:

@@ -46,6 +46,14 @@ networkPolicy:
   clients:
     - ipBlock:
         cidr: 192.0.2.0/24
+# Without the Prometheus Operator's objects, for which Kubernetes has no schemas.
+metrics:
+  enabled: true
+  agentPort: 7556
+  clients:
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: monitoring
 agents:
   enabled: true
   options: [--label, disk=ssd]
