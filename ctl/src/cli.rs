@@ -208,8 +208,19 @@ pub enum Command {
     Images(Short<cmd::image::ListArgs>),
     /// Remove images (image rm)
     Rmi(Short<cmd::image::RemoveArgs>),
-    /// Stream events from a host in real time
-    Events(Short<cmd::container::EventsArgs>),
+    /// Stream events from a host, or from the whole cluster
+    Events(Short<cmd::events::Args>),
+    /// Show the health of the cluster, and what to do about each problem
+    Status(cmd::status::Args),
+    /// Manage alerts: messages about problems that last
+    #[command(subcommand)]
+    Alert(cmd::alert::Command),
+    /// Watch and manage the cluster in the terminal, or list a container's processes
+    Top(Short<cmd::top::Args>),
+    /// Open the dashboard in a browser
+    Dashboard(cmd::dashboard::Args),
+    /// Collect what a bug report needs into one archive, without secrets
+    Support(cmd::support::Args),
     /// Show details of containers, images, networks or volumes
     Inspect(Short<cmd::inspect::Args>),
     /// Show system information about a host, including missing features

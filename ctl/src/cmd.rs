@@ -1,5 +1,6 @@
 //! One file per command: its arguments, its help text, and what it does.
 
+pub mod alert;
 pub mod audit;
 pub mod builder;
 pub mod cluster;
@@ -7,7 +8,9 @@ pub mod completion;
 pub mod container;
 pub mod context;
 pub mod controller;
+pub mod dashboard;
 pub mod dev;
+pub mod events;
 pub mod image;
 pub mod import;
 pub mod info;
@@ -22,7 +25,10 @@ mod program;
 pub mod secret;
 pub mod service;
 pub mod stack;
+pub mod status;
+pub mod support;
 pub mod system;
+pub mod top;
 pub mod user;
 pub mod version;
 pub mod volume;

@@ -7,8 +7,9 @@ use proto::v1::FileKind;
 use crate::cli::shortcuts::Shortcut;
 use crate::cli::{Cli, Command, Deferred};
 use crate::cmd::{
-    audit, builder, cluster, completion, container, context, controller, dev, image, import, info, inspect,
-    login, network, node, secret, service, stack, system, user, version, volume,
+    alert, audit, builder, cluster, completion, container, context, controller, dashboard, dev, events,
+    image, import, info, inspect, login, network, node, secret, service, stack, status, support, system, top,
+    user, version, volume,
 };
 use crate::error::CommandError;
 
@@ -46,7 +47,12 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Ps(short) => {
             container::run(short.scope(&mut global), container::Command::Ls(short.args)).await
         }
-        Command::Events(short) => container::all_events(short.scope(&mut global), short.args).await,
+        Command::Events(short) => events::run(short.scope(&mut global), short.args).await,
+        Command::Status(args) => status::run(&global, args).await,
+        Command::Alert(command) => alert::run(&global, command).await,
+        Command::Top(short) => Box::pin(top::run(short.scope(&mut global), short.args)).await,
+        Command::Dashboard(args) => Box::pin(dashboard::run(&global, args)).await,
+        Command::Support(args) => Box::pin(support::run(&global, args)).await,
         Command::Inspect(short) => inspect::run(short.scope(&mut global), short.args).await,
         Command::Version(short) => version::run(short.scope(&mut global), short.args).await,
         Command::Info(short) => info::run(short.scope(&mut global), short.args).await,

@@ -44,7 +44,7 @@ pub fn table<R: Row>(rows: &[R]) -> String {
         column.set_padding((0, 3));
     }
     for row in rows {
-        table.add_row(row.cells());
+        table.add_row(row.cells().iter().map(|cell| rows::printable(cell)));
     }
     table.lines().map(|line| line.trim_end().to_owned()).collect::<Vec<_>>().join("\n")
 }
@@ -52,8 +52,28 @@ pub fn table<R: Row>(rows: &[R]) -> String {
 /// Prints a value as JSON.
 pub fn json<T: Serialize>(value: &T) {
     match serde_json::to_string_pretty(value) {
-        Ok(text) => line(&text),
+        Ok(text) => line(&escape_controls(&text)),
         Err(error) => note(&format!("cannot print as JSON: {error}")),
+    }
+}
+
+/// The same JSON with the control characters escaped that JSON allows in strings, but terminals obey.
+pub fn escape_controls(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for letter in json.chars() {
+        match letter {
+            '\u{7f}'..='\u{9f}' => escaped.push_str(&format!("\\u{:04x}", u32::from(letter))),
+            _ => escaped.push(letter),
+        }
+    }
+    escaped
+}
+
+/// Prints the result of a change: a line of text, or a value as JSON.
+pub fn result<T: Serialize>(format: Format, text: &str, value: &T) {
+    match format {
+        Format::Json => json(value),
+        Format::Table => line(&rows::printable(text)),
     }
 }
 

@@ -47,7 +47,7 @@ pub type Host = InterceptedService<Channel, Propagate>;
 const CONTROLLER_NAME: &str = "controller.roadstead";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// A snapshot of ten thousand tasks with their history is larger than tonic's 4 MB.
-pub(crate) const MAX_MESSAGE_BYTES: usize = 64 << 20;
+pub const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// Connects to the cluster, through the first controller of the context that answers. `stale`: any of them may answer
 /// from what it knows.

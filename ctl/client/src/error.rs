@@ -153,6 +153,10 @@ impl From<Status> for CommandError {
             Code::Unauthenticated => {
                 error.hint("the context's certificate was refused; an administrator can issue a new one:  ctl user rekey NAME --out DIR")
             }
+            Code::Unimplemented if error.message.is_empty() => {
+                Self::internal("the controller or agent is too old for this command")
+                    .hint("compare the versions, and upgrade it:  ctl version")
+            }
             Code::Unknown => error.hint("the result is unknown; check before you retry"),
             _ => error,
         }

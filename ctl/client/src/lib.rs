@@ -9,6 +9,7 @@
 //! | keep a stack in step with its sources | [`watch::run`] |
 //! | update a service | [`service::update`] |
 //! | wait for a service, or read its logs | [`follow`] |
+//! | read the cluster's events | [`events`] |
 //! | show objects | [`view`] |
 //!
 //! Nothing here prints or asks. Long operations take a [`Client`], whose [`Frontend`] receives [`Event`]s and supplies
@@ -25,6 +26,7 @@ pub mod context;
 pub mod deploy;
 pub mod error;
 mod event;
+pub mod events;
 pub mod follow;
 mod platform;
 mod project;

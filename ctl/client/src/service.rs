@@ -5,6 +5,7 @@ use tonic::Code;
 
 use crate::connect::Control;
 use crate::error::CommandError;
+use crate::follow::Change;
 
 const MAX_ATTEMPTS: usize = 5;
 
@@ -34,4 +35,30 @@ pub async fn update(
         request.version = current.version;
     }
     Ok(control.update_service(request).await?.into_inner())
+}
+
+/// Sets the number of replicas; reads again when someone else wrote in between.
+///
+/// # Errors
+/// When there is no such service, or the change is refused.
+pub async fn scale(control: &mut Control, name: &str, replicas: u32) -> Result<Change, CommandError> {
+    let mut last = None;
+    for _ in 0..MAX_ATTEMPTS {
+        let request = GetServiceRequest { service: name.to_owned() };
+        let service = control.get_service(request).await?.into_inner().service.unwrap_or_default();
+        let mut spec = service.spec.unwrap_or_default();
+        spec.replicas = replicas;
+        let request = UpdateServiceRequest {
+            service: service.id,
+            version: service.version,
+            spec: Some(spec),
+            ..UpdateServiceRequest::default()
+        };
+        match control.update_service(request).await {
+            Ok(done) => return Ok(Change::of(&done.into_inner().service.unwrap_or_default())),
+            Err(status) if status.code() == Code::Aborted => last = Some(status),
+            Err(status) => return Err(status.into()),
+        }
+    }
+    Err(last.map_or_else(|| CommandError::internal("nothing was tried"), CommandError::from))
 }

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::images_client::ImagesClient;
 
 use crate::connect::{self, Cluster, Control, Controllers, Host, Node, Stacks, Steer};
@@ -57,6 +58,12 @@ impl Target {
     /// A client for the cluster's stacks.
     pub async fn stacks(&self) -> Result<Stacks, CommandError> {
         Ok(Stacks::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
+    }
+
+    /// A client for the cluster's health and events.
+    pub async fn status(&self) -> Result<ClusterStatusClient<Cluster>, CommandError> {
+        Ok(ClusterStatusClient::new(self.cluster().await?)
+            .max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
     /// A connection for any gRPC service of the host's agent.

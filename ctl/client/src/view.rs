@@ -7,6 +7,7 @@ use serde_json::Value;
 
 mod cluster;
 mod container;
+mod explain;
 mod file;
 mod host;
 mod named;
@@ -17,11 +18,14 @@ mod route;
 mod space;
 mod spec;
 pub mod stack;
+pub mod status;
+mod text;
 pub mod time;
 mod usage;
 pub mod volume;
 
 pub use container::{ContainerRow, EventRow, ProcessRow, SizedContainerRow};
+pub use explain::Explanation;
 pub use file::FileRow;
 pub use host::{DigestRow, HistoryRow, ImageRow, VariantRow, short_digest};
 pub use named::event;
@@ -31,7 +35,8 @@ pub use port::{PortRow, protocol};
 pub use route::RouteRow;
 pub use space::{ContainerSpaceRow, ImageSpaceRow, SpaceRow, VolumeSpaceRow};
 pub use spec::specification;
-pub use usage::UsageRow;
+pub use text::printable;
+pub use usage::{ClusterUsageRow, UsageRow};
 pub use volume::VolumeRow;
 
 /// An object that can be a row of a table.
@@ -112,6 +117,9 @@ pub struct ServiceRow {
     next_run: String,
     #[serde(skip)]
     next_run_in: String,
+    /// Why the last run of a job failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    last_run_error: Option<String>,
     created_at: String,
     version: u64,
 }
@@ -148,10 +156,17 @@ impl From<&v1::Service> for ServiceRow {
             update: update_state(&update).to_owned(),
             next_run: time::rfc3339(service.next_run_ms),
             next_run_in: time::until(service.next_run_ms, time::now_ms()),
+            last_run_error: last_run_error(service).map(str::to_owned),
             created_at: time::rfc3339(service.created_at_ms),
             version: service.version,
         }
     }
+}
+
+/// Why the last run of a job failed, if the service is a job and it did.
+pub fn last_run_error(service: &v1::Service) -> Option<&str> {
+    let convergence = service.convergence.as_ref().filter(|_| crate::follow::is_job(service))?;
+    (convergence.state() == v1::convergence::State::Failed).then_some(&convergence.message)
 }
 
 /// The state of an update, in a word.
@@ -182,9 +197,11 @@ impl Row for ServiceRow {
             image_cell(&self.image),
             self.networks.join(", "),
             self.ports.clone(),
-            match self.next_run_in.as_str() {
-                "" => self.update.clone(),
-                time => format!("runs in {time}"),
+            match (&self.last_run_error, self.next_run_in.as_str()) {
+                (None, "") => self.update.clone(),
+                (None, time) => format!("runs in {time}"),
+                (Some(_), "") => "last run failed".to_owned(),
+                (Some(_), time) => format!("last run failed; runs in {time}"),
             },
         ]
     }
@@ -208,6 +225,8 @@ pub struct TaskRow {
     addresses: Vec<String>,
     pid: u32,
     exit_code: Option<i32>,
+    /// Earlier tasks of its slot and revision that ended by themselves.
+    restarts: u32,
     message: String,
     error: String,
     #[serde(skip_serializing_if = "String::is_empty")]
@@ -243,6 +262,7 @@ impl TaskRow {
             addresses: addresses(&task.addresses),
             pid: task.pid,
             exit_code: task.exit_code,
+            restarts: task.restarts,
             message: task.message.clone(),
             error: task.error.clone(),
             retry_at: time::rfc3339(task.retry_at_ms),
@@ -260,7 +280,7 @@ impl TaskRow {
 
 impl Row for TaskRow {
     fn headings() -> Vec<&'static str> {
-        vec!["TASK", "SLOT", "IMAGE", "NODE", "ADDRESS", "DESIRED", "STATE", "SINCE", "ERROR"]
+        vec!["TASK", "SLOT", "IMAGE", "NODE", "ADDRESS", "DESIRED", "STATE", "SINCE", "RESTARTS", "ERROR"]
     }
     fn cells(&self) -> Vec<String> {
         let why = if self.error.is_empty() && self.state != "running" { &self.message } else { &self.error };
@@ -273,6 +293,7 @@ impl Row for TaskRow {
             self.desired_state.to_owned(),
             self.state.to_owned(),
             self.age.clone(),
+            self.restarts.to_string(),
             if self.retry_in.is_empty() {
                 why.clone()
             } else {

@@ -10,7 +10,7 @@ use clap::Command;
 use clap::builder::StyledStr;
 
 /// The headings of `ctl --help` with their commands. Verbs of `container` and `image` may stand here without their group.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 8] = [
     ("Run containers", &["run", "exec", "ps", "logs", "start", "stop", "rm", "cp", "inspect", "container"]),
     (
         "Images and builds",
@@ -19,7 +19,8 @@ const GROUPS: [(&str, &[&str]); 7] = [
     ("Networks and volumes", &["network", "volume"]),
     ("Run services", &["deploy", "stack", "service", "secret", "config"]),
     ("Operate the cluster", &["dev", "cluster", "node", "controller", "user", "audit", "import"]),
-    ("Inspect a host", &["info", "events", "system", "version"]),
+    ("Monitor and troubleshoot", &["status", "dashboard", "top", "stats", "events", "alert", "support"]),
+    ("Inspect a host", &["info", "system", "version"]),
     ("Set up ctl", &["context", "completion"]),
 ];
 

@@ -9,7 +9,7 @@ use crate::global::{OnHost, node_option};
 const VISIBLE: [&str; 5] = ["run", "exec", "logs", "pull", "push"];
 
 /// Names of container and image commands that are top-level commands of their own.
-const TAKEN: [&str; 3] = ["events", "import", "inspect"];
+const TAKEN: [&str; 4] = ["events", "import", "inspect", "top"];
 
 /// A command that was given without its group.
 #[derive(Debug)]

@@ -97,7 +97,7 @@ fn synonyms_mean_the_same() {
 #[test]
 fn container_and_image_commands_work_without_their_group() {
     let container = "run i,create i -v,exec c sh,attach c,start -a c,ls,stats,logs c,cp c:/a b,diff c,export c,commit c i,\
-                     stop -t 1 c,restart c,kill c,pause c,unpause c,wait c,rename c d,update -m 1g c,top c,port c,\
+                     stop -t 1 c,restart c,kill c,pause c,unpause c,wait c,rename c d,update -m 1g c,port c,\
                      port-forward c 80,prune -f,rm -f c";
     let image = "build .,pull i,push i,distribute i,history i,tag i i:2,save i,load -i a.tar";
     for (group, lines) in [("container", container), ("image", image)] {

@@ -41,6 +41,7 @@ pub(super) use options::refused;
 
 pub use events::Args as EventsArgs;
 pub use list::Args as ListArgs;
+pub use top::Args as TopArgs;
 
 use crate::cli::output_flag::WithOutputFlag;
 use crate::error::CommandError;
@@ -62,7 +63,7 @@ pub enum Command {
     /// List containers
     #[command(visible_alias = "list", visible_alias = "ps")]
     Ls(list::Args),
-    /// Show live resource usage of running containers
+    /// Show resource usage of containers, or of services, tasks, nodes, volumes and routes
     Stats(stats::Args),
     /// Show the logs of a container
     Logs(logs::Args),

@@ -133,7 +133,7 @@ fn welcome(args: &Args) -> String {
         )
     };
     format!(
-        "\nTry, in another terminal:\n{first}\n  {ctl} service ls\n  {ctl} node ls\n\nCtrl-C stops the cluster and keeps its data."
+        "\nTry, in another terminal:\n{first}\n  {ctl} service ls\n  {ctl} node ls\n  {ctl} dashboard   # in a browser; in the terminal: {ctl} top\n\nCtrl-C stops the cluster and keeps its data."
     )
 }
 

@@ -139,6 +139,11 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
     Ok(ExitCode::SUCCESS)
 }
 
+/// A host as `--output json` shows it, without its cluster.
+pub(super) fn json(answer: GetInfoResponse) -> Value {
+    json!(Info::new(answer, None))
+}
+
 /// The cluster of the context; a host can be looked at without.
 async fn cluster(global: &Global) -> Option<Cluster> {
     let mut control = super::control(global).await.ok()?;

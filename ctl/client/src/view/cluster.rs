@@ -36,6 +36,7 @@ impl Named for TaskRow {
             ("Node", "NODE", self.node.clone().into()),
             ("DesiredState", "DESIRED STATE", capital(self.desired_state).into()),
             ("CurrentState", "CURRENT STATE", format!("{} {} ago", capital(self.state), self.age).into()),
+            ("Restarts", "RESTARTS", self.restarts.into()),
             ("Error", "ERROR", error.into()),
         ]
     }

@@ -223,6 +223,75 @@ const EXAMPLES: &[Examples] = &[
         "# Let dora change only the services whose names begin with web
          ctl user create dora --role operator --service 'web*' --out dora",
     ),
+    of(
+        &["status"],
+        "# See what is wrong. The exit code is 0 if healthy, 11 for a warning, 12 if critical
+         ctl status
+         # All findings, for a script
+         ctl status --output json",
+    ),
+    of(
+        &["events"],
+        "# Follow the containers of this host
+         ctl events --filter type=container
+         # What went wrong in the cluster last night?
+         ctl events --cluster --since 12h --filter severity=warning
+         # Show the last 20 events of a stack, then follow
+         ctl events --cluster --tail 20 --follow --filter stack=shop",
+    ),
+    of(
+        &["alert", "alert receiver add", "alert test"],
+        "# Send alerts to a Slack channel, and try it
+         ctl alert receiver add team --type slack --url-file slack-url.txt
+         ctl alert test team
+         # Let an outside monitor notice when the whole cluster is gone
+         ctl alert receiver add pulse --type heartbeat --url https://monitor.example.com/ping",
+    ),
+    of(
+        &["alert silence", "alert unsilence", "alert ls"],
+        "# Work on a node without alerting anybody
+         ctl alert silence --check node-down --object n2 --for 2h --comment 'new disk'
+         # Find the silence's ID, and end it early
+         ctl alert ls
+         ctl alert unsilence 1",
+    ),
+    of(
+        &["alert delay"],
+        "# Ignore problems that are over within five minutes
+         ctl alert delay 5m",
+    ),
+    of(
+        &["dashboard"],
+        "# Open the current cluster, or this host, in a browser
+         ctl dashboard
+         # On a server, behind ssh -L 9000:localhost:9000
+         ctl dashboard --no-open --port 9000
+         # Log in to the dashboard that the controllers serve
+         ctl dashboard --link",
+    ),
+    of(
+        &["top"],
+        "# Watch the cluster prod, with no key that changes it
+         ctl top --context prod --read-only
+         # List the processes of the first task of the service web
+         ctl top web.1",
+    ),
+    of(
+        &["container stats", "stats"],
+        "# Watch a service and its tasks, on whichever nodes they are
+         ctl stats web
+         # See what it used last night
+         ctl stats --since 12h web
+         # Compare requests, errors and latency of all routes
+         ctl stats --type route",
+    ),
+    of(
+        &["support"],
+        "# Write an archive to the current directory
+         ctl support
+         # Include a log that was copied from another host
+         ctl support --file report.tar.gz --log n2-agent.log",
+    ),
 ];
 
 /// Adds the examples to the help of a command and of all below it. `words` are the command's words after `ctl`.

@@ -19,17 +19,17 @@ use crate::output::{self, Format};
 pub struct Args {
     /// Include past events since this time: a duration (10m), a timestamp or Unix time in seconds
     #[arg(long, value_name = "WHEN", value_parser = moment::when)]
-    since: Option<u64>,
+    pub(in crate::cmd) since: Option<u64>,
     /// Stop at this time, which may be in the past
     #[arg(long, value_name = "WHEN", value_parser = moment::when)]
-    until: Option<u64>,
+    pub(in crate::cmd) until: Option<u64>,
     /// Filter events by container, daemon, event, image, label, network, scope, type or volume (KEY=VALUE)
     #[arg(long, short = 'f', value_name = "KEY=VALUE", value_parser = filter::parse)]
-    filter: Vec<Filter>,
+    pub(in crate::cmd) filter: Vec<Filter>,
     /// Output format: json, or a Go template with Docker's field names such as '{{.Type}} {{.Action}}
     /// {{.Actor.Attributes.name}}'
     #[arg(long, value_name = "FORMAT", value_parser = shape::shape)]
-    format: Option<Shape>,
+    pub(in crate::cmd) format: Option<Shape>,
 }
 
 fn line(shape: &Shape, event: v1::Event) -> Result<String, CommandError> {

@@ -12,10 +12,10 @@ use crate::output::{self, rows::ProcessRow};
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Container name or ID
-    pub(super) container: String,
+    pub(in crate::cmd) container: String,
     /// Options for ps, as in Docker; not supported.
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
-    options: Vec<String>,
+    pub(in crate::cmd) options: Vec<String>,
 }
 
 /// Lists them.

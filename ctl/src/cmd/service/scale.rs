@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use proto::v1::{GetServiceRequest, UpdateServiceRequest};
+use ctl_client::service::scale;
+use proto::v1::GetServiceRequest;
 
-use super::converge::{self, Change};
+use super::converge;
 use super::waiting::Waiting;
-use crate::client::Control;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
@@ -62,30 +62,6 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         output::line(&format!("{name} scaled to {replicas}"));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Writes the new size; reads again when someone else wrote in between.
-async fn scale(control: &mut Control, name: &str, replicas: u32) -> Result<Change, CommandError> {
-    const ATTEMPTS: usize = 5;
-    let mut last = None;
-    for _ in 0..ATTEMPTS {
-        let request = GetServiceRequest { service: name.to_owned() };
-        let service = control.get_service(request).await?.into_inner().service.unwrap_or_default();
-        let mut spec = service.spec.unwrap_or_default();
-        spec.replicas = replicas;
-        let request = UpdateServiceRequest {
-            service: service.id,
-            version: service.version,
-            spec: Some(spec),
-            ..UpdateServiceRequest::default()
-        };
-        match control.update_service(request).await {
-            Ok(done) => return Ok(Change::of(&done.into_inner().service.unwrap_or_default())),
-            Err(status) if status.code() == tonic::Code::Aborted => last = Some(status),
-            Err(status) => return Err(status.into()),
-        }
-    }
-    Err(last.map_or_else(|| CommandError::internal("nothing was tried"), CommandError::from))
 }
 
 #[cfg(test)]
