@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use clap::{Args, Parser, Subcommand};
 use controller_core::Subnet;
+use controller_core::dashboard::DashboardUrl;
 
 use crate::keys;
 
@@ -149,6 +150,20 @@ pub struct Config {
     /// [default: disabled]
     #[arg(long, value_name = "IP:PORT")]
     pub health: Option<SocketAddr>,
+
+    /// Serve Prometheus metrics (/metrics) and the agents to scrape (/targets) on this address, over plain HTTP
+    /// [default: disabled]
+    #[arg(long, value_name = "IP:PORT")]
+    pub metrics: Option<SocketAddr>,
+
+    /// Serve the dashboard for a team at https://HOST[:PORT] (port 7480 by default), with a certificate as for a
+    /// route; users log in with `ctl dashboard --link` [default: disabled]
+    #[arg(long, value_name = "URL")]
+    pub dashboard: Option<DashboardUrl>,
+
+    /// Address on which the dashboard listens [default: the IP address of --listen, and the port of --dashboard]
+    #[arg(long, value_name = "IP:PORT", requires = "dashboard")]
+    pub dashboard_listen: Option<SocketAddr>,
 
     /// File containing the unlock key, if the cluster has autolock enabled [default: wait for
     /// `controller unlock`]

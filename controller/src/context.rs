@@ -6,15 +6,18 @@ use std::time::Duration;
 use controller_core::{NetworkPools, NodeId};
 use tokio::sync::watch;
 
+use crate::alerts::ReceiverErrors;
 use crate::ca::{Ca, Role};
 use crate::certificates::Acknowledgements;
 use crate::error::ApiError;
+use crate::events::Events;
 use crate::ids::SharedIds;
 use crate::leader::LeaderHandle;
 use crate::node_client::NodeClients;
 use crate::own::Own;
 use crate::store::Store;
 use crate::tls::Peer;
+use crate::usage::Usage;
 
 /// How long open calls may take to end when the controller stops.
 pub(crate) const GRACE: Duration = Duration::from_secs(2);
@@ -33,6 +36,9 @@ pub(crate) struct Context {
     pub(crate) own: Own,
     pub(crate) pools: Arc<NetworkPools>,
     pub(crate) challenges: Acknowledgements,
+    pub(crate) events: Events,
+    pub(crate) receiver_errors: ReceiverErrors,
+    pub(crate) usage: Usage,
     pub(crate) closing: Closing,
 }
 

@@ -6,8 +6,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use controller_core::{
-    Availability, Command, Event, FileId, Mode, NetworkId, NodeId, NodeStatus, ServiceId, State, Timestamp,
-    UpdateState,
+    Availability, Command, Event, FileId, Mode, NetworkId, NodeId, NodeStatus, ServiceId, State, UpdateState,
 };
 use parking_lot::RwLock;
 use proto::v1;
@@ -78,7 +77,7 @@ impl Observer {
                 Some(new) => self.known.insert(object, new),
                 None => self.known.remove(&object),
             };
-            let at_ns = time_of(command).0.saturating_mul(1_000_000);
+            let at_ns = command.time().unwrap_or_else(clock).0.saturating_mul(1_000_000);
             Some(v1::Event { number: state.version(), at_ns, ..describe(old, new)? })
         };
         self.pending.extend(objects.into_iter().filter_map(event));
@@ -111,23 +110,6 @@ fn subject(change: &Event) -> Option<Object> {
         Event::FileCreated(id) | Event::FileUpdated(id) | Event::FileRemoved(id) => Object::File(*id),
         _ => return None,
     })
-}
-
-/// The command's own time, which is also right when the log is replayed.
-fn time_of(command: &Command) -> Timestamp {
-    match command {
-        Command::Plan(plan) => plan.at,
-        Command::By { at, .. }
-        | Command::ChangeStack { at, .. }
-        | Command::AdmitController { at, .. }
-        | Command::DescribeController { at, .. }
-        | Command::AdmitNode { at, .. }
-        | Command::RegisterNode { at, .. }
-        | Command::RemoveNode { at, .. }
-        | Command::RemoveService { at, .. }
-        | Command::CreateNetwork { at, .. } => *at,
-        _ => clock(),
-    }
 }
 
 fn summary(state: &State, object: Object) -> Option<Summary> {

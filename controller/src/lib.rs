@@ -15,6 +15,7 @@
 //! any decision about them (the core's).
 #![forbid(unsafe_code)]
 
+mod alerts;
 pub mod api;
 pub mod backup;
 pub mod ca;
@@ -30,6 +31,7 @@ pub mod convert;
 pub mod data_dir;
 pub mod dispatch;
 pub mod error;
+mod events;
 mod file_value;
 pub mod group;
 pub mod health;
@@ -44,14 +46,17 @@ pub mod member_id;
 mod near;
 pub mod node_client;
 pub mod own;
+mod prometheus;
 pub mod recovery;
 mod registry_login;
 mod rotation;
 pub mod server;
 pub mod shutdown;
 mod stack;
+mod status;
 pub mod store;
 pub mod systemd;
 pub mod telemetry;
 pub mod tls;
 pub mod unlock;
+mod usage;

@@ -37,12 +37,13 @@ use controller::keys::{self, Keys};
 use controller::member_id::{FOUNDER, MemberId};
 use controller::own::{Exile, Own};
 use controller::recovery::{self, Recovered, RecoveryError};
-use controller::server::{self, Services};
+use controller::server::{self, DashboardListener, Services};
 use controller::store::{ProposeError, Store};
 use controller::tls::Limits;
 use controller::unlock::{self, UnlockError};
 use controller::{health, leader, shutdown, telemetry};
 use controller_core::{ClusterId, Command, NetworkPools, Release, State};
+use futures::future::OptionFuture;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -139,6 +140,8 @@ async fn control(
     let unlocked = unlock::wait(&config.data_dir, config.unlock_key_file.as_deref());
     let Some(unlocked) = unless(&mut stop, unlocked).await.transpose()? else { return Ok(()) };
     let listener = bind(config.listen).await?;
+    let metrics = OptionFuture::from(config.metrics.map(bind)).await.transpose()?;
+    let dashboard = bind_dashboard(config).await?;
     let address = listener.local_addr()?;
     let advertised = config.advertised(address);
     let name = config.name();
@@ -180,6 +183,9 @@ async fn control(
         pools,
         own,
         acme_dns_hook: config.acme_dns_hook.clone(),
+        history_dir: config.data_dir.join("history"),
+        metrics,
+        dashboard,
     };
     let stop = async {
         tokio::select! {
@@ -218,6 +224,12 @@ async fn unless<T>(stop: &mut (impl Future + Unpin), work: impl Future<Output = 
 
 async fn bind(address: SocketAddr) -> Result<TcpListener, Unbound> {
     TcpListener::bind(address).await.map_err(|error| Unbound { address, error })
+}
+
+async fn bind_dashboard(config: &Config) -> Result<Option<DashboardListener>, Unbound> {
+    let Some(url) = config.dashboard.clone() else { return Ok(None) };
+    let address = config.dashboard_listen.unwrap_or(SocketAddr::new(config.listen.ip(), url.port));
+    Ok(Some(DashboardListener { url, listener: bind(address).await? }))
 }
 
 /// Answers for this controller's health from now on, if that is wished. What is returned has to be told of the store.
@@ -362,7 +374,7 @@ fn millis(since: Instant) -> u64 {
 /// The address cannot be listened on.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}: {}", match error.kind() {
-    io::ErrorKind::AddrInUse => "the port is in use; stop the program that has it, or choose another --listen".to_owned(),
+    io::ErrorKind::AddrInUse => "the port is in use; stop the program that has it, or choose another address".to_owned(),
     _ => error.to_string(),
 })]
 struct Unbound {

@@ -156,6 +156,11 @@ pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recover
     let saved = opened.map_err(|error| RecoveryError::Backup { path: file.clone(), error })?;
     let Saved { authority, state, term, index } = saved;
     Ca::import(&data_dir.join("ca"), &authority)?;
+    // Events from after the backup would hold the positions of those to come.
+    let history = data_dir.join("history");
+    if history.exists() {
+        fs::remove_dir_all(&history).map_err(|source| RecoveryError::File { path: history, source })?;
+    }
     write_new_log(data_dir, state, None, term, index)
 }
 

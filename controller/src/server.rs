@@ -3,6 +3,7 @@
 
 mod access;
 mod caller;
+mod dashboard;
 mod forward;
 mod lead;
 mod permission;
@@ -39,6 +40,8 @@ use tonic::transport::Server;
 
 use self::access::AccessLayer;
 use self::caller::CallerLayer;
+pub use self::dashboard::DashboardListener;
+use self::dashboard::LoginApi;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
 use crate::api::{
@@ -57,6 +60,7 @@ use crate::own::Own;
 use crate::rotation;
 use crate::store::Store;
 use crate::tls::{self, Limits, OwnCertificate, TlsError};
+use crate::usage::Usage;
 
 /// How long another controller may take to take over the leadership.
 const HAND_OVER: Duration = Duration::from_secs(3);
@@ -85,7 +89,7 @@ pub enum ServerError {
 }
 
 /// What the server is made of.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Services {
     /// State, and proposals to change it.
     pub store: Store,
@@ -105,6 +109,12 @@ pub struct Services {
     pub own: Own,
     /// The program that publishes the DNS records of ACME challenges.
     pub acme_dns_hook: Option<PathBuf>,
+    /// Where past events and usage are kept.
+    pub history_dir: PathBuf,
+    /// Where Prometheus scrapes this controller.
+    pub metrics: Option<TcpListener>,
+    /// Where browsers reach it.
+    pub dashboard: Option<DashboardListener>,
 }
 
 /// Serves until `shutdown` resolves; then open calls are told, and what has not
@@ -113,12 +123,26 @@ pub struct Services {
 /// # Errors
 /// When TLS cannot be set up, the administrator's bundle cannot be written, or
 /// the transport fails.
+#[expect(clippy::too_many_lines, reason = "starts every task of a controller, and shows how each ends")]
 pub async fn serve(
     listener: TcpListener,
     services: Services,
     shutdown: impl Future<Output = ()>,
 ) -> Result<(), ServerError> {
-    let Services { store, leader, ca, ids, admin_dir, limits, pools, own: me, acme_dns_hook } = services;
+    let Services {
+        store,
+        leader,
+        ca,
+        ids,
+        admin_dir,
+        limits,
+        pools,
+        own: me,
+        acme_dns_hook,
+        history_dir,
+        metrics,
+        dashboard,
+    } = services;
     let pools = Arc::new(pools);
     let at = SystemTime::now();
     ca.follow(|| store.state())?;
@@ -150,10 +174,21 @@ pub async fn serve(
         own: me,
         pools,
         challenges,
+        events: watch::Sender::default(),
+        receiver_errors: Arc::default(),
+        usage: Usage::open(&history_dir.join("usage")),
         closing: closing.clone(),
     };
     let members = group::keep_members(context.clone());
     let deploys = crate::stack::run(context.clone());
+    let events =
+        crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
+    let alerts = crate::alerts::run(context.clone());
+    let usage = crate::usage::run(context.clone());
+    let metrics = crate::prometheus::serve(metrics, context.clone());
+    let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
+    let routes = logins.add_to(routes(context.clone()));
+    let dashboard = Box::pin(dashboard::run(dashboard, logins, routes.clone()));
     let server = Server::builder()
         .layer(CallerLayer)
         .layer(AccessLayer(context.store.clone()))
@@ -162,7 +197,7 @@ pub async fn serve(
         .max_concurrent_streams(STREAMS)
         .http2_keepalive_interval(Some(KEEP_ALIVE))
         .http2_keepalive_timeout(Some(KEEP_ALIVE))
-        .add_routes(routes(context))
+        .add_routes(routes)
         .serve_with_incoming_shutdown(incoming, async move { closing.closed().await });
     let mut server = std::pin::pin!(server);
     tokio::select! {
@@ -175,6 +210,11 @@ pub async fn serve(
         () = links => {}
         () = deploys => {}
         () = members => {}
+        () = events => {}
+        () = alerts => {}
+        () = usage => {}
+        () = metrics => {}
+        () = dashboard => {}
     }
     close.send_replace(true);
     let Ok(result) = timeout(GRACE, server).await else {
@@ -187,7 +227,9 @@ pub async fn serve(
 /// All gRPC services. `access.rs` says who may call them.
 fn routes(context: Context) -> Routes {
     let agents = DispatchApi::new(context.clone());
-    crate::api::FloatingApi::add_to(Routes::default(), context.clone())
+    let routes = crate::api::usage::add_to(Routes::default(), &context);
+    let routes = crate::api::observe::add_to(routes, &context);
+    crate::api::FloatingApi::add_to(routes, context.clone())
         .add_service(ControlServer::new(ControlApi::new(context.clone())))
         .add_service(SteerServer::new(SteerApi::new(context.clone())))
         .add_service(StacksServer::new(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX))

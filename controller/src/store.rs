@@ -10,13 +10,15 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use controller_core::{Command, Event, Refusal, State, apply};
-use parking_lot::{RwLock, RwLockReadGuard};
+use controller_core::history::{self, Record};
+use controller_core::{Command, Event, Refusal, State};
+use parking_lot::{Mutex, RwLock, RwLockReadGuard};
 use tokio::sync::{mpsc, oneshot, watch};
 
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::consensus::{EncodeError, Member, MemberChange, encode_command};
+use crate::events::Backlog;
 use crate::journal::{Journal, Observer};
 use crate::near;
 
@@ -136,12 +138,14 @@ pub(crate) struct Publisher {
     next: State,
     is_new: bool,
     observer: Observer,
+    records: Vec<Record>,
 }
 
 #[derive(Debug)]
 struct Shared {
     state: RwLock<State>,
     journal: RwLock<Journal>,
+    backlog: Mutex<Backlog>,
     applied: watch::Sender<u64>,
     status: watch::Sender<RaftStatus>,
     group: watch::Sender<Group>,
@@ -154,6 +158,7 @@ pub(crate) fn open(state: State, status: RaftStatus) -> (Store, Publisher, Inbox
     let shared = Arc::new(Shared {
         state: RwLock::new(state.clone()),
         journal: RwLock::default(),
+        backlog: Mutex::new(Backlog::at(state.version())),
         applied: watch::Sender::new(status.applied),
         status: watch::Sender::new(status),
         group: watch::Sender::default(),
@@ -161,7 +166,13 @@ pub(crate) fn open(state: State, status: RaftStatus) -> (Store, Publisher, Inbox
     let inbox = Inbox { requests: waiting, mail: letters };
     (
         Store { shared: Arc::clone(&shared), requests, mail },
-        Publisher { shared, observer: Observer::new(&state), next: state, is_new: false },
+        Publisher {
+            shared,
+            observer: Observer::new(&state),
+            next: state,
+            is_new: false,
+            records: Vec::new(),
+        },
         inbox,
     )
 }
@@ -180,6 +191,11 @@ impl Store {
     /// The latest events of services, nodes, networks, secrets and configs; read again after [`Store::changes`].
     pub(crate) fn journal(&self) -> RwLockReadGuard<'_, Journal> {
         self.shared.journal.read()
+    }
+
+    /// The events since the last call, for the one task that keeps their history.
+    pub(crate) fn take_backlog(&self) -> Backlog {
+        self.shared.backlog.lock().take()
     }
 
     /// Where this controller stands in its Raft group.
@@ -289,7 +305,7 @@ impl Publisher {
     /// Applies one committed command and returns what changed. Readers see it after [`Publisher::publish`].
     pub(crate) fn apply(&mut self, command: &Command) -> Vec<Event> {
         self.is_new = true;
-        let changes = apply(&mut self.next, command);
+        let changes = history::apply(&mut self.next, command, &mut self.records);
         self.observer.observe(&self.next, command, &changes);
         changes
     }
@@ -302,6 +318,8 @@ impl Publisher {
     /// Replaces the state.
     pub(crate) fn restore(&mut self, state: State) {
         self.observer.reset(&state);
+        self.records.clear();
+        *self.shared.backlog.lock() = Backlog::at(state.version());
         (self.next, self.is_new) = (state, true);
     }
 
@@ -317,6 +335,7 @@ impl Publisher {
         // What the new state no longer shares is freed while nobody waits.
         drop(old);
         self.observer.flush(&self.shared.journal);
+        self.shared.backlog.lock().push(&mut self.records, self.next.version());
     }
 
     /// Says who belongs to the group.

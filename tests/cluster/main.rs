@@ -10,6 +10,7 @@ mod endurance;
 mod faults;
 mod local_images;
 mod net;
+mod observe;
 mod options;
 mod registry_faults;
 mod routes;

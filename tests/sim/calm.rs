@@ -37,6 +37,7 @@ impl World {
             .or_else(|| self.misrouted(state))
             .or_else(|| state.cluster_volumes().find_map(|volume| unsettled_volume(state, volume)))
             .or_else(|| undrained(state))
+            .or_else(|| self.judge.messages.unsettled(state))
     }
 
     /// Why the controllers are not those that the state names, all of them with the same log.

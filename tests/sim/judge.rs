@@ -15,6 +15,7 @@ use controller_core::{
 use crate::world::Broken;
 
 pub(crate) mod history;
+mod messages;
 pub(crate) mod one_off;
 mod stack;
 
@@ -49,6 +50,7 @@ pub(crate) struct Judge {
     pub(crate) stacks: stack::Stacks,
     pub(crate) one_offs: one_off::OneOffs,
     pub(crate) histories: history::Histories,
+    pub(crate) messages: messages::Messages,
 }
 
 impl Judge {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use controller::consensus::{Consensus, RaftInput, Standing};
 use controller::group::is_over_for;
+use controller_core::alerts::Timers;
 use controller_core::{Clock, Command, Control, Ids, NodeId, State, TaskStatus};
 
 use self::group::Arrival;
@@ -17,6 +18,7 @@ use crate::disk::Disk;
 use crate::host::cluster_volume::Renewal;
 use crate::queue::Time;
 
+pub(crate) mod alert;
 pub(crate) mod call;
 pub(crate) mod cluster_volume;
 pub(crate) mod group;
@@ -51,6 +53,7 @@ pub(crate) struct Process {
     pub(crate) applied: u64,
     pub(crate) standing: Standing,
     pub(crate) control: Control,
+    pub(crate) alert_timers: Timers,
     pub(crate) ids: Ids,
     pub(crate) clock: Clock,
     /// The clock of deploys.
@@ -112,6 +115,8 @@ pub(crate) enum Purpose {
     Members,
     /// A machine that is to become a controller.
     Admit { machine: usize, arrival: Arrival },
+    /// A change of alerts; the next look at them waits for it.
+    Alerts,
     /// A step of a deploy; the next one waits for it.
     Step,
     /// The records of a stack's volumes, and the person's change that follows them.

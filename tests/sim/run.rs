@@ -70,12 +70,13 @@ fn play(world: &mut World) -> Result<u64, Broken> {
     let calm_from = world.plan.calm_from;
     world.run(calm_from)?;
     world.tell(|| "--- calm".to_owned());
+    let mut reasons: BTreeMap<String, u64> = BTreeMap::new();
     for second in 0..TIMEOUT {
         world.run(calm_from + (second + 1) * SECOND)?;
-        if world.unrest().is_none() {
-            return Ok(second + 1);
-        }
+        let Some(reason) = world.unrest() else { return Ok(second + 1) };
+        *reasons.entry(reason).or_default() += 1;
     }
-    let why = world.unrest().unwrap_or_default();
+    // The last reason may only be a write that is under way.
+    let (why, _) = reasons.into_iter().max_by_key(|(_, count)| *count).unwrap_or_default();
     Err(Broken::new("a cluster comes to rest after its faults", why))
 }

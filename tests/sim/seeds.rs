@@ -26,6 +26,7 @@ fn two_hundred_clusters_keep_every_rule() {
         "failovers with a lease",
         "failovers by hand",
         "leases that ended",
+        "messages about alerts",
     ] {
         assert!(text(&output).contains(judged), "no {judged}:\n{}", text(&output));
     }

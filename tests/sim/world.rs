@@ -168,6 +168,7 @@ impl World {
             Event::Look { member, life } if self.lives(member, life) => {
                 self.queue.put(self.now + LOOK, Event::Look { member, life });
                 self.step_time(member);
+                self.look_at_alerts(member)?;
                 self.look_at_group(member)
             }
             Event::Written { member, life } if self.lives(member, life) => self.written(member),
@@ -289,6 +290,7 @@ impl World {
                 self.queue.put(self.now, Event::Volumes { host });
             }
         }
+        commands.extend(crate::member::alert::settings(at));
         for command in commands {
             self.propose(leader, &command, Purpose::Decision)?;
         }

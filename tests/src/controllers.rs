@@ -84,6 +84,14 @@ impl<'h> Controllers<'h> {
         self.run(place, &[], &[]);
     }
 
+    /// As [`Self::restart`], with more flags.
+    ///
+    /// # Panics
+    /// When it cannot be started.
+    pub fn restart_with(&mut self, place: usize, flags: &[&str]) {
+        self.run(place, &[], flags);
+    }
+
     fn run(&mut self, place: usize, before: &[&str], after: &[&str]) {
         let mut command = self.hosts[place].command(programs::ours("controller"));
         command.args(before).arg("--data-dir").arg(self.data(place));

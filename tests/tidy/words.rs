@@ -124,10 +124,11 @@ const RULES: &[Rule] = &[
             "agent/engine/src/web.rs",
             "agent/engine/tests/",
             "agent/volume/src/plugin.rs",
+            "controller/src/alerts/endpoint.rs",
             "controller/src/certificates/http.rs",
             "tests/tidy/",
         ],
-        "HTTP is for registries, downloads, hosted log services, volume plugins and ACME",
+        "HTTP is for registries, downloads, hosted log services, volume plugins, ACME and alerts",
     ),
     Rule {
         word: "tonic::",
@@ -198,7 +199,14 @@ const RULES: &[Rule] = &[
     Rule {
         word: "println!",
         within: EVERYWHERE,
-        except: &["agent/hello/src/", "lib/buildkit/build.rs", "proto/build.rs", "agent/build.rs", "tests/"],
+        except: &[
+            "agent/hello/src/",
+            "lib/buildkit/build.rs",
+            "lib/dashboard/build.rs",
+            "proto/build.rs",
+            "agent/build.rs",
+            "tests/",
+        ],
         in_tests: true,
         why: "only ctl's output module prints",
     },

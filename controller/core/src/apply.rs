@@ -3,6 +3,7 @@
 //! One file per object. Each handler first looks for a reason to refuse, and only then writes, so that a
 //! refused command changes nothing.
 
+mod alert;
 mod cluster;
 pub(crate) mod cluster_volume;
 mod container;
@@ -70,6 +71,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::ForgetVolume { stack, name } => volume::forget(state, stack, name),
         Command::ChangeVolume { change, at } => cluster_volume::command(state, change, *at),
         Command::Routing(change) => routing::change(state, change),
+        Command::ChangeAlerts { change, at } => alert::change(state, change, *at),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),
         Command::CreateService { id, spec, source, trace, at } => {
             service::create(state, *id, spec, source, trace.as_deref(), *at)

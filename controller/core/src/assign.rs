@@ -28,6 +28,8 @@ pub struct Assignment {
     pub service: ServiceId,
     /// Its slot.
     pub slot: u32,
+    /// The revision of its service that it was made from.
+    pub revision: u64,
     /// What is wanted of it.
     pub desired: Desired,
     /// What it runs, as it was when the task was made.
@@ -150,6 +152,7 @@ pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
         task: task.id,
         service: task.service,
         slot: task.slot,
+        revision: task.spec_version,
         desired: task.desired,
         spec: Arc::clone(&task.spec),
         trace: task.trace.clone(),

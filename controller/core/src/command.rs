@@ -3,6 +3,7 @@
 //! A command carries every moment and every id it needs. The log stores commands as JSON, so new fields must
 //! come with a default.
 
+mod describe;
 mod plan;
 mod report;
 mod volume;
@@ -17,7 +18,7 @@ use crate::{
     ids::{ClusterId, FileId, NetworkId, NodeId, ServiceId, TaskId},
     object::{
         Availability, File, FileVersion, ImageSource, NodeDescription, Role, Sealed, StackStep, Standing,
-        SwarmChange, User, Volume, routing::RoutingChange,
+        SwarmChange, User, Volume, alert::AlertChange, routing::RoutingChange,
     },
     spec::{NetworkSpec, ServiceSpec},
     time::Timestamp,
@@ -350,6 +351,13 @@ pub enum Command {
     },
     /// Changes the settings or certificates of routes.
     Routing(RoutingChange),
+    /// Changes alerts, their receivers or silences.
+    ChangeAlerts {
+        /// How.
+        change: AlertChange,
+        /// Now.
+        at: Timestamp,
+    },
     /// Says what locks the cluster's keys on the controllers' disks.
     LockKeys {
         /// The key for it, encrypted; `None`: nothing does.
@@ -415,13 +423,4 @@ pub enum Command {
         /// When the leader heard it.
         at: Timestamp,
     },
-}
-
-impl Command {
-    /// What kind of command it is, in one word, as the log has it.
-    #[must_use]
-    pub fn kind(&self) -> String {
-        let shown = format!("{self:?}");
-        shown.chars().take_while(char::is_ascii_alphanumeric).collect()
-    }
 }

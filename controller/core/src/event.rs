@@ -77,6 +77,8 @@ pub enum Event {
     VolumeChanged(String),
     /// The roots whose certificates count are others.
     RootChanged,
+    /// Alerts, their receivers or silences changed.
+    AlertsChanged,
     /// A user was made, or may do something else.
     UserChanged(UserId),
     /// A user was removed.

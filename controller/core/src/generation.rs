@@ -8,13 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     command::Command,
-    object::{Controller, INGRESS_OPTION, NodeDescription, StackStep},
+    object::{Controller, INGRESS_OPTION, NodeDescription, StackStep, alert::AlertChange},
     state::State,
 };
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 8;
+pub const GENERATION: u32 = 9;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +40,9 @@ impl Command {
         match self {
             Self::By { command, .. } => command.generation(),
             Self::LockKeys { .. } | Self::ReplaceRoot { .. } | Self::RetireRoot { .. } => 1,
+            // The leader asks `State::records_alerts` instead.
+            Self::ChangeAlerts { change: AlertChange::Update { .. } | AlertChange::Sent { .. }, .. } => 0,
+            Self::ChangeAlerts { .. } => 9,
             Self::ChangeVolume { .. } => 8,
             Self::SetFloatingAddresses { .. } => 7,
             Self::MoveTasks { .. } => 2,
@@ -125,6 +128,12 @@ impl State {
     #[must_use]
     pub fn records_cluster_volumes(&self) -> bool {
         self.controllers().all(|controller| !(1..8).contains(&controller.release.generation))
+    }
+
+    /// The same for alerts.
+    #[must_use]
+    pub fn records_alerts(&self) -> bool {
+        self.controllers().all(|controller| !(1..9).contains(&controller.release.generation))
     }
 
     /// A controller that does not know this generation, or has not said so yet.

@@ -19,6 +19,7 @@
 
 #![forbid(unsafe_code)]
 
+pub mod alerts;
 pub mod apply;
 pub mod assign;
 pub mod certificates;
@@ -27,12 +28,15 @@ pub mod cluster_volume;
 pub mod command;
 pub mod control;
 pub mod convergence;
+pub mod dashboard;
 pub mod event;
 pub mod explain;
 pub mod fabric;
 pub mod floating;
 pub mod forecast;
 pub mod generation;
+pub mod health;
+pub mod history;
 pub mod ids;
 pub mod images;
 pub mod object;
@@ -47,6 +51,7 @@ pub mod routes;
 pub mod schedule;
 pub mod spec;
 pub mod state;
+mod text;
 pub mod time;
 pub mod volume;
 

@@ -1,6 +1,7 @@
 //! The objects a cluster is made of, as they are stored. Each carries a version that grows with every write.
 
 pub mod acme;
+pub mod alert;
 mod audit;
 mod cluster;
 pub mod cluster_volume;

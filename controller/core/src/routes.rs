@@ -198,7 +198,8 @@ pub fn targets(state: &State, service: &Service, port: u16) -> Vec<SocketAddr> {
 /// The hosts that need a certificate, each with the source that wins among its routes.
 #[must_use]
 pub fn secure_hosts(state: &State) -> BTreeMap<&str, &Tls> {
-    let mut hosts: BTreeMap<&str, &Tls> = BTreeMap::new();
+    let mut hosts: BTreeMap<&str, &Tls> =
+        state.dashboards().into_keys().map(|host| (host, &Tls::Acme)).collect();
     for (_, route) in state.routes().filter(|(_, route)| route.tls != Tls::Off) {
         let tls = hosts.entry(&route.host).or_insert(&route.tls);
         *tls = (*tls).max(&route.tls);

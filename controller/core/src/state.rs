@@ -25,7 +25,7 @@ use crate::{
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
     object::{
         AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User,
-        Volume, cluster_volume::ClusterVolume, routing::Routing,
+        Volume, alert::Alerting, cluster_volume::ClusterVolume, routing::Routing,
     },
     time::Timestamp,
 };
@@ -41,6 +41,7 @@ pub struct State {
     pub(crate) time: Timestamp,
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) routing: Arc<Routing>,
+    pub(crate) alerting: Arc<Alerting>,
     pub(crate) tokens: Table<String, Token>,
     pub(crate) controllers: Table<u64, Controller>,
     /// The largest number that any controller ever had.

@@ -68,6 +68,7 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         stack: assignment.stack.clone().map(|StackRules { strict, waits_for_health, names }| {
             v1::StackRules { strict, waits_for_health, names }
         }),
+        revision: assignment.revision,
     }
 }
 

@@ -111,6 +111,7 @@ pub(crate) fn task(state: &State, task: &Task) -> v1::Task {
         addresses: network::addresses(&task.addresses),
         generic_resources: generic::to_wire(&task.generic),
         moves: task.moves,
+        restarts: task.restarts(),
     }
 }
 

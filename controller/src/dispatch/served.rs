@@ -43,6 +43,11 @@ pub(super) fn routes(ca: &Ca, state: &State, node: &NodeId) -> v1::Routing {
             route: Some(route.into()),
         });
     }
+    // A dashboard alone takes ports 80 and 443 only where ACME needs them.
+    if !message.routes.is_empty() || !state.routing().settings.acme_directory.is_empty() {
+        let redirects = state.dashboards().into_values().map(|url| Some(url.route().into()));
+        message.routes.extend(redirects.map(|route| v1::ServedRoute { route, ..v1::ServedRoute::default() }));
+    }
     message
 }
 

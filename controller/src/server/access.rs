@@ -48,8 +48,15 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
         }
         ("roadstead.v1.Failover" | "roadstead.v1.VolumeReports", _) => Some(Rule::Node),
         ("roadstead.v1.Raft" | "roadstead.v1.ControllerEntry", _) => Some(Rule::Controller),
+        ("roadstead.v1.UsageFeed" | "roadstead.v1.EventFeed" | "roadstead.v1.DashboardLogins", _) => {
+            Some(Rule::Controller)
+        }
         (
             "roadstead.v1.Control"
+            | "roadstead.v1.Alerts"
+            | "roadstead.v1.ClusterStatus"
+            | "roadstead.v1.Dashboard"
+            | "roadstead.v1.Usage"
             | "roadstead.v1.ClusterVolumes"
             | "roadstead.v1.Controllers"
             | "roadstead.v1.FloatingAddresses"
@@ -107,6 +114,8 @@ fn check(path: &str, peer: Option<&Peer>, state: &State, now: SystemTime) -> Res
     }
     match (rule, name.role) {
         (Rule::Node, Role::Node) | (Rule::Controller, Role::Controller) => Ok(None),
+        // A controller that was away copies the usage history that it missed.
+        (_, Role::Controller) if (service, method) == ("roadstead.v1.Usage", "GetUsageHistory") => Ok(None),
         (Rule::Person(role), Role::User) => {
             person(&name.id, role, service, method, state).map(|()| Some(Caller::new(&name.id)))
         }

@@ -36,12 +36,16 @@ enum Needs {
     Newest,
     /// The leader.
     Leader,
+    /// The leader; without one, this controller says what it knows.
+    LeaderIfAny,
 }
 
 fn needs(path: &str) -> Needs {
     let (service, method) = path.trim_start_matches('/').split_once('/').unwrap_or_default();
     match service.strip_prefix("roadstead.v1.").unwrap_or_default() {
-        "Raft" => Needs::Nobody,
+        "Raft" | "UsageFeed" | "EventFeed" | "DashboardLogins" => Needs::Nobody,
+        "ClusterStatus" if matches!(method, "GetCaller" | "WatchChanges") => Needs::Nobody,
+        "ClusterStatus" | "Usage" => Needs::LeaderIfAny,
         "ControllerEntry" if matches!(method, "GetKeys" | "GetPosition") => Needs::Nobody,
         service if super::forward::is_of_a_node(&format!("roadstead.v1.{service}")) => Needs::Nobody,
         "Dispatch" | "Membership" | "Identity" | "ControllerEntry" => Needs::Leader,
@@ -87,7 +91,7 @@ where
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let needs = needs(request.uri().path());
-        let stale = needs == Needs::Newest && request.headers().contains_key(STALE);
+        let stale = needs != Needs::Leader && request.headers().contains_key(STALE);
         if needs == Needs::Nobody || stale {
             return Box::pin(self.inner.call(request));
         }
@@ -101,6 +105,7 @@ where
                 Ok(Some(leader)) => {
                     Ok(pass_on(&context, &leader, request).await.unwrap_or_else(Status::into_http))
                 }
+                Err(ApiError::NoLeader) if needs == Needs::LeaderIfAny => inner.call(request).await,
                 Err(error) => Ok(Status::from(error).into_http()),
             }
         })

@@ -41,6 +41,8 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
             "roadstead.v1.VolumeData",
             "PlanVolumeMove" | "CreateSnapshot" | "CreateBackup" | "VerifyBackups",
         ) => UserRole::Operator,
+        ("roadstead.v1.Alerts", "CreateSilence" | "RemoveSilence" | "TestReceivers") => UserRole::Operator,
+        ("roadstead.v1.Dashboard", "CreateLoginLink") => UserRole::Viewer,
         // The history of builds has their arguments and logs.
         ("moby.buildkit.v1.Control", _) => UserRole::Admin,
         _ if looks => UserRole::Viewer,

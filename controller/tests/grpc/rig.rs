@@ -66,6 +66,9 @@ impl Rig {
             pools: pools.clone(),
             own: Own::alone(),
             acme_dns_hook: None,
+            history_dir: dir.path().join("history"),
+            metrics: None,
+            dashboard: None,
         };
         let (stop, stopped) = oneshot::channel::<()>();
         let server = tokio::spawn(async move {

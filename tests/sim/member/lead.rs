@@ -25,6 +25,7 @@ impl World {
     pub(crate) fn lead(&mut self, member: usize, leading: bool) -> Result<(), Broken> {
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
         process.reports.clear();
+        process.alert_timers = Default::default();
         process.leads_since = self.now;
         let term = process.standing.term;
         if leading {

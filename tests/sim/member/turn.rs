@@ -3,7 +3,7 @@
 use controller::consensus::{
     Consensus, LogStore as _, OpenError, RaftInput, RaftOutput, RaftSettings, Snapshot, decode_command,
 };
-use controller_core::{Clock, Control, Event as Change, Ids, State, apply};
+use controller_core::{Clock, Control, Event as Change, Ids, State, history};
 
 use super::group::LOOK;
 use super::{Coming, Process, Purpose, Reader};
@@ -49,6 +49,7 @@ impl World {
             state,
             standing: Default::default(),
             control: Control::new(),
+            alert_timers: Default::default(),
             ids: Ids::new(seed),
             clock: Clock::default(),
             began: self.now,
@@ -177,10 +178,13 @@ impl World {
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
         let command = (!bytes.is_empty()).then(|| decode_command(bytes)).transpose();
         let command = command.map_err(|error| Broken::new("what is committed can be read", error))?;
-        let events = command.as_ref().map(|command| apply(&mut process.state, command)).unwrap_or_default();
+        let mut records = Vec::new();
+        let apply = |command| history::apply(&mut process.state, command, &mut records);
+        let events = command.as_ref().map(apply).unwrap_or_default();
         process.applied = index;
         process.since_snapshot += 1;
         self.judge.applied(member, index, term, bytes, command.as_ref(), &process.state)?;
+        self.judge.messages.record(index, &records)?;
         let purpose = id.and_then(|id| process.proposals.remove(&id)).map(|(purpose, _)| purpose);
         if let Some(purpose) = purpose {
             let refused = matches!(events.first(), Some(Change::Refused(_)));
@@ -193,7 +197,7 @@ impl World {
     /// Passes on what became of a proposal.
     fn answered(&mut self, member: usize, purpose: &Purpose, answer: Answer) {
         match *purpose {
-            Purpose::Decision | Purpose::Members | Purpose::Step => {}
+            Purpose::Decision | Purpose::Members | Purpose::Step | Purpose::Alerts => {}
             Purpose::Admit { machine, arrival } => {
                 if matches!(answer, Answer::Done { refused: false, .. }) {
                     self.admitted(member, machine, arrival);

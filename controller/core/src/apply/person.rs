@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::{
     command::{Command, VolumeChange},
     event::Event,
-    object::{ADMIN, AuditEntry, StackState, StackStep, User},
+    object::{ADMIN, AuditEntry, StackState, StackStep, User, alert::AlertChange},
     refusal::Refusal,
     state::State,
     time::Timestamp,
@@ -138,6 +138,7 @@ fn deed(state: &State, command: &Command) -> Deed {
             let names: Vec<String> = super::cluster_volume::names(state, change).into_iter().collect();
             plain(volume_action(change), format!("volume {}", names.join(", ")))
         }
+        Command::ChangeAlerts { change, .. } => alert_deed(change),
         Command::LockKeys { unlock_key } => {
             let action = if unlock_key.is_some() { "lock" } else { "unlock" };
             plain(action, "keys of the controllers".to_owned())
@@ -145,6 +146,20 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::ReplaceRoot { .. } => plain("replace", "root certificate".to_owned()),
         // The name that the log gives it says what it is.
         other => plain("change", other.kind()),
+    }
+}
+
+fn alert_deed(change: &AlertChange) -> Deed {
+    let deed = |action, object: String| Deed { action, object, service: None };
+    let or_all = |text: &str| if text.is_empty() { "*".to_owned() } else { text.to_owned() };
+    match change {
+        AlertChange::SetReceiver(receiver) => deed("set", format!("receiver {}", receiver.name)),
+        AlertChange::RemoveReceiver(name) => deed("remove", format!("receiver {name}")),
+        AlertChange::Silence(silence) => {
+            deed("silence", format!("alert {} of {}", or_all(&silence.check), or_all(&silence.object)))
+        }
+        AlertChange::Unsilence(id) => deed("remove", format!("silence {id}")),
+        _ => deed("change", "settings of alerts".to_owned()),
     }
 }
 

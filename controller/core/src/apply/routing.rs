@@ -29,6 +29,10 @@ pub(super) fn admit(state: &State, id: ServiceId, spec: &ServiceSpec) -> Result<
         if let Some((kind, name)) = files.find(|(kind, name)| state.file_by_name(*kind, name).is_none()) {
             return Err(Refusal::NotFound { object: format!("{kind} {name}") });
         }
+        if state.dashboards().contains_key(route.host.as_str()) {
+            let rule = format!("{} is the host name of the dashboard; choose another", route.host);
+            return Err(Refusal::Invalid(SpecError { field: "routes".to_owned(), rule }));
+        }
         let holder = state.routes().find(|(service, other)| service.id != id && other.excludes(route));
         if let Some((service, _)) = holder {
             return Err(Refusal::RouteTaken { address: route.address(), service: service.spec.name.clone() });
@@ -71,6 +75,14 @@ pub(super) fn change(state: &mut State, change: &RoutingChange) -> Result<Vec<Ev
                 host.must_renew = true;
                 host.failure = None;
             }
+        }
+        RoutingChange::Dashboard { controller, url: None } => _ = routing.dashboards.remove(&controller),
+        RoutingChange::Dashboard { controller, url: Some(url) } => {
+            if let Some((service, _)) = state.routes().find(|(_, route)| route.host == url.host) {
+                let by = vec![format!("the routes of service {}", service.spec.name)];
+                return Err(Refusal::InUse { object: format!("host name {}", url.host), by });
+            }
+            routing.dashboards.insert(controller, url);
         }
         RoutingChange::Edits { edits, at } => {
             edits.into_iter().for_each(|one| edit(&mut routing, one));

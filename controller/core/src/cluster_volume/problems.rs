@@ -11,6 +11,16 @@ const BACKUP_GRACE: Duration = Duration::from_secs(10);
 /// One line for each problem.
 #[must_use]
 pub fn problems(state: &State, groups: &Groups<'_>, volume: &ClusterVolume, now: Timestamp) -> Vec<String> {
+    of_copies(state, groups, volume, now).into_iter().chain(of_backup(volume, now)).collect()
+}
+
+/// The problems of its live data, copies and moves.
+pub(crate) fn of_copies(
+    state: &State,
+    groups: &Groups<'_>,
+    volume: &ClusterVolume,
+    now: Timestamp,
+) -> Vec<String> {
     let mut problems = Vec::new();
     let name_of = |id: &NodeId| state.node(id).map_or("?", |node| &node.name);
     let place = &volume.holder_name;
@@ -53,13 +63,15 @@ pub fn problems(state: &State, groups: &Groups<'_>, volume: &ClusterVolume, now:
     if let Some(failure) = volume.move_failure.as_ref().filter(|failure| failure.is_drain) {
         problems.push(format!("move to {} failed: {}", name_of(&failure.to), failure.reason));
     }
-    if let Some(backup) = &volume.options.backup {
-        let last = volume.last_backup.as_ref().map_or(Timestamp(volume.id), |last| last.at);
-        if !volume.backup_error.is_empty() {
-            problems.push(format!("backup failed: {}", volume.backup_error));
-        } else if now.since(last) > 2 * backup.every + BACKUP_GRACE {
-            problems.push("backup is overdue".to_owned());
-        }
-    }
     problems
+}
+
+/// Why it has no recent backup, if it should have one.
+pub(crate) fn of_backup(volume: &ClusterVolume, now: Timestamp) -> Option<String> {
+    let backup = volume.options.backup.as_ref()?;
+    if !volume.backup_error.is_empty() {
+        return Some(format!("backup failed: {}", volume.backup_error));
+    }
+    let last = volume.last_backup.as_ref().map_or(Timestamp(volume.id), |last| last.at);
+    (now.since(last) > 2 * backup.every + BACKUP_GRACE).then(|| "backup is overdue".to_owned())
 }

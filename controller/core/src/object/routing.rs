@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    dashboard::DashboardUrl,
     object::{
         Sealed,
         acme::{Directory, Edit},
@@ -27,6 +28,9 @@ pub struct Routing {
     pub directories: Vec<Arc<Directory>>,
     /// By host name.
     pub hosts: BTreeMap<String, Arc<HostCertificate>>,
+    /// By the number of the controller that serves it.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub dashboards: BTreeMap<u64, DashboardUrl>,
 }
 
 impl Routing {
@@ -255,6 +259,13 @@ pub enum RoutingChange {
     Forget(String),
     /// Asks for new certificates for these hosts now.
     Renew(Vec<String>),
+    /// Says where a controller serves the dashboard. Refused while a service has a route for that host.
+    Dashboard {
+        /// Its number.
+        controller: u64,
+        /// `None`: nowhere.
+        url: Option<DashboardUrl>,
+    },
     /// Makes these edits, then drops the orders and charges that have ended.
     Edits {
         /// The edits.
@@ -271,6 +282,7 @@ impl RoutingChange {
         match self {
             Self::Settings(new) if new.acme_binding.is_some() || new.acme_rate_limits.is_some() => 7,
             Self::Renew(_) | Self::Edits { .. } => 7,
+            Self::Dashboard { .. } => DashboardUrl::GENERATION,
             _ => 5,
         }
     }

@@ -53,6 +53,11 @@ pub struct StackRevision {
     pub content: Arc<StackContent>,
 }
 
+impl StackRevision {
+    /// How the message of one that a user has cancelled begins.
+    pub const CANCELLED_BY: &str = "cancelled by";
+}
+
 /// How far a revision is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

@@ -16,6 +16,9 @@ use crate::{
     time::Timestamp,
 };
 
+/// The error with which agents of all versions report an OOM kill.
+const OUT_OF_MEMORY: &str = "killed: it used more memory than its limit";
+
 /// Where a task is in its life, as its agent last said. The gaps leave room for states to come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
@@ -251,6 +254,33 @@ pub struct Task {
 }
 
 impl Task {
+    /// `web.1`.
+    #[must_use]
+    pub fn name(&self) -> String {
+        format!("{}.{}", self.spec.service_name, self.slot)
+    }
+
+    /// How many tasks of its slot and revision ended by themselves before it. A restart policy's window resets the count.
+    #[must_use]
+    pub fn restarts(&self) -> u32 {
+        self.attempts.count.max(self.failures)
+    }
+
+    /// Why it ended by itself.
+    #[must_use]
+    pub fn exit_reason(&self) -> String {
+        match self.exit_code {
+            Some(code) if self.error.is_empty() => format!("exited with code {code}"),
+            _ => self.error.clone(),
+        }
+    }
+
+    /// Whether the kernel killed it for its memory.
+    #[must_use]
+    pub fn ran_out_of_memory(&self) -> bool {
+        self.error.starts_with(OUT_OF_MEMORY)
+    }
+
     /// Whether it is to run (now or when its turn comes) and has not ended.
     #[must_use]
     pub fn is_wanted(&self) -> bool {

@@ -1,13 +1,13 @@
 //! Turns tasks into history, and forgets them: those that were to be removed and have stopped, those that never
-//! got anywhere, and history beyond the last few of each slot.
+//! got anywhere, and history beyond the last few of each slot. The first crash of a series stays among those few.
 
 use std::sync::Arc;
 
 use crate::{
     command::Change,
     ids::Ids,
-    object::{Desired, Task},
-    reconcile::{Outcome, View},
+    object::{Desired, Task, TaskState},
+    reconcile::{Outcome, View, restart},
     time::Timestamp,
 };
 
@@ -38,7 +38,18 @@ pub fn plan(view: &View, _now: Timestamp, _ids: &mut Ids) -> Outcome {
         // The newest last, as `Slot::newest` orders them: it paces the restarts and is always kept.
         finished.sort_by_key(|task| task.made_in);
         let surplus = finished.len().saturating_sub(limit);
+        if let Some(first) = first_crash(&finished).filter(|first| *first < surplus && limit > 1) {
+            finished.remove(first);
+        }
         outcome.changes.extend(finished[..surplus].iter().map(|task| Change::Forget { task: task.id }));
     }
     outcome
+}
+
+/// Where the newest series of crashes began. That task has the cause; the later ones often only fail on what it left.
+fn first_crash(finished: &[&Arc<Task>]) -> Option<usize> {
+    let revision = finished.last()?.spec_version;
+    finished.iter().rposition(|task| {
+        task.spec_version == revision && task.state == TaskState::Failed && restart::failures(task) == 1
+    })
 }

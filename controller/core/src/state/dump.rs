@@ -9,7 +9,7 @@ use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{
         AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task,
-        TaskSpec, Token, User, Volume, cluster_volume::ClusterVolume, routing::Routing,
+        TaskSpec, Token, User, Volume, alert::Alerting, cluster_volume::ClusterVolume, routing::Routing,
     },
     state::{Index, State},
 };
@@ -44,6 +44,8 @@ pub(super) struct Dump {
     cluster: Option<Arc<Cluster>>,
     #[serde(skip_serializing_if = "is_unused")]
     routing: Arc<Routing>,
+    #[serde(skip_serializing_if = "is_unused")]
+    alerting: Arc<Alerting>,
     tokens: Vec<Arc<Token>>,
     controllers: Vec<Arc<Controller>>,
     last_controller: u64,
@@ -66,8 +68,8 @@ pub(super) struct Dump {
     audit: Vec<Arc<AuditEntry>>,
 }
 
-fn is_unused(routing: &Routing) -> bool {
-    *routing == Routing::default()
+fn is_unused<T: Default + PartialEq>(part: &T) -> bool {
+    *part == T::default()
 }
 
 impl From<State> for Dump {
@@ -83,6 +85,7 @@ impl From<State> for Dump {
             plan_seal: state.plan_seal,
             cluster: state.cluster,
             routing: state.routing,
+            alerting: state.alerting,
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
             last_controller: state.last_controller,
@@ -112,6 +115,7 @@ impl TryFrom<Dump> for State {
             plan_seal: dump.plan_seal,
             cluster: dump.cluster,
             routing: dump.routing,
+            alerting: dump.alerting,
             last_controller: dump.last_controller,
             slot_nodes: dump.slot_nodes.into_iter().collect(),
             index: Index::read(dump.version),

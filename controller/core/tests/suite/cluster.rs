@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 use controller_core::{
     Change, Command, ContainerSpec, Control, Event, INGRESS, Ids, ImageSource, Input, NetworkId, NetworkSpec,
     Node, NodeDescription, NodeId, Refusal, Resources, Role, Service, ServiceSpec, State, Subnet, TaskStatus,
-    Timestamp, Units, apply,
+    Timestamp, Units, history,
 };
 
 use crate::agent::{Agent, Behaviour};
@@ -26,6 +26,8 @@ pub(crate) struct Cluster {
     pub(crate) images: BTreeMap<String, Behaviour>,
     /// Everything that was proposed by Control, in order.
     pub(crate) log: Vec<Command>,
+    /// The cluster's events so far.
+    pub(crate) records: Vec<history::Record>,
     /// Whether proposals get lost instead of being applied.
     pub(crate) deaf: bool,
     /// Whether Control is told what was applied.
@@ -58,6 +60,7 @@ impl Cluster {
             agents: BTreeMap::new(),
             images: BTreeMap::new(),
             log: Vec::new(),
+            records: Vec::new(),
             deaf: false,
             told: true,
         };
@@ -102,7 +105,7 @@ impl Cluster {
         // Every command goes through its stored form, as it would through the log.
         let stored = serde_json::to_string(command).expect("commands can be stored");
         let command = serde_json::from_str(&stored).expect("stored commands can be read");
-        let events = apply(&mut self.state, &command);
+        let events = history::apply(&mut self.state, &command, &mut self.records);
         assert_eq!(self.state.check(), [], "after {command:?}");
         events
     }

@@ -8,6 +8,7 @@ mod controllers;
 mod convergence;
 mod fabric;
 mod files;
+mod health;
 mod images;
 mod lifecycle;
 mod managers;

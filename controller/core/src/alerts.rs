@@ -1,0 +1,79 @@
+//! Decides when a finding has lasted long enough to fire, and has been gone long enough to resolve.
+//!
+//! Only these two decisions are written to the log. The timers live in the leader's memory: a new leader starts them
+//! again, which delays a message and never repeats one.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use crate::{
+    command::Command,
+    object::alert::{AlertChange, Alerting, Finding, Severity},
+    state::State,
+    time::Timestamp,
+};
+
+/// More findings than this wait until others have resolved.
+pub(crate) const MAX_FIRING: usize = 1000;
+
+impl State {
+    /// Alerts, receivers and silences.
+    #[must_use]
+    pub fn alerting(&self) -> &Alerting {
+        &self.alerting
+    }
+}
+
+/// For each finding's key, since when the findings and the alerts disagree about it.
+#[derive(Debug, Default)]
+pub struct Timers {
+    appeared: BTreeMap<String, Duration>,
+    vanished: BTreeMap<String, Duration>,
+}
+
+impl Timers {
+    /// What to propose, given the current findings. `uptime` is by a clock that cannot be set.
+    pub fn step(
+        &mut self,
+        state: &State,
+        findings: &[Finding],
+        uptime: Duration,
+        now: Timestamp,
+    ) -> Option<Command> {
+        let alerting = state.alerting();
+        let firing: BTreeMap<_, _> = alerting.firing().map(|alert| (alert.finding.key(), alert)).collect();
+        let previous = std::mem::take(self);
+        let mut present = BTreeSet::new();
+        let mut fired = Vec::new();
+        for finding in findings.iter().filter(|finding| finding.severity > Severity::Info) {
+            let key = finding.key();
+            let is_news = match firing.get(&key) {
+                Some(alert) => finding.severity > alert.finding.severity,
+                None => firing.len() + fired.len() < MAX_FIRING,
+            };
+            if present.insert(key.clone()) && is_news && !finding.is_symptom {
+                let since = previous.appeared.get(&key).copied().unwrap_or(uptime);
+                let lasted = uptime.saturating_sub(since);
+                if lasted >= alerting.delay() {
+                    fired.push(Finding {
+                        since: finding.since.or(Some(now.minus(lasted))),
+                        ..finding.clone()
+                    });
+                }
+                self.appeared.insert(key, since);
+            }
+        }
+        let mut resolved = Vec::new();
+        for (key, alert) in firing.into_iter().filter(|(key, _)| !present.contains(key)) {
+            let since = previous.vanished.get(&key).copied().unwrap_or(uptime);
+            if uptime.saturating_sub(since) >= alerting.delay() {
+                resolved.push(alert.id);
+            }
+            self.vanished.insert(key, since);
+        }
+        let is_due = !(fired.is_empty() && resolved.is_empty()) && state.records_alerts();
+        is_due.then(|| Command::ChangeAlerts { change: AlertChange::Update { fired, resolved }, at: now })
+    }
+}

@@ -1,0 +1,86 @@
+//! Findings about nodes and controllers.
+
+use super::{Report, critical_if, warning};
+use crate::{
+    object::{
+        Availability, DISK_FULL, Node, NodeStatus,
+        alert::{Finding, Severity},
+    },
+    text,
+};
+
+const DISK_WARNING_PERCENT: u8 = 85;
+const DISK_CRITICAL_PERCENT: u8 = 95;
+
+pub(super) fn check(report: &mut Report<'_>) {
+    let state = report.state;
+    if report.observed.is_leaderless {
+        report.add(Finding {
+            severity: Severity::Critical,
+            summary: "the controllers have no leader: tasks keep running, but nothing is changed or healed"
+                .to_owned(),
+            command: "ctl controller ls --stale".to_owned(),
+            ..warning("no-leader", "cluster", "")
+        });
+    }
+    for node in state.nodes() {
+        match node.status {
+            NodeStatus::Down => add_down(report, node),
+            NodeStatus::Ready => check_disk(report, node),
+            NodeStatus::Unknown => {}
+        }
+    }
+    for controller in
+        report.observed.unreachable_controllers.iter().filter_map(|number| state.controller(*number))
+    {
+        report.add(Finding {
+            summary: format!(
+                "controller {} at {} does not answer the leader",
+                controller.name, controller.address
+            ),
+            command: "ctl controller ls".to_owned(),
+            is_symptom: state.nodes().any(|node| node.status == NodeStatus::Down && node.hosts(controller)),
+            ..warning("controller-down", "controller", &controller.name)
+        });
+    }
+}
+
+fn add_down(report: &mut Report<'_>, node: &Node) {
+    let name = &node.name;
+    let stranded = report.stranded.get(&node.id);
+    let mut summary = format!("node {name} is down: {}", node.status_message);
+    if let Some(services) = stranded {
+        summary += &format!("; replicas of {} wait for it", text::list(services.iter().copied()));
+    }
+    let has_data = report.state.cluster_volumes().any(|volume| {
+        volume.holder == Some(node.id) || volume.copies.get(&node.id).is_some_and(|copy| copy.is_wanted)
+    });
+    let severity = match node.availability {
+        Availability::Drain if stranded.is_none() && (node.is_manager || has_data) => Severity::Warning,
+        Availability::Drain if stranded.is_none() => Severity::Info,
+        _ => Severity::Critical,
+    };
+    report.add(Finding {
+        severity,
+        summary,
+        command: format!("ctl node ps {name}"),
+        since: Some(node.status_since),
+        ..warning("node-down", "node", name)
+    });
+}
+
+fn check_disk(report: &mut Report<'_>, node: &Node) {
+    let name = &node.name;
+    let percent = node.description.disk_percent;
+    let summary = match percent {
+        ..DISK_WARNING_PERCENT => return,
+        DISK_FULL => format!("the disk of node {name} is full: it gets no more tasks"),
+        _ => format!("the disk of node {name} is {percent} % full"),
+    };
+    report.add(Finding {
+        severity: critical_if(percent >= DISK_CRITICAL_PERCENT),
+        summary,
+        command: format!("ctl system df --node {name}"),
+        ..warning("disk", "node", name)
+    });
+}

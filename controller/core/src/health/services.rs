@@ -1,0 +1,264 @@
+//! Findings about services, jobs and their deploys.
+
+use std::time::Duration;
+
+use super::{Report, critical_if, warning};
+use crate::{
+    object::{Desired, Service, StackRevision, StackState, Task, TaskState, UpdateState, alert::Finding},
+    one_off,
+    reconcile::{View, restart},
+    state::State,
+    time::Timestamp,
+};
+
+/// So many crashes of one replica, in a row or within [`CRASH_WINDOW`], are a crash loop.
+const CRASH_LOOP: u32 = 3;
+const CRASH_WINDOW: Duration = Duration::from_secs(3600);
+
+/// The replicas that a service should have. Those that have done their work and are not restarted do not count.
+#[derive(Debug)]
+pub struct Replicas<'a> {
+    slots: Vec<Slot<'a>>,
+}
+
+/// The tasks of one replica.
+#[derive(Debug)]
+struct Slot<'a> {
+    /// The newest first.
+    tasks: Vec<&'a Task>,
+    running: Option<&'a Task>,
+}
+
+impl<'a> Replicas<'a> {
+    /// Those of one service.
+    #[must_use]
+    pub fn of(state: &'a State, service: &Service) -> Self {
+        let slot = |number: u32| {
+            let mut tasks: Vec<&Task> = state.tasks_in_slot(&service.id, number).map(AsRef::as_ref).collect();
+            tasks.sort_by_key(|task| std::cmp::Reverse(task.made_in));
+            let is_done =
+                |task: &&Task| task.state == TaskState::Complete && restart::due(service, task).is_none();
+            let running = tasks.iter().copied().find(|task| task.takes_connections() && !state.is_lost(task));
+            (!tasks.first().is_some_and(is_done)).then_some(Slot { tasks, running })
+        };
+        Self { slots: View::of(state, &service.id).slot_numbers().filter_map(slot).collect() }
+    }
+
+    /// How many there should be.
+    #[must_use]
+    pub fn wanted(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// How many run.
+    #[must_use]
+    pub fn running(&self) -> usize {
+        self.slots.iter().filter(|slot| slot.running.is_some()).count()
+    }
+}
+
+impl<'a> Slot<'a> {
+    /// Tasks of the current revision that started and ended by themselves, the newest first.
+    fn crashes(&self, service: &Service) -> impl Iterator<Item = &'a Task> {
+        let revision = service.spec_version;
+        let current = self.tasks.iter().copied().filter(move |task| task.spec_version == revision);
+        // A worker that exits with 0 after a while, to be restarted, has not crashed.
+        current.filter(|task| {
+            task.state == TaskState::Failed
+                || task.state == TaskState::Complete && run_time(task) < restart::STABLE
+        })
+    }
+
+    /// The last crash of a loop. The loop is over once a task has run twice as long as that one.
+    fn crash_loop(&self, service: &Service, now: Timestamp) -> Option<&'a Task> {
+        let last = self.crashes(service).next()?;
+        let recent = self.crashes(service).filter(|task| last.since.since(task.since) < CRASH_WINDOW);
+        let is_repeated = restart::failures(last) >= CRASH_LOOP || recent.count() >= CRASH_LOOP as usize;
+        let proof = run_time(last).saturating_mul(2).max(restart::STABLE);
+        let has_held = |task: &&Task| {
+            let until = if task.state.is_finished() { task.since } else { now };
+            task.made_in > last.made_in && task.running_since.is_some_and(|since| until.since(since) >= proof)
+        };
+        (is_repeated && !self.tasks.iter().any(has_held)).then_some(last)
+    }
+
+    /// Why it has no running task.
+    fn obstacle(&self, state: &State) -> String {
+        match self.tasks.as_slice() {
+            [] => "its task has not been created yet".to_owned(),
+            [task, ..] if task.state.ended_by_itself() => task.exit_reason(),
+            [task, ..] if state.is_lost(task) => "its node is down".to_owned(),
+            [task, ..] if task.is_unplaced() && !task.message.is_empty() => task.message.clone(),
+            [_, before, ..] if before.state.ended_by_itself() => before.exit_reason(),
+            [task, ..] if task.desired > Desired::Running => "its task is being replaced".to_owned(),
+            [task, ..] if !task.message.is_empty() => task.message.clone(),
+            [task, ..] => format!("its task is {}", task.state),
+        }
+    }
+
+    /// The task that was on a node when that went down, if no other has got a node since.
+    fn stranded(&self, state: &State) -> Option<&'a Task> {
+        let placed = self.tasks.iter().copied().find(|task| task.node.is_some());
+        placed.filter(|task| state.is_lost(task))
+    }
+}
+
+fn run_time(finished: &Task) -> Duration {
+    finished.running_since.map_or(Duration::ZERO, |since| finished.since.since(since))
+}
+
+pub(super) fn check(report: &mut Report<'_>) {
+    let state = report.state;
+    check_stacks(report);
+    for service in state.services().filter(|service| !one_off::is_one_off(&service.spec.container)) {
+        let replicas = Replicas::of(state, service);
+        if service.spec.mode.is_job() {
+            check_job(report, service, &replicas);
+            continue;
+        }
+        check_update(report, service);
+        match replicas.slots.iter().find_map(|slot| slot.crash_loop(service, report.now)) {
+            Some(last) => add_crash_loop(report, service, &replicas, last),
+            None => {
+                check_memory(report, service, &replicas);
+                check_replicas(report, service, &replicas);
+            }
+        }
+    }
+}
+
+fn add_crash_loop(report: &mut Report<'_>, service: &Service, replicas: &Replicas<'_>, last: &Task) {
+    let name = &service.spec.name;
+    let is_failing =
+        |slot: &Slot<'_>| slot.running.is_none() || slot.crash_loop(service, report.now).is_some();
+    let kind = match last.ran_out_of_memory() {
+        true => out_of_memory(service),
+        false => Finding {
+            command: format!("ctl service logs --tail 20 {name}"),
+            ..warning("crash-loop", "service", name)
+        },
+    };
+    let crashes = last.restarts().saturating_add(1);
+    report.add(Finding {
+        severity: critical_if(replicas.slots.iter().all(is_failing)),
+        summary: format!("service {name} keeps crashing ({crashes} times): {}", last.exit_reason()),
+        ..kind
+    });
+}
+
+fn out_of_memory(service: &Service) -> Finding {
+    let name = &service.spec.name;
+    let command = match service.spec.container.limits.memory_bytes.div_ceil(1 << 20) {
+        0 => format!("ctl stats {name}"),
+        mebibytes => format!("ctl service update --limit-memory {}m {name}", 2 * mebibytes),
+    };
+    Finding { command, ..warning("out-of-memory", "service", name) }
+}
+
+fn check_memory(report: &mut Report<'_>, service: &Service, replicas: &Replicas<'_>) {
+    let crashes = replicas.slots.iter().flat_map(|slot| slot.crashes(service));
+    if let Some(task) = crashes.filter(|task| task.ran_out_of_memory()).max_by_key(|task| task.since) {
+        let summary = format!("task {} ran out of memory and was killed", task.name());
+        report.add_incident(Finding { summary, ..out_of_memory(service) }, task.since);
+    }
+}
+
+fn check_replicas<'a>(report: &mut Report<'a>, service: &'a Service, replicas: &Replicas<'_>) {
+    let state = report.state;
+    let name = &service.spec.name;
+    let missing: Vec<&Slot<'_>> = replicas.slots.iter().filter(|slot| slot.running.is_none()).collect();
+    let Some(first) = missing.first() else { return };
+    let running = replicas.running();
+    let replaced_at_once = service.policy().parallelism.max(1) as usize;
+    if service.update.state.is_active() && running > 0 && missing.len() <= replaced_at_once {
+        return;
+    }
+    for node in missing.iter().filter_map(|slot| slot.stranded(state)?.node) {
+        report.stranded.entry(node).or_default().insert(name);
+    }
+    let wanted = replicas.wanted();
+    report.add(Finding {
+        severity: critical_if(running == 0),
+        summary: format!("service {name} runs {running} of {wanted} replicas: {}", first.obstacle(state)),
+        command: format!("ctl service explain {name}"),
+        is_symptom: missing.iter().all(|slot| slot.stranded(state).is_some()),
+        ..warning("replicas", "service", name)
+    });
+}
+
+/// A job has failed until a later run succeeds.
+fn check_job(report: &mut Report<'_>, service: &Service, replicas: &Replicas<'_>) {
+    let name = &service.spec.name;
+    let slots = || replicas.slots.iter();
+    let mut outcomes = slots().filter_map(|slot| slot.tasks.iter().find(|task| task.state.ended_by_itself()));
+    let mut newest = slots().filter_map(|slot| slot.tasks.first());
+    if let Some(task) = outcomes.find(|task| task.state != TaskState::Complete) {
+        report.add(Finding {
+            summary: format!("job {name} failed: {}", task.exit_reason()),
+            command: format!("ctl service logs --tail 20 {name}"),
+            since: Some(task.since),
+            ..warning("job-failed", "service", name)
+        });
+    } else if let Some(task) = newest.find(|task| task.is_unplaced() && !task.message.is_empty()) {
+        report.add(Finding {
+            summary: format!("job {name} cannot start: {}", task.message),
+            command: format!("ctl service explain {name}"),
+            since: Some(task.created_at),
+            ..warning("job-failed", "service", name)
+        });
+    }
+}
+
+fn check_update(report: &mut Report<'_>, service: &Service) {
+    let name = &service.spec.name;
+    let update = &service.update;
+    let stack = report.state.stack_of(&service.spec.container);
+    let is_of_stack = |finding: &Finding| {
+        finding.object_type == "stack" && stack.is_some_and(|stack| stack.name == finding.object)
+    };
+    let failed = service.history.last().filter(|revision| revision.failed);
+    match (update.state, failed) {
+        (UpdateState::Paused, _) => report.add(Finding {
+            summary: format!("the update of service {name} failed and is paused: {}", update.message),
+            command: format!("ctl service rollback {name}"),
+            since: update.completed_at,
+            ..warning("deploy-failed", "service", name)
+        }),
+        // A rollback that a user asks for makes a new revision; an automatic one returns to the old number.
+        (UpdateState::RollingBack | UpdateState::RolledBack, Some(failed))
+            if failed.spec_version > service.spec_version && !report.findings.iter().any(is_of_stack) =>
+        {
+            let finding = Finding {
+                summary: format!(
+                    "the update of service {name} failed and was rolled back: {}",
+                    update.message
+                ),
+                command: format!("ctl service logs --revision {} {name}", failed.spec_version),
+                ..warning("deploy-failed", "service", name)
+            };
+            report.add_incident(finding, update.started_at);
+        }
+        _ => {}
+    }
+}
+
+fn check_stacks(report: &mut Report<'_>) {
+    for stack in report.state.stacks() {
+        let Some(last) = stack.revisions.last() else { continue };
+        let name = &stack.name;
+        let finding = |outcome: &str| Finding {
+            summary: format!("the deploy of stack {name} {outcome}: {}", last.message),
+            command: format!("ctl stack revisions {name}"),
+            since: Some(last.started_at),
+            ..warning("deploy-failed", "stack", name)
+        };
+        match last.state {
+            StackState::Failed => report.add(finding("failed")),
+            _ if last.message.starts_with(StackRevision::CANCELLED_BY) => {}
+            StackState::RollingBack | StackState::RolledBack => {
+                report.add_incident(finding("was rolled back"), last.started_at);
+            }
+            StackState::Deploying | StackState::Deployed | StackState::Removing => {}
+        }
+    }
+}

@@ -1,0 +1,161 @@
+//! The events of volumes, certificates, alerts, networks, secrets, configs, users and the cluster's settings.
+
+use std::sync::Arc;
+
+use super::{Before, Record};
+use crate::{
+    command::Command,
+    event::Event,
+    object::{
+        alert::{AlertChange, Alerting, Finding},
+        cluster_volume::ClusterVolume,
+        routing::{Routing, RoutingChange},
+    },
+    spec::FileKind,
+    state::State,
+};
+
+pub(super) fn records(before: &Before, state: &State, command: &Command, changes: &[Event]) -> Vec<Record> {
+    let mut records: Vec<Record> = changes.iter().filter_map(|change| plain(before, state, change)).collect();
+    // One change can move a whole group of volumes, and names only one of them.
+    if changes.iter().any(|change| matches!(change, Event::VolumeChanged(_))) {
+        for old in before.volumes.values().filter(|old| old.holder.is_some()) {
+            match state.cluster_volume(&old.name) {
+                Some(new) if Arc::ptr_eq(old, new) => {}
+                Some(new) => records.extend(volume_change(state, old, new)),
+                None => records.push(volume(old, "remove", "was removed")),
+            }
+        }
+        let existed = |name: &String| before.volumes.get(name).is_some_and(|old| old.holder.is_some());
+        let created = state.cluster_volumes().filter(|new| !existed(&new.name));
+        records.extend(
+            created.map(|new| volume(new, "create", &format!("was created on node {}", new.holder_name))),
+        );
+    }
+    match command {
+        Command::Routing(_) => records.extend(certificates(&before.routing, &state.routing)),
+        Command::ChangeAlerts { change, .. } => records.extend(alerts(&before.alerting, change)),
+        _ => {}
+    }
+    records.extend(setting(command).map(|what| Record {
+        summary: format!("the cluster's {what} changed"),
+        ..Record::new("cluster", "", "change", "")
+    }));
+    records
+}
+
+/// Objects of which there is no more to say than that they were created, changed or removed.
+fn plain(before: &Before, state: &State, change: &Event) -> Option<Record> {
+    let record = |kind, name: &str, existed: bool, exists: bool| match (existed, exists) {
+        (false, _) => Record::new(kind, name, "create", "was created"),
+        (true, true) => Record::new(kind, name, "change", "was changed"),
+        (true, false) => Record::new(kind, name, "remove", "was removed"),
+    };
+    match change {
+        Event::NetworkCreated(id) => Some(record("network", &state.network(id)?.spec.name, false, true)),
+        Event::NetworkRemoved(id) => {
+            Some(record("network", &before.networks.get(id)?.spec.name, true, false))
+        }
+        Event::FileCreated(id) | Event::FileUpdated(id) | Event::FileRemoved(id) => {
+            let file = state.file(id).or_else(|| before.files.get(id))?;
+            let kind = if file.kind == FileKind::Secret { "secret" } else { "config" };
+            Some(record(kind, &file.name, before.files.contains_key(id), state.file(id).is_some()))
+        }
+        Event::UserChanged(id) => {
+            // New keys give a user a new id.
+            let name = &state.user(id)?.name;
+            Some(record("user", name, before.users.values().any(|old| old.name == *name), true))
+        }
+        Event::UserRemoved(id) => Some(record("user", &before.users.get(id)?.name, true, false)),
+        _ => None,
+    }
+}
+
+fn setting(command: &Command) -> Option<&'static str> {
+    Some(match command {
+        Command::UpdateSwarm { .. } => "Swarm settings or join tokens",
+        Command::SetLostAfter { .. } | Command::SetAbsence { .. } => "timeouts for nodes",
+        Command::SetFloatingAddresses { .. } => "floating addresses",
+        Command::SetStrictDefaults { .. } => "security defaults",
+        Command::Routing(RoutingChange::Settings(_)) => "settings for routes",
+        Command::LockKeys { .. } => "unlock key",
+        Command::ReplaceRoot { .. } => "root certificate",
+        Command::ChangeAlerts { change, .. } => match change {
+            AlertChange::SetReceiver(_) | AlertChange::RemoveReceiver(_) => "alert receivers",
+            AlertChange::Silence(_) | AlertChange::Unsilence(_) => "silences",
+            AlertChange::SetDelay(_) => "alert delay",
+            AlertChange::Update { .. } | AlertChange::Sent { .. } => return None,
+        },
+        _ => return None,
+    })
+}
+
+fn volume(volume: &ClusterVolume, action: &'static str, predicate: &str) -> Record {
+    Record::new("volume", &volume.name, action, predicate).with("node", &volume.holder_name)
+}
+
+fn volume_change(state: &State, old: &ClusterVolume, new: &ClusterVolume) -> Vec<Record> {
+    let mut records = Vec::new();
+    if old.holder != new.holder {
+        let route = format!("from node {} to {}", old.holder_name, new.holder_name);
+        records.push(match old.fence {
+            Some(_) => volume(new, "failover", &format!("failed over {route}"))
+                .warning("a copy took its place; writes since that copy are missing"),
+            None => volume(new, "moved", &format!("was moved {route}")),
+        });
+    } else if let (None, Some(moving)) = (&old.moving, &new.moving) {
+        let target = state.node(&moving.to).map_or("", |node| &node.name);
+        let cause = if moving.is_drain { "its node is being drained" } else { "" };
+        records.push(volume(new, "move", &format!("is moving to node {target}")).because(cause));
+    }
+    if let Some(failure) = new.move_failure.as_ref().filter(|_| old.move_failure != new.move_failure) {
+        records.push(volume(new, "fail", "was not moved").warning(&failure.reason));
+    }
+    if old.last_backup != new.last_backup {
+        records.push(volume(new, "backup", "was backed up"));
+    }
+    if old.backup_error.is_empty() && !new.backup_error.is_empty() {
+        records.push(volume(new, "fail", "was not backed up").warning(&new.backup_error));
+    }
+    if old.options != new.options {
+        records.push(volume(new, "change", "has other options"));
+    }
+    records
+}
+
+fn certificates(old: &Routing, new: &Routing) -> Vec<Record> {
+    let mut records = Vec::new();
+    for (name, host) in &new.hosts {
+        let was = old.hosts.get(name);
+        if was.is_some_and(|was| Arc::ptr_eq(was, host)) {
+            continue;
+        }
+        if host
+            .issued
+            .as_ref()
+            .is_some_and(|new| was.and_then(|was| was.issued.as_ref()).is_none_or(|old| old.pair != new.pair))
+        {
+            records.push(Record::new("certificate", name, "issue", "was installed"));
+        }
+        if let Some(failure) = host.failure.as_ref().filter(|_| was.is_none_or(|was| was.failure.is_none())) {
+            records.push(Record::new("certificate", name, "fail", "was not issued").warning(&failure.error));
+        }
+    }
+    records
+}
+
+fn alerts(old: &Alerting, change: &AlertChange) -> Vec<Record> {
+    let AlertChange::Update { fired, resolved } = change else { return Vec::new() };
+    let record = |finding: &Finding, action, verb: &str| {
+        let predicate = format!("{verb} for {} {}", finding.object_type, finding.object);
+        let key = ["service", "stack", "node", "volume"].into_iter().find(|key| *key == finding.object_type);
+        Record::new("alert", &finding.check, action, &predicate)
+            .with(key.unwrap_or("object"), &finding.object)
+    };
+    let fired = fired.iter().map(|finding| Record {
+        severity: finding.severity,
+        ..record(finding, "fire", "fires").because(&finding.summary)
+    });
+    let resolved = old.firing().filter(|alert| resolved.contains(&alert.id));
+    fired.chain(resolved.map(|alert| record(&alert.finding, "resolve", "is resolved"))).collect()
+}

@@ -1,0 +1,191 @@
+//! What people are told when something goes wrong: findings, alerts and events.
+
+use std::time::Duration;
+
+use controller_core::{
+    Command, Mode, RestartCondition, Schedule, Sealed, ServiceSpec, TaskState,
+    alerts::Timers,
+    health::{Observed, Traffic, findings},
+    object::{
+        alert::{AlertChange, Receiver, ReceiverKind, Severity, Silence},
+        routing::{Issued, Issuer, KeyPair, RoutingChange},
+    },
+};
+
+use crate::{
+    agent::Behaviour,
+    cluster::{Cluster, spec},
+};
+
+fn seconds(count: u64) -> Duration {
+    Duration::from_secs(count)
+}
+
+fn found_with(cluster: &Cluster, observed: &Observed) -> Vec<String> {
+    let all = findings(&cluster.state, observed, cluster.now);
+    all.iter().map(|one| format!("{} {} {}", one.severity.name(), one.check, one.object)).collect()
+}
+
+fn found(cluster: &Cluster) -> Vec<String> {
+    found_with(cluster, &Observed::default())
+}
+
+fn events(cluster: &mut Cluster) -> Vec<String> {
+    cluster.records.drain(..).map(|record| format!("{} {}", record.name, record.action)).collect()
+}
+
+fn with_web(replicas: u32) -> Cluster {
+    let mut cluster = Cluster::new(2);
+    cluster.create(spec("web", replicas, 0));
+    cluster.settle();
+    cluster.records.clear();
+    cluster
+}
+
+fn change(cluster: &mut Cluster, change: AlertChange) {
+    cluster.must(&Command::ChangeAlerts { change, at: cluster.now });
+}
+
+/// The messages that a new leader sends within so many seconds.
+fn messages(cluster: &mut Cluster, count: u64) -> Vec<String> {
+    let receiver = Receiver {
+        name: "pager".into(),
+        kind: ReceiverKind::Webhook,
+        host: String::new(),
+        endpoint: Sealed("".into()),
+        min_severity: Severity::Warning,
+        interval_seconds: 0,
+    };
+    change(cluster, AlertChange::SetReceiver(receiver.clone()));
+    let mut timers = Timers::default();
+    let mut messages = Vec::new();
+    for second in 0..count {
+        cluster.run(seconds(1));
+        let all = findings(&cluster.state, &Observed::default(), cluster.now);
+        if let Some(command) = timers.step(&cluster.state, &all, seconds(second), cluster.now) {
+            cluster.must(&command);
+        }
+        let unsent = cluster.state.alerting().unsent(&receiver, cluster.now);
+        for alert in &unsent {
+            let sign = if alert.resolved_at.is_some() { '-' } else { '+' };
+            messages.push(format!("{sign}{}", alert.finding.summary));
+        }
+        let sent = AlertChange::sent(&receiver, &unsent);
+        change(cluster, sent);
+    }
+    messages
+}
+
+#[test]
+fn a_rollout_is_two_events_and_no_finding() {
+    let mut cluster = with_web(6);
+    cluster.update("web", |spec| spec.container.env.push("PASSWORD=sesame".into()));
+    for _ in 0..600 {
+        cluster.turn();
+        assert_eq!(found(&cluster), [""; 0]);
+    }
+    assert_eq!(cluster.records[0].summary, "service web is updating to revision 2: environment");
+    assert_eq!(events(&mut cluster), ["web update", "web updated"]);
+}
+
+#[test]
+fn a_failed_update_is_a_warning_for_an_hour_and_listed_for_a_day() {
+    let mut cluster = with_web(2);
+    cluster.images.insert("bad".into(), Behaviour::Crash);
+    cluster.update("web", |spec| spec.container.image = "bad".into());
+    cluster.settle();
+    assert_eq!(events(&mut cluster), ["web update", "web.1 fail", "web rollback", "web rolled-back"]);
+    assert_eq!(found(&cluster), ["warning deploy-failed web"]);
+    cluster.now = cluster.now.plus(seconds(3600));
+    assert_eq!(found(&cluster), ["info deploy-failed web"]);
+    cluster.now = cluster.now.plus(seconds(24 * 3600));
+    assert_eq!(found(&cluster), [""; 0]);
+}
+
+#[test]
+fn a_crash_loop_keeps_its_first_crash_and_is_one_alert() {
+    let mut cluster = with_web(1);
+    let first = cluster.state.tasks().next().unwrap().clone();
+    cluster.agents.get_mut(&first.node.unwrap()).unwrap().doomed.insert(first.id);
+    cluster.images.insert("good".into(), Behaviour::Crash);
+    let sent = messages(&mut cluster, 600);
+    assert!(matches!(&sent[..], [one] if one.starts_with("+service web keeps crashing")), "{sent:?}");
+    assert_eq!(found(&cluster), ["critical crash-loop web"]);
+    assert_eq!(cluster.state.task(&first.id).unwrap().exit_code, Some(137));
+    assert_eq!(cluster.state.tasks().filter(|task| task.state == TaskState::Failed).count(), 5);
+    assert!(cluster.state.tasks().any(|task| task.restarts() > 20));
+    assert_eq!(events(&mut cluster).iter().filter(|event| *event == "web.1 fail").count(), 5);
+    cluster.images.clear();
+    assert_eq!(messages(&mut cluster, 200), [sent[0].replace('+', "-")]);
+    assert!(cluster.state.alerting().alerts.is_empty());
+}
+
+#[test]
+fn a_lost_node_is_one_message_whoever_leads_and_a_short_absence_is_none() {
+    let mut cluster = with_web(4);
+    // Each node has room for one replica of each.
+    cluster.create(spec("a", 2, 400 << 20));
+    cluster.create(spec("b", 2, 400 << 20));
+    cluster.settle();
+    cluster.connect("n2", false);
+    assert_eq!(messages(&mut cluster, 30), [""; 0]);
+    assert_eq!(found(&cluster), ["critical node-down n2", "warning replicas a", "warning replicas b"]);
+    let summary = "node n2 is down: no heartbeat for 6 s; replicas of a, b wait for it";
+    assert_eq!(messages(&mut cluster, 70), [format!("+{summary}")]);
+    assert_eq!(messages(&mut cluster, 70), [""; 0]);
+    cluster.connect("n2", true);
+    assert_eq!(messages(&mut cluster, 70), [format!("-{summary}")]);
+}
+
+#[test]
+fn a_silenced_alert_is_sent_when_its_silence_ends() {
+    let mut cluster = with_web(1);
+    cluster.create(spec("huge", 1, 5 << 30));
+    let until = cluster.now.plus(seconds(100));
+    change(&mut cluster, AlertChange::Silence(Silence { object: "hu*".into(), until, ..Silence::default() }));
+    assert_eq!(messages(&mut cluster, 90), [""; 0]);
+    assert_eq!(messages(&mut cluster, 20).len(), 1);
+}
+
+#[test]
+fn a_scheduled_job_has_failed_until_a_run_succeeds() {
+    let mut cluster = Cluster::new(1);
+    let schedule = Some(Schedule { cron: "20".into(), time_zone: String::new() });
+    let mut job = ServiceSpec { mode: Mode::ReplicatedJob, schedule, ..spec("nightly", 1, 0) };
+    job.restart.condition = RestartCondition::Never;
+    cluster.images.insert("good".into(), Behaviour::Crash);
+    cluster.create(job);
+    cluster.run(seconds(25));
+    for _ in 0..400 {
+        cluster.turn();
+        assert_eq!(found(&cluster), ["warning job-failed nightly"]);
+    }
+    cluster.images.insert("good".into(), Behaviour::Finish);
+    cluster.run(seconds(25));
+    assert_eq!(found(&cluster), [""; 0]);
+}
+
+#[test]
+fn disks_certificates_and_errors_are_found_the_worst_first() {
+    let mut cluster = with_web(1);
+    cluster.update("web", |spec| spec.routes.push("a.test=80".parse().unwrap()));
+    let mut node = cluster.node("n1").clone();
+    node.description.disk_percent = 90;
+    cluster.must(&Command::RegisterNode { id: node.id, description: node.description, at: cluster.now });
+    let issued = Issued {
+        issuer: Issuer::Secret("own".into()),
+        pair: KeyPair { chain: String::new(), key: Sealed("".into()) },
+        renew_at: cluster.now,
+        expires_at: cluster.now.plus(seconds(3 * 24 * 3600)),
+        advised_at: None,
+    };
+    cluster.must(&Command::Routing(RoutingChange::Issued("a.test".into(), issued)));
+    let traffic = |requests, errors| Observed {
+        traffic: [("a.test".to_owned(), Traffic { requests, errors })].into(),
+        ..Observed::default()
+    };
+    let expected = ["critical http-errors a.test", "warning disk n1", "warning certificate a.test"];
+    assert_eq!(found_with(&cluster, &traffic(100.0, 60.0)), expected);
+    assert_eq!(found_with(&cluster, &traffic(2.0, 2.0)), expected[1..]);
+    assert_eq!(found_with(&cluster, &traffic(1000.0, 20.0)), expected[1..]);
+}

@@ -1,0 +1,169 @@
+//! The secret part of a receiver, and the requests to it. No error names its URL or quotes its answer.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use controller_core::object::alert::{Receiver, ReceiverKind};
+use controller_core::{Sealed, SpecError, Timestamp};
+use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use reqwest::{Client, Url};
+use serde::{Deserialize, Serialize};
+
+use super::message::{self, Message};
+use crate::ca::{Ca, CaError};
+use crate::cause::root_cause;
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// URL, headers and template together.
+const MAX_BYTES: usize = 32 << 10;
+const MAX_HEADERS: usize = 32;
+const ALERTMANAGER_PATH: &str = "/api/v2/alerts";
+
+/// Why a receiver did not get a message.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SendError {
+    #[error("its URL cannot be decrypted; add it again")]
+    Sealed,
+    #[error("its template failed: {0}")]
+    Template(String),
+    #[error("{0}")]
+    Request(String),
+    #[error("it answered {0}")]
+    Status(StatusCode),
+}
+
+impl SendError {
+    /// Whether another message might get through.
+    pub(super) fn is_about_message(&self) -> bool {
+        use StatusCode as Code;
+        matches!(
+            self,
+            Self::Template(_)
+                | Self::Status(Code::BAD_REQUEST | Code::PAYLOAD_TOO_LARGE | Code::UNPROCESSABLE_ENTITY)
+        )
+    }
+}
+
+/// Stored encrypted: some services want their key in a header, or in the body.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Endpoint {
+    url: String,
+    headers: BTreeMap<String, String>,
+    pub(super) template: String,
+}
+
+impl Endpoint {
+    /// Checks what a user has given.
+    pub(crate) fn new(
+        kind: ReceiverKind,
+        url: &str,
+        headers: BTreeMap<String, String>,
+        template: String,
+    ) -> Result<Self, SpecError> {
+        let invalid = |field: &str, rule: &str| SpecError { field: field.to_owned(), rule: rule.to_owned() };
+        let header_bytes: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+        if url.len() + header_bytes + template.len() > MAX_BYTES || headers.len() > MAX_HEADERS {
+            let rule = format!(
+                "can have at most {MAX_HEADERS} headers, and {MAX_BYTES} bytes with URL and template"
+            );
+            return Err(invalid("receiver", &rule));
+        }
+        let parsed = Url::parse(url.trim_start_matches('\u{feff}').trim()).ok();
+        let mut url = parsed
+            .filter(|url| matches!(url.scheme(), "http" | "https"))
+            .ok_or_else(|| invalid("url", "must be a URL that begins with https:// or http://"))?;
+        if kind == ReceiverKind::Alertmanager {
+            let prefix = url.path().trim_end_matches('/').trim_end_matches(ALERTMANAGER_PATH);
+            url.set_path(&format!("{prefix}{ALERTMANAGER_PATH}"));
+        }
+        if kind != ReceiverKind::Webhook && !template.is_empty() {
+            return Err(invalid("template", "only a receiver of type webhook can have one"));
+        }
+        let now = Timestamp::default();
+        message::of(kind, &template, "", &[&message::example(now)], now)
+            .map_err(|why| invalid("template", &why))?;
+        let endpoint = Self { url: url.into(), headers, template };
+        endpoint
+            .header_map()
+            .ok_or_else(|| invalid("header", "has a character that HTTP does not allow there"))?;
+        Ok(endpoint)
+    }
+
+    /// The part of its URL that may be shown.
+    pub(crate) fn host(&self) -> String {
+        Url::parse(&self.url).ok().and_then(|url| url.host_str().map(str::to_owned)).unwrap_or_default()
+    }
+
+    /// Encrypts it for the receiver with this name.
+    pub(crate) fn seal(&self, ca: &Ca, name: &str) -> Result<Sealed, CaError> {
+        let plain = serde_json::to_vec(self).unwrap_or_default();
+        Ok(Sealed(ca.seal(&purpose(name), &plain)?.into()))
+    }
+
+    pub(super) fn open(ca: &Ca, receiver: &Receiver) -> Option<Self> {
+        serde_json::from_slice(&ca.unseal(&purpose(&receiver.name), &receiver.endpoint.0)?).ok()
+    }
+
+    pub(super) async fn send(&self, message: Message) -> Result<(), SendError> {
+        let failed = |error: reqwest::Error| SendError::Request(root_cause(&error.without_url()));
+        // reqwest takes the process's provider. An error means that there is one already.
+        let _ = rustls::crypto::ring::default_provider().install_default();
+        let mut client = Client::builder()
+            .redirect(reqwest::redirect::Policy::none())
+            .timeout(TIMEOUT)
+            .user_agent(concat!("roadstead/", env!("CARGO_PKG_VERSION")));
+        if self.url.starts_with("http:") {
+            // It must work on a host without the system's CAs.
+            client = client.tls_certs_only([]);
+        }
+        let mut request =
+            client.build().map_err(failed)?.request(message.method, &self.url).body(message.body);
+        for (name, value) in message.headers {
+            request = request.header(name, value);
+        }
+        let response = request.headers(self.header_map().unwrap_or_default()).send().await.map_err(failed)?;
+        match response.status() {
+            status if status.is_success() => Ok(()),
+            status => Err(SendError::Status(status)),
+        }
+    }
+
+    fn header_map(&self) -> Option<HeaderMap> {
+        let header = |name: &str, value: &str| {
+            Some((HeaderName::try_from(name.trim()).ok()?, HeaderValue::try_from(value.trim()).ok()?))
+        };
+        self.headers.iter().map(|(name, value)| header(name, value)).collect()
+    }
+}
+
+fn purpose(name: &str) -> String {
+    format!("alert receiver {name}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn alertmanager_is_named_with_or_without_its_path() {
+        for url in ["http://am:9093/x", "\u{feff}http://am:9093/x/\r\n", "HTTP://am:9093/x/api/v2/alerts"] {
+            let endpoint = Endpoint::new(ReceiverKind::Alertmanager, url, BTreeMap::new(), String::new());
+            assert_eq!(endpoint.unwrap().url, "http://am:9093/x/api/v2/alerts");
+        }
+    }
+
+    #[test]
+    fn what_could_never_be_sent_is_refused_at_once() {
+        let refused = |url: &str, header: &str, template: &str| {
+            let headers = [("a".to_owned(), header.to_owned())].into();
+            Endpoint::new(ReceiverKind::Webhook, url, headers, template.to_owned())
+                .err()
+                .map(|error| error.field)
+        };
+        assert_eq!(refused("https://a.test", "b", r#"{"text": {{json .summary}}}"#), None);
+        assert_eq!(refused("a.test/hook", "b", "").unwrap(), "url");
+        assert_eq!(refused("https://a.test", "b\r\nc: d", "").unwrap(), "header");
+        assert_eq!(refused("https://a.test", "b", "{{.nothing}}").unwrap(), "template");
+        assert_eq!(refused("https://a.test", "b", r#"{"text": "{{.summary}}"}"#).unwrap(), "template");
+    }
+}

@@ -1,0 +1,73 @@
+//! The cluster's findings as this controller sees them: the core's checks, fed with what only a running controller knows.
+
+use std::time::Duration;
+
+use controller_core::State;
+use controller_core::health::{self, Observed, Traffic};
+use controller_core::object::alert::{Finding, Severity};
+use proto::v1;
+
+use crate::clock::clock;
+use crate::context::Context;
+
+/// The time over which requests are counted.
+const WINDOW: Duration = Duration::from_secs(60);
+
+/// All findings, the worst first.
+pub(crate) fn findings(context: &Context) -> Vec<v1::Finding> {
+    let state = context.store.state();
+    let findings = health::findings(&state, &observe(context, &state), clock());
+    findings.into_iter().map(|finding| to_wire(&state, finding)).collect()
+}
+
+/// What the checks need beyond the State.
+pub(crate) fn observe(context: &Context, state: &State) -> Observed {
+    let raft = context.store.status();
+    let members = context.store.group().members.into_iter();
+    let silent = members.filter(|member| raft.leading && !member.active && member.id != raft.id);
+    let traffic = context.usage.recent(v1::UsageKind::Route, WINDOW).into_iter().filter_map(|usage| {
+        let figures = usage.figures?;
+        let requests = figures.requests_per_second? * WINDOW.as_secs_f64();
+        let errors = figures.errors_per_second? * WINDOW.as_secs_f64();
+        Some((usage.name, Traffic { requests, errors }))
+    });
+    let volumes = context.usage.recent(v1::UsageKind::Volume, WINDOW).into_iter().filter_map(|usage| {
+        let figures = usage.figures?;
+        Some((usage.name, 100.0 * figures.disk_bytes? / figures.disk_limit_bytes?.max(1.0)))
+    });
+    let mut receiver_errors = context.receiver_errors.lock().clone();
+    receiver_errors.retain(|name, _| state.alerting().receivers.contains_key(name));
+    Observed {
+        is_leaderless: raft.leader.is_none(),
+        unreachable_controllers: silent.map(|member| member.id).collect(),
+        traffic: traffic.collect(),
+        volume_percent: volumes.collect(),
+        receiver_errors,
+    }
+}
+
+pub(crate) fn to_wire(state: &State, finding: Finding) -> v1::Finding {
+    let alerting = state.alerting();
+    let of_alert = || {
+        let mut fired = alerting.firing().map(|alert| &alert.finding);
+        fired.find(|fired| fired.object == finding.object && fired.key() == finding.key())?.since
+    };
+    v1::Finding {
+        is_silenced: alerting.is_silenced(&finding, clock()),
+        since_ms: finding.since.or_else(of_alert).unwrap_or_default().0,
+        severity: severity_to_wire(finding.severity).into(),
+        check: finding.check,
+        object_type: finding.object_type,
+        object: finding.object,
+        summary: finding.summary,
+        command: finding.command,
+    }
+}
+
+pub(crate) fn severity_to_wire(severity: Severity) -> v1::Severity {
+    match severity {
+        Severity::Info => v1::Severity::Info,
+        Severity::Warning => v1::Severity::Warning,
+        Severity::Critical => v1::Severity::Critical,
+    }
+}
