@@ -15,7 +15,8 @@ dev: ## Start a one-node cluster with a demo service, until Ctrl-C
 
 .PHONY: build
 build: ## Build the three programs as they are released, which takes about 25 minutes on two cores
-	@tests/install build
+	@tests/install release
+	@lib/dashboard/fetch
 	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin controller --bin agent --bin ctl
 
 .PHONY: check
