@@ -19,6 +19,7 @@ mod node;
 mod port;
 mod push;
 mod reach;
+mod task_logs;
 mod usage;
 mod volume;
 

@@ -21,6 +21,7 @@ use proto::v1::images_server::ImagesServer;
 use proto::v1::networks_server::NetworksServer;
 use proto::v1::node_control_server::NodeControlServer;
 use proto::v1::registries_server::RegistriesServer;
+use proto::v1::task_logs_server::TaskLogsServer;
 use proto::v1::volume_data_server::VolumeDataServer;
 use proto::v1::volumes_server::VolumesServer;
 use rustls::ServerConfig;
@@ -107,6 +108,7 @@ pub fn services(api: &Api) -> Routes {
         .routes()
         .add_service(NodeControlServer::new(api.clone()))
         .add_service(EventsServer::new(api.clone()))
+        .add_service(TaskLogsServer::new(api.clone()))
         .add_service(ExecServer::new(api.clone()))
         .add_service(ContainerFilesServer::new(api.clone()))
         .add_service(ContainerPortsServer::new(api.clone()))

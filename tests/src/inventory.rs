@@ -44,8 +44,8 @@ const FOLDERS: [&str; 8] = [
     "run",
 ];
 
-/// Made once and kept: the keeper's log, and which address comes next.
-const KEPT: [&str; 2] = ["agent/keeper.log", "run/next-address"];
+/// Made once and kept: the keeper's log, those of removed tasks, and which address comes next.
+const KEPT: [&str; 3] = ["agent/keeper.log", "agent/task-logs", "run/next-address"];
 
 fn files(root: &Path) -> impl Iterator<Item = String> + use<> {
     let root = root.to_owned();

@@ -130,6 +130,7 @@ pub(crate) async fn logs(
         return Err(ApiError::BadRequest("Bad parameters: you must choose at least one stream".to_owned()));
     }
     let options = LogOptions {
+        across_restarts: false,
         follow: flag(&params, "follow"),
         tail: text(&params, "tail").and_then(|lines| lines.parse().ok()),
         since_ns: timestamp_ns(&params, "since")?,

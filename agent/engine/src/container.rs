@@ -135,6 +135,9 @@ pub struct ContainerConfig {
     /// The task it belongs to; such a container's ports are its owner's business
     /// ([`crate::Engine::publish_service_ports`]).
     pub task: Option<String>,
+    /// The service and revision of that task, by which its log is found.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub origin: Option<logs::TaskOrigin>,
     /// The slot whose volumes it gets instead of new anonymous ones. Only its creation needs this.
     #[serde(skip)]
     pub slot: Option<crate::volume::Slot>,

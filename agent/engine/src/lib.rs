@@ -27,7 +27,7 @@ pub use container::attach::Attachment;
 pub use container::exec::{ExecConfig, ExecInfo};
 pub use container::isolation;
 pub use container::logging::Logging;
-pub use container::logs::{LogEntry, LogOptions};
+pub use container::logs::{LogEntry, LogOptions, LogRetention};
 pub use container::statistics::{Counts, Interface, Statistics};
 pub use container::usage::{Traffic, Usage};
 pub use container::{

@@ -17,6 +17,7 @@ pub(super) fn read(
     let since_ms = (request.since_ms > 0).then(|| request.since_ms.saturating_mul(1_000_000));
     let options = LogOptions {
         follow: request.follow,
+        across_restarts: true,
         tail: request.tail.map(|lines| usize::try_from(lines).unwrap_or(usize::MAX)),
         since_ns: request.since_ns.or(since_ms),
         until_ns: request.until_ns,
@@ -32,7 +33,7 @@ pub(super) fn read(
     Ok(Box::pin(entries.map(move |entry| Ok(answer(entry)))))
 }
 
-fn line(mut entry: LogEntry, attributes: HashMap<String, String>) -> v1::LogLine {
+pub(super) fn line(mut entry: LogEntry, attributes: HashMap<String, String>) -> v1::LogLine {
     let partial = entry.data.pop_if(|last| *last == b'\n').is_none();
     v1::LogLine { time_ns: entry.time_ns, stderr: entry.stderr, data: entry.data, partial, attributes }
 }

@@ -84,6 +84,7 @@ impl Shared {
         // The networks go after the tasks, which may need them to stop in good order.
         parts.tasks.assign(Change::Whole(Vec::new())).await;
         self.remove_tasks().await;
+        parts.api.engine.clear_task_logs().await;
         parts.fabric.close().await;
         let network = parts.api.engine.host_network();
         if let Err(error) = network.filter(|filter| filter.set_control_ports(&[])).await {

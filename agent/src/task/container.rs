@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use agent_engine::container::ContainerConfig;
 use agent_engine::container::health::HealthStatus;
+use agent_engine::container::logs::TaskOrigin;
 use agent_engine::image::{PullOptions, Reference};
 use agent_engine::isolation::NetworkMode;
 use agent_engine::network::spec::EndpointSpec;
@@ -112,6 +113,7 @@ impl Containers {
         config.env.push(format!("ROADSTEAD_SLOT={}", task.slot));
         config.env.push(format!("ROADSTEAD_NODE={node_name}"));
         config.task = Some(task.task_id.clone());
+        config.origin = Some(origin(task));
         config.traceparent = telemetry::context(&task.traceparent);
         Ok(config)
     }
@@ -155,6 +157,10 @@ impl Containers {
         }
         self.publisher.check(ports).map_err(|error| describe(&error))
     }
+}
+
+fn origin(task: &TaskAssignment) -> TaskOrigin {
+    TaskOrigin { service_id: task.service_id.clone(), revision: task.revision }
 }
 
 fn start_failure(error: &EngineError) -> Failure {
@@ -232,6 +238,10 @@ impl World for Containers {
 
     fn slot_volumes(&self, task: &TaskAssignment) -> Vec<String> {
         self.engine.slot_volumes(&task.task_id, &stack::slot(task))
+    }
+
+    fn adopt_logs(&self, tasks: &[TaskAssignment]) {
+        self.engine.fill_in_task_origins(|id| tasks.iter().find(|task| task.task_id == id).map(origin));
     }
 
     async fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) {

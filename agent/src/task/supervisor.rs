@@ -197,6 +197,7 @@ impl<W: World> Supervisor<W> {
         let is_whole = matches!(change, Change::Whole(_));
         let (update, mut changed) = match change {
             Change::Whole(update) => {
+                self.world.adopt_logs(&update);
                 let named: BTreeSet<&str> = update.iter().map(|task| task.task_id.as_str()).collect();
                 let gone = self.entries.keys().filter(|id| !named.contains(id.as_str())).cloned().collect();
                 (update, gone)

@@ -48,6 +48,9 @@ pub trait World: Send + Sync + 'static {
     /// The volumes of a stack's task that its slot keeps.
     fn slot_volumes(&self, task: &TaskAssignment) -> Vec<String>;
 
+    /// Records the service and revision of containers from before an upgrade, so that their logs are found by them.
+    fn adopt_logs(&self, _tasks: &[TaskAssignment]) {}
+
     /// Gives the slots of these tasks of stacks the anonymous volumes of containers that were created without
     /// stack rules. Nothing else is being done for these tasks meanwhile.
     fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) -> impl Future<Output = ()> + Send;

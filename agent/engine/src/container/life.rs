@@ -81,7 +81,7 @@ pub(crate) struct Life {
     failing: bool,
     /// A user restarts it, so it stays even if it removes itself at its end.
     #[serde(skip)]
-    restarting: bool,
+    pub(super) restarting: bool,
 }
 
 /// What the machine needs to know beside its state.

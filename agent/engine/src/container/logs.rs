@@ -1,6 +1,7 @@
 //! Reading a container's log back: the last lines, those of some time, and those still to come, across the keeper's
 //! rotated files. `reader` goes from file to file, `cursor` reads one, `files` finds them, `window` holds a piece of
 //! one in memory, `packed` compresses old ones, `identity` knows them again, `wake` tells who follows that there is more.
+//! The logs of tasks outlive their containers in the `archive`; `tasks` finds them, and `merge` reads many at once.
 //!
 //! Readers know nothing of the writer but its files, so they never make it wait. One that follows and is left behind
 //! by more than all files hold goes on with the oldest line there is.
@@ -14,18 +15,30 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use futures::Stream;
 
 use super::ContainerState;
+use super::life::Life;
 use super::record::Entry;
 use crate::EngineError;
 
+mod archive;
 mod cursor;
+mod eviction;
 mod files;
+mod grep;
 mod identity;
+mod merge;
 pub(crate) mod packed;
 mod reader;
+mod task_log;
+mod tasks;
 mod wake;
 mod window;
 
+pub(crate) use archive::LogArchive;
+pub use archive::LogRetention;
+pub use merge::{LogQuery, LogSink};
 use reader::Reader;
+pub use task_log::{TaskLog, TaskOrigin};
+pub use tasks::TaskLogReader;
 use wake::Wake;
 
 /// Which part of a log.
@@ -33,6 +46,8 @@ use wake::Wake;
 pub struct LogOptions {
     /// Go on with new lines until the container has exited.
     pub follow: bool,
+    /// Keep following when a user restarts the container. Docker does not.
+    pub across_restarts: bool,
     /// Only the last so many lines of what is there.
     pub tail: Option<usize>,
     /// Only lines written at or after, nanoseconds since 1970.
@@ -99,7 +114,9 @@ async fn next(mut following: Following) -> Option<(LogEntry, Following)> {
             }
         }
         // Asked before reading: what was written before the end is then read.
-        let may_grow = following.options.follow && may_grow(&following.entry) && now_ns() <= until_ns;
+        let life = following.entry.live().record.life.clone();
+        let is_restarting = following.options.across_restarts && life.restarting && !life.removed;
+        let may_grow = following.options.follow && (is_restarting || may_grow(&life)) && now_ns() <= until_ns;
         let mut reader = following.reader;
         let read = tokio::task::spawn_blocking(move || {
             let batch = reader.read();
@@ -118,17 +135,18 @@ async fn next(mut following: Following) -> Option<(LogEntry, Following)> {
             let Some(wake) = &mut following.wake else { return None };
             let left = Duration::from_nanos(until_ns.saturating_sub(now_ns()));
             // In any case it is read once more.
-            tokio::select! { _ = ended => {}, () = wake.wait(left) => {} }
+            tokio::select! { _ = ended, if !is_restarting => {}, () = wake.wait(left) => {} }
         }
     }
 }
 
-fn now_ns() -> u64 {
+/// The time as log lines have it: nanoseconds since 1970.
+pub fn now_ns() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// A created container may be started while somebody follows.
-fn may_grow(entry: &Entry) -> bool {
-    !entry.live().record.life.removed && entry.state() != ContainerState::Exited
+fn may_grow(life: &Life) -> bool {
+    !life.removed && life.state() != ContainerState::Exited
 }

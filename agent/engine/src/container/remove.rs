@@ -9,6 +9,7 @@ use agent_runtime::keeper::protocol::ErrorKind;
 use super::collectors::Collectors;
 use super::event::Announcer;
 use super::life::{Event, Phase};
+use super::logs::LogArchive;
 use super::mounting::Mounter;
 use super::plug::Networking;
 use super::ports::Ports;
@@ -39,6 +40,7 @@ pub(crate) struct Teardown {
     networking: Arc<Networking>,
     mounter: Arc<Mounter>,
     collectors: Arc<Collectors>,
+    log_archive: Arc<LogArchive>,
 }
 
 impl Teardown {
@@ -49,6 +51,7 @@ impl Teardown {
         networking: &Arc<Networking>,
         mounter: &Arc<Mounter>,
         collectors: &Arc<Collectors>,
+        log_archive: &Arc<LogArchive>,
     ) -> Arc<Self> {
         Arc::new(Self {
             config: Arc::clone(&context.config),
@@ -62,6 +65,7 @@ impl Teardown {
             networking: Arc::clone(networking),
             mounter: Arc::clone(mounter),
             collectors: Arc::clone(collectors),
+            log_archive: Arc::clone(log_archive),
         })
     }
 
@@ -137,7 +141,12 @@ impl Teardown {
             self.mounter.remove_anonymous(&record).await?;
         }
         let state_dir = self.config.container_dir(&record.id);
-        blocking(move || files::remove_dir(&state_dir)).await?;
+        let log_archive = Arc::clone(&self.log_archive);
+        let record = blocking(move || {
+            log_archive.take(&record);
+            files::remove_dir(&state_dir).map(|()| record)
+        })
+        .await?;
         self.registry.forget(&record).await?;
         self.registry.note(entry, Event::Erased);
         if let Ok(manifest) = record.image_digest.parse() {

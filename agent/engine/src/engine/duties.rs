@@ -9,6 +9,7 @@ use crate::container::event::Announcer;
 use crate::container::exec::Execs;
 use crate::container::launch::Launcher;
 use crate::container::lifecycle::Lifecycle;
+use crate::container::logs::LogArchive;
 use crate::container::mounting::Mounter;
 use crate::container::plug::Networking;
 use crate::container::ports::Ports;
@@ -29,6 +30,7 @@ pub(super) struct Duties {
     pub(super) execs: Arc<Execs>,
     pub(super) streams: Arc<Streams>,
     pub(super) collectors: Arc<Collectors>,
+    pub(super) log_archive: Arc<LogArchive>,
     pub(super) lifecycle: Arc<Lifecycle>,
     pub(super) creator: Arc<Creator>,
     pub(super) copier: Arc<Copier>,
@@ -47,9 +49,11 @@ impl Duties {
         let probes = Probes::new(context, &announcer, &execs);
         let streams = Streams::new(context, &announcer);
         let collectors = Collectors::new(context);
+        let log_archive = LogArchive::open(context.config.containers_dir());
         let launcher = Launcher::new(context, &announcer, &ports, &networking, &mounter);
         let signals = Signals::new(context, &announcer);
-        let teardown = Teardown::new(context, &announcer, &ports, &networking, &mounter, &collectors);
+        let teardown =
+            Teardown::new(context, &announcer, &ports, &networking, &mounter, &collectors, &log_archive);
         let lifecycle =
             Lifecycle::new(context, &announcer, &probes, &collectors, &launcher, &signals, &teardown);
         let creator = Creator::new(context, &announcer, &ports, &networking, &mounter, &teardown);
@@ -62,6 +66,7 @@ impl Duties {
             execs,
             streams,
             collectors,
+            log_archive,
             lifecycle,
             creator,
             copier,

@@ -9,6 +9,7 @@ use super::duties::Duties;
 use super::{Engine, compress, housekeeping};
 use crate::blocking::blocking;
 use crate::container::life::Event;
+use crate::container::logs::LogArchive;
 use crate::container::record::Entry;
 use crate::container::remove::end_cgroup;
 use crate::context::Context;
@@ -58,6 +59,7 @@ impl Engine {
         boots.remember(&boot::id()).await?;
         tokio::spawn(Recovery::follow(Arc::downgrade(&duties.recovery), events));
         tokio::spawn(compress::compress_logs(Arc::downgrade(context)));
+        tokio::spawn(LogArchive::keep_trimmed(Arc::downgrade(&duties.log_archive)));
         Ok(swept)
     }
 

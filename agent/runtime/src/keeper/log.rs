@@ -11,7 +11,7 @@ mod repair;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
 
-use rustix::fs::{Mode, fstat, ftruncate, mkdirat};
+use rustix::fs::{Mode, fstat, ftruncate, mkdirat, tell};
 use rustix::io::Errno;
 
 use self::files::Files;
@@ -213,6 +213,10 @@ impl Log {
                 None => {}
             }
         }
+        self.write_batch()
+    }
+
+    fn write_batch(&mut self) -> io::Result<()> {
         let mut rest = self.batch.as_slice();
         let result = loop {
             if rest.is_empty() {
@@ -227,10 +231,21 @@ impl Log {
         };
         if let Err(error) = result {
             // Half a record would damage the next one too.
-            ftruncate(&self.file, self.size)?;
+            let length = u64::try_from(fstat(&self.file)?.st_size).unwrap_or(0);
+            ftruncate(&self.file, length.saturating_sub((self.batch.len() - rest.len()) as u64))?;
             return self.fails(error);
         }
-        self.size += self.batch.len() as u64;
+        let written = self.batch.len() as u64;
+        // Somebody may have emptied the file, as logrotate's `copytruncate` does. A compact one needs its head again.
+        if written > 0 && self.size > 0 && tell(&self.file) == Ok(written) {
+            self.size = 0;
+            if let Form::Compact { seed, .. } = &self.form {
+                ftruncate(&self.file, 0)?;
+                self.batch.splice(..0, seed.file_head());
+                return self.write_batch();
+            }
+        }
+        self.size += written;
         self.batch.clear();
         if self.batch.capacity() > 2 * BATCH {
             self.batch = Vec::new();

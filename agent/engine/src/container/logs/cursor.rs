@@ -27,6 +27,10 @@ pub(super) struct Cursor {
     skip: usize,
     /// How long the file was when damage was found at the cursor and nothing good behind it.
     searched: u64,
+    /// The time of the last line that was returned.
+    last_ns: u64,
+    /// The file was truncated and is read from its start again, where lines up to `last_ns` may be left.
+    is_rereading: bool,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -76,7 +80,17 @@ impl Cursor {
     pub(super) fn new(file: File, layout: Layout) -> io::Result<Cursor> {
         let identity = Identity::of(&file, None)?;
         let form = if layout == Layout::Compact { Form::Compact(None) } else { Form::Json };
-        Ok(Cursor { file, identity, packed: None, window: Window::default(), form, skip: 0, searched: 0 })
+        Ok(Cursor {
+            file,
+            identity,
+            packed: None,
+            window: Window::default(),
+            form,
+            skip: 0,
+            searched: 0,
+            last_ns: 0,
+            is_rereading: false,
+        })
     }
 
     /// At the beginning of a compressed file, which is decompressed when it is read.
@@ -126,7 +140,28 @@ impl Cursor {
             lines.drain(before..(before + self.skip).min(lines.len()));
             self.skip = 0;
         }
-        Ok(found)
+        if self.is_rereading {
+            let known = lines.range(before..).take_while(|line| line.time_ns <= self.last_ns).count();
+            lines.drain(before..before + known);
+        }
+        if let Some(last) = lines.range(before..).next_back() {
+            self.last_ns = last.time_ns;
+            self.is_rereading = false;
+        }
+        Ok(found || self.rewind_if_truncated()?)
+    }
+
+    /// Goes back to the start of a file that has become shorter, as by logrotate's `copytruncate`.
+    fn rewind_if_truncated(&mut self) -> io::Result<bool> {
+        if self.length()? >= self.position() {
+            return Ok(false);
+        }
+        self.window = Window::default();
+        self.is_rereading = true;
+        if let Form::Compact(seed) = &mut self.form {
+            *seed = None;
+        }
+        Ok(true)
     }
 
     /// Whether anything was written behind the last whole record.
@@ -140,6 +175,7 @@ impl Cursor {
             form: self.form,
             skip: 0,
             searched: 0,
+            ..*self
         };
         probe.next(&mut lines)
     }

@@ -3,7 +3,8 @@
 
 use std::fs::File;
 use std::io;
-use std::path::PathBuf;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 
 use agent_runtime::log::Layout;
 
@@ -14,10 +15,20 @@ use super::packed::Packed;
 /// Limit on the attempts at a listing that no second rotation disturbs.
 const MAX_SCANS: u32 = 1_000;
 
+/// Changes whenever a log is written.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Stamp {
+    inode: u64,
+    length: u64,
+    written_ns: i64,
+}
+
 /// Where a log is.
 #[derive(Debug)]
 pub(super) struct Files {
     dir: PathBuf,
+    /// What `dir` is renamed to when the log is archived.
+    archived: Option<PathBuf>,
     id: String,
     /// What is written now, and what may be left from before there was a choice. The newest first.
     layouts: [Layout; 2],
@@ -26,7 +37,33 @@ pub(super) struct Files {
 impl Files {
     /// The log of the container `id`, whose state is in `dir`.
     pub(super) fn new(dir: PathBuf, id: String, layout: Layout) -> Files {
-        Files { dir, id, layouts: [layout, Layout::Old] }
+        Files { dir, archived: None, id, layouts: [layout, Layout::Old] }
+    }
+
+    /// The same log, whose directory may be renamed to `archived` at any time.
+    pub(super) fn moving_to(self, archived: PathBuf) -> Files {
+        Files { archived: Some(archived), ..self }
+    }
+
+    /// Of the file that is being written, if there is one.
+    pub(super) fn stamp(&self) -> Option<Stamp> {
+        let found = self.path(self.layouts[0], 0).metadata().ok()?;
+        Some(Stamp { inode: found.ino(), length: found.len(), written_ns: found.mtime_nsec() })
+    }
+
+    /// Opens a file by its name in the log's directory, wherever that is now.
+    fn find<T>(&self, name: &str, open: impl Fn(PathBuf) -> io::Result<T>) -> io::Result<T> {
+        match (open(self.dir.join(name)), &self.archived) {
+            (Err(error), Some(archived)) if error.kind() == io::ErrorKind::NotFound => {
+                open(archived.join(name))
+            }
+            (result, _) => result,
+        }
+    }
+
+    /// A directory for temporary files that stays where it is.
+    fn scratch_dir(&self) -> &Path {
+        self.dir.parent().filter(|_| self.archived.is_some()).unwrap_or(&self.dir)
     }
 
     /// All of them, opened, oldest first.
@@ -45,12 +82,13 @@ impl Files {
             io::ErrorKind::NotFound => Ok(None),
             _ => Err(error),
         };
-        match File::open(self.path(layout, number)) {
+        match self.find(&layout.file(&self.id, number), File::open) {
             Ok(file) => return Cursor::new(file, layout).map(Some),
             Err(error) => found(error)?,
         };
         // Compressed since just now, it is here before the other is gone.
-        match Packed::open(&self.dir, &self.dir.join(layout.compressed(&self.id, number))) {
+        match self.find(&layout.compressed(&self.id, number), |path| Packed::open(self.scratch_dir(), &path))
+        {
             Ok(packed) => Cursor::packed(packed, layout).map(Some),
             Err(error) => found(error),
         }
@@ -59,7 +97,7 @@ impl Files {
     /// Whether this file is the one that is written; taken to be so while none is there.
     pub(super) fn is_newest(&self, file: &Cursor) -> io::Result<bool> {
         for layout in self.layouts {
-            match File::open(self.path(layout, 0)) {
+            match self.find(&layout.file(&self.id, 0), File::open) {
                 Ok(found) => return Ok(Identity::of(&found, None)?.is(file.identity())),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => return Err(error),

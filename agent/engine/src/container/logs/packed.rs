@@ -22,7 +22,7 @@ pub(super) struct Packed {
 }
 
 impl Packed {
-    /// Opens one, in the container's state directory `dir`.
+    /// Opens one that will be decompressed in `dir`.
     pub(super) fn open(dir: &Path, path: &Path) -> io::Result<Packed> {
         let file = File::open(path)?;
         let decoder = GzDecoder::new(BufReader::new(file.try_clone()?));

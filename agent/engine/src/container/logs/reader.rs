@@ -13,11 +13,13 @@ use super::identity::Identity;
 
 /// Lines read at a time, or a few more.
 const BATCH: usize = 512;
+/// Fewer lines are read at a time if they have this size.
+const BATCH_BYTES: usize = 128 << 10;
 
 /// A place in a log.
 #[derive(Debug)]
 pub(super) struct Reader {
-    files: Files,
+    pub(super) files: Files,
     at: Option<Cursor>,
     /// Only until the first read: how many of the last lines are wanted.
     tail: Option<usize>,
@@ -42,12 +44,15 @@ impl Reader {
         if self.at.is_none() && !self.begin()? {
             return Ok(lines);
         }
-        while let Some(at) = self.at.as_mut().filter(|_| lines.len() < BATCH) {
+        let mut bytes = 0;
+        while let Some(at) = self.at.as_mut().filter(|_| lines.len() < BATCH && bytes < BATCH_BYTES) {
+            let before = lines.len();
             let is_over =
                 |(file, length): &(Identity, u64)| at.position() >= *length && file.is(at.identity());
             if self.end.as_ref().is_some_and(is_over) || !at.next(&mut lines)? && !self.advance()? {
                 break;
             }
+            bytes += lines.range(before..).map(|line| line.data.len()).sum::<usize>();
         }
         Ok(lines)
     }

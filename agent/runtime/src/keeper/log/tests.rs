@@ -383,3 +383,15 @@ fn a_program_that_never_waits_loses_what_does_not_fit_and_the_log_says_how_much(
         end(&scratch);
     }
 }
+
+#[test]
+fn a_file_that_somebody_has_emptied_begins_anew() {
+    for driver in FORMS {
+        let mut scratch = scratch(driver, 1 << 20, 2);
+        scratch.log.append(Source::Stdout, b"before\n").unwrap();
+        fs::write(scratch.path(0), "").unwrap();
+        scratch.log.append(Source::Stdout, b"after\n").unwrap();
+        assert_eq!(scratch.text(), [("stdout".to_owned(), "after\n".to_owned())]);
+        assert_eq!(scratch.log.size, fs::metadata(scratch.path(0)).unwrap().len());
+    }
+}
