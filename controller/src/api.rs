@@ -15,7 +15,9 @@ mod key_lock;
 mod log;
 mod network;
 mod node;
+pub(crate) mod observe;
 mod one_off;
+pub(crate) mod redact;
 mod root;
 mod route;
 mod route_check;
@@ -25,6 +27,7 @@ mod steer;
 mod swarm;
 mod task;
 mod token;
+pub(crate) mod usage;
 mod user;
 mod watch;
 
@@ -80,7 +83,7 @@ impl ControlApi {
 impl Control for ControlApi {
     type WatchServiceStream = Answers<v1::WatchServiceResponse>;
     type WatchEventsStream = Answers<v1::WatchEventsResponse>;
-    type ServiceLogsStream = Answers<v1::ServiceLogsResponse>;
+    type ServiceLogsStream = log::Lines;
 
     async fn get_cluster(
         &self,
@@ -125,21 +128,23 @@ impl Control for ControlApi {
         &self,
         request: Request<v1::GetServiceRequest>,
     ) -> Result<Response<v1::GetServiceResponse>, Status> {
-        Ok(Response::new(service::get(&self.context, &request.into_inner())?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(service::get(&self.context, &caller, &request.into_inner())?))
     }
 
     async fn list_services(
         &self,
-        _: Request<v1::ListServicesRequest>,
+        request: Request<v1::ListServicesRequest>,
     ) -> Result<Response<v1::ListServicesResponse>, Status> {
-        Ok(Response::new(service::list(&self.context)))
+        Ok(Response::new(service::list(&self.context, &Caller::of(request.extensions())?)))
     }
 
     async fn watch_service(
         &self,
         request: Request<v1::WatchServiceRequest>,
     ) -> Result<Response<Self::WatchServiceStream>, Status> {
-        Ok(Response::new(watch::open(&self.context, &request.into_inner())?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(watch::open(&self.context, &caller, &request.into_inner())?))
     }
 
     async fn watch_events(
@@ -153,7 +158,8 @@ impl Control for ControlApi {
         &self,
         request: Request<v1::ServiceLogsRequest>,
     ) -> Result<Response<Self::ServiceLogsStream>, Status> {
-        Ok(Response::new(log::open(&self.context, &request.into_inner())?))
+        let caller = Caller::of(request.extensions())?;
+        Ok(Response::new(log::open(&self.context, caller, request.into_inner()).await?))
     }
 
     async fn create_network(

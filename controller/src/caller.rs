@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use controller_core::{State, User};
+use controller_core::{ADMIN, State, User, UserRole};
 use tonic::Status;
 
 /// An authenticated user.
@@ -30,6 +30,12 @@ impl Caller {
     /// The user's role and rules. The built-in `admin` has no record, and no restrictions.
     pub(crate) fn user<'s>(&self, state: &'s State) -> Option<&'s User> {
         self.0.parse().ok().and_then(|id| state.user(&id)).map(AsRef::as_ref)
+    }
+
+    /// Whether the user may read the values of environment variables. A viewer needs the rule `env`.
+    pub(crate) fn sees_env(&self, state: &State) -> bool {
+        let may = |user: &User| user.role > UserRole::Viewer || user.allowed.iter().any(|rule| rule == "env");
+        self.id() == ADMIN || self.user(state).is_some_and(may)
     }
 }
 

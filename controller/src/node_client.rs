@@ -32,6 +32,8 @@ const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// TCP and TLS together.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
+/// Far above the 2 MiB of one stream, so that logs which nobody reads on do not hold up the other calls to a node.
+const CONNECTION_WINDOW: u32 = 256 << 20;
 
 /// Why a node could not be dialled.
 #[derive(Debug, thiserror::Error)]
@@ -173,6 +175,7 @@ impl NodeClients {
         Ok(endpoint
             .http2_keep_alive_interval(keep_alive)
             .keep_alive_timeout(keep_alive)
+            .initial_connection_window_size(CONNECTION_WINDOW)
             .keep_alive_while_idle(true)
             .connect_with_connector_lazy(connector))
     }

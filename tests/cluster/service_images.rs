@@ -49,8 +49,10 @@ impl<'h> Lab<'h> {
     fn versions(&self, count: usize) -> Vec<String> {
         wait::until("all tasks have written their version", SOON, || {
             let text = self.controller.ctl(&["service", "logs", "app"]);
+            let running = self.controller.ctl(&["service", "ps", "-q", "--filter", "state=running", "app"]);
+            let current = text.lines().filter(|line| running.lines().any(|id| line.contains(&id[..12])));
             let lines: Vec<String> =
-                text.lines().filter_map(|line| Some(line.split_once(" | ")?.1.to_owned())).collect();
+                current.filter_map(|line| Some(line.split_once(" | ")?.1.to_owned())).collect();
             if lines.len() == count { Ok(lines) } else { Err(text) }
         })
     }

@@ -1,17 +1,18 @@
-//! The logs of a service: one reader per task, from the node it runs on, merged
-//! into one stream. While following, tasks that appear later are read too, from
-//! their first line.
+//! The logs of a service or a stack, from all nodes, as one stream in the order of time.
 //!
-//! Lines of one task stay in order; between tasks there is no order but that of
-//! arrival. Without `follow` a node that can't be reached is an error, told
-//! after everything else was sent; with it, it is tried again.
+//! Any node may have the logs of tasks that the State has forgotten, so all are asked. `query` decides what is read,
+//! `feed` reads one node, `older_agent` one that has no archive, and `merge` orders their lines.
 
-mod reader;
+mod feed;
+mod merge;
+mod older_agent;
+mod query;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use controller_core::{ServiceId, Task, TaskId, TaskState};
+use futures::stream::BoxStream;
+use futures::{StreamExt as _, stream};
 use proto::v1;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
@@ -19,114 +20,90 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::Instrument as _;
 
-use self::reader::{Reader, Wish};
-use super::{Answers, task};
+use self::feed::Feed;
+use self::query::Query;
+use crate::caller::Caller;
 use crate::context::Context;
 use crate::error::ApiError;
 
 /// Lines on their way to the caller; beyond them nodes are read no further.
 const BUFFERED_LINES: usize = 256;
-/// Tasks that are read at a time.
-const READERS: usize = 1024;
 
+/// Lines and notices of one node.
+type Batch = Vec<v1::ServiceLogsResponse>;
 type Sender = mpsc::Sender<Result<v1::ServiceLogsResponse, Status>>;
+pub(super) type Lines = BoxStream<'static, Result<v1::ServiceLogsResponse, Status>>;
 
-pub(super) fn open(
+pub(super) async fn open(
     context: &Context,
-    request: &v1::ServiceLogsRequest,
-) -> Result<Answers<v1::ServiceLogsResponse>, ApiError> {
-    let service = task::service_id(&context.store.state(), &request.service)?;
+    caller: Caller,
+    request: v1::ServiceLogsRequest,
+) -> Result<Lines, Status> {
+    let state = context.store.state();
+    let query = Arc::new(Query::new(&state, &caller, request)?);
+    let may_not_exist = query.not_found.is_some();
+    let user = caller.user(&state).cloned();
     let (sender, answers) = mpsc::channel(BUFFERED_LINES);
-    let merger = Merger {
-        context: context.clone(),
-        service,
-        wish: Wish::of(request),
-        sender: sender.clone(),
-        started: BTreeSet::new(),
-        readers: JoinSet::new(),
-        failure: None,
-    };
-    let closing = context.closing.clone();
-    let merge = async move {
-        let failure = tokio::select! {
-            failure = merger.run() => failure,
-            () = closing.closed() => Some(ApiError::ShuttingDown.into()),
-            () = sender.closed() => None,
+    let context = context.clone();
+    let serve = async move {
+        let mut changes = context.store.changes();
+        let user_changed = async {
+            while caller.user(&context.store.state()) == user.as_ref() && changes.changed().await.is_ok() {}
         };
-        if let Some(status) = failure {
-            // An error means that the reader is gone too.
+        let result = tokio::select! {
+            biased;
+            () = context.closing.closed() => Err(ApiError::ShuttingDown.into()),
+            () = user_changed, if user.is_some() => Err(Status::unavailable("your permissions have changed; try again")),
+            () = sender.closed() => Ok(()),
+            result = read(&context, &query, &sender) => result,
+        };
+        if let Err(status) = result {
+            // An error means that the caller is gone.
             let _ = sender.send(Err(status)).await;
         }
     };
-    tokio::spawn(merge.in_current_span());
-    Ok(ReceiverStream::new(answers))
+    tokio::spawn(serve.in_current_span());
+    let mut answers = ReceiverStream::new(answers);
+    // A name that no node knows either fails the call itself, not its stream.
+    let first = if may_not_exist { answers.next().await.transpose()? } else { None };
+    Ok(stream::iter(first.map(Ok)).chain(answers).boxed())
 }
 
-struct Merger {
-    context: Context,
-    service: ServiceId,
-    wish: Wish,
-    sender: Sender,
-    started: BTreeSet<TaskId>,
-    /// Dropping them ends them.
-    readers: JoinSet<Result<(), Status>>,
-    /// The first failure, told at the end.
-    failure: Option<Status>,
-}
+async fn read(context: &Context, query: &Arc<Query>, sender: &Sender) -> Result<(), Status> {
+    let (live, live_batches) = mpsc::channel(1);
+    let mut asked: BTreeSet<_> = query.nodes(&context.store.state()).collect();
+    let mut feeds = JoinSet::new();
+    let mut past_batches = Vec::new();
+    for node in &asked {
+        let (past, batches) = mpsc::channel(1);
+        past_batches.push(batches);
+        feeds.spawn(Feed::new(context, query, *node, Some(past), live.clone()).run().in_current_span());
+    }
+    merge::past(past_batches, sender).await;
 
-impl Merger {
-    async fn run(mut self) -> Option<Status> {
-        let mut changes = self.context.store.changes();
-        let mut first = true;
-        loop {
-            changes.borrow_and_update();
-            let more = self.start_readers(first);
-            first = false;
-            let gone = self.context.store.state().service_touched(&self.service).is_none();
-            let waits = self.wish.follow && !gone && !self.wish.is_over();
-            if self.readers.is_empty() && !waits {
-                return self.failure;
-            }
-            tokio::select! {
-                Some(ended) = self.readers.join_next(), if !self.readers.is_empty() => match ended {
-                    Ok(Ok(())) => {}
-                    Ok(Err(status)) => drop(self.failure.get_or_insert(status)),
-                    Err(error) => drop(self.failure.get_or_insert(Status::internal(error.to_string()))),
-                },
-                changed = changes.changed(), if waits || more => if changed.is_err() {
-                    return Some(ApiError::ShuttingDown.into());
-                },
-                () = self.wish.end(), if waits => {}
-            }
+    if !query.request.follow {
+        let mut tasks = 0;
+        while let Some(ended) = feeds.join_next().await {
+            tasks = ended.map_err(|error| Status::internal(error.to_string()))??.max(tasks);
+        }
+        if let Some(status) = query.not_found.as_ref().filter(|_| tasks == 0) {
+            return Err(status.clone());
         }
     }
-
-    /// Starts a reader for each task that has a log and none yet. True when
-    /// some have to wait for others to end.
-    fn start_readers(&mut self, first: bool) -> bool {
-        if !first && !self.wish.follow && self.readers.is_empty() {
-            return false;
-        }
-        let state = self.context.store.state();
-        self.started.retain(|id| state.task(id).is_some());
-        for task in state.tasks_of_service(&self.service).filter(|task| has_log(task)) {
-            if self.started.contains(&task.id) {
-                continue;
-            }
-            if self.readers.len() >= READERS {
-                return true;
-            }
-            self.started.insert(task.id);
-            // What appears while following is new: all of it is wanted.
-            let wish = if first { self.wish } else { Wish { tail: None, ..self.wish } };
-            let reader = Reader::new(&self.context, task, wish, self.sender.clone());
-            self.readers.spawn(reader.run().in_current_span());
-        }
-        false
+    if query.request.notices {
+        // An error means that the caller is gone.
+        let _ = sender.send(Ok(v1::ServiceLogsResponse { caught_up: true, ..Default::default() })).await;
     }
-}
 
-/// Whether the task ever had a container that could write something.
-fn has_log(task: &Arc<Task>) -> bool {
-    task.node.is_some() && task.state >= TaskState::Starting && task.state != TaskState::Rejected
+    let ask_joining_nodes = async {
+        while query.goes_on(&context.store.state()) {
+            for node in query.nodes(&context.store.state()).filter(|node| asked.insert(*node)) {
+                feeds.spawn(Feed::new(context, query, node, None, live.clone()).run().in_current_span());
+            }
+            tokio::time::sleep(feed::CHECK_INTERVAL).await;
+        }
+        drop(live);
+    };
+    tokio::join!(ask_joining_nodes, merge::live(live_batches, sender));
+    Ok(())
 }

@@ -4,7 +4,7 @@ use controller_core::{Command, Service, ServiceId, ServiceSpec, State, has_worke
 use proto::v1;
 
 use super::image::{self, Lookup};
-use super::{access, data, one_off, route_check};
+use super::{access, data, one_off, redact, route_check};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -103,21 +103,29 @@ pub(super) async fn remove(
 
 pub(super) fn get(
     context: &Context,
+    caller: &Caller,
     request: &v1::GetServiceRequest,
 ) -> Result<v1::GetServiceResponse, ApiError> {
     let state = context.store.state();
     let service = find(&state, &request.service)?;
-    Ok(v1::GetServiceResponse { service: Some(convert::service(&state, service, clock())) })
+    Ok(v1::GetServiceResponse { service: Some(shown(&state, caller, service)) })
 }
 
-pub(super) fn list(context: &Context) -> v1::ListServicesResponse {
+pub(super) fn list(context: &Context, caller: &Caller) -> v1::ListServicesResponse {
     let state = context.store.state();
-    let now = clock();
-    let mut services: Vec<_> =
-        state.services().map(|service| convert::service(&state, service, now)).collect();
+    let mut services: Vec<_> = state.services().map(|service| shown(&state, caller, service)).collect();
     let name = |service: &v1::Service| service.spec.as_ref().map(|spec| spec.name.clone());
     services.sort_by_key(name);
     v1::ListServicesResponse { services }
+}
+
+/// A service as this user may see it.
+pub(super) fn shown(state: &State, caller: &Caller, service: &Service) -> v1::Service {
+    let mut shown = convert::service(state, service, clock());
+    if !caller.sees_env(state) {
+        redact::service(&mut shown);
+    }
+    shown
 }
 
 /// A service by name, id or id prefix.

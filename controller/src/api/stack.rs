@@ -81,17 +81,19 @@ impl Stacks for StacksApi {
         request: Request<v1::GetStackRequest>,
     ) -> Result<Response<v1::GetStackResponse>, Status> {
         let state = self.context.store.state();
-        let stack = convert::stack(&state, &*find(&state, &request.get_ref().stack)?, clock());
+        let caller = Caller::of(request.extensions())?;
+        let stack = shown(&state, &caller, &*find(&state, &request.get_ref().stack)?);
         Ok(Response::new(v1::GetStackResponse { stack: Some(stack) }))
     }
 
     async fn list_stacks(
         &self,
-        _: Request<v1::ListStacksRequest>,
+        request: Request<v1::ListStacksRequest>,
     ) -> Result<Response<v1::ListStacksResponse>, Status> {
         let state = self.context.store.state();
+        let caller = Caller::of(request.extensions())?;
         let stacks = state.stack_names().into_iter().flat_map(|name| find(&state, name));
-        let stacks = stacks.map(|stack| convert::stack(&state, &stack, clock())).collect();
+        let stacks = stacks.map(|stack| shown(&state, &caller, &stack)).collect();
         Ok(Response::new(v1::ListStacksResponse { stacks }))
     }
 
@@ -123,12 +125,13 @@ impl Stacks for StacksApi {
         request: Request<v1::WatchStackRequest>,
     ) -> Result<Response<Self::WatchStackStream>, Status> {
         let context = self.context.clone();
+        let caller = Caller::of(request.extensions())?;
         let name = request.into_inner().stack;
         find(&context.store.state(), &name)?;
         let (sender, answers) = mpsc::channel(1);
         tokio::spawn(async move {
             let end = tokio::select! {
-                end = watch(&context, &name, &sender) => end,
+                end = watch(&context, &caller, &name, &sender) => end,
                 () = context.closing.closed() => ApiError::ShuttingDown,
                 () = sender.closed() => return,
             };
@@ -137,6 +140,15 @@ impl Stacks for StacksApi {
         });
         Ok(Response::new(ReceiverStream::new(answers)))
     }
+}
+
+/// A stack as this user may see it.
+fn shown(state: &State, caller: &Caller, stack: &Stack) -> v1::Stack {
+    let mut shown = convert::stack(state, stack, clock());
+    if !caller.sees_env(state) {
+        super::redact::stack(&mut shown);
+    }
+    shown
 }
 
 /// A stack that only `docker stack deploy` has deployed has no revisions.
@@ -208,6 +220,7 @@ async fn cancel(context: &Context, caller: &Caller, name: &str) -> Result<u64, S
 /// Sends the stack whenever it looks different, and returns why that ended.
 async fn watch(
     context: &Context,
+    caller: &Caller,
     name: &str,
     sender: &mpsc::Sender<Result<v1::WatchStackResponse, Status>>,
 ) -> ApiError {
@@ -217,7 +230,7 @@ async fn watch(
         changes.borrow_and_update();
         let state = context.store.state();
         let Some(stack) = state.stack(name) else { return ApiError::not_found("stack", name) };
-        let stack = Some(convert::stack(&state, stack, clock()));
+        let stack = Some(shown(&state, caller, stack));
         if stack != sent {
             sent.clone_from(&stack);
             // A reader that is gone ends this from outside.

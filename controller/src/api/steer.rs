@@ -6,9 +6,9 @@ use controller_core::{Availability, Command, ServiceId, State, TaskId, explain, 
 use proto::v1::{self, plan_service_request::Change, steer_server::Steer};
 use tonic::{Request, Response, Status};
 
-use super::access;
 use super::node::find as find_node;
 use super::service::find as find_service;
+use super::{access, redact};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -37,8 +37,11 @@ impl Steer for SteerApi {
         request: Request<v1::ListRevisionsRequest>,
     ) -> Result<Response<v1::ListRevisionsResponse>, Status> {
         let state = self.context.store.state();
-        let service = find_service(&state, &request.into_inner().service)?;
-        Ok(Response::new(v1::ListRevisionsResponse { revisions: convert::revisions(service) }))
+        let mut revisions = convert::revisions(find_service(&state, &request.get_ref().service)?);
+        if !Caller::of(request.extensions())?.sees_env(&state) {
+            revisions.iter_mut().for_each(redact::revision);
+        }
+        Ok(Response::new(v1::ListRevisionsResponse { revisions }))
     }
 
     async fn roll_back_service(
@@ -92,7 +95,8 @@ impl Steer for SteerApi {
         request: Request<v1::PlanServiceRequest>,
     ) -> Result<Response<v1::PlanServiceResponse>, Status> {
         let state = self.context.store.state();
-        let command = planned(&self.context, &state, request.into_inner()).await?;
+        let caller = Caller::of(request.extensions())?;
+        let command = planned(&self.context, &state, &caller, request.into_inner()).await?;
         // Of a large service this takes a while.
         let worked_out = tokio::task::spawn_blocking(move || {
             let foreseen = forecast(&state, &command, clock()).map_err(ProposeError::Refused)?;
@@ -223,6 +227,7 @@ async fn misplaced(state: State, name: &str) -> Result<(ServiceId, Vec<TaskId>),
 async fn planned(
     context: &Context,
     state: &State,
+    caller: &Caller,
     request: v1::PlanServiceRequest,
 ) -> Result<Command, Status> {
     let source = controller_core::ImageSource::default();
@@ -233,8 +238,12 @@ async fn planned(
             let spec = convert::service_spec(state, create.spec, None).map_err(ApiError::from)?;
             Command::CreateService { id: context.ids.service(), spec, source, trace, at }
         }
-        Some(Change::Update(update)) => {
+        Some(Change::Update(mut update)) => {
             let service = find_service(state, &update.service)?;
+            let wanted = update.spec.as_mut().and_then(|spec| spec.container.as_mut());
+            if let Some(wanted) = wanted.filter(|_| !caller.sees_env(state)) {
+                redact::planned(wanted, &service.spec.container);
+            }
             let id = service.id;
             let version = service.version;
             let spec =

@@ -10,7 +10,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 use tracing::Instrument as _;
 
-use super::{Answers, task};
+use super::{Answers, service, task};
+use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
 use crate::convert;
@@ -23,16 +24,18 @@ type Sender = mpsc::Sender<Result<v1::WatchServiceResponse, Status>>;
 
 pub(super) fn open(
     context: &Context,
+    caller: &Caller,
     request: &v1::WatchServiceRequest,
 ) -> Result<Answers<v1::WatchServiceResponse>, ApiError> {
     let id = task::service_id(&context.store.state(), &request.service)?;
     let (sender, answers) = mpsc::channel(1);
     let context = context.clone();
+    let caller = caller.clone();
     let name = request.service.clone();
     let since = Timestamp(request.since_ms);
     let watch = async move {
         let end = tokio::select! {
-            end = run(&context, id, &name, since, &sender) => end,
+            end = run(&context, &caller, id, &name, since, &sender) => end,
             () = context.closing.closed() => Some(ApiError::ShuttingDown),
             () = sender.closed() => None,
         };
@@ -47,6 +50,7 @@ pub(super) fn open(
 
 async fn run(
     context: &Context,
+    caller: &Caller,
     id: ServiceId,
     name: &str,
     since: Timestamp,
@@ -66,7 +70,7 @@ async fn run(
         }
         if touched != sent {
             sent = touched;
-            let (snapshot, until) = snapshot(&state, id, since);
+            let (snapshot, until) = snapshot(&state, caller, id, since);
             place.send(Ok(snapshot));
             again = until;
             tokio::time::sleep(MERGE).await;
@@ -91,7 +95,12 @@ async fn passed(at: Option<Timestamp>) {
 }
 
 /// The service as it is, and when to look again though nothing changes.
-fn snapshot(state: &State, id: ServiceId, since: Timestamp) -> (v1::WatchServiceResponse, Option<Timestamp>) {
+fn snapshot(
+    state: &State,
+    caller: &Caller,
+    id: ServiceId,
+    since: Timestamp,
+) -> (v1::WatchServiceResponse, Option<Timestamp>) {
     let now = clock();
     let mut until = None;
     let service = state.service(&id).map(|known| {
@@ -100,7 +109,10 @@ fn snapshot(state: &State, id: ServiceId, since: Timestamp) -> (v1::WatchService
         if let Convergence::Waiting { until: at, .. } = &judged {
             until = *at;
         }
-        v1::Service { convergence: Some(convert::convergence(judged)), ..convert::service(state, known, now) }
+        v1::Service {
+            convergence: Some(convert::convergence(judged)),
+            ..service::shown(state, caller, known)
+        }
     });
     let tasks = state.tasks_of_service(&id).map(|task| convert::task(state, task)).collect();
     (v1::WatchServiceResponse { service, tasks }, until)

@@ -1,7 +1,9 @@
 //! Calls that are meant for one node's agent and come to the controller: they
 //! are passed on as they are, message for message, over the controller's own
 //! connection to that node. Who may send them is decided by [`access`](super::access),
-//! before; what they mean is the agent's business.
+//! before; what they mean is the agent's business, except for the few in `restricted`.
+
+mod restricted;
 
 use std::pin::Pin;
 use std::task::{Context as TaskContext, Poll};
@@ -12,6 +14,7 @@ use tonic::Status;
 use tonic::body::Body;
 use tower::{Layer, Service, ServiceExt};
 
+use self::restricted::Restricted;
 use crate::caller::Caller;
 use crate::cause::root_cause;
 use crate::context::Context;
@@ -103,6 +106,10 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
     })?;
     let node = destination(&context.store.state(), name)?;
     let channel = context.nodes.channel(&node).map_err(ApiError::from)?;
+    let restricted = Restricted::of(parts.uri.path(), &caller, &context.store.state());
+    if let Some(call) = restricted {
+        return Ok(call.serve(channel, http::Request::from_parts(parts, body)).await);
+    }
     if is_kept_in_containers(&caller, &context.store.state()) {
         parts.headers.insert(CONTAINERS_ONLY, HeaderValue::from_static("1"));
     }

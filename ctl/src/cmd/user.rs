@@ -29,10 +29,12 @@ pub enum Command {
         /// configs) or admin (full access)
         #[arg(long, value_name = "ROLE", default_value = "viewer")]
         role: String,
-        /// Allow the user to change only these services: a name, or a prefix followed by "*"
+        /// Allow the user to change and read the logs of only these services: a name,
+        /// or a prefix followed by "*"
         #[arg(long = "service", value_name = "PATTERN")]
         services: Vec<String>,
-        /// Allow the user's services this access to the host; see `ctl user allow` for the rules
+        /// Allow the user's services this access to the host, or a viewer to see environment values (env);
+        /// see `ctl user allow` for the rules
         #[arg(long = "allow", value_name = "RULE")]
         allowed: Vec<String>,
         /// Let the Docker socket of this node act as the user in `docker service`, `docker stack` and the
@@ -52,7 +54,8 @@ pub enum Command {
     Ls,
     /// Change the role of a user
     Role {
-        /// Allow the user to change only these services; omitting this option removes any such restriction
+        /// Allow the user to change and read the logs of only these services; omitting this option
+        /// removes any such restriction
         #[arg(long = "service", value_name = "PATTERN")]
         services: Vec<String>,
         /// User name
@@ -66,7 +69,7 @@ pub enum Command {
         name: String,
         /// Rules such as mount=/srv/data, device=/dev/fuse, capability=NET_ADMIN, network=host or privileged;
         /// a trailing "*" is a wildcard. With no rules, nothing is allowed. node-label=KEY=VALUE restricts the
-        /// user's services to nodes with that label
+        /// user's services to nodes with that label; env lets a viewer see the values of environment variables
         #[arg(value_name = "RULE")]
         rules: Vec<String>,
     },

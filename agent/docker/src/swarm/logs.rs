@@ -59,6 +59,7 @@ async fn respond(
     };
     let request = v1::ServiceLogsRequest {
         service: service.id,
+        task: task.clone().unwrap_or_default(),
         follow: flag(params, "follow"),
         tail: text(params, "tail").and_then(|lines| lines.parse().ok()),
         since_ns: timestamp_ns(params, "since")?,

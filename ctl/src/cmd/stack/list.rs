@@ -4,9 +4,8 @@ use std::process::ExitCode;
 
 use ctl_client::Target;
 use ctl_client::view::stack::{RevisionRow, StackRow, local_name};
-use proto::v1::{GetStackRequest, ListStacksRequest, ListTasksRequest, Stack};
+use proto::v1::{GetStackRequest, ListStacksRequest, ListTasksRequest, ServiceLogsRequest, Stack};
 
-use crate::cmd::lines;
 use crate::cmd::listing::{self, Listing};
 use crate::cmd::service::{logs, ps};
 use crate::error::{CommandError, Kind};
@@ -50,12 +49,12 @@ pub struct PsArgs {
     stack: String,
 }
 
-/// Show the logs of a stack's services
+/// Show the logs of a stack's services, merged by time
 #[derive(Debug, clap::Args)]
 pub struct LogsArgs {
     /// Which lines of each task.
     #[command(flatten)]
-    which: lines::Which,
+    selection: logs::Selection,
     /// Stack name
     stack: String,
     /// Only these services, by their names in the Compose file
@@ -97,16 +96,43 @@ pub(super) async fn tasks(global: &Global, args: PsArgs) -> Result<ExitCode, Com
 }
 
 pub(super) async fn logs(global: &Global, args: LogsArgs) -> Result<ExitCode, CommandError> {
-    let services = get(global, &args.stack).await?.services.into_iter();
-    let mut names: Vec<String> = services.filter_map(|service| Some(service.spec?.name)).collect();
-    let is = |name: &str, asked: &str| name == asked || local_name(&args.stack, name) == asked;
-    if let Some(unknown) = args.services.iter().find(|asked| !names.iter().any(|name| is(name, asked))) {
-        return Err(CommandError::new(
-            Kind::NotFound,
-            format!("stack {} has no service {unknown:?}", args.stack),
-        )
-        .hint(format!("list its services:  ctl stack services {}", args.stack)));
+    let LogsArgs { selection, stack, services } = &args;
+    let is = |name: &str, asked: &str| name == asked || local_name(stack, name) == asked;
+    let is_wanted = |name: &str| services.is_empty() || services.iter().any(|asked| is(name, asked));
+    let print = |request| logs::print(global, selection, request, logs::Prefix::Replica, is_wanted);
+    let of_stack = ServiceLogsRequest { stack: stack.clone(), ..selection.request() };
+    let of_service = |name: &String| ServiceLogsRequest { service: name.clone(), ..selection.request() };
+
+    let current = match get(global, stack).await {
+        // Nodes keep the logs of a removed stack.
+        Err(unknown) if unknown.kind == Kind::NotFound => {
+            return print(of_stack)
+                .await
+                .map_err(|error| if error.kind == Kind::NotFound { unknown } else { error });
+        }
+        found => found?,
+    };
+    let mut names: Vec<String> =
+        current.services.into_iter().filter_map(|service| Some(service.spec?.name)).collect();
+    if let Some(unknown) = services.iter().find(|asked| !names.iter().any(|name| is(name, asked))) {
+        return Err(CommandError::new(Kind::NotFound, format!("stack {stack} has no service {unknown:?}"))
+            .hint(format!("list its services:  ctl stack services {stack}"))
+            .hint(format!("if it was removed:  ctl service logs {stack}_{}", local_name(stack, unknown))));
     }
-    names.retain(|name| args.services.is_empty() || args.services.iter().any(|asked| is(name, asked)));
-    logs::of_services(global, &args.which, names).await
+    names.retain(|name| is_wanted(name));
+    let has_revision = of_stack.revision != 0;
+    let is_known = current.revisions.iter().any(|revision| revision.number == of_stack.revision);
+    if has_revision || services.len() != 1 {
+        match print(of_stack).await {
+            // An older controller reads only single services.
+            Err(error) if error.kind == Kind::NotFound && !has_revision => {}
+            Err(error) if error.kind == Kind::NotFound && is_known => {
+                let message = "the controller is too old to select the logs of a revision";
+                return Err(CommandError::new(Kind::Invalid, message).hint("upgrade the controllers"));
+            }
+            outcome => return outcome,
+        }
+    }
+    let codes = futures::future::try_join_all(names.iter().map(of_service).map(print)).await?;
+    Ok(codes.into_iter().find(|code| *code != ExitCode::SUCCESS).unwrap_or(ExitCode::SUCCESS))
 }

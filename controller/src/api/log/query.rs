@@ -1,0 +1,219 @@
+//! What a request for logs means in the current State, and how much of it the caller may read.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use controller_core::object::Revision;
+use controller_core::{NodeId, ServiceId, SpecError, State, Task, TaskState, User};
+use proto::v1;
+use tonic::Status;
+
+use crate::api::redact;
+use crate::api::task;
+use crate::caller::Caller;
+use crate::clock::clock;
+use crate::error::ApiError;
+
+/// The most bytes in a pattern.
+const MAX_GREP_BYTES: usize = 1024;
+/// The longest tail of a search: agents keep the time of each line in memory.
+const MAX_GREP_TAIL: u32 = 1_000_000;
+
+/// See the module.
+pub(super) struct Query {
+    /// As nodes get it: with the service's name and `since_ns`, and without a stack's revision.
+    pub(super) request: v1::ServiceLogsRequest,
+    /// The error if no node knows the name either. `None` if the service or stack exists.
+    pub(super) not_found: Option<Status>,
+    /// Those that were meant when the call began. Without any, nodes go by the name.
+    services: Vec<ServiceId>,
+    /// For a revision of a stack: the revisions of each service that are part of it.
+    revisions: Option<BTreeMap<String, Vec<u64>>>,
+    user: Option<User>,
+    sees_env: bool,
+}
+
+impl Query {
+    pub(super) fn new(
+        state: &State,
+        caller: &Caller,
+        mut request: v1::ServiceLogsRequest,
+    ) -> Result<Self, ApiError> {
+        check(&request)?;
+        request.since_ns.get_or_insert(request.since_ms.saturating_mul(1_000_000));
+        let mut query = Self {
+            request,
+            not_found: None,
+            services: Vec::new(),
+            revisions: None,
+            user: caller.user(state).cloned(),
+            sees_env: caller.sees_env(state),
+        };
+        if query.request.stack.is_empty() {
+            query.find_service(state)?;
+        } else {
+            query.find_stack(state)?;
+        }
+        query.request.follow = query.not_found.is_none() && query.goes_on(state);
+        Ok(query)
+    }
+
+    fn find_service(&mut self, state: &State) -> Result<(), ApiError> {
+        let id = match task::service_id(state, &self.request.service) {
+            Ok(id) => id,
+            Err(error) if self.request.service.is_empty() => return Err(error),
+            Err(error) => {
+                self.not_found = Some(error.into());
+                return Ok(());
+            }
+        };
+        let of_task = || state.tasks_of_service(&id).next().map(|task| &task.spec);
+        let template = state.service(&id).map(|service| &service.template).or_else(of_task);
+        let name = template.map(|template| template.service_name.clone()).unwrap_or_default();
+        if let Some(user) = self.user.as_ref().filter(|user| !user.may_change(&name)) {
+            return Err(redact::logs_denied(user));
+        }
+        if name != self.request.service || !self.ends_before(state, &id) {
+            self.services.push(id);
+        }
+        self.request.service = name;
+        Ok(())
+    }
+
+    fn find_stack(&mut self, state: &State) -> Result<(), ApiError> {
+        let name = &self.request.stack;
+        let services: Vec<_> = state.services_of_stack(name).collect();
+        if services.is_empty() && state.stack(name).is_none() {
+            self.not_found = Some(ApiError::unknown(state, "stack", name).into());
+        }
+        if let Some(user) = self.user.as_ref().filter(|_| !services.is_empty())
+            && !services.iter().any(|service| user.may_change(&service.spec.name))
+        {
+            return Err(redact::logs_denied(user));
+        }
+        if !services.iter().all(|service| self.ends_before(state, &service.id)) {
+            self.services = services.iter().map(|service| service.id).collect();
+        }
+        if self.request.revision != 0 {
+            self.revisions = Some(service_revisions(state, name, self.request.revision)?);
+            self.request.revision = 0;
+        }
+        Ok(())
+    }
+
+    /// Whether the range of time ends before a service was created. Its name then means those that had it earlier.
+    fn ends_before(&self, state: &State, id: &ServiceId) -> bool {
+        let both = self.request.until_ns.zip(state.service(id));
+        both.is_some_and(|(until_ns, service)| until_ns / 1_000_000 < service.created_at.0)
+    }
+
+    /// With those that a stack has got since the call began.
+    pub(super) fn services(&self, state: &State) -> BTreeSet<ServiceId> {
+        let mut services: BTreeSet<_> = self.services.iter().copied().collect();
+        if self.request.follow && !self.request.stack.is_empty() {
+            services.extend(state.services_of_stack(&self.request.stack).map(|service| service.id));
+        }
+        services
+    }
+
+    pub(super) fn allowed_services(&self) -> Vec<String> {
+        self.user.as_ref().map(|user| user.services.clone()).unwrap_or_default()
+    }
+
+    /// The nodes to ask.
+    pub(super) fn nodes<'s>(&self, state: &'s State) -> impl Iterator<Item = NodeId> + use<'s> {
+        let only = self.request.task.parse().ok().and_then(|id| state.task(&id)?.node);
+        state.nodes().map(|node| node.id).filter(move |id| only.is_none_or(|only| only == *id))
+    }
+
+    /// The wanted tasks that the State knows to have had a container on a node.
+    pub(super) fn tasks_on(&self, state: &State, node: &NodeId) -> Vec<Arc<Task>> {
+        let services = self.services(state);
+        let is_wanted = |task: &&Arc<Task>| {
+            services.contains(&task.service)
+                && task.state >= TaskState::Starting
+                && task.state != TaskState::Rejected
+                && ["", task.id.as_str()].contains(&self.request.task.as_str())
+                && self.covers(&task.spec.service_name, task.spec_version)
+        };
+        state.tasks_on_node(node).filter(is_wanted).cloned().collect()
+    }
+
+    fn covers(&self, service: &str, revision: u64) -> bool {
+        let of_stack =
+            |all: &BTreeMap<String, Vec<u64>>| all.get(service).is_some_and(|own| own.contains(&revision));
+        [0, revision].contains(&self.request.revision)
+            && self.revisions.as_ref().is_none_or(of_stack)
+            && self.user.as_ref().is_none_or(|user| user.may_change(service))
+    }
+
+    /// A node's line as the caller gets it, if at all.
+    pub(super) fn admit(&self, mut entry: v1::ServiceLogsResponse) -> Option<v1::ServiceLogsResponse> {
+        let line = entry.line.as_mut()?;
+        if !self.sees_env {
+            redact::log_line(line);
+        }
+        self.covers(&entry.service_name, entry.revision).then_some(entry)
+    }
+
+    /// Whether lines are wanted that may still be written.
+    pub(super) fn goes_on(&self, state: &State) -> bool {
+        let exists = || {
+            state.stack(&self.request.stack).is_some()
+                || self.services(state).iter().any(|id| state.service_touched(id).is_some())
+        };
+        self.request.follow && self.request.until_ns.is_none_or(|ns| ns / 1_000_000 >= clock().0) && exists()
+    }
+}
+
+fn check(request: &v1::ServiceLogsRequest) -> Result<(), SpecError> {
+    let refuse = |field: &str, rule: String| Err(SpecError { field: field.to_owned(), rule });
+    if !request.service.is_empty() && !request.stack.is_empty() {
+        return refuse("stack", "name either a service or a stack".to_owned());
+    }
+    if request.grep.len() > MAX_GREP_BYTES {
+        return refuse("grep", format!("must be at most {MAX_GREP_BYTES} bytes"));
+    }
+    if !request.grep.is_empty() && request.tail.is_some_and(|lines| lines > MAX_GREP_TAIL) {
+        return refuse(
+            "tail",
+            format!("must be at most {MAX_GREP_TAIL} in a search; leave it out for all lines"),
+        );
+    }
+    regex::bytes::Regex::new(&request.grep).map(drop).or_else(|error| {
+        // The last line has the reason; those before it repeat the pattern.
+        let text = error.to_string();
+        let why = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
+        refuse("grep", format!("{:?} is not a valid regular expression: {why}", request.grep))
+    })
+}
+
+/// By service, its revisions whose tasks are what a revision of the stack asked for.
+fn service_revisions(
+    state: &State,
+    stack: &str,
+    number: u64,
+) -> Result<BTreeMap<String, Vec<u64>>, ApiError> {
+    let deploy = state.stack(stack).and_then(|stack| stack.revisions.iter().find(|one| one.number == number));
+    let deploy = deploy.ok_or_else(|| ApiError::NotFound {
+        kind: "revision",
+        name: number.to_string(),
+        near: format!(" of stack {stack:.128}; `ctl stack revisions` lists them"),
+    })?;
+    let mut revisions = BTreeMap::new();
+    for wanted in &deploy.content.services {
+        let spec = &wanted.spec;
+        let Some(service) = state.service_by_name(&spec.name) else { continue };
+        let is_same = |revision: &Revision| {
+            let ran = &revision.template;
+            ran.container == spec.container
+                && ran.options == spec.options
+                && ran.ports == spec.ports
+                && ran.force == spec.force
+                && ran.digest == wanted.digest
+        };
+        let known = service.history.iter().cloned().chain([service.revision()]);
+        revisions.insert(spec.name.clone(), known.filter(is_same).map(|one| one.spec_version).collect());
+    }
+    Ok(revisions)
+}
