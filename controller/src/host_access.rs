@@ -70,6 +70,27 @@ pub(crate) fn asked(spec: &v1::ServiceSpec) -> BTreeSet<String> {
     asked.extend(all.map(|device| format!("device={device}")));
     let parent = isolation.resources.unwrap_or_default().cgroup_parent;
     asked.extend((!parent.is_empty()).then(|| format!("cgroup-parent={parent}")));
+    asked.extend(spec.container.iter().flat_map(|container| &container.logging).flat_map(of_logging));
+    asked
+}
+
+/// A collector gets whatever the container writes, from the host's root: on the host's sockets and network, and with its
+/// cloud credentials.
+fn of_logging(logging: &v1::Logging) -> Vec<String> {
+    if ["", "local", "json-file", "none"].contains(&logging.driver.as_str()) {
+        return Vec::new();
+    }
+    let mut asked = vec![format!("log-driver={}", logging.driver)];
+    for (option, value) in logging.options.iter().filter(|(_, value)| !value.is_empty()) {
+        asked.extend(match (option.rsplit('-').next(), value.split_once("://")) {
+            (Some("address"), Some((scheme, path))) => {
+                Some(format!("log-address={scheme}://{}", clean(path)))
+            }
+            (Some("address" | "url" | "endpoint"), _) => Some(format!("log-address={value}")),
+            (Some("capath"), _) => Some(format!("mount={}", clean(value))),
+            _ => None,
+        });
+    }
     asked
 }
 
@@ -292,6 +313,30 @@ mod tests {
         }
         let devices = spec(Isolation { devices: Some(devices), ..Isolation::default() }, vec![]);
         assert_eq!(asked(&devices).len(), 3);
+    }
+
+    #[test]
+    fn a_collector_needs_rules_for_its_driver_and_for_what_its_options_name() {
+        for (driver, option, value, rules) in [
+            ("json-file", "tag", "x", ""),
+            ("journald", "tag", "x", "log-driver=journald"),
+            (
+                "syslog",
+                "syslog-address",
+                "unix:///logs/../a.sock",
+                "log-address=unix:///a.sock log-driver=syslog",
+            ),
+            ("fluentd", "fluentd-address", "logs:1", "log-address=logs:1 log-driver=fluentd"),
+            ("awslogs", "awslogs-endpoint", "http://a.test", "log-address=http://a.test log-driver=awslogs"),
+            ("splunk", "splunk-url", "http://a.test", "log-address=http://a.test log-driver=splunk"),
+            ("splunk", "splunk-capath", "/ca.pem", "log-driver=splunk mount=/ca.pem"),
+        ] {
+            let logging =
+                v1::Logging { driver: driver.into(), options: [(option.into(), value.into())].into() };
+            let container = Some(v1::ContainerSpec { logging: Some(logging), ..Default::default() });
+            let wanted = v1::ServiceSpec { container, ..Default::default() };
+            assert_eq!(refused(&wanted, &user(UserRole::Operator, &[], &[])).join(" "), rules);
+        }
     }
 
     #[test]

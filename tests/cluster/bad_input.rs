@@ -49,7 +49,7 @@ fn a_service_that_cannot_be_is_refused_and_leaves_nothing() {
     refused(&dev, &create(&["--replicas", "10001", "roadstead/hello"]), 6, &["replicas", "10000"]);
     refused(&dev, &create(&["--memory", "1k", "roadstead/hello"]), 6, &["memory", "6"]);
     refused(&dev, &["service", "create", "--name", "Not A Name", "roadstead/hello"], 6, &["name"]);
-    refused(&dev, &create(&["--log-driver", "syslog", "roadstead/hello"]), 6, &["logging", "json-file"]);
+    refused(&dev, &create(&["--log-driver", "logentries", "roadstead/hello"]), 6, &["logging", "json-file"]);
     refused(&dev, &create(&["--log-opt", "max-sise=1m", "roadstead/hello"]), 6, &["logging", "max-size"]);
     refused(&dev, &create(&["--log-opt", "max-size=lots", "roadstead/hello"]), 7, &["max-size", "10m"]);
     refused(&dev, &create(&["NOT//AN IMAGE"]), 6, &["image"]);

@@ -415,7 +415,7 @@ mod tests {
             container.reservations = Some(v1::Resources { nano_cpus: 2, ..Default::default() });
         }),
         ("spec.container.logging", |_, container| {
-            container.logging = Some(v1::Logging { driver: "syslog".to_owned(), ..Default::default() });
+            container.logging = Some(v1::Logging { driver: "logentries".to_owned(), ..Default::default() });
         }),
         ("spec.container.placement_constraints", |_, container| {
             container.placement_constraints = vec!["node.color==red".to_owned()];

@@ -9,8 +9,8 @@ use proto::v1;
 #[derive(Debug, Clone, Default, clap::Args)]
 #[command(next_help_heading = "Logs")]
 pub struct Logging {
-    /// Log driver: local (the default), json-file or none; standalone containers also support journald,
-    /// syslog, gelf, fluentd, awslogs, gcplogs and splunk
+    /// Log driver: local (the default), json-file, none, journald, syslog, gelf, fluentd, awslogs, gcplogs
+    /// or splunk
     #[arg(long, value_name = "DRIVER")]
     log_driver: Option<String>,
     /// Set a log driver option, such as max-size, max-file, compress, mode, max-buffer-size, labels,

@@ -214,6 +214,9 @@ impl ServiceSpec {
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        if self.container.logging.has_collector() {
+            return 9;
+        }
         if self.has_volume_drivers() {
             return 8;
         }

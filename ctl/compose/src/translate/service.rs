@@ -124,15 +124,39 @@ fn container(name: &str, keys: &Keys<'_>, stack: &Stack<'_>) -> ContainerSpec {
     }
 }
 
+const LOG_DRIVERS: [&str; 10] =
+    ["local", "json-file", "none", "awslogs", "fluentd", "gcplogs", "gelf", "journald", "splunk", "syslog"];
+
+/// How the names of Docker's log options begin that agents refuse.
+const UNSUPPORTED_LOG_OPTIONS: [&str; 8] = [
+    "awslogs-credentials-endpoint",
+    "awslogs-datetime-format",
+    "awslogs-format",
+    "awslogs-multiline-pattern",
+    "cache-",
+    "splunk-caname",
+    "splunk-index-acknowledgment",
+    "syslog-tls-",
+];
+
 fn logging(keys: &Keys<'_>) -> Option<Logging> {
     let logging = Logging { driver: keys.text("driver"), options: keys.pairs("options") };
-    if !["", "local", "json-file", "none"].contains(&logging.driver.as_str()) {
-        let why =
-            "services have only the drivers local, json-file and none; read the logs with ctl service logs";
-        keys.warning("driver", format!("ignored with its options, because {why}"));
-        return None;
-    }
-    unless_empty(logging)
+    let is_unsupported =
+        |option: &&String| UNSUPPORTED_LOG_OPTIONS.iter().any(|name| option.starts_with(name));
+    let why = if !logging.driver.is_empty() && !LOG_DRIVERS.contains(&logging.driver.as_str()) {
+        format!("the only drivers are {}", LOG_DRIVERS.join(", "))
+    } else if let Some(option) = logging.options.keys().filter(is_unsupported).min() {
+        format!("{option} is not supported")
+    } else if logging.options.values().any(|value| value.contains("tls://")) {
+        "it cannot use TLS".to_owned()
+    } else {
+        return unless_empty(logging);
+    };
+    keys.warning(
+        "driver",
+        format!("ignored with its options, because {why}; read the logs with ctl service logs"),
+    );
+    None
 }
 
 fn health(keys: &Keys<'_>) -> Option<Healthcheck> {

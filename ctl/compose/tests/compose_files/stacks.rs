@@ -217,7 +217,8 @@ fn what_a_cluster_cannot_honor_is_named_with_its_line() {
         ("ports: ['[::1]:53:53/udp']", "ports", false),
         ("ports: ['[fd00::1]:80:80']", "ports", false),
         ("ports: [80]", "ports", false),
-        ("logging: {driver: syslog}", "logging.driver", false),
+        ("logging: {driver: loki}", "logging.driver", false),
+        ("logging: {driver: syslog, options: {syslog-address: 'tcp+tls://a'}}", "logging.driver", false),
     ] {
         let stack = translate(&format!("services:\n  db: {{image: a}}\n  web:\n    image: a\n    {line}"));
         assert_eq!(findings(&stack), [(&*format!("services.web.{key}"), is_error)]);
