@@ -132,6 +132,13 @@ bench: build ## Benchmark against Docker and Swarm (PARTS="run memory" selects);
 	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin bench
 	@$(RELEASE)/bench $(PARTS)
 
+.PHONY: pictures
+pictures: ## Make the pictures of the dashboard and of `ctl top` in docs/images; needs root, takes 20 minutes
+	@tests/install pictures
+	@$(CARGO) build --locked --workspace --bins
+	@tests/browser/screenshots
+	@ctl/top/picture/run
+
 .PHONY: deb
 deb: build ## Build Debian packages, in target/debian
 	@tests/deploy/install deb

@@ -80,7 +80,7 @@ fn ids(group: &Controllers<'_>, service: &str) -> Vec<String> {
 /// What the earlier version does not know waits until all controllers are of this one. `place` is the one that is asked.
 #[track_caller]
 fn use_the_newest(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
-    attempt(group, place, &["cluster", "update", "--strict-defaults"], expected);
+    attempt(group, place, &["alert", "delay", "5m"], expected);
 }
 
 #[track_caller]
@@ -171,6 +171,15 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
         replace_agent(&group, &mut agents, place);
         works(&group, &format!("agent {place}"));
     }
+    let events = group.ctl(&["events", "--cluster", "--since", "1h"]);
+    assert!(
+        events.contains("service stays was created"),
+        "what the earlier version did is history: {events}"
+    );
+    assert!(
+        group.ctl(&["service", "logs", "--grep", ".", "stays"]).contains("stays.1"),
+        "of its containers too"
+    );
     replace_root(&group, first);
     wait::until("the administrator has a certificate of the new root", SOON, || {
         group.keep_admin();
