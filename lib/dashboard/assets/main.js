@@ -19,6 +19,15 @@ on("input", "[data-parameter]", (field) => {
   timer = setTimeout(connect, 200);
 });
 
+// Links to another view of the same page keep the scroll position.
+on("click", "[data-in-place]", (link, event) => {
+  if (event.ctrlKey || event.metaKey || event.shiftKey) return;
+  event.preventDefault();
+  history.pushState(null, "", link.getAttribute("href"));
+  connect();
+});
+addEventListener("popstate", () => location.hash || location.reload());
+
 const showKeys = () => /** @type {HTMLDialogElement} */ (byId("keys")).showModal();
 on("click", "#help", showKeys);
 on("click", "#logout", async () => {

@@ -14,7 +14,7 @@ use proto::v1::User;
 use tonic::Status;
 
 use crate::url::Url;
-use crate::view::View;
+use crate::view::{View, has_service};
 use crate::{Result, ui};
 
 /// A change may wait for a registry, or for a container to stop.
@@ -102,10 +102,7 @@ impl Scope {
                 user.name, user.role
             ));
         }
-        let matches =
-            |rule: &String| rule.strip_suffix('*').map_or(rule == name, |prefix| name.starts_with(prefix));
-        let is_allowed =
-            user.services.is_empty() || self == Self::Service && user.services.iter().any(matches);
+        let is_allowed = user.services.is_empty() || self == Self::Service && has_service(user, name);
         (!is_allowed)
             .then(|| format!("User {} may only change the services {}.", user.name, user.services.join(", ")))
     }
@@ -155,7 +152,9 @@ pub(crate) async fn dialog(view: &View) -> Markup {
     let apply = Url { section: "apply".to_owned(), ..view.url.with("basis", &plan.basis) };
     html! {
         form {
-            h2 #action-title { (action.label) " " span.muted { (plan.subject.as_deref().unwrap_or(view.url.get("name"))) } }
+            h2 #action-title {
+                (action.label) " " span.muted { (plan.subject.as_deref().unwrap_or(view.url.get("name"))) }
+            }
             .input { (plan.input) }
             .plan aria-live="polite" {
                 @match &step {
@@ -170,7 +169,9 @@ pub(crate) async fn dialog(view: &View) -> Markup {
             footer {
                 button #cancel type="button" autofocus[plan.input.0.is_empty()] { "Cancel" }
                 @match &step {
-                    Ok(Step::Call(_)) => button #confirm.danger[plan.is_destructive] data-apply=(apply) { (action.label) },
+                    Ok(Step::Call(_)) => button #confirm.danger[plan.is_destructive] data-apply=(apply) {
+                        (action.label)
+                    },
                     Ok(Step::Open(url)) => button #confirm data-open=(url) { "Open" },
                     _ => button #confirm disabled { (action.label) },
                 }

@@ -165,7 +165,9 @@ fn navigation(view: &View, current: &str, node: &str) -> Markup {
             @for section in HOST { (link(section, node)) }
         }
         .account {
-            @if let Some(user) = &view.user { p { strong { (user.name) } " " span.tag { (user.role) } } }
+            @if let Some(user) = &view.user {
+                p { strong { (user.name) } @if user.name != user.role { " " span.tag { (user.role) } } }
+            }
             button.quiet #theme { "Theme" }
             button.quiet.wide #help { "Keys" }
             button.quiet #logout { "Log out" }

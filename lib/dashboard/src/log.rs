@@ -66,9 +66,9 @@ pub(crate) async fn follow(query: Query, updates: mpsc::Sender<Update>) {
         if let Err(status) = &outcome {
             reader.fail(status).await;
         }
-        // A container that has ended may be started again.
+        // A container that has ended may be started or created again.
         let may_continue = reader.query.request.follow && reader.query.container.is_some();
-        if !outcome.map_or_else(|status| is_outage(&status), |()| may_continue) {
+        if !may_continue && !outcome.is_err_and(|status| is_outage(&status)) {
             return;
         }
         sleep(RETRY_DELAY).await;

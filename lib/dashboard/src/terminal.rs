@@ -37,7 +37,9 @@ pub(crate) async fn page(view: &View) -> Markup {
         script,
         &html! {
             main.console {
-                header { h1 { (name) } span #state.muted role="status" {} (ui::command(&command(view, &view.url.object))) }
+                header {
+                    h1 { (name) } span #state.muted role="status" {} (ui::command(&command(view, &view.url.object)))
+                }
                 @if assets::HAS_TERMINAL {
                     link rel="stylesheet" href=(assets::url("xterm.css"));
                     #terminal {}

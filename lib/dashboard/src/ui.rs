@@ -165,7 +165,7 @@ pub(crate) fn masked(variable: &str) -> String {
     variable.split_once('=').map_or_else(|| variable.to_owned(), |(name, _)| format!("{name}=••••••"))
 }
 
-/// A bar of what is used, above a thin one of what is reserved.
+/// A bar of what is used, with a tick at what is reserved.
 pub(crate) fn meter(used: Option<f64>, reserved: f64, capacity: f64, unit: fn(f64) -> String) -> Markup {
     if capacity <= 0.0 {
         return figure(used, unit);
@@ -176,9 +176,9 @@ pub(crate) fn meter(used: Option<f64>, reserved: f64, capacity: f64, unit: fn(f6
             span { (figure(used.map(|used| (100.0 * used / capacity).round() / 100.0), format::percent)) }
             " " span.muted { "of " (unit(capacity)) }
             svg aria-hidden="true" {
-                rect.track width="100%" height="4" rx="2" {}
-                rect width=(width(used.unwrap_or(0.0))) height="4" rx="2" {}
-                rect.reserved y="5" width=(width(reserved)) height="2" {}
+                rect.track y="2" width="100%" height="4" rx="2" {}
+                rect y="2" width=(width(used.unwrap_or(0.0))) height="4" rx="2" {}
+                @if reserved > 0.0 { rect.reserved x=(width(reserved)) width="2" height="8" {} }
             }
             @if reserved > 0.0 { small { (unit(reserved)) " reserved" } }
         }

@@ -47,7 +47,17 @@ impl Usage {
 
 /// Whether a failure says nothing about the object that was asked for, and may pass by itself.
 pub(crate) fn is_outage(status: &Status) -> bool {
-    matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled)
+    matches!(
+        status.code(),
+        Code::Unavailable | Code::DeadlineExceeded | Code::Unknown | Code::Cancelled | Code::Internal
+    )
+}
+
+/// Whether a service is among those that the user is restricted to, if to any.
+pub(crate) fn has_service(user: &v1::User, name: &str) -> bool {
+    let matches =
+        |rule: &String| rule.strip_suffix('*').map_or(rule == name, |prefix| name.starts_with(prefix));
+    user.services.is_empty() || user.services.iter().any(matches)
 }
 
 impl View {

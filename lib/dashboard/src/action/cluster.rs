@@ -69,10 +69,14 @@ pub(super) async fn drain(view: &View, plan: &mut Plan) -> Result<Step> {
         (moves)
         @for spec in unpinned.iter().map(spec) {
             @for mount in spec.options.iter().flat_map(|it| &it.mounts).filter(|mount| is_local_volume(mount)) {
-                p.notice.warn { "Volume " (mount.source) " stays on this node, and " (spec.name) " continues elsewhere without its data." }
+                p.notice.warn {
+                    "Volume " (mount.source) " stays on this node, and " (spec.name) " continues elsewhere without its data."
+                }
             }
         }
-        @for volume in moving { p { "Volume " (volume.name) " moves to node " (volume.drain_target) ", with its tasks." } }
+        @for volume in moving {
+            p { "Volume " (volume.name) " moves to node " (volume.drain_target) ", with its tasks." }
+        }
         @for volume in staying.iter().filter(|volume| !volume.services.is_empty()) {
             p.notice.warn {
                 "Volume " (volume.name) " stays on this node"

@@ -107,7 +107,9 @@ pub(super) async fn restart(view: &View, plan: &mut Plan) -> Result<Step> {
 pub(super) async fn set_image(view: &View, plan: &mut Plan) -> Result<Step> {
     let service = read(view, plan).await?;
     let before = container_spec::image::familiar(image(&service));
-    plan.input = html! { label { "Image" input.mono name="value" value=(before) spellcheck="false" maxlength="1000" required; } };
+    plan.input = html! {
+        label { "Image" input.mono name="value" value=(before) spellcheck="false" maxlength="1000" required; }
+    };
     let after = view.url.query.get("value").map_or(before, |value| value.trim());
     container_spec::image::parse(after)
         .map_err(|rule| Status::invalid_argument(format!("this is not an image: {rule}")))?;

@@ -53,7 +53,11 @@ fn receivers(view: &View, receivers: &[v1::Receiver]) -> Markup {
         html! {
             td { (receiver.name) }
             td { (receiver.r#type) }
-            td.prose { (receiver.host) @if !receiver.error.is_empty() { " " (Tone::Bad.badge("failing")) small { (receiver.error) } } }
+            td.prose {
+                (receiver.host) @if !receiver.error.is_empty() {
+                    " " (Tone::Bad.badge("failing")) small { (receiver.error) }
+                }
+            }
         }
     })
 }

@@ -76,7 +76,9 @@ pub(super) async fn render(view: &View) -> Result<Page> {
             @if view.connection.engine.is_some() { option value="" { "This host" } }
             @for node in known { (list::option(&node.name, &node.name, host.node)) }
         };
-        page.controls = html! { @if !known.is_empty() { (list::select("node", "Host", &options)) } (list::filter(&view.url)) };
+        page.controls = html! {
+            @if !known.is_empty() { (list::select("node", "Host", &options)) } (list::filter(&view.url))
+        };
     }
     Ok(Page { host: Some(host.node.to_owned()), ..page })
 }

@@ -97,14 +97,18 @@ pub(super) async fn show(view: &View) -> Result<Page> {
             td.fit.muted { (ui::time(event.at_ms, "exact")) }
             td.fit.wide {
                 (finding::tone(event.severity()).badge(format!("{} {}", event.r#type, event.action)))
-                @if event.severity() > Severity::Info { span.hidden { (format::variant(event.severity().as_str_name(), "SEVERITY_")) } }
+                @if event.severity() > Severity::Info {
+                    span.hidden { (format::variant(event.severity().as_str_name(), "SEVERITY_")) }
+                }
             }
             td.prose.plain { (description(event, 1000)) }
             td.fit.wide { (event.user) }
         }
     });
     let controls = html! {
-        @if !url.get("of").is_empty() { a.button href=(url.with("of", "")) title="Remove this filter" { (url.get("of")) " ×" } }
+        @if !url.get("of").is_empty() {
+            a.button href=(url.with("of", "")) title="Remove this filter" { (url.get("of")) " ×" }
+        }
         (list::filter(url))
         (list::select("type", "Type", &html! {
             option value="" { "All types" }
@@ -120,7 +124,11 @@ pub(super) async fn show(view: &View) -> Result<Page> {
     let content = html! {
         (listing.panel(&table, &ui::empty("No such events in this time.", "")))
         @if let Some(ms) = cut_at_ms {
-            p.notice.idle { "This covers " (MAX_EVENTS) " events. " a href=(url.with("page", "").with("until", ms)) { "Show earlier ones" } }
+            p.notice.idle {
+                "This covers " (MAX_EVENTS) " events. " a href=(url.with("page", "").with("until", ms)) {
+                    "Show earlier ones"
+                }
+            }
         }
     };
     Ok(Page::new("Events", controls, vec![content]))

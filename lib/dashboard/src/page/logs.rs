@@ -10,7 +10,7 @@ use super::services::{self, spec, stack};
 use crate::log::{MAX_LINES, Query};
 use crate::ui::range::{self, Range};
 use crate::ui::{self, list};
-use crate::view::View;
+use crate::view::{View, has_service};
 use crate::{Result, format};
 
 /// How many past lines all running tasks are asked for together.
@@ -54,7 +54,8 @@ pub(super) fn panel(view: &View) -> Markup {
 }
 
 pub(super) async fn show(view: &View) -> Result<Page> {
-    let all = view.services().await?;
+    let mut all = view.services().await?;
+    all.retain(|service| view.user.as_ref().is_none_or(|user| has_service(user, &spec(service).name)));
     let stacks = all.iter().map(stack).filter(|name| !name.is_empty()).map(|name| ("stack", name));
     let chosen = view.url.get("of").split_once('=').filter(|(kind, _)| ["stack", "service"].contains(kind));
     // The chosen one may have been removed; its logs are kept.
@@ -71,7 +72,9 @@ pub(super) async fn show(view: &View) -> Result<Page> {
     let options = html! {
         @for (group, label) in [("stack", "Stacks"), ("service", "Services")] {
             optgroup label=(label) {
-                @for (_, name) in sources.iter().filter(|it| it.0 == group) { (list::option(&format!("{group}={name}"), name, &owner)) }
+                @for (_, name) in sources.iter().filter(|it| it.0 == group) {
+                    (list::option(&format!("{group}={name}"), name, &owner))
+                }
             }
         }
     };

@@ -1,6 +1,7 @@
 //! Nodes and controllers: what fills each host.
 
 use std::cmp::Reverse;
+use std::collections::BTreeSet;
 
 use maud::{Markup, html};
 use proto::v1::controllers_client::ControllersClient;
@@ -9,7 +10,7 @@ use proto::v1::{self, Node, UsageKind};
 
 use super::{Page, events, services, tasks};
 use crate::ui::list::{self, Listing};
-use crate::ui::usage::{CPU, DISK, Graphs, MEMORY, NETWORK};
+use crate::ui::usage::{DISK, Graphs, HOST_CPU, MEMORY, NETWORK};
 use crate::ui::{self, Badge, Tone, fact, finding};
 use crate::url::Url;
 use crate::view::{Usage, View};
@@ -75,7 +76,8 @@ pub(super) async fn summary(view: &View, limit: usize) -> Result<Markup> {
         |node| {
             html! {
                 @let meters = meters(node, &usage);
-                td { (ui::link("nodes", &node.name)) } td { (state(node)) } td.wide { (meters.cpu) } td { (meters.memory) }
+                td { (ui::link("nodes", &node.name)) } td { (state(node)) }
+                td.wide { (meters.cpu) } td { (meters.memory) }
             }
         },
     ))
@@ -92,15 +94,22 @@ pub(super) async fn list(view: &View) -> Result<Page> {
     let listing = Listing::new(&view.url, nodes?, |node| {
         format!("{} {} {}", node.name, node.address, state(node).text)
     });
-    let headings = html! { th { "Name" } th { "State" } th.wide { "CPU" } th { "Memory" } th.widest { "Disk" } th.wide { "Tasks" } };
+    let headings = html! {
+        th { "Name" } th { "State" } th.wide { "CPU" } th { "Memory" } th.widest { "Disk" } th.wide { "Tasks" }
+    };
     let table = list::table(&headings, &listing.items, |node| {
         let meters = meters(node, &usage);
-        let own = tasks.iter().filter(|task| task.node_id == node.id && tasks::is_alive(task)).collect();
+        let own: Vec<_> =
+            tasks.iter().filter(|task| task.node_id == node.id && tasks::is_alive(task)).collect();
+        let services: BTreeSet<_> = own.iter().map(|task| task.service_name.clone()).collect();
         html! {
             td { (ui::link("nodes", &node.name)) small { (services::host(node)) } }
             td { (state(node)) }
             td.wide { (meters.cpu) } td { (meters.memory) } td.widest { (meters.disk) }
-            td.wide.third { (tasks::blocks(own, MAX_BLOCKS / listing.items.len())) }
+            td.wide.third {
+                (tasks::blocks(own, MAX_BLOCKS / listing.items.len()))
+                small { (ui::links("services", &Vec::from_iter(services))) }
+            }
         }
     });
     let parts = vec![listing.panel(&table, &empty(view)), ui::panel("Controllers", "", controllers)];
@@ -122,7 +131,8 @@ async fn controllers(view: &View) -> Result<Markup> {
                     None => (Tone::Idle.badge("unknown")),
                 }
             }
-            td { (controller.status) } td.wide.mono.muted { (controller.address) } td.wide.muted { (controller.version) }
+            td { (controller.status) } td.wide.mono.muted { (controller.address) }
+            td.wide.muted { (controller.version) }
         }
     }))
 }
@@ -132,7 +142,7 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
     let name = &node.name;
     let owner = format!("node={name}");
     let tasks = view.tasks(v1::ListTasksRequest { node: node.id.clone(), ..Default::default() }).await?;
-    let graphs = Graphs::of(UsageKind::Node, name, &[CPU, MEMORY, NETWORK, DISK], owner.clone());
+    let graphs = Graphs::of(UsageKind::Node, name, &[HOST_CPU, MEMORY, NETWORK, DISK], owner.clone());
     let (usage, graphs, tasks, events) = tokio::join!(
         view.usage(UsageKind::Node),
         graphs.render(view),

@@ -4,7 +4,7 @@ use maud::{Markup, html};
 use proto::v1::{GetStatusResponse, UsageKind};
 
 use super::{Page, events, nodes, services};
-use crate::ui::usage::{CPU, Graphs, MEMORY, REQUESTS};
+use crate::ui::usage::{Graphs, HOST_CPU, MEMORY, REQUESTS};
 use crate::ui::{self, Tone, finding};
 use crate::view::View;
 use crate::{Result, format};
@@ -16,9 +16,9 @@ const MAX_NODES: usize = 6;
 pub(super) async fn show(view: &View) -> Result<Page> {
     let mut services = view.services().await?;
     let all_services = html! { a href="/services" { "All " (services.len()) } };
-    services::sort_worst_first(view, &mut services);
+    services::sort(view, &mut services).await;
     services.truncate(MAX_SERVICES);
-    let graphs = Graphs::of(UsageKind::Cluster, "", &[CPU, MEMORY, REQUESTS], String::new());
+    let graphs = Graphs::of(UsageKind::Cluster, "", &[HOST_CPU, MEMORY, REQUESTS], String::new());
     let (table, graphs, nodes, events) = tokio::join!(
         services::table(view, &services),
         graphs.render(view),
@@ -63,7 +63,9 @@ fn health(view: &View, status: &GetStatusResponse) -> Markup {
         @if !status.findings.is_empty() {
             (ui::panel(
                 "Needs attention",
-                html! { @if status.findings.len() > MAX_FINDINGS { a href="/alerts" { "All " (status.findings.len()) } } },
+                html! {
+                    @if status.findings.len() > MAX_FINDINGS { a href="/alerts" { "All " (status.findings.len()) } }
+                },
                 Ok(finding::list(view, status.findings.iter().take(MAX_FINDINGS))),
             ))
         }

@@ -69,7 +69,9 @@ async fn table(view: &View, routes: &[RouteStatus]) -> Markup {
         html! {
             td { (ui::link("routes", &name_of(route))) }
             td { (state(view, route)) }
-            td.wide { (ui::link("services", &route.service)) @if route.percent < 100 { " " span.tag { (route.percent) "%" } } }
+            td.wide {
+                (ui::link("services", &route.service)) @if route.percent < 100 { " " span.tag { (route.percent) "%" } }
+            }
             td.num.wide { (ui::figure(figures.requests_per_second, format::rate)) }
             td.num.bad[failed > Some(0.0)] { (ui::figure(failed, format::percent)) }
             td.num.wide { (ui::figure(figures.latency_p95_seconds, format::seconds)) }

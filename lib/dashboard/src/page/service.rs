@@ -72,7 +72,9 @@ fn rollout(service: &Service, tasks: &[Task]) -> Markup {
             .rollout {
                 span { "Revision " (revision) }
                 (tasks::blocks(own.clone(), MAX_BLOCKS))
-                span.muted { (own.iter().filter(|it| it.state() == v1::TaskState::Running).count()) " of " (own.len()) " running" }
+                span.muted {
+                    (own.iter().filter(|it| it.state() == v1::TaskState::Running).count()) " of " (own.len()) " running"
+                }
             }
         }
         @if let Some(update) = service.update_status.as_ref().filter(|update| !update.message.is_empty()) {
@@ -133,12 +135,14 @@ async fn placement(view: &View, service: &str) -> Result<Markup> {
     let explained = view.steer().explain_service(request).await?.into_inner();
     let nodes = &explained.nodes[..explained.nodes.len().min(MAX_NOTES)];
     Ok(html! {
-        @for note in explained.slots.iter().take(MAX_NOTES) { p.notice.idle { (service) "." (note.slot) ": " (note.text) } }
+        @for note in explained.slots.iter().take(MAX_NOTES) {
+            p.notice.idle { (service) "." (note.slot) ": " (note.text) }
+        }
         @for volume in &explained.volumes { p.notice.idle { (volume) } }
-        (list::table(&html! { th { "Node" } th.num { "Tasks" } th { "Takes another" } }, nodes, |node| html! {
+        (list::table(&html! { th { "Node" } th.num { "Tasks" } th { "Next task" } }, nodes, |node| html! {
             td { (ui::link("nodes", &node.node)) }
             td.num { (node.tasks) }
-            td.prose.muted { @if node.refusal.is_empty() { (node.turn) } @else { "no: " (node.refusal) } }
+            td.prose.muted { @if node.refusal.is_empty() { (node.turn) } @else { "cannot take it: " (node.refusal) } }
         }))
         @if explained.nodes.len().max(explained.slots.len()) > MAX_NOTES {
             footer { span.muted { "For the rest:" } (ui::command(&view.ctl(&["service", "explain", service]))) }

@@ -61,9 +61,13 @@ pub(super) fn replicas(service: &Service) -> Markup {
     html! { (if is_job(service) { service.completed } else { service.running }) span.muted { " / " (service.wanted) } }
 }
 
-/// Those with a problem first. The others keep their places while they are updated.
-pub(super) fn sort_worst_first(view: &View, services: &mut [Service]) {
+/// By usage if the address says so, otherwise those with a problem first. The others keep their places while they are updated.
+pub(super) async fn sort(view: &View, services: &mut [Service]) {
     services.sort_by_cached_key(|it| (Reverse(state(view, it).tone.max(Tone::Busy)), spec(it).name.clone()));
+    if !view.url.get("sort").is_empty() {
+        let usage = view.usage(UsageKind::Service).await;
+        list::sort_by_usage(&view.url, services, |service| usage.of(&spec(service).name));
+    }
 }
 
 /// The address of a node without the agent's port.
@@ -106,7 +110,7 @@ pub(super) async fn table(view: &View, services: &[Service]) -> Markup {
     let nodes = nodes.unwrap_or_default();
     let axis = Axis { since_ms, until_ms: view.now_ms, step_ms: history.step_ms };
     let headings = html! {
-        th { "Name" } th { "State" } th.num { "Replicas" } th.num.wide { "CPU" } th.num.wide { "Memory" }
+        th { "Name" } th { "State" } th.num { "Replicas" } (list::usage_headings(&view.url))
         th.num.widest { "Requests" } th.widest { "Image" } th.wide { "Address" }
     };
     list::table(&headings, services, |service| {
@@ -117,7 +121,9 @@ pub(super) async fn table(view: &View, services: &[Service]) -> Markup {
             td { (ui::link("services", name)) }
             td { (state(view, service)) }
             td.num { (replicas(service)) }
-            td.num.wide { (graph::sparkline(axis, &cpu, 0.01)) span { (ui::figure(figures.cpu_cores, format::percent)) } }
+            td.num.wide {
+                (graph::sparkline(axis, &cpu, 0.002)) span { (ui::figure(figures.cpu_cores, format::percent)) }
+            }
             td.num.wide { (ui::figure(figures.memory_bytes, format::bytes)) }
             td.num.widest { (ui::figure(figures.requests_per_second, format::rate)) }
             td.widest.mono.muted { (format::image(image(service))) }
@@ -134,7 +140,7 @@ pub(super) fn empty(view: &View) -> Markup {
 
 /// The part of these services that the page's address selects.
 pub(super) async fn listing(view: &View, mut services: Vec<Service>) -> Markup {
-    sort_worst_first(view, &mut services);
+    sort(view, &mut services).await;
     let text = |it: &Service| format!("{} {} {}", spec(it).name, image(it), state(view, it).text);
     let listing = Listing::new(&view.url, services, text);
     listing.show(&table(view, &listing.items).await, &empty(view))

@@ -49,7 +49,8 @@ pub(crate) fn differences(differences: &[v1::StackDifference]) -> Markup {
         ul.differences {
             @for it in differences {
                 li {
-                    span.tag { (format::variant(it.action().as_str_name(), "ACTION_")) } " " (it.kind) " " strong { (it.name) }
+                    span.tag { (format::variant(it.action().as_str_name(), "ACTION_")) }
+                    " " (it.kind) " " strong { (it.name) }
                     " " span.muted { (it.rollout) }
                     (ui::lines(it.details.clone()))
                 }
@@ -78,7 +79,9 @@ pub(super) async fn list(view: &View) -> Result<Page> {
             td.num { (stack.services.len()) }
             td.num.wide { (ui::figure(total(|it| it.cpu_cores), format::percent)) }
             td.num.wide { (ui::figure(total(|it| it.memory_bytes), format::bytes)) }
-            td.widest.muted { @if let Some(last) = stack.revisions.last() { (ui::ago(last.started_at_ms)) " by " (last.user) } }
+            td.widest.muted {
+                @if let Some(last) = stack.revisions.last() { (ui::ago(last.started_at_ms)) " by " (last.user) }
+            }
             td.wide { (ui::few(stack.services.iter().flat_map(|service| services::addresses(service, &nodes)))) }
         }
     });
@@ -105,7 +108,9 @@ pub(super) async fn show(view: &View, name: &str) -> Result<Page> {
         @if stack.revisions.len() > 1 { (action::ROLL_BACK_STACK.button(view, name)) }
     };
     let parts = vec![
-        html! { (finding::of(view, "stack", name)) @if !stack.progress.is_empty() { p.notice.busy { (stack.progress) } } },
+        html! {
+            (finding::of(view, "stack", name)) @if !stack.progress.is_empty() { p.notice.busy { (stack.progress) } }
+        },
         ui::panel("Services", list::filter(&view.url), Ok(services)),
         graphs,
         html! { .columns { (ui::panel("Deploys", "", Ok(deploys(view, &stack)))) (events) } },
@@ -127,7 +132,9 @@ fn deploys(view: &View, stack: &Stack) -> Markup {
                     (differences(&revision.differences))
                 }
                 @if age > 0 && revision.state() == State::Deployed {
-                    .actions { (action::ROLL_BACK_STACK.button_with(view, &stack.name, "value", &revision.number.to_string())) }
+                    .actions {
+                        (action::ROLL_BACK_STACK.button_with(view, &stack.name, "value", &revision.number.to_string()))
+                    }
                 }
             }
         }

@@ -71,15 +71,17 @@ pub(super) async fn panel(view: &View, mut tasks: Vec<Task>) -> Markup {
     tasks.sort_by_cached_key(|it| {
         (!is_alive(it), it.service_name.clone(), it.slot, Reverse(it.created_at_ms))
     });
+    let figures = |task: &Task| if is_alive(task) { usage.of(&task.id) } else { v1::UsageFigures::default() };
+    list::sort_by_usage(&view.url, &mut tasks, figures);
     let text = |task: &Task| format!("{} {} {} {}", name(task), task.node_name, state(task).text, note(task));
     let listing = Listing::new(&view.url, tasks, text);
     let headings = html! {
         th { "Task" } th { "State" } th.wide { "Since" } th { "Node" } th.num.widest { "Revision" }
-        th.num.widest { "Restarts" } th.num.wide { "CPU" } th.num.wide { "Memory" } th.wide { "Message" }
+        th.num.widest { "Restarts" } (list::usage_headings(&view.url)) th.wide { "Message" }
     };
     let table = list::table(&headings, &listing.items, |task| {
         html! {
-            @let figures = if is_alive(task) { usage.of(&task.id) } else { v1::UsageFigures::default() };
+            @let figures = figures(task);
             td { a href=(url(task)) { (name(task)) } }
             td { (state(task)) }
             td.wide.muted { (ui::ago(task.state_since_ms)) }
@@ -115,7 +117,9 @@ pub(super) async fn show(view: &View, id: &str) -> Result<Page> {
         Some(task) => describe(view, task).await,
         None => {
             let notice = html! {
-                p.notice.idle { "The cluster no longer lists this task of " (ui::link("services", service)) ". Its log and events are kept for a while." }
+                p.notice.idle {
+                    "The cluster no longer lists this task of " (ui::link("services", service)) ". Its log and events are kept for a while."
+                }
             };
             Page::new(&format!("Task {}", format::short_id(id)), html! {}, vec![notice])
         }

@@ -69,7 +69,8 @@ fn state(view: &View, name: &str, volume: &Volume) -> Badge {
 async fn table(view: &View, volumes: &[(String, Volume)]) -> Markup {
     let usage = view.usage(UsageKind::Volume).await;
     let headings = html! {
-        th { "Name" } th { "State" } th { "Node" } th.wide { "Used" } th.wide { "Services" } th.wide { "Copies" } th.wide { "Last backup" }
+        th { "Name" } th { "State" } th { "Node" } th.wide { "Used" }
+        th.wide { "Services" } th.wide { "Copies" } th.wide { "Last backup" }
     };
     list::table(&headings, volumes, |(name, volume)| {
         let cluster = volume.cluster.clone().unwrap_or_default();

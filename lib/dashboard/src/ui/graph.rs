@@ -87,6 +87,7 @@ fn top<'a>(values: impl Iterator<Item = &'a f64>, min_top: f64) -> f64 {
 pub(crate) fn sparkline(axis: Axis, points: &BTreeMap<u64, f64>, min_top: f64) -> Markup {
     html! {
         svg.spark.c0 viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
+            @if !points.is_empty() { path.grid d={ "M0 " (HEIGHT) "H" (WIDTH) } {} }
             path.stroke d=(axis.path(points, top(points.values(), min_top), false)) {}
         }
     }
@@ -99,7 +100,7 @@ impl maud::Render for Graph<'_> {
         let length = axis.until_ms.saturating_sub(axis.since_ms);
         let style = if length > 86_400_000 {
             "day"
-        } else if length < 300_000 {
+        } else if length <= 300_000 {
             "exact"
         } else {
             "minute"
@@ -117,15 +118,20 @@ impl maud::Render for Graph<'_> {
                         @if let [first] | [first, _] = &self.series[..] {
                             path.area.(first.colour) d=(axis.path(&first.points, top, true)) {}
                         }
-                        @for series in self.series.iter().rev() {
-                            path.stroke.(series.colour) d=(axis.path(&series.points, top, false)) {}
+                        @for (index, series) in self.series.iter().enumerate().rev() {
+                            // A red line for "no errors" would only alarm.
+                            @if index == 0 || series.points.values().any(|value| *value > 0.0) {
+                                path.stroke.(series.colour) d=(axis.path(&series.points, top, false)) {}
+                            }
                         }
                     }
                     (self.marks())
                     rect.cursor height="100%" {}
                 }
                 .times aria-hidden="true" {
-                    @for at_ms in [axis.since_ms, axis.since_ms + length / 2, axis.until_ms] { (super::time(at_ms, style)) }
+                    @for at_ms in [axis.since_ms, axis.since_ms + length / 2, axis.until_ms] {
+                        (super::time(at_ms, style))
+                    }
                 }
             }
         }

@@ -1,6 +1,7 @@
 //! Tables, and the forms and pages that keep them short.
 
 use maud::{Markup, html};
+use proto::v1::UsageFigures;
 
 use crate::url::Url;
 
@@ -52,6 +53,29 @@ impl<T> Listing<T> {
 /// A table. Cells of the class `wide` are left out on narrow screens, and those of `num` are aligned to the right.
 pub(crate) fn table<T>(headings: &Markup, items: &[T], cells: impl Fn(&T) -> Markup) -> Markup {
     html! { .scroll { table { thead { tr { (headings) } } tbody { @for item in items { tr { (cells(item)) } } } } } }
+}
+
+/// The headings CPU and Memory, which set the parameter `sort`.
+pub(crate) fn usage_headings(url: &Url) -> Markup {
+    html! {
+        @for (key, label) in [("cpu", "CPU"), ("memory", "Memory")] {
+            @let is_chosen = url.get("sort") == key;
+            th.num.wide aria-sort=[is_chosen.then_some("descending")] {
+                a data-in-place href=(url.with("page", "").with("sort", if is_chosen { "" } else { key })) { (label) }
+            }
+        }
+    }
+}
+
+/// Sorts by the figure that the parameter `sort` names, if any, the largest first.
+pub(crate) fn sort_by_usage<T>(url: &Url, items: &mut [T], figures: impl Fn(&T) -> UsageFigures) {
+    let figure: fn(UsageFigures) -> Option<f64> = match url.get("sort") {
+        "cpu" => |it| it.cpu_cores,
+        "memory" => |it| it.memory_bytes,
+        _ => return,
+    };
+    let value = |item: &T| figure(figures(item)).unwrap_or(-1.0);
+    items.sort_by(|a, b| value(b).total_cmp(&value(a)));
 }
 
 /// A field that sets a parameter of the page's address as the user types.

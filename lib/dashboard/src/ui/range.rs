@@ -5,7 +5,7 @@ use maud::{Markup, html};
 use crate::url::Url;
 use crate::view::View;
 
-const PRESETS: [&str; 5] = ["15m", "1h", "6h", "1d", "7d"];
+const PRESETS: [&str; 6] = ["5m", "15m", "1h", "6h", "1d", "7d"];
 pub(crate) const PARAMETERS: [&str; 4] = ["range", "since", "until", "around"];
 
 /// Either end may be open.
@@ -58,5 +58,5 @@ pub(crate) fn picker(url: &Url, default: &str) -> Markup {
 
 /// One of several links of which one is chosen.
 pub(crate) fn segment(url: &Url, label: &str, is_chosen: bool) -> Markup {
-    html! { a href=(url) aria-current=[is_chosen.then_some("true")] { (label) } }
+    html! { a data-in-place href=(url) aria-current=[is_chosen.then_some("true")] { (label) } }
 }

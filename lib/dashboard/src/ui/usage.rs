@@ -15,6 +15,8 @@ const MAX_POINTS: u32 = 120;
 /// Of all objects of one request together.
 const MAX_TOTAL_POINTS: usize = 20_000;
 const MAX_MARKS: u32 = 30;
+/// The mean of so long a step hides spikes, so the maximum is drawn too.
+const MIN_PEAK_STEP_MS: u64 = 120_000;
 /// How long the usage of single tasks is kept.
 pub(crate) const TASK_HISTORY_MS: u64 = 15 * 60_000;
 
@@ -40,6 +42,7 @@ pub(crate) const CPU: Metric = Metric {
     min_top: 0.01,
     lines: &[Line { label: "", colour: "c0", figure: |it| it.cpu_cores }],
 };
+pub(crate) const HOST_CPU: Metric = Metric { unit: format::cores, min_top: 1.0, ..CPU };
 pub(crate) const MEMORY: Metric = Metric {
     title: "Memory",
     unit: format::bytes,
@@ -127,7 +130,7 @@ impl Graphs {
     }
 
     pub(crate) async fn render(self, view: &View) -> Markup {
-        let default = if self.kind == UsageKind::Task { "15m" } else { "1h" };
+        let default = self.default_range(view).await;
         let graphs = self.graphs(view, Range::of(view, default)).await;
         let related =
             |section| range::carry(&view.url, default, &Url::section(section).with("of", &self.owner));
@@ -138,12 +141,28 @@ impl Graphs {
                     a href=(related("events")) { "Events of this time" }
                     @if self.has_deploys() { a href=(related("logs")) { "Logs of this time" } }
                     (self.controls)
-                    @if self.kind != UsageKind::Task || view.url.number("since").is_some() {
-                        (range::picker(&view.url, default))
-                    }
+                    (range::picker(&view.url, default))
                 }
                 (graphs.unwrap_or_else(|status| super::error(&status)))
             }
+        }
+    }
+
+    /// An hour, or less while the graphs of a new object would be mostly empty.
+    async fn default_range(&self, view: &View) -> &'static str {
+        let names = self.names.iter().take(super::COLOURS).cloned().collect();
+        let request = v1::GetUsageHistoryRequest {
+            kind: self.kind.into(),
+            names,
+            max_points: 60,
+            ..Default::default()
+        };
+        let series = view.history(request).await.unwrap_or_default().series;
+        let first_ms = series.iter().filter_map(|series| Some(series.points.first()?.at_ms)).min();
+        match first_ms.map(|ms| view.now_ms.saturating_sub(ms) / 60_000) {
+            Some(..5) => "5m",
+            Some(5..20) => "15m",
+            _ => "1h",
         }
     }
 
@@ -166,7 +185,7 @@ impl Graphs {
             unit: metric.unit,
             min_top: metric.min_top,
             axis,
-            series: self.series(metric, &history.series),
+            series: self.series(metric, &history),
             marks: marks.as_deref().unwrap_or_default(),
         });
         let graphs: Vec<_> = graphs.filter(|graph| !graph.series.is_empty()).collect();
@@ -180,7 +199,8 @@ impl Graphs {
         })
     }
 
-    fn series(&self, metric: &Metric, history: &[UsageSeries]) -> Vec<Series> {
+    fn series(&self, metric: &Metric, response: &v1::GetUsageHistoryResponse) -> Vec<Series> {
+        let history = &response.series;
         let mut all = Vec::new();
         for line in metric.lines {
             if self.labels.is_empty() {
@@ -191,6 +211,17 @@ impl Graphs {
                 let points = sum(history.iter().filter(|series| series.name == *name), line.figure);
                 all.push(Series { label: label.clone(), colour: super::colour(label), points });
             }
+        }
+        if let ([line], [only]) = (metric.lines, &history[..])
+            && self.labels.is_empty()
+            && response.step_ms >= MIN_PEAK_STEP_MS
+        {
+            let points = only
+                .points
+                .iter()
+                .filter_map(|it| Some((it.at_ms, it.max.as_ref().and_then(line.figure)?)))
+                .collect();
+            all.push(Series { label: "peak".to_owned(), colour: "idle".to_owned(), points });
         }
         all.retain(|series| !series.points.is_empty());
         all

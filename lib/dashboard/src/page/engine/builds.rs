@@ -67,7 +67,8 @@ pub(super) async fn list(host: &Host<'_>) -> Result<Page> {
         format!("{} {}", name(it), state(it).text)
     });
     let headings = html! {
-        th { "Build" } th { "State" } th { "Started" } th.num.wide { "Duration" } th.num.wide { "Steps" } th.num.wide { "Cached" }
+        th { "Build" } th { "State" } th { "Started" }
+        th.num.wide { "Duration" } th.num.wide { "Steps" } th.num.wide { "Cached" }
     };
     let table = list::table(&headings, &listing.items, |build| {
         html! {

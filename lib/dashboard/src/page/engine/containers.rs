@@ -75,20 +75,22 @@ fn actions(host: &Host<'_>, container: &Container) -> Markup {
     };
     html! {
         @if container.task_id.is_empty() { @for action in &offered { (host.button(action, &container.name)) } }
-        @else if host.view.connection.cluster.is_some() { a.button href=(Url::object("tasks", &container.task_id)) { "Task" } }
+        @else if host.view.connection.cluster.is_some() {
+            a.button href=(Url::object("tasks", &container.task_id)) { "Task" }
+        }
     }
 }
 
 async fn summary(host: &Host<'_>) -> Result<Markup> {
     let info = host.view.node_control(host.node).get_info(v1::GetInfoRequest {}).await?.into_inner();
-    let used = info.disk_bytes.saturating_sub(info.disk_free_bytes) as f64;
+    let running = info.containers.get("running").unwrap_or(&0);
     Ok(html! {
         .panel {
             dl.summary {
-                (fact("Running", format!("{} of {}", info.containers.get("running").unwrap_or(&0), info.containers.values().sum::<u32>())))
+                (fact("Running", format!("{running} of {}", info.containers.values().sum::<u32>())))
                 (fact("System", info.os))
                 (fact("Capacity", format!("{}, {}", format::cores(info.processors.into()), format::size(info.memory_bytes))))
-                (fact("Disk", ui::meter(Some(used), 0.0, info.disk_bytes as f64, format::bytes)))
+                (fact("Free disk space", format::size(info.disk_free_bytes)))
                 (fact("Agent", info.version))
             }
         }
@@ -114,7 +116,9 @@ pub(super) async fn list(host: &Host<'_>) -> Result<Page> {
             @let figures = usage.get(&container.id).copied().unwrap_or_default();
             td {
                 a href=(host.url("containers", &container.name)) { (container.name) }
-                @if let Some(project) = container.labels.get(PROJECT_LABEL) { " " span.tag { (format::truncate(project, 64)) } }
+                @if let Some(project) = container.labels.get(PROJECT_LABEL) {
+                    " " span.tag { (format::truncate(project, 64)) }
+                }
             }
             td { (state(container)) }
             td.widest.muted { (since(container)) }
@@ -173,7 +177,9 @@ pub(super) async fn show(host: &Host<'_>, name: &str) -> Result<Page> {
         @if !container.error.is_empty() { p.notice.bad { (container.error) } }
         .panel {
             dl.summary {
-                (fact("Image", html! { a.mono href=(host.url("images", &container.image)) { (format::image(&container.image)) } }))
+                (fact("Image", html! {
+                    a.mono href=(host.url("images", &container.image)) { (format::image(&container.image)) }
+                }))
                 (fact("Node", ui::link("nodes", host.node)))
                 (fact("Since", since(&container)))
                 (exit(container.exit_code.filter(|_| container.state != "running"), &inspection))
@@ -204,7 +210,6 @@ pub(super) async fn show(host: &Host<'_>, name: &str) -> Result<Page> {
         (actions(host, &container))
     };
     let parts = vec![summary, logs::panel(host.view), ui::panel("Settings", "", Ok(settings))];
-    let log =
-        Query { transport: host.agent(), container: Some(container.id.clone()), ..logs::query(host.view) };
+    let log = Query { transport: host.agent(), container: Some(name.to_owned()), ..logs::query(host.view) };
     Ok(Page { log: Some(log), ..Page::new(&container.name, controls, parts) }.with_state(state(&container)))
 }

@@ -32,7 +32,11 @@ pub(super) async fn list(host: &Host<'_>) -> Result<Page> {
     };
     let table = list::table(&headings, &listing.items, |(name, image)| {
         html! {
-            td { a href=(host.url("images", name)) { @if image.names.is_empty() { "untagged" } @else { (format::image(name)) } } }
+            td {
+                a href=(host.url("images", name)) {
+                    @if image.names.is_empty() { "untagged" } @else { (format::image(name)) }
+                }
+            }
             td.wide {
                 @if image.containers == 0 { (Tone::Idle.badge("unused")) }
                 @else { (Tone::Good.badge(format::count(image.containers as usize, "container"))) }
@@ -41,7 +45,9 @@ pub(super) async fn list(host: &Host<'_>) -> Result<Page> {
             td.widest.muted { (image.platform) }
             td.wide.muted { (ui::ago(image.created_at_ms)) }
             td.num { (format::size(image.size_bytes)) }
-            td.actions { @if image.containers == 0 || image.names.len() > 1 { (host.button(&action::REMOVE_IMAGE, name)) } }
+            td.actions {
+                @if image.containers == 0 || image.names.len() > 1 { (host.button(&action::REMOVE_IMAGE, name)) }
+            }
         }
     });
     let empty = ui::empty("No images on this host.", &host.ctl(&["pull"], &["IMAGE"]));
