@@ -263,8 +263,10 @@ async fn write_rounds(usage: &Usage) {
     let mut expected_ms = 0;
     while let Some(round) = rounds.next().await {
         let at_ms = round.at_ms;
-        if !round.sums.is_empty() {
-            usage.on_disk(move |history| history.append(at_ms, &round.sums)).await;
+        if round.sums.is_empty()
+            || usage.on_disk(move |history| history.append(at_ms, &round.sums)).await != Some(true)
+        {
+            continue;
         }
         usage.0.gaps.fetch_add((at_ms != expected_ms).into(), Ordering::Relaxed);
         expected_ms = at_ms.saturating_add(INTERVAL_MS);

@@ -68,9 +68,10 @@ impl History {
         history
     }
 
-    pub(super) fn append(&mut self, at_ms: u64, sums: &BTreeMap<Key, Figures>) {
+    /// Returns false if the disk had no room for any of it.
+    pub(super) fn append(&mut self, at_ms: u64, sums: &BTreeMap<Key, Figures>) -> bool {
         if !self.has_room() {
-            return;
+            return false;
         }
         // If not all fit, the cluster and its nodes do.
         let mut sums: Vec<_> = sums.iter().collect();
@@ -78,6 +79,7 @@ impl History {
         for (key, figures) in sums {
             self.change(key, at_ms, |ring| ring.append(at_ms, *figures));
         }
+        true
     }
 
     /// See [`Ring::import`].

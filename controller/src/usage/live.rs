@@ -18,7 +18,7 @@ const MAX_AGE: Duration = Duration::from_secs(25);
 const MAX_ROUNDS: usize = 7;
 /// Fifteen minutes.
 const MAX_TASK_POINTS: usize = 90;
-const TASK_SPAN_MS: u64 = MAX_TASK_POINTS as u64 * super::INTERVAL_MS;
+pub(super) const TASK_SPAN_MS: u64 = MAX_TASK_POINTS as u64 * super::INTERVAL_MS;
 /// Further tasks have current figures, but no history.
 const MAX_TASKS: usize = 20_000;
 

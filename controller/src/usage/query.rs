@@ -7,6 +7,7 @@ use proto::v1;
 
 use super::INTERVAL_MS;
 use super::figures::Point;
+use super::live::TASK_SPAN_MS;
 
 pub(super) const HOUR_MS: u64 = 3_600_000;
 /// In one response.
@@ -65,7 +66,11 @@ impl Query {
         let is_of_tasks = request.kind() == v1::UsageKind::Task;
         let widest = if is_of_tasks { 0 } else { TIERS.len() - 1 };
         let since = if request.since_ms == 0 { now_ms.saturating_sub(HOUR_MS) } else { request.since_ms };
-        let since = since.max(TIERS[widest].oldest_ms(now_ms));
+        let since = since.max(if is_of_tasks {
+            now_ms.saturating_sub(TASK_SPAN_MS)
+        } else {
+            coarsest.oldest_ms(now_ms)
+        });
         let until = until.min(now_ms + coarsest.step_ms);
         let on = |tier| Self::on_tier(tier, since, until, request.max_points.into());
         let finer = (0..widest).rev().filter(|tier| TIERS[*tier].oldest_ms(now_ms) <= since).map(on);

@@ -119,7 +119,7 @@ fn usage_is_summed_over_nodes_and_outlives_services_and_leaders() {
     group.ask_only(Some(away));
     wait_for(&group, "--type node", |rows| rows.len() == 1 && rows[0]["name"] == "n0");
     wait_for(&group, &format!("--stale {PAST}"), |rows| rows.starts_with(&past));
-    wait_for(&group, "--stale --since 168h --type route shut.test", |rows| {
+    wait_for(&group, "--stale --since 7d --type route shut.test", |rows| {
         rows.iter().any(|row| is_positive(&row["max"], "errors_per_second"))
     });
     first.wait().unwrap();

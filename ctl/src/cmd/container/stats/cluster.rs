@@ -232,7 +232,9 @@ impl Source<'_> {
         let what = if self.args.r#type.is_some() { &kind } else { "service or task" };
         if self.args.since.is_some() {
             return CommandError::new(Kind::NotFound, format!("no {what} {name:?} was sampled in that time"))
-                .hint(format!("tasks are kept for 15 minutes, the rest for a week:  ctl stats --type {kind} --since 168h"));
+                .hint(format!(
+                    "tasks are kept for 15 minutes, the rest for a week:  ctl stats --type {kind} --since 7d"
+                ));
         }
         CommandError::new(Kind::NotFound, format!("no {what} {name:?} is being sampled"))
             .hint(format!("list those that are:  ctl stats --type {kind} --no-stream"))
