@@ -4,7 +4,7 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer`, `raft`, `volumes`.
+//! `lists`, `layer`, `raft`, `volumes`, `observe`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod build;
@@ -18,6 +18,7 @@ mod measure;
 mod memory;
 mod names;
 mod net;
+mod observe;
 mod podman;
 mod quorum;
 mod rate;
@@ -52,7 +53,10 @@ fn main() {
     if is_wanted("volumes") {
         volumes::print(&dir.path().join("volumes"));
     }
-    if parts.is_empty() || parts.iter().any(|part| part != "raft" && part != "volumes") {
+    if is_wanted("observe") {
+        observe::print(&dir.path().join("observe"));
+    }
+    if parts.is_empty() || parts.iter().any(|part| !["raft", "volumes", "observe"].contains(&part.as_str())) {
         beside_docker(dir.path(), is_wanted);
     }
 }
