@@ -74,6 +74,6 @@ impl Timers {
             self.vanished.insert(key, since);
         }
         let is_due = !(fired.is_empty() && resolved.is_empty()) && state.records_alerts();
-        is_due.then(|| Command::ChangeAlerts { change: AlertChange::Update { fired, resolved }, at: now })
+        is_due.then_some(Command::ChangeAlerts { change: AlertChange::Update { fired, resolved }, at: now })
     }
 }

@@ -248,7 +248,7 @@ fn check_stacks(report: &mut Report<'_>) {
         let name = &stack.name;
         let finding = |outcome: &str| Finding {
             summary: format!("the deploy of stack {name} {outcome}: {}", last.message),
-            command: format!("ctl stack revisions {name}"),
+            command: format!("ctl stack logs --revision {} --tail 20 {name}", last.number),
             since: Some(last.started_at),
             ..warning("deploy-failed", "stack", name)
         };
