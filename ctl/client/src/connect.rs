@@ -132,6 +132,9 @@ fn addresses(context: &Context) -> Result<Vec<retry::Address>, CommandError> {
             })?
             .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(Duration::from_secs(10))
+            .keep_alive_timeout(Duration::from_secs(10))
+            // hyper counts a connection as idle once its client is dropped, even if a stream is still being read.
+            .keep_alive_while_idle(true)
             .tcp_nodelay(true);
         Ok((address.clone(), endpoint))
     };

@@ -60,9 +60,10 @@ impl Target {
         Ok(Stacks::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
-    /// A client for the cluster's health and events.
+    /// A client for the cluster's health and events. It never asks for stale reads: only the leader knows all findings,
+    /// and without one any controller answers anyway.
     pub async fn status(&self) -> Result<ClusterStatusClient<Cluster>, CommandError> {
-        Ok(ClusterStatusClient::new(self.cluster().await?)
+        Ok(ClusterStatusClient::new(connect::cluster(&self.selected()?, false).await?)
             .max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 

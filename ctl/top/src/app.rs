@@ -139,7 +139,7 @@ impl App {
             Update::Usage(kind, usage) if Some(kind) == self.view.tab.usage_kind() => self.usage = usage,
             Update::Usage(..) => {}
             Update::Line { source, text } => {
-                self.pager.iter_mut().for_each(|pager| pager.push(&source, &text))
+                self.pager.iter_mut().for_each(|pager| pager.push(&source, &text));
             }
             Update::Done(Ok(text)) => self.message = Some((Health::Good, text)),
             Update::Done(Err(error)) => self.message = Some((Health::Critical, error.message)),
@@ -233,7 +233,7 @@ impl App {
             (Prompt::Scale { typed, .. }, KeyCode::Char(digit @ '0'..='9'))
                 if typed.len() < MAX_REPLICAS_DIGITS =>
             {
-                typed.push(digit)
+                typed.push(digit);
             }
             (Prompt::Scale { typed, .. }, KeyCode::Backspace) => _ = typed.pop(),
             (Prompt::Scale { service, typed, .. }, KeyCode::Enter) => {
@@ -252,7 +252,7 @@ impl App {
         match &mut self.pager {
             Some(pager) => pager.scroll(lines, self.page_height),
             None => {
-                view.cursor = view.cursor.saturating_add_signed(lines).min(view.rows.len().saturating_sub(1))
+                view.cursor = view.cursor.saturating_add_signed(lines).min(view.rows.len().saturating_sub(1));
             }
         }
     }

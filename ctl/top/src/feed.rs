@@ -57,22 +57,34 @@ async fn in_time<T>(call: impl Future<Output = Result<T, tonic::Status>>) -> Res
         .map_err(connection_lost)
 }
 
-/// A connection on which any controller answers, also without a leader. The status says whether that is stale.
-pub(crate) async fn connect(target: &Target) -> Result<Cluster, CommandError> {
-    Target { stale: true, ..target.clone() }.cluster().await
+/// Reads snapshots, also without a leader. Their status says whether they are stale.
+pub(crate) struct Reader {
+    status: ClusterStatusClient<Cluster>,
+    control: Control,
+    stacks: Stacks,
 }
 
-pub(crate) async fn snapshot(cluster: &Cluster) -> Result<Snapshot, CommandError> {
-    let mut control = Control::new(cluster.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let mut stacks = Stacks::new(cluster.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let mut status = ClusterStatusClient::new(cluster.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    Ok(Snapshot {
-        status: in_time(status.get_status(v1::GetStatusRequest {})).await?.into_inner(),
-        services: in_time(control.list_services(v1::ListServicesRequest {})).await?.into_inner().services,
-        tasks: in_time(control.list_tasks(v1::ListTasksRequest::default())).await?.into_inner().tasks,
-        nodes: in_time(control.list_nodes(v1::ListNodesRequest {})).await?.into_inner().nodes,
-        stacks: in_time(stacks.list_stacks(v1::ListStacksRequest {})).await?.into_inner().stacks,
-    })
+impl Reader {
+    pub(crate) async fn connect(target: &Target) -> Result<Self, CommandError> {
+        let target = Target { stale: true, ..target.clone() };
+        let cluster = target.cluster().await?;
+        Ok(Self {
+            status: target.status().await?,
+            control: Control::new(cluster.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES),
+            stacks: Stacks::new(cluster).max_decoding_message_size(MAX_MESSAGE_BYTES),
+        })
+    }
+
+    pub(crate) async fn snapshot(&mut self) -> Result<Snapshot, CommandError> {
+        let Self { status, control, stacks } = self;
+        Ok(Snapshot {
+            status: in_time(status.get_status(v1::GetStatusRequest {})).await?.into_inner(),
+            services: in_time(control.list_services(v1::ListServicesRequest {})).await?.into_inner().services,
+            tasks: in_time(control.list_tasks(v1::ListTasksRequest::default())).await?.into_inner().tasks,
+            nodes: in_time(control.list_nodes(v1::ListNodesRequest {})).await?.into_inner().nodes,
+            stacks: in_time(stacks.list_stacks(v1::ListStacksRequest {})).await?.into_inner().stacks,
+        })
+    }
 }
 
 /// Sends a snapshot after each change, and reconnects for as long as it takes.
@@ -85,9 +97,8 @@ pub(crate) async fn objects(target: Target, send: impl Fn(Update)) {
 }
 
 async fn watch_objects(target: &Target, send: &impl Fn(Update)) -> Result<Infallible, CommandError> {
-    let cluster = connect(target).await?;
-    let mut client = ClusterStatusClient::new(cluster.clone());
-    let mut changes = in_time(client.watch_changes(v1::WatchChangesRequest {})).await?.into_inner();
+    let mut reader = Reader::connect(target).await?;
+    let mut changes = in_time(reader.status.watch_changes(v1::WatchChangesRequest {})).await?.into_inner();
     loop {
         let mut wait = REFRESH_INTERVAL;
         // One snapshot covers all changes that have queued up.
@@ -95,7 +106,7 @@ async fn watch_objects(target: &Target, send: &impl Fn(Update)) -> Result<Infall
             change.map_err(connection_lost)?.ok_or_else(watch_ended)?;
             wait = Duration::ZERO;
         }
-        send(Update::Snapshot(snapshot(&cluster).await?));
+        send(Update::Snapshot(reader.snapshot().await?));
         sleep(MIN_INTERVAL).await;
     }
 }

@@ -44,7 +44,7 @@ pub struct Options {
 /// When the cluster cannot be read at the start, or the terminal fails.
 pub async fn run(options: Options) -> Result<(), CommandError> {
     let target = Target { context: Some(options.context.clone()), ..Target::default() };
-    let cluster = feed::snapshot(&feed::connect(&target).await?).await?;
+    let cluster = feed::Reader::connect(&target).await?.snapshot().await?;
     let app = App::new(options.context.clone(), options.is_read_only, cluster);
     let outcome = LocalSet::new().run_until(interact(&options, &target, Rc::new(RefCell::new(app)))).await;
     outcome.map_err(|error| CommandError::new(Kind::Environment, format!("cannot use the terminal: {error}")))
@@ -85,13 +85,13 @@ async fn interact(options: &Options, target: &Target, app: Rc<RefCell<App>>) -> 
             None => {}
             Some(Action::Quit) => return Ok(()),
             Some(Action::Logs(request)) => {
-                pager_feed = Some(spawn_local(feed::logs(target, request, sender())))
+                pager_feed = Some(spawn_local(feed::logs(target, request, sender())));
             }
             Some(Action::Explain(service)) => {
-                pager_feed = Some(spawn_local(feed::explain(target, service, sender())))
+                pager_feed = Some(spawn_local(feed::explain(target, service, sender())));
             }
             Some(Action::Scale { service, replicas }) => {
-                drop(spawn_local(feed::scale(target, service, replicas, sender())))
+                drop(spawn_local(feed::scale(target, service, replicas, sender())));
             }
             Some(Action::Shell { task, name }) => {
                 Screen::leave()?;

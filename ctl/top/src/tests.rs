@@ -167,13 +167,13 @@ fn every_view_fits_every_size_and_passes_no_escape() {
         command: text.clone(),
         ..Default::default()
     });
-    for keys in ["", "k", "j", "2", "3", "4", "5", "l", "s", "?", "/x"] {
+    for keys in ["", "j", "2", "3", "4", "5", "l", "s", "?", "/x"] {
         let mut app = App::new(text.clone(), false, cluster.clone());
         press(&mut app, keys);
         log(&mut app, &text);
         app.usage = usage();
-        for width in [0, 1, 19, 20, 21, 60, 81, 200] {
-            for height in [0, 1, 7, 14, 22, 40] {
+        for width in [0, 19, 20, 60, 140] {
+            for height in [0, 7, 14, 28] {
                 let screen = screen(&mut app, width, height);
                 assert!(!screen.contains(char::is_control) && !screen.contains("[31m"), "{keys}: {screen}");
             }

@@ -78,7 +78,7 @@ impl RetryChannel {
 }
 
 fn is_read_only(method: &str) -> bool {
-    ["Get", "List", "Watch", "Inspect"].iter().any(|verb| method.starts_with(verb))
+    ["Get", "List", "Watch", "Follow", "Inspect"].iter().any(|verb| method.starts_with(verb))
 }
 
 /// The first controller that answers; the others get a head start each, so that one that is silent costs little.
