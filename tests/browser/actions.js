@@ -106,6 +106,7 @@ async function outage(tab) {
   await tab.sees(".line", "database is ready");
   killLeader();
   ctl("cluster info");
+  await tab.sees("nav .count");
   const terminal = await tab.openTerminal();
   await terminal.page.keyboard.type("echo new leader >>/more; exit 4\n");
   await terminal.sees("#state", "exited with code 4");

@@ -184,6 +184,11 @@ impl Reader {
                 .insert(format!("Lines of node {} are missing: {}", response.node_name, response.node_error));
         }
         let Some(line) = &response.line else { return false };
+        let is_search =
+            self.pattern.is_some() || self.query.request.until_ns.or(self.query.around_ns).is_some();
+        if is_search && self.query.container.is_none() && response.service_name.is_empty() {
+            self.notices.insert("The controller is too old to search more than the last lines.".to_owned());
+        }
         // Engines and older controllers do not filter.
         let task = &self.query.request.task;
         let is_match =
