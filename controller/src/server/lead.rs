@@ -92,7 +92,10 @@ where
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let needs = needs(request.uri().path());
         let stale = needs != Needs::Leader && request.headers().contains_key(STALE);
-        if needs == Needs::Nobody || stale {
+        // A follower does not know which controllers are down, and would call the cluster healthy.
+        let is_for_leader =
+            request.uri().path().ends_with("/GetStatus") && self.context.store.status().leader.is_some();
+        if needs == Needs::Nobody || stale && !is_for_leader {
             return Box::pin(self.inner.call(request));
         }
         let context = self.context.clone();

@@ -213,6 +213,10 @@ fn check_update(report: &mut Report<'_>, service: &Service) {
     let name = &service.spec.name;
     let update = &service.update;
     let stack = report.state.stack_of(&service.spec.container);
+    if stack.is_some_and(|stack| stack.rollout.is_some()) {
+        // If its update fails, so does the deploy.
+        return;
+    }
     let is_of_stack = |finding: &Finding| {
         finding.object_type == "stack" && stack.is_some_and(|stack| stack.name == finding.object)
     };

@@ -27,10 +27,16 @@ pub(super) fn records(before: &Before, state: &State, command: &Command, changes
             }
         }
         let existed = |name: &String| before.volumes.get(name).is_some_and(|old| old.holder.is_some());
-        let created = state.cluster_volumes().filter(|new| !existed(&new.name));
-        records.extend(
-            created.map(|new| volume(new, "create", &format!("was created on node {}", new.holder_name))),
-        );
+        for new in state.cluster_volumes().filter(|new| !existed(&new.name)) {
+            // A stack's volume becomes the cluster's with its first move.
+            let how = if new.is_new() { "was created" } else { "became a cluster volume" };
+            records.push(volume(new, "create", &format!("{how} on node {}", new.holder_name)));
+            records.extend(volume_change(
+                state,
+                &ClusterVolume { moving: None, ..ClusterVolume::clone(new) },
+                new,
+            ));
+        }
     }
     match command {
         Command::Routing(_) => records.extend(certificates(&before.routing, &state.routing)),

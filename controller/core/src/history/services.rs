@@ -81,7 +81,7 @@ fn service_change(old: &Service, new: &Service, command: &Command) -> Vec<Record
         records.push(if is_automatic { rollback.warning(message) } else { rollback.because(message) });
     } else if is_revised && !is_automatic {
         let predicate =
-            format!("is updating to revision {revision}: {}", difference(&old.template, &new.template));
+            format!("is updating to revision {revision} ({})", difference(&old.template, &new.template));
         records.push(record(new, "update", &predicate));
     }
     if old.update.state != new.update.state {

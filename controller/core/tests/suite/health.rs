@@ -84,7 +84,7 @@ fn a_rollout_is_two_events_and_no_finding() {
         cluster.turn();
         assert_eq!(found(&cluster), [""; 0]);
     }
-    assert_eq!(cluster.records[0].summary, "service web is updating to revision 2: environment");
+    assert_eq!(cluster.records[0].summary, "service web is updating to revision 2 (environment)");
     assert_eq!(events(&mut cluster), ["web update", "web updated"]);
 }
 
