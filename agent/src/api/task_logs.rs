@@ -22,6 +22,8 @@ const BATCH_BYTES: usize = 64 << 10;
 const HEARTBEAT: Duration = Duration::from_secs(2);
 /// Metadata of the response: this node's clock before it began to read.
 const CLOCK: &str = "roadstead-clock-ns";
+/// Metadata of a request for a stack: tasks of services other than `service_ids` count if they were created since then.
+const STACK_SINCE: &str = "roadstead-stack-since-ms";
 
 #[tonic::async_trait]
 impl TaskLogs for Api {
@@ -32,13 +34,20 @@ impl TaskLogs for Api {
         request: Request<v1::ReadTaskLogsRequest>,
     ) -> Result<Response<Self::ReadTaskLogsStream>, Status> {
         let began_ns = now_ns();
-        let mut response = traced("ReadTaskLogs", request, async |request| read(self, request)).await?;
+        let stack_since_ms =
+            request.metadata().get(STACK_SINCE).and_then(|ms| ms.to_str().ok()?.parse().ok()).unwrap_or(0);
+        let mut response =
+            traced("ReadTaskLogs", request, async |request| read(self, request, stack_since_ms)).await?;
         response.metadata_mut().insert(CLOCK, began_ns.into());
         Ok(response)
     }
 }
 
-fn read(api: &Api, request: v1::ReadTaskLogsRequest) -> Result<Answers<v1::ReadTaskLogsResponse>, Status> {
+fn read(
+    api: &Api,
+    request: v1::ReadTaskLogsRequest,
+    stack_since_ms: u64,
+) -> Result<Answers<v1::ReadTaskLogsResponse>, Status> {
     let v1::ReadTaskLogsRequest { query, service_ids, allowed_services, resume_ns } = request;
     let asked = query.unwrap_or_default();
     let grep = (!asked.grep.is_empty()).then(|| Regex::new(&asked.grep)).transpose();
@@ -55,7 +64,8 @@ fn read(api: &Api, request: v1::ReadTaskLogsRequest) -> Result<Answers<v1::ReadT
     })?;
     let (sender, responses) = mpsc::channel(2);
     let next = v1::ReadTaskLogsResponse::default();
-    let mut batcher = Batcher { asked, service_ids, allowed_services, sender, next, bytes: 0 };
+    let mut batcher =
+        Batcher { asked, service_ids, stack_since_ms, allowed_services, sender, next, bytes: 0 };
     let reader = api.engine.task_logs();
     std::thread::Builder::new().name("task-logs".to_owned()).spawn(move || {
         if let Err(error) = reader.read(&LogQuery { options, grep, resume_ns }, &mut batcher) {
@@ -74,6 +84,7 @@ fn read(api: &Api, request: v1::ReadTaskLogsRequest) -> Result<Answers<v1::ReadT
 struct Batcher {
     asked: v1::ServiceLogsRequest,
     service_ids: Vec<String>,
+    stack_since_ms: u64,
     allowed_services: Vec<String>,
     sender: mpsc::Sender<Result<v1::ReadTaskLogsResponse, Status>>,
     next: v1::ReadTaskLogsResponse,
@@ -90,7 +101,10 @@ impl Batcher {
             || match self.asked.stack.as_str() {
                 "" => goes_by_name && [&log.service, id].contains(&&self.asked.service),
                 // A deploy may add services while the stack is followed.
-                stack => (goes_by_name || self.next.caught_up) && log.stack.as_deref() == Some(stack),
+                stack => {
+                    (log.created_ms >= self.stack_since_ms || self.next.caught_up)
+                        && log.stack.as_deref() == Some(stack)
+                }
             }
     }
 

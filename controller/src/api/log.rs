@@ -7,6 +7,7 @@ mod feed;
 mod merge;
 mod older_agent;
 mod query;
+mod stack_revision;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -66,6 +66,17 @@ fn deploy(group: &Controllers<'_>, root: &Path, release: &str) {
     });
 }
 
+/// Revision 3 changes `web`, and adds a service that fails.
+fn fail_deploy(group: &Controllers<'_>, root: &Path) {
+    let file = root.join("compose.yaml");
+    let mut stack: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    stack["services"]["web"]["environment"]["RELEASE"] = "third".into();
+    stack["services"]["added"] =
+        json!({ "image": IMAGE, "command": ["sh", "-c", "echo added 1; exit 1"], "depends_on": ["web"] });
+    std::fs::write(&file, stack.to_string()).unwrap();
+    failure(&group.try_ctl(&words(&format!("deploy -y -f {}", file.display()))));
+}
+
 #[test]
 #[expect(clippy::too_many_lines, reason = "one stack, from its first deploy until its logs expire")]
 fn logs_outlive_their_tasks_and_are_followed_through_failures() {
@@ -86,9 +97,12 @@ fn logs_outlive_their_tasks_and_are_followed_through_failures() {
     let mut follower = dev::ctl(&hosts[0], dir.path(), &words("stack logs shop --follow --output json"));
     let mut follower = follower.stdout(std::fs::File::create(&followed).unwrap()).spawn().unwrap();
     deploy(&group, dir.path(), "second");
+    fail_deploy(&group, dir.path());
 
     for (command, expected) in [
-        ("service logs shop_web", &["first 1", "second 1"][..]),
+        ("service logs shop_web", &["first 1", "second 1", "third 1"][..]),
+        ("stack logs shop added", &["added 1"]),
+        ("stack logs shop --revision 3", &["added 1", "third 1"]),
         ("service logs shop_web --revision 1", &["first 1"]),
         ("stack logs shop --revision 2", &["db 1", "second 1"]),
         ("stack logs shop web --revision 1 --tail 1", &["first 1"]),
@@ -131,8 +145,12 @@ fn logs_outlive_their_tasks_and_are_followed_through_failures() {
     // A new service of the same name does not inherit the lines.
     let old = logs(&group, "service logs shop_web");
     assert_eq!(values(&old, "node"), ["n0", "n1"]);
-    group.ctl(&words(&format!("service create --name shop_web --mode replicated-job {IMAGE} echo new")));
+    let label = "--label com.docker.stack.namespace=shop";
+    group.ctl(&words(&format!(
+        "service create --name shop_web {label} --mode replicated-job {IMAGE} echo new"
+    )));
     assert_eq!(group.ctl(&words("service logs --raw shop_web")), "new\n");
+    assert_eq!(values(&logs(&group, "stack logs shop"), "text"), ["new"]);
     let earlier = format!("service logs shop_web --until {}", values(&old, "time").pop().unwrap());
     assert_eq!(logs(&group, &earlier), old);
 

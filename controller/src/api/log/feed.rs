@@ -29,6 +29,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_POSITIONS: usize = 20_000;
 /// Metadata of an agent's response: its clock before it began to read.
 const CLOCK: &str = "roadstead-clock-ns";
+/// Metadata of a request for a stack: tasks of services other than `service_ids` count if they were created since then.
+const STACK_SINCE: &str = "roadstead-stack-since-ms";
 
 pub(super) type Responses = BoxStream<'static, Result<v1::ReadTaskLogsResponse, Status>>;
 
@@ -116,8 +118,10 @@ impl Feed {
             resume_ns: self.resume_ns.clone(),
         };
         let mut began_ns = crate::clock::clock().0.saturating_mul(1_000_000);
+        let mut call = traced(request.clone());
+        call.metadata_mut().insert(STACK_SINCE, self.query.stack_since_ms.into());
         let mut client = TaskLogsClient::new(channel.clone());
-        let mut responses = match self.wait(client.read_task_logs(traced(request.clone()))).await? {
+        let mut responses = match self.wait(client.read_task_logs(call)).await? {
             Err(status) if status.code() == Code::Unimplemented => {
                 older_agent::read(&self.context, &self.query, self.node, channel, request)
             }

@@ -1,13 +1,13 @@
 //! What a request for logs means in the current State, and how much of it the caller may read.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use controller_core::object::Revision;
 use controller_core::{NodeId, ServiceId, SpecError, State, Task, TaskState, User};
 use proto::v1;
 use tonic::Status;
 
+use super::stack_revision::RevisionFilter;
 use crate::api::redact;
 use crate::api::task;
 use crate::caller::Caller;
@@ -27,8 +27,9 @@ pub(super) struct Query {
     pub(super) not_found: Option<Status>,
     /// Those that were meant when the call began. Without any, nodes go by the name.
     services: Vec<ServiceId>,
-    /// For a revision of a stack: the revisions of each service that are part of it.
-    revisions: Option<BTreeMap<String, Vec<u64>>>,
+    /// When the stack began. Its removed services count from then on; older ones belonged to an earlier stack.
+    pub(super) stack_since_ms: u64,
+    stack_revision: Option<RevisionFilter>,
     user: Option<User>,
     sees_env: bool,
 }
@@ -45,7 +46,8 @@ impl Query {
             request,
             not_found: None,
             services: Vec::new(),
-            revisions: None,
+            stack_since_ms: 0,
+            stack_revision: None,
             user: caller.user(state).cloned(),
             sees_env: caller.sees_env(state),
         };
@@ -91,11 +93,15 @@ impl Query {
         {
             return Err(redact::logs_denied(user));
         }
-        if !services.iter().all(|service| self.ends_before(state, &service.id)) {
+        let first_deploy = state.stack(name).and_then(|stack| Some(stack.revisions.first()?.started_at.0));
+        let since_ms =
+            services.iter().map(|service| service.created_at.0).chain(first_deploy).min().unwrap_or(0);
+        if self.request.until_ns.is_none_or(|ns| ns / 1_000_000 >= since_ms) {
+            self.stack_since_ms = since_ms;
             self.services = services.iter().map(|service| service.id).collect();
         }
         if self.request.revision != 0 {
-            self.revisions = Some(service_revisions(state, name, self.request.revision)?);
+            self.stack_revision = Some(RevisionFilter::new(state, name, self.request.revision)?);
             self.request.revision = 0;
         }
         Ok(())
@@ -140,10 +146,7 @@ impl Query {
     }
 
     fn covers(&self, service: &str, revision: u64) -> bool {
-        let of_stack =
-            |all: &BTreeMap<String, Vec<u64>>| all.get(service).is_some_and(|own| own.contains(&revision));
         [0, revision].contains(&self.request.revision)
-            && self.revisions.as_ref().is_none_or(of_stack)
             && self.user.as_ref().is_none_or(|user| user.may_change(service))
     }
 
@@ -153,7 +156,12 @@ impl Query {
         if !self.sees_env {
             redact::log_line(line);
         }
-        self.covers(&entry.service_name, entry.revision).then_some(entry)
+        let time_ms = line.time_ns / 1_000_000;
+        let is_of_revision = self
+            .stack_revision
+            .as_ref()
+            .is_none_or(|filter| filter.covers(&entry.service_name, entry.revision, time_ms));
+        (is_of_revision && self.covers(&entry.service_name, entry.revision)).then_some(entry)
     }
 
     /// Whether lines are wanted that may still be written.
@@ -186,34 +194,4 @@ fn check(request: &v1::ServiceLogsRequest) -> Result<(), SpecError> {
         let why = text.lines().last().unwrap_or_default().trim_start_matches("error: ");
         refuse("grep", format!("{:?} is not a valid regular expression: {why}", request.grep))
     })
-}
-
-/// By service, its revisions whose tasks are what a revision of the stack asked for.
-fn service_revisions(
-    state: &State,
-    stack: &str,
-    number: u64,
-) -> Result<BTreeMap<String, Vec<u64>>, ApiError> {
-    let deploy = state.stack(stack).and_then(|stack| stack.revisions.iter().find(|one| one.number == number));
-    let deploy = deploy.ok_or_else(|| ApiError::NotFound {
-        kind: "revision",
-        name: number.to_string(),
-        near: format!(" of stack {stack:.128}; `ctl stack revisions` lists them"),
-    })?;
-    let mut revisions = BTreeMap::new();
-    for wanted in &deploy.content.services {
-        let spec = &wanted.spec;
-        let Some(service) = state.service_by_name(&spec.name) else { continue };
-        let is_same = |revision: &Revision| {
-            let ran = &revision.template;
-            ran.container == spec.container
-                && ran.options == spec.options
-                && ran.ports == spec.ports
-                && ran.force == spec.force
-                && ran.digest == wanted.digest
-        };
-        let known = service.history.iter().cloned().chain([service.revision()]);
-        revisions.insert(spec.name.clone(), known.filter(is_same).map(|one| one.spec_version).collect());
-    }
-    Ok(revisions)
 }

@@ -114,24 +114,30 @@ pub(super) async fn logs(global: &Global, args: LogsArgs) -> Result<ExitCode, Co
     };
     let mut names: Vec<String> =
         current.services.into_iter().filter_map(|service| Some(service.spec?.name)).collect();
-    if let Some(unknown) = services.iter().find(|asked| !names.iter().any(|name| is(name, asked))) {
+    let changes = current.revisions.iter().flat_map(|revision| &revision.differences);
+    let past_and_present =
+        changes.filter(|change| change.kind == "service").map(|change| &change.name).chain(&names);
+    if let Some(unknown) = services.iter().find(|asked| !past_and_present.clone().any(|name| is(name, asked)))
+    {
         return Err(CommandError::new(Kind::NotFound, format!("stack {stack} has no service {unknown:?}"))
             .hint(format!("list its services:  ctl stack services {stack}"))
             .hint(format!("if it was removed:  ctl service logs {stack}_{}", local_name(stack, unknown))));
     }
     names.retain(|name| is_wanted(name));
-    let has_revision = of_stack.revision != 0;
-    let is_known = current.revisions.iter().any(|revision| revision.number == of_stack.revision);
-    if has_revision || services.len() != 1 {
-        match print(of_stack).await {
-            // An older controller reads only single services.
-            Err(error) if error.kind == Kind::NotFound && !has_revision => {}
-            Err(error) if error.kind == Kind::NotFound && is_known => {
-                let message = "the controller is too old to select the logs of a revision";
-                return Err(CommandError::new(Kind::Invalid, message).hint("upgrade the controllers"));
-            }
-            outcome => return outcome,
+    let revision = of_stack.revision;
+    if let ([_], [name], 0) = (services.as_slice(), names.as_slice(), revision) {
+        return print(of_service(name)).await;
+    }
+    match print(of_stack).await {
+        // An older controller reads only single services.
+        Err(error) if error.kind == Kind::NotFound && revision == 0 => {}
+        Err(error)
+            if error.kind == Kind::NotFound && current.revisions.iter().any(|one| one.number == revision) =>
+        {
+            let message = "the controller is too old to select the logs of a revision";
+            return Err(CommandError::new(Kind::Invalid, message).hint("upgrade the controllers"));
         }
+        outcome => return outcome,
     }
     let codes = futures::future::try_join_all(names.iter().map(of_service).map(print)).await?;
     Ok(codes.into_iter().find(|code| *code != ExitCode::SUCCESS).unwrap_or(ExitCode::SUCCESS))

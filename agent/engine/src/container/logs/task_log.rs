@@ -41,7 +41,8 @@ pub struct TaskLog {
     pub(super) one_off_of: Option<String>,
     pub(super) container: String,
     pub(super) driver: LogDriver,
-    pub(super) created_ms: u64,
+    /// When its container was created.
+    pub created_ms: u64,
     /// How long its program ran; 0 until it has exited.
     pub(super) ran_ms: u64,
     pub(super) archived_ms: Option<u64>,
