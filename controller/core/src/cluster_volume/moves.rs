@@ -146,7 +146,11 @@ pub(super) fn drain(
             );
             continue;
         }
-        let is_new = |name: &String| state.volumes().any(|record| record.name == *name && record.is_new);
+        // A stack's record stays new until a task uses the volume, also if a move has created it by now.
+        let is_new = |name: &String| {
+            state.cluster_volume(name).is_none()
+                && state.volumes().any(|record| record.name == *name && record.is_new)
+        };
         if volumes().any(|volume| volume.moving.is_some() || volume.fence.is_some() || volume.is_new())
             || group.names.iter().any(is_new)
         {
