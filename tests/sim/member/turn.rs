@@ -49,7 +49,6 @@ impl World {
             state,
             standing: Default::default(),
             control: Control::new(),
-            alert_timers: Default::default(),
             ids: Ids::new(seed),
             clock: Clock::default(),
             began: self.now,
@@ -68,6 +67,7 @@ impl World {
             coming: Default::default(),
             heard: Default::default(),
             leads_since: 0,
+            alert_timers: Default::default(),
         });
         self.tell(|| format!("controller {} starts at entry {kept}", member + 1));
         self.feed(member, RaftInput::Start)?;
