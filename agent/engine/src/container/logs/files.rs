@@ -94,7 +94,7 @@ impl Files {
         }
     }
 
-    /// Whether this file is the one that is written; taken to be so while none is there.
+    /// Whether this file is the one that is written or, while there is none, the one that was rotated last.
     pub(super) fn is_newest(&self, file: &Cursor) -> io::Result<bool> {
         for layout in self.layouts {
             match self.find(&layout.file(&self.id, 0), File::open) {
@@ -103,7 +103,7 @@ impl Files {
                 Err(error) => return Err(error),
             }
         }
-        Ok(true)
+        Ok(self.open()?.last().is_none_or(|newest| newest.identity().is(file.identity())))
     }
 
     fn path(&self, layout: Layout, number: u32) -> PathBuf {

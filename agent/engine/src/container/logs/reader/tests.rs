@@ -370,3 +370,15 @@ fn under_load_nothing_is_lost_or_repeated() {
         assert_eq!(seen, last);
     }
 }
+
+#[test]
+fn all_rotated_files_are_read_while_there_is_no_current_one() {
+    for layout in LAYOUTS {
+        let log = Log::new(layout);
+        for number in 0..2 {
+            log.append(number..number + 1);
+            log.rotate();
+        }
+        assert_eq!(all(&mut log.reader(None)).len(), 2, "{layout:?}");
+    }
+}
