@@ -30,6 +30,7 @@ pub const RESERVE: u64 = 64 << 20;
 const MIN_FREE: u64 = 64 << 20;
 /// Below this size data and metadata share their space, so that neither runs out first.
 const MIXED_BELOW: u64 = 2 << 30;
+const MAX_MKFS_ATTEMPTS: u32 = 5;
 
 /// The image of one volume.
 #[derive(Debug, Clone)]
@@ -249,10 +250,23 @@ async fn format(path: &Path, size: u64) -> Result<(), Error> {
     // What an interrupted call has left.
     let _ = fs::remove_file(path);
     allocate(path, size).await?;
+    let mut attempts = 1;
+    while let Err(error) = mkfs(path, size).await {
+        // It looks at every mounted loop device of the host, and fails if one is detached meanwhile.
+        let is_race =
+            matches!(&error, Error::Tool { said, .. } if said.contains("cannot check mount status"));
+        if !is_race || attempts == MAX_MKFS_ATTEMPTS {
+            return Err(error);
+        }
+        attempts += 1;
+    }
+    tool::on_file("sync", path, File::sync_all).await
+}
+
+async fn mkfs(path: &Path, size: u64) -> Result<(), Error> {
     let mkfs = MKFS.command()?.args(["--quiet", "--nodiscard", "--metadata", "single", "--data", "single"]);
     let mkfs = mkfs.args((size < MIXED_BELOW).then_some("--mixed")).arg("--byte-count").arg(size.to_string());
-    mkfs.arg(path).output().await?;
-    tool::on_file("sync", path, File::sync_all).await
+    mkfs.arg(path).output().await.map(drop)
 }
 
 /// The driver of volumes that are images of this size.
