@@ -3,6 +3,7 @@
 
 use std::io::Read;
 use std::net::Shutdown;
+use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -13,6 +14,9 @@ use std::time::{Duration, Instant};
 use agent_runtime::keeper::client::{Client, ClientError, Event};
 use agent_runtime::keeper::protocol::VERSION;
 use parking_lot::Mutex;
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
+use rustix::process::{Pid, PidfdFlags, WaitId, WaitIdOptions, pidfd_open, waitid};
 use tokio::sync::mpsc;
 
 use crate::{EngineConfig, EngineError};
@@ -25,6 +29,9 @@ const REPLACED: Duration = Duration::from_secs(3);
 
 /// Between two tries to connect.
 const RETRY: Duration = Duration::from_millis(20);
+
+/// How long a keeper may take to exit after it has confirmed a shutdown.
+const EXIT_TIMEOUT: Timespec = Timespec { tv_sec: 30, tv_nsec: 0 };
 
 /// Events that may wait for the engine.
 const EVENTS: usize = 1024;
@@ -225,7 +232,7 @@ impl Keeper {
         let Ok(Some(client)) = self.connect().await else {
             return;
         };
-        match tokio::task::spawn_blocking(move || client.shutdown(false)).await {
+        match tokio::task::spawn_blocking(move || shut_down(client, false)).await {
             // It refuses when something lives in it.
             Ok(Ok(()) | Err(ClientError::Refused { .. })) => {}
             failed => tracing::warn!(?failed, "cannot stop an idle keeper"),
@@ -238,12 +245,29 @@ impl Keeper {
         let Some(client) = self.connect().await? else {
             return Ok(());
         };
-        let ended = tokio::task::spawn_blocking(move || client.shutdown(true))
+        let ended = tokio::task::spawn_blocking(move || shut_down(client, true))
             .await
             .map_err(|_| EngineError::Closed)?;
         self.leave();
         ended.map_err(|error| EngineError::Keeper(error.to_string()))
     }
+}
+
+/// Shuts the keeper down and waits for its exit. It replies while it still has its socket and files open.
+fn shut_down(client: Client, kill_containers: bool) -> Result<(), ClientError> {
+    let pid = client.pid();
+    let process = Pid::from_raw(pid).and_then(|pid| pidfd_open(pid, PidfdFlags::empty()).ok());
+    client.shutdown(kill_containers)?;
+    let Some(process) = process else {
+        return Ok(());
+    };
+    if retry_on_intr(|| poll(&mut [PollFd::new(&process, PollFlags::IN)], Some(&EXIT_TIMEOUT))) == Ok(1) {
+        // This fails if tokio has reaped it, or if it was adopted and so is not our child.
+        let _ = retry_on_intr(|| waitid(WaitId::PidFd(process.as_fd()), WaitIdOptions::EXITED));
+    } else {
+        tracing::warn!(pid, "the keeper confirmed the shutdown but has not exited");
+    }
+    Ok(())
 }
 
 /// What is known of the absence of a keeper.

@@ -87,6 +87,22 @@ fn leaving_keeps_containers_running_and_shutting_down_ends_them() {
 }
 
 #[test]
+fn a_shutdown_waits_for_a_keeper_that_is_slow_to_exit() {
+    on_a_host(async |host| {
+        let engine = host.open().await;
+        let keeper = engine.keeper_pid().to_string();
+        let status = || std::fs::read_to_string(format!("/proc/{keeper}/status"));
+        let delay = ["-qq", "--trace=exit_group", "--inject=exit_group:delay_enter=2s", "-p", &keeper];
+        let mut strace = Command::new("strace").args(delay).spawn().unwrap();
+        until("strace is attached", || !status().unwrap().contains("TracerPid:\t0\n")).await;
+        engine.shutdown(true).await.unwrap();
+        let left = status();
+        strace.wait().unwrap();
+        assert!(left.is_err(), "the keeper is left: {left:?}");
+    });
+}
+
+#[test]
 fn a_lost_keeper_is_replaced_and_its_containers_end() {
     on_a_host(async |host| {
         let engine = host.open().await;
