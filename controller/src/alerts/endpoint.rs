@@ -68,8 +68,13 @@ impl Endpoint {
             );
             return Err(invalid("receiver", &rule));
         }
-        let parsed = Url::parse(url.trim_start_matches('\u{feff}').trim()).ok();
-        let mut url = parsed
+        let url = url.trim_start_matches('\u{feff}').trim();
+        // The parser would drop line breaks and tabs, and join what they separate.
+        if url.contains(char::is_control) {
+            return Err(invalid("url", "must be one URL on one line"));
+        }
+        let mut url = Url::parse(url)
+            .ok()
             .filter(|url| matches!(url.scheme(), "http" | "https"))
             .ok_or_else(|| invalid("url", "must be a URL that begins with https:// or http://"))?;
         if kind == ReceiverKind::Alertmanager {
@@ -162,6 +167,7 @@ mod tests {
         };
         assert_eq!(refused("https://a.test", "b", r#"{"text": {{json .summary}}}"#), None);
         assert_eq!(refused("a.test/hook", "b", "").unwrap(), "url");
+        assert_eq!(refused("https://a.test/1\nhttps://a.test/2", "b", "").unwrap(), "url");
         assert_eq!(refused("https://a.test", "b\r\nc: d", "").unwrap(), "header");
         assert_eq!(refused("https://a.test", "b", "{{.nothing}}").unwrap(), "template");
         assert_eq!(refused("https://a.test", "b", r#"{"text": "{{.summary}}"}"#).unwrap(), "template");

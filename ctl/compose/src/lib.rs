@@ -31,6 +31,7 @@ use std::path::{Path, PathBuf};
 
 pub use error::{Error, Position, short_list};
 pub use load::load;
+pub use session::decode;
 pub use translate::{Finding, ProjectMount, SHARED_VOLUME_LABEL, STACK_LABEL, Translated, translate};
 
 /// Which files to read, and with which variables.

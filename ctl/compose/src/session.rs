@@ -106,7 +106,10 @@ pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
 }
 
 /// UTF-8, or UTF-16 with a byte order mark as PowerShell writes it; lines end with `\n` afterwards.
-fn decode(bytes: &[u8]) -> io::Result<String> {
+///
+/// # Errors
+/// When the bytes are not text in either encoding.
+pub fn decode(bytes: &[u8]) -> io::Result<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
         String::from_utf16(&units).map_err(|_| io::Error::other("it is not valid UTF-16; save it as UTF-8"))

@@ -21,7 +21,7 @@ pub enum Command {
     /// Add a receiver, or replace the one with that name
     #[command(visible_alias = "create")]
     Add(AddArgs),
-    /// List receivers, with the error of their last request
+    /// List receivers, with the error of their last alert or heartbeat
     #[command(visible_alias = "list")]
     Ls,
     /// Remove a receiver
@@ -148,13 +148,14 @@ fn read_url(path: &Path) -> Result<String, CommandError> {
         true => Box::new(std::io::stdin()),
         false => Box::new(std::fs::File::open(path).map_err(failed)?),
     };
-    let text = std::io::read_to_string(source.take(MAX_URL_FILE_BYTES as u64 + 1)).map_err(failed)?;
-    if text.len() > MAX_URL_FILE_BYTES {
+    let mut bytes = Vec::new();
+    source.take(MAX_URL_FILE_BYTES as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() > MAX_URL_FILE_BYTES {
         let message =
             format!("{} has more than {MAX_URL_FILE_BYTES} bytes; expected one URL", path.display());
         return Err(CommandError::new(Kind::Invalid, message));
     }
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    Ok(compose::decode(&bytes).map_err(failed)?.trim().to_owned())
 }
 
 /// Sends a test message to these receivers, or to all. It is an error if any does not accept it.
@@ -179,4 +180,19 @@ pub(super) async fn test(
     }
     Err(CommandError::new(Kind::Unavailable, format!("the test message did not reach {}", failed.join(", ")))
         .hint("check the URL, and that the controllers can reach it; `ctl alert receiver add` replaces a receiver"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_url_file_is_read_as_windows_saves_it() {
+        let text = "\u{feff}https://example.org/hook \r\n";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for bytes in [text.as_bytes().to_vec(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+            std::fs::write(&file, bytes).unwrap();
+            assert_eq!(read_url(file.path()).unwrap(), "https://example.org/hook");
+        }
+    }
 }
