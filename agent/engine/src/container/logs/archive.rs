@@ -15,6 +15,7 @@ use agent_base::now_ms;
 use agent_runtime::log::Layout;
 use disk::Room;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::eviction::surplus;
 use super::files::Files;
@@ -47,6 +48,8 @@ pub(crate) struct LogArchive {
     dir: PathBuf,
     /// By container.
     logs: Mutex<BTreeMap<String, Arc<TaskLog>>>,
+    /// Signalled after a log is added.
+    added: watch::Sender<()>,
     /// Nothing is deleted until it is known.
     pub(crate) retention: Mutex<Option<LogRetention>>,
 }
@@ -65,12 +68,25 @@ impl LogArchive {
                 _ => delete(&entry.path()),
             }
         }
-        Arc::new(Self { containers_dir, dir, logs: Mutex::new(logs), retention: Mutex::default() })
+        Arc::new(Self {
+            containers_dir,
+            dir,
+            logs: Mutex::new(logs),
+            added: watch::Sender::default(),
+            retention: Mutex::default(),
+        })
     }
 
-    /// Applies the limits for as long as the archive is in use.
+    /// Applies the limits for as long as the archive is in use. An empty archive runs no timer.
     pub(crate) async fn keep_trimmed(archive: Weak<Self>) {
         while let Some(archive) = archive.upgrade() {
+            let mut added = archive.added.subscribe();
+            if archive.logs.lock().is_empty() {
+                drop(archive);
+                // An error means that the archive is gone, which ends the loop.
+                let _ = added.changed().await;
+                continue;
+            }
             // An error means that the runtime is shutting down.
             let _ = tokio::task::spawn_blocking(move || archive.trim()).await;
             tokio::time::sleep(TRIM_INTERVAL).await;
@@ -102,6 +118,7 @@ impl LogArchive {
         private_dir(&self.dir)?;
         fs::rename(state_dir, self.dir.join(&log.container))?;
         self.logs.lock().insert(log.container.clone(), Arc::new(log));
+        self.added.send_replace(());
         Ok(())
     }
 
@@ -189,6 +206,9 @@ fn delete(dir: &Path) {
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::task::{Context, Waker};
+
     use super::*;
 
     const WEEK: Duration = Duration::from_secs(7 * 86_400);
@@ -219,6 +239,35 @@ mod tests {
             reopened.trim();
             assert_eq!(fs::read_dir(&archive.dir).unwrap().count(), left);
         }
+    }
+
+    /// Outside a runtime, where a timer or a blocking task would panic.
+    #[test]
+    fn an_empty_archive_runs_no_timer() {
+        let data = tempfile::tempdir().unwrap();
+        let archive = LogArchive::open(data.path().join("containers"));
+        let mut trimming = pin!(LogArchive::keep_trimmed(Arc::downgrade(&archive)));
+        let mut context = Context::from_waker(Waker::noop());
+        assert!(trimming.as_mut().poll(&mut context).is_pending());
+        drop(archive);
+        assert!(trimming.poll(&mut context).is_ready());
+    }
+
+    #[tokio::test]
+    async fn the_first_log_starts_the_trimming() {
+        let data = tempfile::tempdir().unwrap();
+        let archive = LogArchive::open(data.path().join("containers"));
+        *archive.retention.lock() = Some(LogRetention { max_age: Duration::ZERO, max_bytes: 1 << 20 });
+        tokio::spawn(LogArchive::keep_trimmed(Arc::downgrade(&archive)));
+        tokio::task::yield_now().await;
+        add(&archive, "a", &["a-json.log"]);
+        assert_eq!(archive.list().len(), 1);
+        let emptied = async {
+            while !archive.list().is_empty() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(60), emptied).await.expect("the log expires");
     }
 
     #[test]
