@@ -5,6 +5,8 @@
 mod client;
 mod footprint;
 
+use std::collections::HashMap;
+use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
 use client::Client;
@@ -77,15 +79,24 @@ fn soak(solo: &Solo<'_>, client: &Client, cycles: usize, before: &Footprint) -> 
     now
 }
 
-/// How often the threads of a process have gone to sleep.
-fn sleeps(pid: u32) -> u64 {
+/// How often each thread of a process has gone to sleep, by thread id. Sled's are left out: each wakes once a second,
+/// and their number varies.
+fn sleeps(pid: u32) -> HashMap<OsString, u64> {
     let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
     let of = |thread: std::fs::DirEntry| {
-        let status = std::fs::read_to_string(thread.path().join("status")).unwrap_or_default();
-        let line = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"));
-        line.and_then(|line| line.trim().parse::<u64>().ok()).unwrap_or(0)
+        let status = std::fs::read_to_string(thread.path().join("status")).ok()?;
+        if status.starts_with("Name:\tsled-io") {
+            return None;
+        }
+        let line = status.lines().find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        Some((thread.file_name(), line.trim().parse().ok()?))
     };
-    threads.map(of).sum()
+    threads.filter_map(of).collect()
+}
+
+/// Compares thread by thread: one that exits in between would take its whole count out of a sum.
+fn sleeps_since(pid: u32, before: &HashMap<OsString, u64>) -> u64 {
+    sleeps(pid).iter().map(|(thread, count)| count - before.get(thread).unwrap_or(&0)).sum()
 }
 
 #[test]
@@ -100,10 +111,10 @@ fn nobody_wakes_up_while_nothing_happens() {
     let begun = Instant::now();
     let before = both.map(sleeps);
     std::thread::sleep(Duration::from_secs(5));
-    let [agent, keeper] = [0, 1].map(|which| sleeps(both[which]) - before[which]);
+    let [agent, keeper] = [0, 1].map(|which| sleeps_since(both[which], &before[which]));
     let seconds = begun.elapsed().as_secs();
     eprintln!("in {seconds} s the agent slept {agent} times, the keeper {keeper}");
     assert_eq!(keeper, 0, "the keeper has nothing to wake up for");
-    // The threads of the database look around once a second, eight at most.
-    assert!(agent <= 10 * seconds, "the agent slept {agent} times in {seconds} s");
+    // Log compression and the pool of network namespaces check every 2 s, which takes up to six wake-ups.
+    assert!(agent <= 4 * seconds, "the agent slept {agent} times in {seconds} s");
 }
