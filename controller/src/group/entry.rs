@@ -86,9 +86,10 @@ async fn admit(context: &Context, request: v1::AdmitRequest) -> Result<v1::Admit
         return Err(ApiError::Protocol("a field is too long"));
     }
     let csr = VerifiedRequest::from_der(&request.csr_der)?;
-    let v1::AdmitRequest { name, address, token_secret, .. } = request;
+    let v1::AdmitRequest { name, address, token_secret, generation, .. } = request;
     let token_hash = hash_secret(&token_secret);
-    let command = Command::AdmitController { name, address, token_hash, at: clock() };
+    let command =
+        Command::AdmitController { name: name.clone(), address: address.clone(), token_hash, at: clock() };
     let events = context.store.propose_checked(command).await?;
     let admitted = events.iter().find_map(|event| match event {
         Event::ControllerAdmitted(number) => Some(*number),
@@ -96,6 +97,15 @@ async fn admit(context: &Context, request: v1::AdmitRequest) -> Result<v1::Admit
     });
     let number = admitted.ok_or(ApiError::NotLeading)?;
     tracing::info!("controller {number} joins");
+    // Until its generation is recorded, the cluster refuses whatever the oldest version would not understand.
+    if generation > 0 {
+        let release = Release { generation, ..Release::default() };
+        let command =
+            Command::DescribeController { number, name, address, root: String::new(), release, at: clock() };
+        if let Err(error) = context.store.propose_checked(command).await {
+            tracing::info!(%error, "cannot record the generation of controller {number}; it reports it when it starts");
+        }
+    }
     let peer = PeerName::new(context.ca.cluster_id(), Role::Controller, &number.to_string());
     let issued = context.ca.issue(&peer, csr, SystemTime::now())?;
     let chain_der = issued.chain.iter().map(|der| der.to_vec()).collect();

@@ -93,6 +93,7 @@ async fn through(
         csr_der: csr.der().to_vec(),
         name: own.name.to_owned(),
         address: own.address.to_owned(),
+        generation: controller_core::GENERATION,
     };
     let admitted = within(ControllerEntryClient::new(channel).admit(request)).await?;
     let member = member_config(token, &admitted, &key)?;

@@ -1,6 +1,8 @@
 //! What an earlier controller would lose waits until there is none.
 
-use controller_core::{Command, Release, Timestamp};
+use controller::ca::JoinToken;
+use controller::identity::join::Introduction;
+use controller_core::{Command, GENERATION, Release, Timestamp};
 use proto::v1::{self, ListNodesRequest};
 use tonic::Code;
 
@@ -18,10 +20,9 @@ async fn join(rig: &Rig, card: &crate::rig::Card) -> Agent {
     agent
 }
 
-#[tokio::test]
-async fn generic_resources_are_told_again_once_every_controller_knows_them() {
-    let rig = Rig::start().await;
-    let runs = |release| Command::DescribeController {
+/// Records what the rig's controller runs.
+async fn describe(rig: &Rig, release: Release) {
+    let command = Command::DescribeController {
         number: 1,
         name: "c1".to_owned(),
         address: rig.address.to_string(),
@@ -29,7 +30,29 @@ async fn generic_resources_are_told_again_once_every_controller_knows_them() {
         release,
         at: Timestamp(1),
     };
-    rig.store.propose_checked(runs(Release::default())).await.unwrap();
+    rig.store.propose_checked(command).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_controller_that_has_joined_but_not_started_holds_nothing_back() {
+    let rig = Rig::start().await;
+    describe(&rig, Release::own()).await;
+    let request = v1::CreateJoinTokenRequest { role: "controller".to_owned(), ttl_seconds: 0 };
+    let token = rig.admin().create_join_token(request).await.unwrap().into_inner().token;
+    let token = JoinToken::parse(&token).unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let own = Introduction { name: "c2", address: &silent.local_addr().unwrap().to_string() };
+    controller::identity::join::join(data.path(), &token, &[rig.address.to_string()], own).await.unwrap();
+    assert_eq!(rig.store.state().controllers().count(), 2);
+    assert_eq!(rig.store.state().generation(), GENERATION);
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn generic_resources_are_told_again_once_every_controller_knows_them() {
+    let rig = Rig::start().await;
+    describe(&rig, Release::default()).await;
     let mut admin = rig.admin();
     let mut create = async || {
         let mut wanted = spec("train", 1);
@@ -47,7 +70,7 @@ async fn generic_resources_are_told_again_once_every_controller_knows_them() {
     };
     let mut agent = join(&rig, &card).await;
     assert_eq!(known().await, 0);
-    rig.store.propose_checked(runs(Release::own())).await.unwrap();
+    describe(&rig, Release::own()).await;
     assert_eq!(agent.end().await, Code::Ok, "it is asked to begin again");
     let mut agent = join(&rig, &card).await;
     assert_eq!(known().await, 2);
