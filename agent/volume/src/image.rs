@@ -21,7 +21,7 @@ use futures::future::BoxFuture;
 use rustix::fs::FallocateFlags;
 use rustix::mount::{MountFlags, UnmountFlags};
 
-use crate::tool::{self, BTRFS, BWRAP, LOSETUP, MKFS};
+use crate::tool::{self, BTRFS, LOSETUP, MKFS, SETPRIV};
 use crate::{Driver, Error, Spec, large_file};
 
 /// Left unused at the end of the file. A full btrfs can take no snapshot, and so could not move; it then grows into this.
@@ -43,7 +43,7 @@ pub struct Image {
 /// # Errors
 /// What it lacks.
 pub fn check_host() -> Result<(), Error> {
-    [BTRFS, MKFS, LOSETUP, BWRAP].iter().try_for_each(|tool| tool.find().map(drop))?;
+    [BTRFS, MKFS, LOSETUP, SETPRIV].iter().try_for_each(|tool| tool.find().map(drop))?;
     match Path::new("/dev/loop-control").exists() {
         true => Ok(()),
         false => Err(Error::Refused("this node has no loop devices: run `modprobe loop`".to_owned())),

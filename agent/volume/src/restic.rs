@@ -9,7 +9,7 @@ use rustix::fs::FsWord;
 use serde::Deserialize;
 
 use crate::Error;
-use crate::tool::{BWRAP, RESTIC, Run};
+use crate::tool::{BWRAP, RESTIC, Run, SETPRIV};
 
 const PASSWORD: &str = "RESTIC_PASSWORD";
 /// What else a secret may set. Other variables of restic's would run programs or read files of the host.
@@ -27,7 +27,7 @@ const OVERLAYFS_MAGIC: FsWord = 0x794c_7630;
 /// # Errors
 /// What it lacks.
 pub fn check_host() -> Result<(), Error> {
-    [RESTIC, BWRAP].iter().try_for_each(|tool| tool.find().map(drop))
+    [RESTIC, BWRAP, SETPRIV].iter().try_for_each(|tool| tool.find().map(drop))
 }
 
 /// One backup.

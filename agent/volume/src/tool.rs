@@ -31,6 +31,7 @@ pub(crate) const RSYNC: Tool = Tool { program: "rsync", package: "rsync" };
 pub(crate) const FIND: Tool = Tool { program: "find", package: "findutils" };
 pub(crate) const RESTIC: Tool = Tool { program: "restic", package: "restic" };
 pub(crate) const BWRAP: Tool = Tool { program: "bwrap", package: "bubblewrap" };
+pub(crate) const SETPRIV: Tool = Tool { program: "setpriv", package: "util-linux" };
 
 impl Tool {
     /// Where it is installed.
@@ -46,8 +47,9 @@ impl Tool {
 
     /// Runs it with the whole host in view, for long: it dies with the agent.
     pub(crate) fn supervised(self) -> Result<Run, Error> {
-        let mut command = Command::new(BWRAP.find()?);
-        command.args(["--die-with-parent", "--dev-bind", "/", "/"]).arg(self.find()?);
+        // `bwrap --dev-bind / /` would remount every mount of the host, and fail if one is removed meanwhile.
+        let mut command = Command::new(SETPRIV.find()?);
+        command.args(["--pdeathsig", "KILL", "--no-new-privs"]).arg(self.find()?);
         Ok(Run::new(self, command))
     }
 
@@ -209,6 +211,29 @@ pub(crate) async fn on_file(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const SH: Tool = Tool { program: "sh", package: "dash" };
+
+    #[tokio::test]
+    async fn a_supervised_program_gets_no_copy_of_the_host_s_mounts() {
+        let readlink = SH.supervised().unwrap().args(["-c", "readlink /proc/self/ns/mnt"]);
+        let theirs = readlink.output().await.unwrap();
+        assert_eq!(Path::new(theirs.trim()), std::fs::read_link("/proc/self/ns/mnt").unwrap());
+    }
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn a_supervised_program_dies_with_its_parent() {
+        let start = async {
+            let mut running = SH.supervised().unwrap().args(["-c", "echo; exec sleep 30"]).spawn().unwrap();
+            running.stdout().read_u8().await.unwrap();
+            running
+        };
+        // To the kernel, the parent is the thread that started it.
+        let runtime = tokio::runtime::Handle::current();
+        let running = std::thread::spawn(move || runtime.block_on(start)).join().unwrap();
+        let error = running.finish().await.unwrap_err();
+        assert!(error.to_string().contains("SIGKILL"), "{error}");
+    }
 
     #[test]
     fn a_missing_program_is_named_with_its_package() {
