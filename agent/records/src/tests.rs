@@ -97,6 +97,22 @@ async fn many_writers_at_once_share_flushes_and_lose_nothing() {
 }
 
 #[tokio::test]
+async fn opening_waits_for_sled_to_unlock_a_closed_database() {
+    let dir = tempfile::tempdir().unwrap();
+    let records = Records::open(dir.path()).await.unwrap();
+    records.table("t").put("k", &1, Durability::Synced).await.unwrap();
+    records.close().await;
+    let file = std::fs::File::open(dir.path().join("sled/db")).unwrap();
+    rustix::fs::flock(&file, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    let unlock = async {
+        tokio::time::sleep(std::time::Duration::from_millis(200)).await;
+        drop(file);
+    };
+    let (records, ()) = tokio::join!(Records::open(dir.path()), unlock);
+    assert_eq!(records.unwrap().table("t").get("k").await.unwrap(), Some(1));
+}
+
+#[tokio::test]
 async fn a_synced_write_is_acknowledged_after_its_fsync_and_a_volatile_one_before() {
     let dir = tempfile::tempdir().unwrap();
     let records = Records::open(dir.path()).await.unwrap();

@@ -231,13 +231,7 @@ impl Writer {
     fn reopen(&self) -> sled::Result<()> {
         let mut slot = self.slot.write();
         *slot = None;
-        let deadline = Instant::now() + UNLOCK;
-        let database = loop {
-            match open_database(&self.dir) {
-                Err(_) if Instant::now() < deadline => std::thread::sleep(Duration::from_millis(20)),
-                opened => break opened?,
-            }
-        };
+        let database = open_database(&self.dir)?;
         slot.insert(database).apply_batch(batch(self.unsynced.iter()))
     }
 
@@ -264,13 +258,22 @@ fn batch<'a>(values: impl Iterator<Item = (&'a Vec<u8>, &'a Option<sled::IVec>)>
 fn open_database(dir: &Path) -> sled::Result<sled::Db> {
     let path = dir.join("sled");
     remove_begun(&path)?;
-    let database = sled::Config::new()
+    let config = sled::Config::new()
         .path(&path)
         .cache_capacity(CACHE_BYTES)
         .mode(sled::Mode::LowSpace)
         // Only this thread flushes, so that every flush is followed by its sync.
-        .flush_every_ms(None)
-        .open()?;
+        .flush_every_ms(None);
+    let deadline = Instant::now() + UNLOCK;
+    let database = loop {
+        match config.open() {
+            // How sled reports that its file is still locked.
+            Err(sled::Error::Io(cause)) if cause.kind() == ErrorKind::Other && Instant::now() < deadline => {
+                std::thread::sleep(Duration::from_millis(20));
+            }
+            opened => break opened?,
+        }
+    };
     database.flush()?;
     Ok(database)
 }
