@@ -51,6 +51,7 @@ pub(crate) fn description(register: v1::Register, now: Timestamp) -> Result<Node
         disk_percent: u8::try_from(register.disk_percent).unwrap_or(DISK_FULL).min(DISK_FULL),
         clock_ahead_minutes: minutes_ahead(register.clock_ms, now),
         agent_generation: register.generation,
+        max_tasks: register.max_tasks,
     })
 }
 

@@ -73,6 +73,9 @@ pub struct NodeDescription {
     /// The newest generation of specifications that its agent runs as they are meant; 0: 5 or older.
     #[serde(skip_serializing_if = "is_zero")]
     pub agent_generation: u32,
+    /// How many tasks it may be given; 0: its agent is too old to say.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub max_tasks: u32,
 }
 
 /// A disk that has no room for another task.
