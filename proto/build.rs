@@ -18,6 +18,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "identity",
         "image",
         "info",
+        "load",
         "network",
         "node",
         "peer",

@@ -75,6 +75,16 @@ impl Router {
         self.1.borrow().clone()
     }
 
+    /// Returns once a route leads to a service that is asleep.
+    pub async fn until_any_asleep(&self) {
+        let has_sleeper = |routing: &Option<proto::v1::Routing>| {
+            let routes = routing.iter().flat_map(|routing| &routing.routes);
+            routes.flat_map(|route| &route.backends).any(|backend| backend.is_asleep)
+        };
+        // It cannot fail: this holds the sender.
+        let _ = self.0.subscribe().wait_for(has_sleeper).await;
+    }
+
     /// What the controller says. Nothing in a whole set means no routes.
     pub fn tell(&self, routing: Option<proto::v1::Routing>, is_whole: bool) {
         if routing.is_some() || is_whole {

@@ -1,6 +1,8 @@
 //! What this host, its containers, volumes and routes use. It is read only while a controller takes samples, and for a scrape.
 
+mod gauge;
 pub(crate) mod host;
+pub(crate) mod load;
 mod sample;
 pub(crate) mod volumes;
 

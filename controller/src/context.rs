@@ -15,6 +15,7 @@ use crate::ids::SharedIds;
 use crate::leader::LeaderHandle;
 use crate::node_client::NodeClients;
 use crate::own::Own;
+use crate::steering::Steering;
 use crate::store::Store;
 use crate::tls::Peer;
 use crate::usage::Usage;
@@ -39,6 +40,7 @@ pub(crate) struct Context {
     pub(crate) events: Events,
     pub(crate) receiver_errors: ReceiverErrors,
     pub(crate) usage: Usage,
+    pub(crate) steering: Steering,
     pub(crate) closing: Closing,
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod cluster_volume;
 mod fabric;
 mod file;
 mod generic;
+mod load;
 mod network;
 mod node;
 mod object;
@@ -29,6 +30,7 @@ pub(crate) use self::{
     assignment::{peer, peers},
     fabric::{fabric, fabric_network},
     file::{file, file_kind},
+    load::{load_query, load_sample},
     network::{addresses, network, network_spec},
     node::{clock_set, description},
     object::{convergence, node, revisions, service, task},

@@ -4,11 +4,11 @@
 //!
 //! ```text
 //!  agent ── Register ─────────────►  known to the State? a description that differs is proposed
-//!        ◄─ Welcome ──────────────   then Input::Connected
+//!        ◄─ Welcome ──────────────   then its lease is renewed
 //!        ◄─ Assignments, complete ─
-//!        ── Heartbeat, Report ────►  inbound: checked, then Input::{Heartbeat, Report}
+//!        ── Heartbeat, Report ────►  inbound: checked, then left in the leader's inbox
 //!        ── UsageSample ──────────►  inbound: to `usage`, never to the log
-//!        ◄─ Assignments, chained ──  outbound: after each change of the node, merged for 20 ms
+//!        ◄─ Assignments, chained ──  outbound: after each change of the node, in turn with the other sessions
 //! ```
 //!
 //! One task per session. It ends when either direction ends, when a newer
@@ -19,9 +19,11 @@ mod container;
 mod floating;
 mod images;
 mod inbound;
+mod load;
 mod managers;
 mod outbound;
 mod registry;
+mod round;
 mod routing;
 mod served;
 mod session;

@@ -139,6 +139,7 @@ fn refused(refusal: &Refusal) -> Status {
         | Refusal::Exists { .. } => Status::already_exists(text),
         Refusal::LastVoter { .. }
         | Refusal::RootChanging
+        | Refusal::NoCanary { .. }
         | Refusal::Volume { .. }
         | Refusal::Behind { .. }
         | Refusal::NodeUp { .. }

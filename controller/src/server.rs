@@ -21,6 +21,7 @@ use proto::v1::controllers_server::ControllersServer;
 use proto::v1::dispatch_server::DispatchServer;
 use proto::v1::identity_server::IdentityServer;
 use proto::v1::key_lock_server::KeyLockServer;
+use proto::v1::load_server::LoadServer;
 use proto::v1::membership_server::MembershipServer;
 use proto::v1::node_entry_server::NodeEntryServer;
 use proto::v1::raft_server::RaftServer;
@@ -58,6 +59,7 @@ use crate::leader::LeaderHandle;
 use crate::node_client::NodeClients;
 use crate::own::Own;
 use crate::rotation;
+use crate::steering::Steering;
 use crate::store::Store;
 use crate::tls::{self, Limits, OwnCertificate, TlsError};
 use crate::usage::Usage;
@@ -177,6 +179,7 @@ pub async fn serve(
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
         usage: Usage::open(&history_dir.join("usage")),
+        steering: Steering::new(),
         closing: closing.clone(),
     };
     let members = group::keep_members(context.clone());
@@ -184,6 +187,7 @@ pub async fn serve(
     let events =
         crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
     let alerts = crate::alerts::run(context.clone());
+    let steering = Box::pin(crate::steering::run(context.clone()));
     let usage = crate::usage::run(context.clone());
     let metrics = crate::prometheus::serve(metrics, context.clone());
     let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
@@ -212,6 +216,7 @@ pub async fn serve(
         () = members => {}
         () = events => {}
         () = alerts => {}
+        () = steering => {}
         () = usage => {}
         () = metrics => {}
         () = dashboard => {}
@@ -234,6 +239,7 @@ fn routes(context: Context) -> Routes {
         .add_service(SteerServer::new(SteerApi::new(context.clone())))
         .add_service(StacksServer::new(StacksApi::new(context.clone())).max_decoding_message_size(STACK_MAX))
         .add_service(DispatchServer::new(agents.clone()).max_decoding_message_size(REPORT_MAX))
+        .add_service(LoadServer::new(agents.clone()))
         .add_service(VolumeReportsServer::new(agents.clone()))
         .add_service(ClusterVolumesServer::new(ClusterVolumesApi(context.clone())))
         .add_service(MembershipServer::new(agents))

@@ -42,6 +42,7 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         unreachable_controllers: silent.map(|member| member.id).collect(),
         traffic: traffic.collect(),
         volume_percent: volumes.collect(),
+        autoscale_problems: context.steering.problems(),
         receiver_errors,
     }
 }

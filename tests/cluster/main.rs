@@ -15,6 +15,7 @@ mod options;
 mod registry_faults;
 mod routes;
 mod same_image;
+mod scaling;
 mod service_images;
 mod service_logs;
 mod services;

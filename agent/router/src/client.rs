@@ -1,14 +1,16 @@
 //! The agent's side of the control socket.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixStream;
 
 use crate::control::{self, Reply, Request};
-use crate::{Config, Error, Requests};
+use crate::{Config, Error, Load, Requests};
 
-/// Talks to the router of this host. Each call uses a connection of its own, and takes at most 30 seconds.
+/// Talks to the router of this host. Each call uses a connection of its own, and all but [`Client::wake_ups`] take at
+/// most 30 seconds.
 #[derive(Clone, Debug)]
 pub struct Client {
     socket: PathBuf,
@@ -88,6 +90,28 @@ impl Client {
         }
     }
 
+    /// The load of each service whose backends ask for it to be counted.
+    ///
+    /// # Errors
+    /// If no router answers, or one of a version that measures none.
+    pub async fn load(&self) -> Result<BTreeMap<String, Load>, Error> {
+        match self.call(&Request::Load).await? {
+            Reply::Load(load) => Ok(load),
+            other => Err(refusal(other)),
+        }
+    }
+
+    /// Waits until sleeping services have a request, and returns their names.
+    ///
+    /// # Errors
+    /// As [`Client::load`], and when the router is stopped or replaced meanwhile.
+    pub async fn wake_ups(&self) -> Result<BTreeSet<String>, Error> {
+        match self.call(&Request::WakeUps).await? {
+            Reply::WakeUps(services) => Ok(services),
+            other => Err(refusal(other)),
+        }
+    }
+
     /// Stops the router, if one is running. Its ports and control socket are gone on return; the process exits
     /// once the requests in progress are answered, after 10 seconds at most.
     ///
@@ -111,7 +135,12 @@ impl Client {
             control::send(&mut stream, request).await?;
             control::receive(&mut stream).await
         };
-        control::in_time(exchange).await.map_err(failed)
+        let reply = if matches!(request, Request::WakeUps) {
+            exchange.await
+        } else {
+            control::in_time(exchange).await
+        };
+        reply.map_err(failed)
     }
 }
 

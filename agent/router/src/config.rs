@@ -202,6 +202,14 @@ pub struct Backend {
     pub addresses: Vec<SocketAddr>,
     /// How their certificates are checked, with [`Protocol::Https`].
     pub tls: BackendTls,
+    /// Whether its requests are measured for [`Client::load`](crate::Client::load). The fields below need this.
+    pub counts_load: bool,
+    /// Whether a request is reported by [`Client::wake_ups`](crate::Client::wake_ups).
+    pub is_asleep: bool,
+    /// The counts of its canary begin again when this changes.
+    pub canary_id: u64,
+    /// Those of `addresses` that belong to its canary.
+    pub canary_addresses: Vec<SocketAddr>,
 }
 
 /// How the certificate of a task is checked.

@@ -1,5 +1,6 @@
 //! The control socket's protocol: one request and one reply per connection, each a length and JSON.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::mem::MaybeUninit;
 use std::os::fd::{BorrowedFd, OwnedFd};
@@ -17,7 +18,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 use tokio::net::UnixStream;
 
 use crate::listener::Port;
-use crate::{Config, Requests, Status};
+use crate::{Config, Load, Requests, Status};
 
 /// The largest message: room for about 10,000 certificates.
 const MAX_MESSAGE: u32 = 64 << 20;
@@ -34,6 +35,9 @@ pub(crate) enum Request {
     Confirm,
     Status,
     Traffic,
+    Load,
+    /// Answered once there are any. The next such request ends this one.
+    WakeUps,
     /// From the previous router: what it has answered since it handed over.
     AddTraffic(Vec<Requests>),
     Stop,
@@ -49,6 +53,8 @@ pub(crate) enum Reply {
     },
     Status(Status),
     Traffic(Vec<Requests>),
+    Load(BTreeMap<String, Load>),
+    WakeUps(BTreeSet<String>),
     Refused(String),
     /// The control socket follows, then one listening socket for each port.
     Handover {

@@ -16,6 +16,7 @@ mod counter;
 mod error;
 mod inbound;
 mod listener;
+mod load;
 mod pool;
 mod process;
 mod proxy;
@@ -31,5 +32,6 @@ pub use config::{
     Redirect, Route, RouteTimeouts, Timeouts,
 };
 pub use error::Error;
+pub use load::Load;
 pub use process::run;
 pub use traffic::{LATENCY_BOUNDS, Requests};

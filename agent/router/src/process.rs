@@ -16,6 +16,7 @@ use futures::future::{LocalBoxFuture, pending};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::JoinSet;
 
 use crate::control::{self, MAX_LISTENERS, Reply, Request};
 use crate::listener::{self, Listener, Port};
@@ -44,6 +45,7 @@ pub fn run(control_socket: &Path) -> Result<(), Error> {
         config: None,
         listeners: BTreeMap::new(),
         passed_traffic: None,
+        wake_up_reply: JoinSet::new(),
         is_stale: false,
         staleness_changes: pending().boxed_local(),
     };
@@ -78,6 +80,8 @@ struct Router {
     listeners: BTreeMap<Port, Listener>,
     /// Once this router is replaced: the counts that the new one has.
     passed_traffic: Option<Vec<Requests>>,
+    /// Answers the last [`Request::WakeUps`].
+    wake_up_reply: JoinSet<io::Result<()>>,
     /// Whether the ports are closed because the table is stale.
     is_stale: bool,
     /// Returns when `is_stale` is no longer right.
@@ -150,6 +154,7 @@ impl Router {
                 }
             }
         };
+        self.wake_up_reply.abort_all();
         self.close_ports().await;
         let End::Stopped(asker) = end else {
             return Duration::from_millis(self.workers.table.get().timeouts.drain_ms.into());
@@ -175,6 +180,15 @@ impl Router {
             Ok(Request::AddTraffic(traffic)) => {
                 self.workers.table.get().traffic.add(&traffic);
                 Reply::Done { problems: Vec::new() }
+            }
+            Ok(Request::Load) => Reply::Load(self.workers.table.get().meters.report()),
+            Ok(Request::WakeUps) => {
+                let meters = self.workers.table.get().meters.clone();
+                self.wake_up_reply = JoinSet::new();
+                self.wake_up_reply.spawn(async move {
+                    control::send(&mut stream, &Reply::WakeUps(meters.wake_ups().await)).await
+                });
+                return Ok(None);
             }
             Ok(Request::Confirm) => Reply::Done { problems: self.set_stale(false).await },
             Ok(Request::Stop) => return Ok(Some(End::Stopped(Some(stream)))),

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use parking_lot::RwLock;
+use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::addresses::Proxies;
 pub(crate) use self::auth::{BasicAuth, ForwardAuth};
@@ -24,6 +25,7 @@ pub(crate) use self::route::{Closed, NO_LIMIT, Route};
 use self::users::Hashing;
 use crate::access_log::Log;
 use crate::counter::Counter;
+use crate::load::Meters;
 use crate::pool::Connectors;
 use crate::tls::Keys;
 use crate::traffic::Traffic;
@@ -40,7 +42,8 @@ impl Current {
 
     pub(crate) fn set(&self, table: Table) {
         // Freeing the old table takes time, so it happens after the lock is released.
-        let _old = std::mem::replace(&mut *self.0.write(), table.into());
+        let old = std::mem::replace(&mut *self.0.write(), table.into());
+        old.replaced.cancel();
     }
 }
 
@@ -57,12 +60,15 @@ pub(crate) struct Table {
     pub(crate) log: Option<Log>,
     /// Set when a request finds no task that accepts it.
     pub(crate) has_failed: AtomicBool,
+    /// Tells the requests that are held that there is a newer table.
+    pub(crate) replaced: CancellationToken,
     /// The requests that wait for a task. This and the rest carry over from table to table.
     pub(crate) held: Counter,
     /// The responses that are being compressed.
     pub(crate) compressing: Counter,
     pub(crate) hashing: Arc<Hashing>,
     pub(crate) traffic: Arc<Traffic>,
+    pub(crate) meters: Arc<Meters>,
     connectors: Connectors,
 }
 
@@ -95,6 +101,7 @@ impl Table {
                 ));
             }
             route.counters = previous.traffic.of_route(wanted);
+            route.measure(wanted, &previous.meters);
             list.insert(list.partition_point(|other| other.prefix.len() >= route.prefix.len()), route);
         }
         previous.traffic.prune();
@@ -112,10 +119,12 @@ impl Table {
             timeouts: config.timeouts,
             log,
             has_failed: AtomicBool::new(false),
+            replaced: CancellationToken::new(),
             held: previous.held.clone(),
             compressing: previous.compressing.clone(),
             hashing: previous.hashing.clone(),
             traffic: previous.traffic.clone(),
+            meters: previous.meters.clone(),
             connectors,
         }
     }

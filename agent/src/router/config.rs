@@ -181,6 +181,14 @@ fn backend(mut backend: v1::RouteBackend, files: &Files) -> Backend {
         addresses: backend.addresses.iter().filter_map(|address| address.parse().ok()).collect(),
         service: backend.service,
         weight: backend.weight,
+        counts_load: backend.counts_load,
+        is_asleep: backend.is_asleep,
+        canary_id: backend.canary_id,
+        canary_addresses: backend
+            .canary_addresses
+            .iter()
+            .filter_map(|address| address.parse().ok())
+            .collect(),
         tls: BackendTls {
             server_name: options.task_server_name.unwrap_or_default(),
             ca: ca.flatten().unwrap_or_default(),

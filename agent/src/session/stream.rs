@@ -23,6 +23,7 @@ use crate::fabric::Fabric;
 use crate::identity::Identity;
 use crate::router::Router;
 use crate::tls::{self, DialError};
+use crate::usage::load;
 use agent_task::assignment::{AssignmentSet, ChainError};
 
 /// Messages that may wait to go up; a session that does not take them has ended.
@@ -85,7 +86,8 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     let peer = stream.get_ref().0.peer_addr().ok();
     let address = advertised(&session.node.address, local);
     let data_address = session.node.data_address.or_else(|| data_address(&address, local));
-    let mut client = DispatchClient::new(tls::channel(stream).await?).max_decoding_message_size(MESSAGE_MAX);
+    let channel = tls::channel(stream).await?;
+    let mut client = DispatchClient::new(channel.clone()).max_decoding_message_size(MESSAGE_MAX);
     let (up, waiting) = mpsc::channel(QUEUE);
     let mut register = host::register(&session.node, address.clone(), data_address);
     let disk = register.disk_percent;
@@ -107,6 +109,9 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
         controllers: welcome.controllers.clone(),
     });
     let _sampling = start_sampling(session, workers, up.clone(), &welcome);
+    let report_load = |sampler| load::report(channel, sampler, session.duties.router.clone());
+    let _reporting =
+        session.sampler.clone().map(|sampler| AbortOnDropHandle::new(workers.spawn(report_load(sampler))));
     tokio::select! {
         ended = converse(session, workers, &up, &mut down, &welcome) => ended,
         () = has_other_roots(session, &identity) => Err(SessionError::OtherRoots),

@@ -78,7 +78,9 @@ impl Watch {
         Duration::from_millis(match self.probes {
             _ if self.ports(task) == Ports::Untried => 0,
             _ if self.timed_out => 2_000,
-            0..40 => 50,
+            // Growing from 2 ms, so that noticing adds little to the time that the program took.
+            probes @ 0..30 => 2 + u64::from(probes).pow(2) / 20,
+            30..60 => 50,
             _ => 250,
         })
     }

@@ -19,6 +19,7 @@ mod root;
 mod routing;
 mod service;
 mod stack;
+mod steering;
 mod swarm;
 mod user;
 mod volume;
@@ -84,6 +85,12 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         }
         Command::RestoreService { id, version, trace, at } => {
             revision::restore(state, *id, *version, trace.as_deref(), *at)
+        }
+        Command::ScaleService { id, version, replicas, .. } => {
+            steering::scale(state, *id, *version, *replicas)
+        }
+        Command::EndCanary { id, started_in, passed, reason, at } => {
+            steering::end_canary(state, *id, *started_in, *passed, reason, *at)
         }
         Command::MoveTasks { service, tasks, at: _ } => service::move_tasks(state, *service, tasks),
         Command::RemoveService { id, at } => service::remove(state, *id, *at),

@@ -135,7 +135,7 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
         service.into_iter().flat_map(|service| &service.spec.networks).flat_map(|network| &network.aliases);
     // Replicas that find each other by their service's name must get the addresses of all.
     let finds_peers = service.is_some_and(|service| {
-        service.spec.endpoint_mode == EndpointMode::Dnsrr && service.spec.replicas != 1
+        service.spec.endpoint_mode == EndpointMode::Dnsrr && service.spec.max_replicas() != 1
     });
     let names: BTreeSet<String> = aliases.chain([name]).filter(|_| !finds_peers).cloned().collect();
     Some(StackRules {
@@ -145,10 +145,8 @@ fn stack_rules(state: &State, task: &Task) -> Option<StackRules> {
     })
 }
 
-/// The set of a node; empty for a node that does not exist.
-#[must_use]
-pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
-    let assignment = |task: &Arc<Task>| Assignment {
+fn assignment(state: &State, task: &Task) -> Assignment {
+    Assignment {
         task: task.id,
         service: task.service,
         slot: task.slot,
@@ -168,23 +166,42 @@ pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
         port_timeout: state
             .service(&task.service)
             .map_or(Duration::ZERO, |service| service.policy().progress()),
-    };
-    let tasks = state.tasks_on_node(node).filter(|task| belongs(task));
-    AssignmentSet { tasks: tasks.map(|task| (task.id, assignment(task))).collect() }
+    }
 }
 
-/// What to send to an agent that has `old` so that it has `new`. A task of which only the observed state is
-/// another is not sent again: the agent said so itself. One that has become part of a stack is, to keep its volumes.
+/// The set of a node; empty for a node that does not exist.
 #[must_use]
-pub fn diff(old: &AssignmentSet, new: &AssignmentSet) -> AssignmentDiff {
-    let same = |a: &Assignment, b: &Assignment| {
-        a.desired == b.desired && a.stack.is_some() >= b.stack.is_some() && a.route_ports == b.route_ports
-    };
-    let changed = |(id, new): (&TaskId, &Assignment)| {
-        old.tasks.get(id).is_none_or(|old| !same(old, new)).then(|| new.clone())
-    };
-    AssignmentDiff {
-        update: new.tasks.iter().filter_map(changed).collect(),
-        remove: old.tasks.keys().filter(|id| !new.tasks.contains_key(id)).copied().collect(),
+pub fn assignments(state: &State, node: &NodeId) -> AssignmentSet {
+    let tasks = state.tasks_on_node(node).filter(|task| belongs(task));
+    AssignmentSet { tasks: tasks.map(|task| (task.id, assignment(state, task))).collect() }
+}
+
+impl AssignmentSet {
+    /// Brings the set that an agent has up to `state`, and returns what to send it. A task of which only the observed state
+    /// is another is not sent again: the agent said so itself. One that has become part of a stack is, to keep its volumes.
+    pub fn advance(&mut self, state: &State, node: &NodeId) -> AssignmentDiff {
+        let mut update = Vec::new();
+        let mut current = Vec::new();
+        for task in state.tasks_on_node(node).filter(|task| belongs(task)) {
+            current.push(task.id);
+            let is_same = |sent: &&mut Assignment| {
+                sent.desired == task.desired
+                    && (sent.stack.is_some() || stack_rules(state, task).is_none())
+                    && sent.route_ports == state.route_ports(task)
+            };
+            match self.tasks.get_mut(&task.id).filter(is_same) {
+                Some(sent) => sent.state = task.state,
+                None => update.push(assignment(state, task)),
+            }
+        }
+        self.tasks.extend(update.iter().map(|new| (new.task, new.clone())));
+        // Both are in the order of IDs.
+        let mut current = current.iter().peekable();
+        let remove: Vec<_> =
+            self.tasks.keys().filter(|id| current.next_if_eq(id).is_none()).copied().collect();
+        for id in &remove {
+            self.tasks.remove(id);
+        }
+        AssignmentDiff { update, remove }
     }
 }

@@ -254,6 +254,32 @@ pub enum Command {
         /// Now.
         at: Timestamp,
     },
+    /// A step of autoscaling, or a wake-up.
+    ScaleService {
+        /// The service.
+        id: ServiceId,
+        /// The version that was read; refused when it is no longer the current one.
+        version: u64,
+        /// How many it is to have.
+        replicas: u32,
+        /// Why, for the event.
+        reason: String,
+        /// Now.
+        at: Timestamp,
+    },
+    /// Promotes the canary of an update, or fails the update.
+    EndCanary {
+        /// The service.
+        id: ServiceId,
+        /// [`crate::UpdateStatus::started_in`]; refused when the service has another update by now.
+        started_in: u64,
+        /// Whether it is promoted.
+        passed: bool,
+        /// Why; empty if a user asked for it.
+        reason: String,
+        /// Now.
+        at: Timestamp,
+    },
     /// Has tasks of a service replaced on other nodes, as if theirs were drained.
     MoveTasks {
         /// The service.

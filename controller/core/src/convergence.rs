@@ -65,7 +65,10 @@ pub fn convergence(state: &State, service: &Service, since: Timestamp, now: Time
         UpdateState::RollingBack => {
             return Convergence::waiting(format!("rolling back: {}", update.message));
         }
-        UpdateState::Updating => return Change::of(state, service, since).waiting("replacing tasks"),
+        UpdateState::Updating => {
+            let stage = service.canary_stage();
+            return Change::of(state, service, since).waiting(stage.as_deref().unwrap_or("replacing tasks"));
+        }
         _ => {}
     }
     if service.waits {

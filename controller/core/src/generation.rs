@@ -43,6 +43,9 @@ impl Command {
             // The leader asks `State::records_alerts` instead.
             Self::ChangeAlerts { change: AlertChange::Update { .. } | AlertChange::Sent { .. }, .. } => 0,
             Self::ChangeAlerts { .. } => 9,
+            // Only for a service whose policy all controllers have accepted. One that is joining must not delay a wake-up.
+            Self::ScaleService { .. } => 0,
+            Self::EndCanary { .. } => 10,
             Self::ChangeVolume { .. } => 8,
             Self::SetFloatingAddresses { .. } => 7,
             Self::MoveTasks { .. } => 2,

@@ -13,7 +13,7 @@ use std::{
 
 pub use self::services::Replicas;
 use crate::{
-    ids::NodeId,
+    ids::{NodeId, ServiceId},
     object::alert::{Finding, Severity},
     state::State,
     text::one_line,
@@ -21,8 +21,9 @@ use crate::{
 };
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 14] = [
+pub const CHECKS: [&str; 17] = [
     "no-leader",
+    "many-nodes-down",
     "node-down",
     "controller-down",
     "disk",
@@ -30,6 +31,8 @@ pub const CHECKS: [&str; 14] = [
     "out-of-memory",
     "crash-loop",
     "replicas",
+    "autoscale",
+    "canary",
     "job-failed",
     "certificate",
     "http-errors",
@@ -49,6 +52,8 @@ pub struct Observed {
     pub traffic: BTreeMap<String, Traffic>,
     /// How full volumes with a size are, in percent, by name.
     pub volume_percent: BTreeMap<String, f64>,
+    /// See [`crate::steering::Steering::problems`].
+    pub autoscale_problems: BTreeMap<ServiceId, String>,
     /// Why the last request to a receiver failed, by its name.
     pub receiver_errors: BTreeMap<String, String>,
 }

@@ -51,6 +51,7 @@ pub mod routes;
 pub mod schedule;
 pub mod spec;
 pub mod state;
+pub mod steering;
 mod text;
 pub mod time;
 pub mod volume;

@@ -28,7 +28,7 @@ pub use self::{
     file::{File, FileVersion, TaskFile},
     network::{INGRESS, INGRESS_OPTION, Network, NetworkAddress},
     node::{Availability, DISK_FULL, Node, NodeDescription, NodeStatus},
-    service::{HISTORY, PreviousSpec, Revision, Service, UpdateState, UpdateStatus},
+    service::{CanaryStatus, HISTORY, PreviousSpec, Revision, Service, UpdateState, UpdateStatus},
     source::{ImageSource, Login, Sealed},
     stack::{
         Action, Dependency, Difference, Rollout, STACK_LABEL, Stack, StackContent, StackNetwork,

@@ -114,6 +114,14 @@ pub enum Refusal {
         /// `revision 3`.
         revision: String,
     },
+    /// No update of the service waits at a canary.
+    #[error(
+        "service {service} has no canary to promote; see its last update:  ctl service inspect {service}"
+    )]
+    NoCanary {
+        /// Its name.
+        service: String,
+    },
     /// A stack takes one change at a time.
     #[error(
         "stack {stack} is being changed by {user}: wait until that has finished, or undo it with  ctl stack cancel {stack}"

@@ -155,7 +155,8 @@ fn unblock<'a>(
 /// Commands that remove the stack's services that are not in `content`.
 #[must_use]
 pub fn removals(state: &State, stack: &str, content: &StackContent, at: Timestamp) -> Vec<Command> {
-    let obsolete = state.services_of_stack(stack).filter(|live| content.service(&live.spec.name).is_none());
+    let kept: BTreeSet<_> = content.services.iter().map(|service| &service.spec.name).collect();
+    let obsolete = state.services_of_stack(stack).filter(|live| !kept.contains(&live.spec.name));
     obsolete.map(|service| Command::RemoveService { id: service.id, at }).collect()
 }
 
@@ -187,7 +188,8 @@ fn verdicts<'a>(
             }
             // Times do not tell this when the clocks of two leaders differ.
             Convergence::Converged
-                if content.service(name).is_some_and(|wanted| has_turned_back(service, wanted)) =>
+                if service.update.state == UpdateState::RolledBack
+                    && content.service(name).is_some_and(|wanted| has_turned_back(service, wanted)) =>
             {
                 failed(format!("the update was rolled back: {}", service.update.message))
             }
@@ -200,11 +202,11 @@ fn verdicts<'a>(
 /// Whether a service is rolling back to tasks that its routes reached on other ports than now.
 fn returns_to_other_ports(live: &Service, rollout: &Rollout, since: Timestamp) -> bool {
     let ports = live.spec.route_ports();
-    let before = rollout.before.service(&live.spec.name).map(|before| before.spec.route_ports());
+    let before = || rollout.before.service(&live.spec.name).map(|before| before.spec.route_ports());
     live.update.state == UpdateState::RollingBack
         && live.update.started_at > since
         && !ports.is_empty()
-        && before.is_some_and(|before| !before.is_empty() && before != ports)
+        && before().is_some_and(|before| !before.is_empty() && before != ports)
 }
 
 /// Whether the update of a service to what is wanted has failed and was rolled back.
@@ -215,7 +217,9 @@ fn has_turned_back(live: &Service, wanted: &StackService) -> bool {
     let mut tried = wanted.spec.clone();
     failed.restore(&mut tried);
     let is_other_image = wanted.digest.is_some() && live.template.digest != wanted.digest;
-    tried == wanted.spec && (live.spec != wanted.spec || is_other_image)
+    let mut scaled = wanted.spec.clone();
+    scaled.autoscale_to(live.spec.replicas);
+    tried == wanted.spec && (live.spec != scaled || is_other_image)
 }
 
 /// A rolling update has timeouts of its own, and a job may run for as long as it takes.
@@ -226,7 +230,9 @@ fn last_progress(state: &State, service: &Service, now: Timestamp) -> Timestamp 
         return now;
     }
     let completed = tasks().filter(|task| is_job && task.state == TaskState::Complete);
-    let times = completed.map(|task| task.since).chain(service.update.completed_at);
+    // Busy nodes take their time over a large stack. A restart is no progress.
+    let started = tasks().filter(|task| task.failures == 0).filter_map(|task| task.running_since);
+    let times = completed.map(|task| task.since).chain(started).chain(service.update.completed_at);
     times.filter(|at| at.since(now) <= MAX_CLOCK_LEAD).max().unwrap_or_default()
 }
 
@@ -239,9 +245,7 @@ fn has_started(state: &State, name: &str) -> bool {
 }
 
 fn is_stopping(state: &State, stack: &str) -> bool {
-    state
-        .tasks()
-        .any(|task| is_of_stack(&task.spec.container.labels, stack) && state.service(&task.service).is_none())
+    state.tasks_of_removed_services().any(|task| is_of_stack(&task.spec.container.labels, stack))
 }
 
 /// Removes the stack's networks that are not in `content`, and its files that no revision can return to. What something

@@ -138,7 +138,7 @@ pub fn addresses(state: &State) -> Vec<Vec<Share<'_>>> {
 }
 
 /// The route that routers serve for the shares of an address: that of the first, with each kind of protection that only a
-/// later one asks for. Requests do not wait for services that are scaled to 0.
+/// later one asks for. Requests do not wait for services that a user has scaled to 0.
 #[must_use]
 pub fn served(shares: &[Share<'_>]) -> Option<Route> {
     let mut route = shares.first()?.route.clone();
@@ -153,7 +153,10 @@ pub fn served(shares: &[Share<'_>]) -> Option<Route> {
             options.deny_ips.clone_from(&other.deny_ips);
         }
     }
-    if shares.iter().all(|share| share.service.spec.replicas == 0 && !share.service.spec.mode.is_global()) {
+    if shares
+        .iter()
+        .all(|share| share.service.spec.max_replicas() == 0 && !share.service.spec.mode.is_global())
+    {
         options.timeouts.hold_ms.get_or_insert(0);
     }
     Some(route)
@@ -182,14 +185,29 @@ impl Share<'_> {
 /// Where the tasks of a service that take connections on `port` listen: on their first network, like published ports.
 #[must_use]
 pub fn targets(state: &State, service: &Service, port: u16) -> Vec<SocketAddr> {
+    targets_among(state, state.tasks_of_service(&service.id), port)
+}
+
+/// Those [`targets`] that run the revision of the service's canary.
+#[must_use]
+pub fn canary_targets(state: &State, service: &Service, port: u16) -> Vec<SocketAddr> {
+    let tasks = service.active_canary().into_iter().flat_map(|_| state.tasks_of_service(&service.id));
+    targets_among(state, tasks.filter(|task| task.spec_version == service.spec_version), port)
+}
+
+fn targets_among<'a>(
+    state: &State,
+    tasks: impl Iterator<Item = &'a Arc<Task>>,
+    port: u16,
+) -> Vec<SocketAddr> {
     let target = |task: &Arc<Task>| {
         let first = task.addresses.first()?.network;
         let on_first = task.addresses.iter().filter(|held| held.network == first);
         let address = on_first.map(|held| held.address).min_by_key(core::net::IpAddr::is_ipv6)?;
         Some(SocketAddr::new(address, port))
     };
-    let tasks = state.tasks_of_service(&service.id).filter(|task| !task.route_ports.closed.contains(&port));
     tasks
+        .filter(|task| !task.route_ports.closed.contains(&port))
         .filter(|task| task.takes_connections() && !state.is_out_of_service(task))
         .filter_map(target)
         .collect()

@@ -12,6 +12,7 @@ pub mod placement;
 mod restart;
 mod schedule;
 mod service;
+mod steering;
 pub mod subnet;
 mod update;
 mod validate;

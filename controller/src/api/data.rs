@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use container_spec::mount::{Kind, Mount};
 use controller_core::volume::survey::{self, Answers, Found, Survey};
-use controller_core::{Node, Order, ServiceSpec, State, cluster_volume, volume};
+use controller_core::{Node, Order, ServiceSpec, State, cluster_volume, steering, volume};
 use proto::v1::{self, volumes_client::VolumesClient};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -35,6 +35,19 @@ pub(super) fn check_agents(state: &State, spec: &ServiceSpec) -> Result<(), ApiE
         let name = &node.name;
         return Err(ApiError::Precondition(format!(
             "the agent of node {name} is too old for cluster volumes and volume plugins; upgrade it first"
+        )));
+    }
+    let needs_load = spec.autoscale.is_some() || spec.canary.is_some_and(|canary| canary.analysis.is_some());
+    let reports_no_load =
+        |node: &&Arc<Node>| node.is_ready() && node.description.agent_generation < steering::GENERATION;
+    if let Some(node) = state
+        .nodes()
+        .find(reports_no_load)
+        .filter(|_| needs_load && state.generation() >= steering::GENERATION)
+    {
+        let name = &node.name;
+        return Err(ApiError::Precondition(format!(
+            "the agent of node {name} is too old for autoscaling and for a canary's error rate; upgrade it first"
         )));
     }
     // While controllers are behind, their own refusal is the one to act on.
@@ -69,7 +82,7 @@ pub(super) async fn locate(context: &Context, state: &State, spec: &ServiceSpec)
         return super::cluster_volume::check::service(context, state, spec).await;
     };
     let is_known = |name: &String| volume::locate(state, &stack.name, name).is_some();
-    if spec.replicas == 0 || survey::questions(&[spec]).iter().all(is_known) {
+    if spec.max_replicas() == 0 || survey::questions(&[spec]).iter().all(is_known) {
         return Ok(());
     }
     let others =

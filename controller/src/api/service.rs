@@ -54,6 +54,8 @@ pub(super) async fn update(
     access::check_spec(&state, caller, request.spec.as_ref(), same)?;
     let spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
     one_off::check_update(&before.spec, &spec)?;
+    // A stale request has the replicas of an earlier step, and is refused as stale.
+    let ignored = if request.version == before.version { check_replicas(&before.spec, &spec)? } else { None };
     data::check_agents(&state, &spec)?;
     route_check::check(&context.ca, &state, &state, &spec)?;
     data::locate(context, &state, &spec).await?;
@@ -65,6 +67,7 @@ pub(super) async fn update(
     let asked = image::Asked { service: id, wanted: &spec, before: Some(&before), auth, lookup };
     let (source, mut warnings) = image::source(context, asked).await?;
     warnings.extend(port_warning(&state, &spec));
+    warnings.extend(ignored);
     // Scaling replaces no task.
     warnings.extend(start_first_warning(&state, &spec).filter(|_| spec.replicas == before.spec.replicas));
     let version = request.version;
@@ -72,6 +75,21 @@ pub(super) async fn update(
     let command = Command::UpdateService { id, version, spec, source, trace, at: clock() };
     context.store.propose_as(caller, command).await?;
     Ok(v1::UpdateServiceResponse { service: Some(read(context, &id)?), warnings })
+}
+
+/// Refuses to scale an autoscaled service by hand. Among other changes, another number of replicas is only warned of.
+fn check_replicas(before: &ServiceSpec, spec: &ServiceSpec) -> Result<Option<String>, ApiError> {
+    let Some(policy) = spec.autoscale.as_ref().filter(|_| spec.replicas != before.replicas) else {
+        return Ok(None);
+    };
+    let ServiceSpec { name, replicas, .. } = spec;
+    let text = format!(
+        "service {name} is autoscaled ({policy}), so its replicas cannot be set; change min and max, or:  ctl service \
+         update --autoscale off --replicas {replicas} {name}"
+    );
+    let rest =
+        ServiceSpec { replicas: before.replicas, docker_spec: before.docker_spec.clone(), ..spec.clone() };
+    if rest == *before { Err(ApiError::Precondition(text)) } else { Ok(Some(text)) }
 }
 
 fn start_first_warning(state: &State, spec: &ServiceSpec) -> Option<String> {

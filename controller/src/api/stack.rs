@@ -5,7 +5,7 @@ mod describe;
 mod plan;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use controller_core::{Command, Refusal, Stack, StackState, StackStep, State};
 use proto::v1::{self, stacks_server::Stacks};
@@ -23,6 +23,8 @@ use crate::store::ProposeError;
 
 /// The shortest time between two snapshots of a watched stack.
 const MERGE: Duration = Duration::from_millis(100);
+/// The longest time between two snapshots of a large stack that keeps changing.
+const MAX_MERGE: Duration = Duration::from_secs(1);
 /// How often a change or cancellation is tried, while a deploy in progress keeps moving on.
 const ATTEMPTS: usize = 10;
 
@@ -56,6 +58,7 @@ impl Stacks for StacksApi {
             differences,
             warnings: plan.warnings,
             volumes: plan.data.places,
+            knows_autoscale: true,
         }))
     }
 
@@ -230,13 +233,15 @@ async fn watch(
         changes.borrow_and_update();
         let state = context.store.state();
         let Some(stack) = state.stack(name) else { return ApiError::not_found("stack", name) };
+        let began = Instant::now();
         let stack = Some(shown(&state, caller, stack));
+        let pause = crate::pace::pause(began.elapsed(), MERGE, MAX_MERGE);
         if stack != sent {
             sent.clone_from(&stack);
             // A reader that is gone ends this from outside.
             let _ = sender.send(Ok(v1::WatchStackResponse { stack })).await;
         }
-        tokio::time::sleep(MERGE).await;
+        tokio::time::sleep(pause).await;
         if changes.changed().await.is_err() {
             return ApiError::ShuttingDown;
         }

@@ -72,6 +72,23 @@ impl Steer for SteerApi {
         Ok(Response::new(v1::RollBackServiceResponse { service }))
     }
 
+    async fn promote_service(
+        &self,
+        request: Request<v1::PromoteServiceRequest>,
+    ) -> Result<Response<v1::PromoteServiceResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let store = &self.context.store;
+        let state = store.state();
+        let service = find_service(&state, &request.get_ref().service)?;
+        let id = service.id;
+        let started_in = service.update.started_in;
+        let command = Command::EndCanary { id, started_in, passed: true, reason: String::new(), at: clock() };
+        store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        let state = store.state();
+        let service = Some(convert::service(&state, find_service(&state, id.as_str())?, clock()));
+        Ok(Response::new(v1::PromoteServiceResponse { service }))
+    }
+
     async fn rebalance_service(
         &self,
         request: Request<v1::RebalanceServiceRequest>,
@@ -112,9 +129,9 @@ impl Steer for SteerApi {
     ) -> Result<Response<v1::ExplainServiceResponse>, Status> {
         let state = self.context.store.state();
         let name = request.into_inner().service;
-        let id = find_service(&state, &name)?.id;
-        let told =
-            explain::explain(&state, &id, clock()).ok_or_else(|| ApiError::not_found("service", &name))?;
+        let service = find_service(&state, &name)?;
+        let told = explain::explain(&state, &service.id, clock())
+            .ok_or_else(|| ApiError::not_found("service", &name))?;
         let slot = |note: explain::SlotNote| v1::SlotNote { slot: note.slot, text: note.text };
         let node = |verdict: explain::NodeVerdict| v1::NodeVerdict {
             node: verdict.name,
@@ -128,6 +145,7 @@ impl Steer for SteerApi {
             slots: told.slots.into_iter().map(slot).collect(),
             nodes: told.nodes.into_iter().map(node).collect(),
             volumes: told.volumes,
+            scaling: self.context.steering.explain(service),
         }))
     }
 

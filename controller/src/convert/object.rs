@@ -32,6 +32,8 @@ pub(crate) fn service(state: &State, service: &Service, now: Timestamp) -> v1::S
             message: update.message.clone(),
             started_at_ms: update.started_at.0,
             completed_at_ms: update.completed_at.unwrap_or_default().0,
+            canary_replicas: service.active_canary().map_or(0, |canary| canary.slots),
+            awaits_promotion: service.awaits_promotion(),
         }),
         running: count(running),
         spec_version: service.spec_version,

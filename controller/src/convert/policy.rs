@@ -1,13 +1,24 @@
 //! How the tasks of a service are placed, restarted and replaced, both ways.
 
+use std::str::FromStr;
+
+use container_spec::settings::unless_off;
 use controller_core::{
     FailureAction, Mode, Order, Placement, RestartCondition, RestartPolicy, Schedule, Service, SpecError,
     Strategy, UpdatePolicy,
 };
 use proto::v1;
 
-use super::unknown;
+use super::{broken, unknown};
 use crate::calendar;
+
+/// A policy that travels in its notation.
+pub(super) fn parse<T: FromStr<Err = String>>(
+    field: &str,
+    text: Option<&str>,
+) -> Result<Option<T>, SpecError> {
+    text.map_or(Ok(None), unless_off).map_err(|rule| broken(field, rule))
+}
 
 pub(super) fn mode_from_wire(mode: i32) -> Result<Mode, SpecError> {
     use v1::service_spec::Mode as Wire;

@@ -22,11 +22,15 @@ pub(crate) fn service_spec(
 ) -> Result<ServiceSpec, SpecError> {
     let mut given = spec.ok_or_else(|| broken("spec", "must be given"))?;
     let given_options = given.options.take();
-    // A client that does not know the options of routes sends a service back without them.
+    // A client that does not know the options of routes, autoscaling or canaries sends a service back without them.
     for route in given.routes.iter_mut().filter(|route| route.options.is_none()) {
         let mut known = before.into_iter().flat_map(|before| &before.routes);
         let known = known.find(|known| known.host == route.host && known.path == route.path);
         route.options = known.map(|known| known.options.clone().into());
+    }
+    if let Some(before) = before {
+        given.autoscale = given.autoscale.or_else(|| before.autoscale.as_ref().map(ToString::to_string));
+        given.canary = given.canary.or_else(|| before.canary.as_ref().map(ToString::to_string));
     }
     let mut spec = from_wire(given)?;
     let validate = |spec: &ServiceSpec| {
@@ -67,6 +71,8 @@ fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
         name: spec.name,
         labels: spec.labels.into_iter().collect(),
         replicas: spec.replicas,
+        autoscale: policy::parse("spec.autoscale", spec.autoscale.as_deref())?,
+        canary: policy::parse("spec.canary", spec.canary.as_deref())?,
         container: container_from_wire(container)?,
         ports: ports.map(|(index, port)| port_from_wire(index, &port)).collect::<Result<_, _>>()?,
         update: update("update", spec.update)?,
@@ -160,6 +166,8 @@ pub(crate) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
         name: spec.name.clone(),
         labels: spec.labels.clone().into_iter().collect(),
         replicas: spec.replicas,
+        autoscale: spec.autoscale.as_ref().map(ToString::to_string),
+        canary: spec.canary.as_ref().map(ToString::to_string),
         container: Some(container_to_wire(&spec.container)),
         ports: spec.ports.iter().map(port_to_wire).collect(),
         update: Some(policy::update_to_wire(&spec.update)),
@@ -357,6 +365,8 @@ mod tests {
             let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
             let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
             ServiceSpec {
+                autoscale: format!("max={replicas},cpu=70%").parse().ok(),
+                canary: max_concurrent.to_string().parse().ok(),
                 docker_spec: dnsrr.then(|| "{}".into()),
                 name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
                 max_concurrent, options, force, rollback, restart, placement, schedule, routes: Vec::new(),

@@ -3,7 +3,7 @@
 
 use container_spec::route::{Options, Route};
 use controller_core::routes::{self, Share};
-use controller_core::{FileKind, NodeId, State};
+use controller_core::{FileKind, NodeId, Service, State, steering};
 use prost::Message as _;
 use proto::v1;
 
@@ -66,6 +66,7 @@ fn backend(state: &State, share: &Share<'_>) -> v1::RouteBackend {
         protocol: v1::Route::from(share.route.clone()).protocol,
         addresses: share.targets(state).iter().map(ToString::to_string).collect(),
         options: Some(options.into()),
+        ..steered(state, share.service, share.route.port.unwrap_or_default())
     }
 }
 
@@ -77,8 +78,22 @@ fn auth_backend(state: &State, route: &Route) -> Option<v1::RouteBackend> {
         service: name.to_owned(),
         weight: 100,
         addresses: targets.iter().flatten().map(ToString::to_string).collect(),
-        ..v1::RouteBackend::default()
+        ..state.service_by_name(name).map(|service| steered(state, service, port)).unwrap_or_default()
     })
+}
+
+/// The fields of a backend that autoscaling and canaries need.
+fn steered(state: &State, service: &Service, port: u16) -> v1::RouteBackend {
+    v1::RouteBackend {
+        counts_load: steering::counts_requests(service),
+        is_asleep: service.spec.is_asleep(),
+        canary_id: service.active_canary().map_or(0, |_| service.update.started_in),
+        canary_addresses: routes::canary_targets(state, service, port)
+            .iter()
+            .map(ToString::to_string)
+            .collect(),
+        ..v1::RouteBackend::default()
+    }
 }
 
 /// Makes a message fit into `limit` bytes, since one that is too large would cut the node off. Routes lead to fewer tasks
@@ -89,6 +104,7 @@ pub(super) fn fit(message: &mut v1::Routing, limit: usize) {
     }
     for backend in message.routes.iter_mut().flat_map(|route| &mut route.backends) {
         backend.addresses.truncate(MAX_ADDRESSES);
+        backend.canary_addresses.retain(|address| backend.addresses.contains(address));
     }
     let files = message.secrets.values().chain(message.configs.values()).map(|value| value.data.len());
     let mut sizes: Vec<usize> =

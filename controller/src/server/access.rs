@@ -46,7 +46,7 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
         | ("roadstead.v1.Dispatch" | "roadstead.v1.Membership" | "roadstead.v1.NodeEntry", _) => {
             Some(Rule::Node)
         }
-        ("roadstead.v1.Failover" | "roadstead.v1.VolumeReports", _) => Some(Rule::Node),
+        ("roadstead.v1.Failover" | "roadstead.v1.Load" | "roadstead.v1.VolumeReports", _) => Some(Rule::Node),
         ("roadstead.v1.Raft" | "roadstead.v1.ControllerEntry", _) => Some(Rule::Controller),
         ("roadstead.v1.UsageFeed" | "roadstead.v1.EventFeed" | "roadstead.v1.DashboardLogins", _) => {
             Some(Rule::Controller)
@@ -302,6 +302,7 @@ mod tests {
             ("/roadstead.v1.Secrets/GetFile", "admin"),
             ("/roadstead.v1.Dispatch/Session", "node"),
             ("/roadstead.v1.Membership/JoinNetwork", "node"),
+            ("/roadstead.v1.Load/ReportLoad", "node"),
             ("/roadstead.v1.VolumeReports/RenewVolumeLeases", "node"),
             ("/roadstead.v1.ClusterVolumes/MoveVolume", "admin"),
             ("/roadstead.v1.Transfer/Rsync", ""),

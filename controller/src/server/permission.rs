@@ -48,7 +48,9 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
         _ if looks => UserRole::Viewer,
         ("roadstead.v1.Secrets" | "roadstead.v1.Exec" | "roadstead.v1.Stacks", _) => UserRole::Operator,
         ("roadstead.v1.NodeControl", "AttachContainer") => UserRole::Operator,
-        ("roadstead.v1.Steer", "RollBackService" | "RebalanceService" | "UpdateNode") => UserRole::Operator,
+        ("roadstead.v1.Steer", "RollBackService" | "PromoteService" | "RebalanceService" | "UpdateNode") => {
+            UserRole::Operator
+        }
         ("roadstead.v1.Control", _) if method.ends_with("Service") || method.ends_with("Network") => {
             UserRole::Operator
         }
@@ -80,6 +82,7 @@ mod tests {
             ("Secrets/UpdateFile", UserRole::Operator),
             ("Steer/PlanService", UserRole::Viewer),
             ("Steer/RollBackService", UserRole::Operator),
+            ("Steer/PromoteService", UserRole::Operator),
             ("Steer/RebalanceService", UserRole::Operator),
             ("Steer/RemoveNode", UserRole::Admin),
             ("Users/CreateUser", UserRole::Admin),

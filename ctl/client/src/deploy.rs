@@ -23,6 +23,7 @@ use crate::client::Client;
 use crate::connect::Stacks;
 use crate::error::CommandError;
 use crate::project::Project;
+use crate::service;
 
 /// How a project is deployed.
 #[derive(Debug, Clone, Copy, Default)]
@@ -111,11 +112,29 @@ pub async fn remove(client: &Client, stack: &str) -> Result<Rollout, CommandErro
     Ok(Rollout::new(client, stacks, stack.to_owned(), started.get_ref().revision))
 }
 
+/// The deploy of a stack that is in progress, if there is one.
+///
+/// # Errors
+/// When the controllers cannot be reached.
+pub async fn in_progress(client: &Client, stack: &str) -> Result<Option<Rollout>, CommandError> {
+    let mut stacks = client.target.stacks().await?;
+    let all = stacks.list_stacks(proto::v1::ListStacksRequest::default()).await?.into_inner().stacks;
+    let mut revisions = all.iter().filter(|known| known.name == stack).flat_map(|known| &known.revisions);
+    let deploying =
+        revisions.find(|revision| revision.state() == proto::v1::stack_revision::State::Deploying);
+    Ok(deploying.map(|revision| Rollout::new(client, stacks, stack.to_owned(), revision.number)))
+}
+
 impl Plan {
     async fn request(mut stacks: Stacks, stack: &str, to: To) -> Result<Self, CommandError> {
+        let has_policies = matches!(&to, To::Deploy(spec)
+            if spec.services.iter().flat_map(|service| &service.spec).any(service::has_scaling_policy));
         let change = StackChange { stack: stack.to_owned(), to: Some(to) };
         let planned =
             stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
+        if has_policies && !planned.knows_autoscale {
+            return Err(service::too_old_for_policies());
+        }
         Ok(Self {
             stack: stack.to_owned(),
             differences: planned.differences,

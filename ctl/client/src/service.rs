@@ -1,13 +1,47 @@
 //! Updating a service without overwriting somebody else's change.
 
-use proto::v1::{GetServiceRequest, Service, UpdateServiceRequest, UpdateServiceResponse};
+use container_spec::settings::OFF;
+use proto::v1::{GetServiceRequest, Service, ServiceSpec, UpdateServiceRequest, UpdateServiceResponse};
 use tonic::Code;
 
 use crate::connect::Control;
-use crate::error::CommandError;
+use crate::error::{CommandError, Kind};
 use crate::follow::Change;
 
 const MAX_ATTEMPTS: usize = 5;
+
+/// Whether two specifications differ at most by steps of autoscaling.
+pub(crate) fn is_same_spec(one: Option<&ServiceSpec>, other: Option<&ServiceSpec>) -> bool {
+    match one.zip(other) {
+        Some((one, other)) if one.autoscale.is_some() => {
+            *one == ServiceSpec { replicas: one.replicas, ..other.clone() }
+        }
+        _ => one == other,
+    }
+}
+
+/// Whether it asks for autoscaling or a canary, which an older controller drops without a word.
+pub fn has_scaling_policy(spec: &ServiceSpec) -> bool {
+    spec.autoscale.iter().chain(&spec.canary).any(|policy| policy != OFF)
+}
+
+/// The error for a controller that has dropped them.
+pub fn too_old_for_policies() -> CommandError {
+    CommandError::new(
+        Kind::Environment,
+        "the controllers are too old for autoscaling and canaries; upgrade them first",
+    )
+}
+
+/// Whether it was scaled to zero, and the next request starts a task.
+pub fn is_asleep(service: &Service) -> bool {
+    service.wanted == 0 && service.spec.as_ref().is_some_and(|spec| spec.autoscale.is_some())
+}
+
+/// Whether its canary runs, and only a user moves the update on.
+pub fn awaits_promotion(service: &Service) -> bool {
+    service.update_status.as_ref().is_some_and(|update| update.awaits_promotion)
+}
 
 /// Sends an update that was derived from `read`, which also supplies the request's service and version.
 ///
@@ -22,6 +56,9 @@ pub async fn update(
     request: UpdateServiceRequest,
 ) -> Result<UpdateServiceResponse, CommandError> {
     let mut request = UpdateServiceRequest { service: read.id.clone(), version: read.version, ..request };
+    let keeps_replicas = request.spec.as_ref().zip(read.spec.as_ref()).is_some_and(|(wanted, read)| {
+        wanted.replicas == read.replicas && wanted.autoscale.as_deref() != Some(OFF)
+    });
     for _ in 1..MAX_ATTEMPTS {
         let conflict = match control.update_service(request.clone()).await {
             Err(status) if status.code() == Code::Aborted => status,
@@ -29,10 +66,13 @@ pub async fn update(
         };
         let found = control.get_service(GetServiceRequest { service: read.id.clone() }).await?;
         let current = found.into_inner().service.unwrap_or_default();
-        if current.spec != read.spec {
+        if !is_same_spec(current.spec.as_ref(), read.spec.as_ref()) {
             return Err(conflict.into());
         }
         request.version = current.version;
+        if let Some((wanted, current)) = request.spec.as_mut().zip(current.spec).filter(|_| keeps_replicas) {
+            wanted.replicas = current.replicas;
+        }
     }
     Ok(control.update_service(request).await?.into_inner())
 }

@@ -104,6 +104,9 @@ pub struct ServiceRow {
     running: u32,
     /// Tasks that there should be.
     replicas: u32,
+    /// The policy that sets `replicas`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    autoscale: Option<String>,
     /// Of a job, those that ended with success.
     completed: u32,
     image: String,
@@ -141,6 +144,7 @@ impl From<&v1::Service> for ServiceRow {
             },
             running: service.running,
             replicas: service.wanted,
+            autoscale: spec.autoscale,
             completed: service.completed,
             image: short_image(&spec.container.unwrap_or_default().image),
             ports: ports(&spec.ports),
@@ -174,11 +178,22 @@ pub fn update_state(status: &v1::UpdateStatus) -> &'static str {
     use v1::update_status::State;
     match State::try_from(status.state).unwrap_or(State::None) {
         State::None => "",
+        State::Updating if status.canary_replicas > 0 => "canary",
         State::Updating => "updating",
         State::Completed => "completed",
         State::Paused => "paused",
         State::RollingBack => "rolling back",
         State::RolledBack => "rolled back",
+    }
+}
+
+impl ServiceRow {
+    fn autoscale_note(&self) -> String {
+        match self.autoscale.as_deref().map(str::parse::<container_spec::autoscale::Autoscale>) {
+            Some(_) if self.replicas == 0 => " (asleep)".to_owned(),
+            Some(Ok(policy)) => format!(" (auto {}-{})", policy.min, policy.max),
+            _ => String::new(),
+        }
     }
 }
 
@@ -192,7 +207,7 @@ impl Row for ServiceRow {
             self.name.clone(),
             match self.mode.ends_with("job") {
                 true => format!("{}/{} done", self.completed, self.replicas),
-                false => format!("{}/{}", self.running, self.replicas),
+                false => format!("{}/{}{}", self.running, self.replicas, self.autoscale_note()),
             },
             image_cell(&self.image),
             self.networks.join(", "),

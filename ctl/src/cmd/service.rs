@@ -11,6 +11,7 @@ pub(super) mod logs;
 mod network;
 pub(super) mod plan;
 mod policy;
+mod promote;
 pub(super) mod ps;
 mod publish;
 mod rebalance;
@@ -19,10 +20,12 @@ mod rollback;
 mod route;
 mod run;
 mod scale;
+mod scaling;
 pub mod spec;
 mod update;
 mod waiting;
 
+pub(super) use converge::note_canary;
 pub use create::start_demo;
 pub(crate) use run::job::is_one_off;
 
@@ -39,7 +42,7 @@ use crate::global::Global;
 pub enum Command {
     /// Create a service and wait until its tasks are running
     Create(Box<create::Args>),
-    /// Explain why a service's tasks are pending, and whether each node can run another
+    /// Explain why a service's tasks are pending, how it is scaled, and which nodes can run another
     Explain(explain::Args),
     /// Show details of a service as JSON
     Inspect(inspect::Args),
@@ -50,6 +53,8 @@ pub enum Command {
     Logs(logs::Args),
     /// Show what an update would do, without applying it (dry run)
     Plan(Box<plan::Args>),
+    /// Continue an update that has stopped at its canary
+    Promote(promote::Args),
     /// List the tasks of services
     Ps(ps::Args),
     /// Even out a service's tasks across nodes, for example after new nodes have joined
@@ -85,7 +90,8 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
             listing.print(global, control.list_services(ListServicesRequest {}).await?.into_inner().services)
         }
         Command::Logs(args) => logs::run(global, args).await,
-        Command::Plan(args) => plan::run(global, *args).await,
+        Command::Plan(args) => Box::pin(plan::run(global, *args)).await,
+        Command::Promote(args) => Box::pin(promote::run(global, args)).await,
         Command::Ps(args) => ps::run(global, args).await,
         Command::Rebalance(args) => rebalance::run(global, args).await,
         Command::Revisions(args) => rollback::revisions(global, args).await,

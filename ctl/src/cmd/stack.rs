@@ -8,6 +8,8 @@ mod remove;
 mod rollback;
 mod show;
 
+pub(super) use change::finish;
+
 use std::process::ExitCode;
 
 use crate::error::CommandError;

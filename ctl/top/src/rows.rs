@@ -160,10 +160,13 @@ fn service(cluster: &Snapshot, service: &v1::Service) -> Row {
     let (health, status) = match &finding {
         Some(finding) => (finding.severity().into(), finding.check.as_str()),
         None if view::last_run_error(service).is_some() => (Health::Warning, "job-failed"),
-        None if matches!(update, "updating" | "rolling back" | "paused") => (Health::Warning, update),
+        None if matches!(update, "updating" | "canary" | "rolling back" | "paused") => {
+            (Health::Warning, update)
+        }
         None if !is_job && service.running < service.wanted => (Health::Warning, "waiting"),
         None if service.running > 0 => (Health::Good, "running"),
         None if service.next_run_ms > 0 => (Health::Idle, "scheduled"),
+        None if ctl_client::service::is_asleep(service) => (Health::Idle, "asleep"),
         None => (Health::Idle, "idle"),
     };
     let routes = service.spec.iter().flat_map(|spec| &spec.routes);

@@ -20,6 +20,8 @@
 #![forbid(unsafe_code)]
 
 pub mod architecture;
+pub mod autoscale;
+pub mod canary;
 pub mod defaults;
 pub mod elapsed;
 mod error;
@@ -33,6 +35,7 @@ pub mod placeholder;
 pub mod port;
 pub mod restart;
 pub mod route;
+pub mod settings;
 pub mod signal;
 pub mod task;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri, Version, header};
 use hyper::body::Body;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::Routed;
 use super::download::FromTask;
@@ -23,6 +23,7 @@ use super::relay::Relay;
 use super::upload::{RequestBody, Upload};
 use crate::clock;
 use crate::inbound::Inbound;
+use crate::load::TaskMeter;
 use crate::pool::{Failure, Lease};
 use crate::table::{Balancer, NO_LIMIT, Route, Task};
 use crate::traffic::Reached;
@@ -84,11 +85,16 @@ impl<'a> Delivery<'a> {
     }
 
     /// Offers the request to the tasks of `balancer`, to `first` before the others.
+    #[expect(
+        clippy::too_many_lines,
+        reason = "one loop over the attempts, whose outcomes choose the next task"
+    )]
     pub(super) async fn offer(
         &mut self,
         balancer: &Balancer,
         first: Option<&Task>,
     ) -> Result<Response<FromTask>, Undelivered> {
+        balancer.wake(&self.routed.table.meters);
         let mut unreachable: Vec<SocketAddr> = Vec::new();
         let mut has_bad_tls = false;
         let mut next = first.or_else(|| balancer.pick(&[]));
@@ -121,13 +127,21 @@ impl<'a> Delivery<'a> {
                         .note(|entry| entry.error = Some(format!("cannot connect to {address}: {error}")));
                     has_bad_tls |= error.kind() == io::ErrorKind::InvalidData;
                     task.avoid();
+                    task.count_outcome(true);
                     unreachable.push(address);
                     next = balancer.pick(&unreachable).filter(|_| unreachable.len() < MAX_TASKS);
                     may_reuse = true;
                     continue;
                 }
             };
-            let failure = match self.ask(&mut lease, task).await? {
+            let in_flight = task.meter.as_ref().map(TaskMeter::begin);
+            let answer = self.ask(&mut lease, task).await;
+            match &answer {
+                Ok(Ok(response)) => task.count_outcome(response.status().is_server_error()),
+                Err(Page::BackendSilent) => task.count_outcome(true),
+                _ => {}
+            }
+            let failure = match answer? {
                 Ok(response) => {
                     self.task_id = self.routed.route.sticky_cookie.as_ref().map(|_| task.id.clone());
                     return Ok(response.map(|body| FromTask {
@@ -135,13 +149,14 @@ impl<'a> Delivery<'a> {
                         idle_timer: None,
                         _lease: lease,
                         _open: open,
+                        in_flight,
                     }));
                 }
                 Err(failure) => failure,
             };
             // After a GOAWAY the task's other connections are good. If it has closed one, it may have closed them all.
             may_reuse = matches!(failure, Failure::Refused) && self.repeats == 0;
-            self.prepare_repeat(failure, is_reused)?;
+            self.prepare_repeat(task, failure, is_reused)?;
             // That a task has closed an old connection says nothing about a new one.
             if !is_reused {
                 next = balancer.pick(&[&unreachable[..], &[task.address]].concat()).or(next);
@@ -156,9 +171,13 @@ impl<'a> Delivery<'a> {
     }
 
     /// Fails unless the request may be sent again.
-    fn prepare_repeat(&mut self, failure: Failure, is_reused: bool) -> Result<(), Page> {
+    fn prepare_repeat(&mut self, task: &Task, failure: Failure, is_reused: bool) -> Result<(), Page> {
         if let Some(fault) = self.message.body.as_ref().and_then(|body| body.take_fault()) {
             return Err(fault);
+        }
+        // A task may close an idle connection at any time.
+        if matches!(failure, Failure::Invalid) || matches!(failure, Failure::Disconnected) && !is_reused {
+            task.count_outcome(true);
         }
         let is_safe = match failure {
             Failure::Unsent(headers) => {
@@ -191,12 +210,15 @@ impl<'a> Delivery<'a> {
         let connection = self.exchange.connection.clone();
         let deadline = clock::millis() + routed.route.limits.hold_ms;
         let mut pause = MIN_PAUSE_MS;
+        let mut replaced = routed.table.replaced.clone();
         // A router that drains hears of no new task.
         while held.is_some() && clock::millis() < deadline && !connection.drain.is_cancelled() {
-            sleep(Duration::from_millis(pause)).await;
+            // A new task comes with a new table; one that refused connections has to be tried again.
+            let _ = timeout(Duration::from_millis(pause), replaced.cancelled()).await;
             pause = MAX_PAUSE_MS.min(2 * pause);
             connection.activity.moved();
             let table = connection.table.get();
+            replaced = table.replaced.clone();
             let balancer = tasks(routed.route_in(&table)?).ok_or(Page::RouteChanged)?;
             match self.offer(balancer, None).await {
                 Ok(response) => return Ok(response),

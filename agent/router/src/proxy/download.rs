@@ -13,6 +13,7 @@ use super::compress::Compressed;
 use super::exchange::Exchange;
 use crate::counter::Counted;
 use crate::inbound::{Inbound, NextFrame};
+use crate::load::InFlight;
 use crate::pool::Lease;
 
 pub(super) enum Content {
@@ -28,6 +29,8 @@ pub(super) struct FromTask {
     pub(super) _lease: Lease,
     /// Counts the request as open at its task.
     pub(super) _open: Option<Counted>,
+    /// Counts it as load of its service.
+    pub(super) in_flight: Option<InFlight>,
 }
 
 /// Runs while a task is asked for more and sends nothing.

@@ -7,9 +7,11 @@ use http::{HeaderMap, HeaderValue, Request, Response, Version, header};
 use hyper::upgrade::OnUpgrade;
 use hyper_util::rt::TokioIo;
 
+use super::download::FromTask;
 use super::headers::{has_token, items, strip};
 use super::page::Page;
 use crate::connection::Connection;
+use crate::load::InFlight;
 
 /// A client's wish to upgrade.
 pub(super) struct Upgrade {
@@ -48,9 +50,9 @@ impl Upgrade {
     }
 
     /// Joins the two connections after a 101, if the task has chosen a protocol that was offered.
-    pub(super) fn accept<B>(
+    pub(super) fn accept(
         self,
-        response: &mut Response<B>,
+        response: &mut Response<FromTask>,
         connection: Arc<Connection>,
     ) -> Result<(), Page> {
         let is_offered = |chosen: &HeaderValue| {
@@ -61,13 +63,19 @@ impl Upgrade {
         let chosen = chosen.ok_or(Page::BackendFailed)?;
         strip(response.headers_mut(), |_| false);
         announce(response.headers_mut(), chosen);
-        tokio::spawn(tunnel(self.client, hyper::upgrade::on(response), connection));
+        let in_flight = response.body_mut().in_flight.take();
+        tokio::spawn(tunnel(self.client, hyper::upgrade::on(response), connection, in_flight));
         Ok(())
     }
 }
 
 /// Copies bytes both ways until they end, or the time for draining does.
-async fn tunnel(client: OnUpgrade, backend: OnUpgrade, connection: Arc<Connection>) {
+async fn tunnel(
+    client: OnUpgrade,
+    backend: OnUpgrade,
+    connection: Arc<Connection>,
+    _in_flight: Option<InFlight>,
+) {
     let copy = async {
         let (client, backend) = tokio::try_join!(client, backend).ok()?;
         tokio::io::copy_bidirectional(&mut TokioIo::new(client), &mut TokioIo::new(backend)).await.ok()

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use ring::digest::{SHA256, digest};
 
 use crate::counter::{Counted, Counter};
+use crate::load::{Meter, Meters, TaskMeter};
 use crate::pool::Connector;
 use crate::{Backend, Protocol, clock};
 
@@ -27,9 +28,17 @@ pub(crate) struct Task {
     avoid_until: AtomicU64,
     /// Its requests from this route and router, until their responses end. Upgraded connections do not count.
     open: Counter,
+    pub(crate) meter: Option<TaskMeter>,
 }
 
 impl Task {
+    /// Notes how an attempt ended, which matters if the task is a canary.
+    pub(crate) fn count_outcome(&self, is_error: bool) {
+        if let Some(meter) = &self.meter {
+            meter.count_outcome(is_error);
+        }
+    }
+
     pub(crate) fn avoid(&self) {
         self.avoid_until.store(clock::millis() + AVOID_MS, Relaxed);
     }
@@ -44,6 +53,8 @@ struct Group {
     weight: u64,
     tasks: Vec<Task>,
     turn: AtomicUsize,
+    meter: Option<Arc<Meter>>,
+    is_asleep: bool,
 }
 
 pub(crate) struct Balancer {
@@ -67,14 +78,41 @@ impl Balancer {
                 open: open.get(&address).cloned().unwrap_or_default(),
                 id: hex::encode(&digest(&SHA256, format!("{service} {address}").as_bytes()).as_ref()[..8]),
                 avoid_until: AtomicU64::new(0),
+                meter: None,
             };
             let turn = previous.and_then(|old| old.groups.get(index)).map_or(0, |old| old.turn.load(Relaxed));
             let tasks = backend.addresses.iter().map(task).collect();
-            Group { weight: backend.weight.into(), tasks, turn: turn.into() }
+            Group {
+                weight: backend.weight.into(),
+                tasks,
+                turn: turn.into(),
+                meter: None,
+                is_asleep: backend.is_asleep,
+            }
         };
         let position = previous.map_or(0, |old| old.position.load(Relaxed)).into();
         let has_choice = backends.iter().any(|backend| backend.addresses.len() > 1);
         Self { groups: backends.iter().enumerate().map(group).collect(), position, has_choice }
+    }
+
+    /// Gives it the meters of the `backends` that it was made from.
+    pub(super) fn measure(&mut self, backends: &[Backend], meters: &Meters) {
+        for (group, backend) in self.groups.iter_mut().zip(backends) {
+            group.meter = meters.of(backend);
+            for task in &mut group.tasks {
+                task.meter = group.meter.clone().map(|meter| TaskMeter::new(meter, backend, task.address));
+            }
+        }
+    }
+
+    /// Wakes the services that would get a share of the requests if they had a task.
+    pub(crate) fn wake(&self, meters: &Meters) {
+        let has_share = |group: &Group| group.weight > 0 && (group.is_asleep || !group.tasks.is_empty());
+        let is_needed =
+            |group: &&Group| group.is_asleep && (has_share(group) || !self.groups.iter().any(has_share));
+        for meter in self.groups.iter().filter(is_needed).flat_map(|group| &group.meter) {
+            meters.wake(meter);
+        }
     }
 
     /// Counts a request as open at `task`, where that makes a difference.

@@ -14,6 +14,7 @@ use super::balance::Balancer;
 use super::path::Prefix;
 use super::rate::Limiter;
 use crate::counter::Counter;
+use crate::load::Meters;
 use crate::pool::Connectors;
 use crate::proxy::is_hop_by_hop;
 use crate::traffic::RouteCounters;
@@ -151,6 +152,15 @@ impl Route {
         let bare = config::Route { path: route.path.clone(), ..config::Route::default() };
         let bare = Self::new(&bare, &[], &Timeouts::default(), &mut Connectors::default()).ok()?;
         Some(Self { closed: Some(Closed::Invalid), restrictions: restrictions(route), ..bare })
+    }
+
+    /// Gives its backends their meters. `route` is what it was made from.
+    pub(super) fn measure(&mut self, route: &config::Route, meters: &Meters) {
+        self.balancer.measure(&route.backends, meters);
+        let auth_tasks = self.forward_auth.as_mut().and_then(|auth| auth.service.as_mut());
+        if let Some((balancer, auth)) = auth_tasks.zip(route.forward_auth.as_ref()) {
+            balancer.measure(auth.backend.as_slice(), meters);
+        }
     }
 
     pub(crate) fn allows(&self, client: IpAddr) -> bool {

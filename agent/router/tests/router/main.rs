@@ -10,6 +10,7 @@ mod fuzz;
 mod harness;
 mod interim;
 mod limits;
+mod load;
 mod peers;
 mod protocols;
 mod routing;

@@ -106,6 +106,7 @@ fn deed(state: &State, command: &Command) -> Deed {
         Command::RollBackService { id, .. } | Command::RestoreService { id, .. } => {
             service("roll back", service_name(id))
         }
+        Command::EndCanary { id, .. } => service("promote", service_name(id)),
         Command::MoveTasks { service: id, .. } => service("rebalance", service_name(id)),
         Command::RemoveService { id, .. } => service("remove", service_name(id)),
         Command::UpdateNode { id, .. } => plain("update", node(id)),

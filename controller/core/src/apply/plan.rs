@@ -32,6 +32,7 @@ pub(super) fn apply(state: &mut State, plan: &Plan) -> Result<Vec<Event>, Refusa
 pub(crate) fn carry_out(state: &mut State, change: &Change, at: Timestamp) -> Option<Event> {
     match change {
         Change::Node { node, status, message } => set_status(state, node, *status, message, at),
+        Change::Outage { node, message } => node::set_outage(state, node, message, at),
         Change::Create { task, service, slot, desired, failures, attempts } => {
             let task =
                 New { id: *task, slot: *slot, desired: *desired, failures: *failures, attempts: *attempts };
@@ -98,8 +99,8 @@ fn create(state: &mut State, service: ServiceId, new: &New, at: Timestamp) -> Op
         service,
         slot,
         node: None,
-        spec_version: owner.spec_version,
-        spec: Arc::clone(&owner.template),
+        spec_version: owner.spec_version_of(slot),
+        spec: Arc::clone(owner.template_of(slot)),
         desired,
         state: TaskState::Pending,
         since: at,

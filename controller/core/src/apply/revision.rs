@@ -32,7 +32,7 @@ pub(super) fn begin(state: &State, service: &mut Service, template: TaskSpec, at
 /// Tasks that are made from now on belong to this update.
 fn started(state: &State, moved: UpdateState, message: String, at: Timestamp) -> UpdateStatus {
     let started_in = state.version + 1;
-    UpdateStatus { state: moved, message, started_at: at, started_in, completed_at: None }
+    UpdateStatus { state: moved, message, started_at: at, started_in, completed_at: None, canary: None }
 }
 
 /// The current revision becomes history. One that was wanted before keeps its number, so that its tasks that are still
@@ -118,6 +118,7 @@ pub(super) fn roll_back(
     }
     service.waits = spec.schedule.is_some();
     service.spec = spec;
+    service.spec.wake();
     service.trace = trace.map(Arc::from);
     service.updated_at = at;
     service.keep_logins(None);
@@ -178,8 +179,11 @@ pub(super) fn progress(
             service.update.state =
                 if rolling_back { UpdateState::RolledBack } else { UpdateState::Completed };
             service.update.completed_at = Some(at);
+            service.update.canary = None;
             service.previous = None;
         }
+        Progress::CanaryReady => service.update.canary.as_mut()?.is_ready = true,
+        Progress::Promote => service.update.canary = None,
         Progress::Pause { message } => {
             service.update.state = UpdateState::Paused;
             service.update.message.clone_from(message);

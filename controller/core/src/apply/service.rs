@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use crate::{
-    apply::{file, network, revision, routing},
+    apply::{file, network, revision, routing, steering},
     event::Event,
     ids::{NetworkId, ServiceId, TaskId},
     object::{Desired, ImageSource, Service, Task, TaskFile, TaskSpec, UpdateStatus},
@@ -75,7 +75,8 @@ pub(super) fn create(
     }
     let admitted = admit(state, id, spec, source)?;
     let template = admitted.template(source.digest.clone());
-    let spec = admitted.spec;
+    let mut spec = admitted.spec;
+    spec.wake();
     if state.service_by_name(&spec.name).is_some() {
         return Err(Refusal::NameTaken { name: spec.name.clone() });
     }
@@ -128,7 +129,11 @@ pub(super) fn update(
         let rule = "cannot be changed: remove the service and create another".to_owned();
         return Err(Refusal::Invalid(SpecError { field: "mode".into(), rule }));
     }
-    let admitted = admit(state, id, spec, source)?;
+    let mut admitted = admit(state, id, spec, source)?;
+    admitted.spec.autoscale_to(service.spec.replicas);
+    if admitted.spec.route_ports() != service.spec.route_ports() {
+        admitted.spec.wake();
+    }
     let mut service = Service::clone(service);
     service.remember_spec(&admitted.spec);
     let same_image = service.template.container.image == admitted.spec.container.image;
@@ -139,7 +144,8 @@ pub(super) fn update(
         service.next_run = None;
         service.waits &= admitted.spec.schedule.is_some();
     }
-    if template != *service.template {
+    let is_revised = template != *service.template;
+    if is_revised {
         let is_now = template.force != service.template.force || admitted.spec.schedule.is_none();
         revision::begin(state, &mut service, template, at);
         service.waits = !is_now;
@@ -147,6 +153,11 @@ pub(super) fn update(
     }
     service.keep_logins(source.login.as_ref());
     service.spec = admitted.spec;
+    if is_revised {
+        steering::begin_update(state, &mut service);
+    } else if service.spec.canary.is_none() && service.active_canary().is_some() {
+        service.update.canary = None;
+    }
     service.trace = trace.map(Arc::from);
     service.updated_at = at;
     network::address(state, &mut service)?;
@@ -164,6 +175,7 @@ pub(super) fn refresh_files(state: &mut State, id: &ServiceId, at: Timestamp) ->
     }
     let template = TaskSpec { files, ..TaskSpec::clone(&service.template) };
     revision::begin(state, &mut service, template, at);
+    steering::begin_update(state, &mut service);
     service.waits = service.spec.schedule.is_some();
     service.updated_at = at;
     let moved = service.update.state;

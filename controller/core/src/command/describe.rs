@@ -24,6 +24,8 @@ impl Command {
             | Self::ChangeVolume { at, .. }
             | Self::CreateNetwork { at, .. }
             | Self::DescribeController { at, .. }
+            | Self::EndCanary { at, .. }
+            | Self::ScaleService { at, .. }
             | Self::RegisterNode { at, .. }
             | Self::RemoveNode { at, .. }
             | Self::RemoveService { at, .. }

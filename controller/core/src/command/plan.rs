@@ -37,6 +37,13 @@ pub enum Change {
         /// Why.
         message: String,
     },
+    /// A node went down together with many others, and keeps its tasks for now. Since generation 10.
+    Outage {
+        /// The node.
+        node: NodeId,
+        /// Why it is down.
+        message: String,
+    },
     /// A new task of the service's current revision.
     Create {
         /// Its new id.
@@ -116,6 +123,10 @@ pub enum Change {
 pub enum Progress {
     /// All tasks are of the wanted revision: completed, or rolled back.
     Done,
+    /// The tasks of the canary run, and have been monitored.
+    CanaryReady,
+    /// The slots beyond the canary follow.
+    Promote,
     /// A task failed: stop here.
     Pause {
         /// Which, and why.

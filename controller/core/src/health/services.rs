@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use super::{Report, critical_if, warning};
 use crate::{
-    object::{Desired, Service, StackRevision, StackState, Task, TaskState, UpdateState, alert::Finding},
+    object::{
+        Desired, Service, StackRevision, StackState, Task, TaskState, UpdateState,
+        alert::{Finding, Severity},
+    },
     one_off,
     reconcile::{View, restart},
     state::State,
@@ -60,8 +63,8 @@ impl<'a> Replicas<'a> {
 impl<'a> Slot<'a> {
     /// Tasks of the current revision that started and ended by themselves, the newest first.
     fn crashes(&self, service: &Service) -> impl Iterator<Item = &'a Task> {
-        let revision = service.spec_version;
-        let current = self.tasks.iter().copied().filter(move |task| task.spec_version == revision);
+        let current =
+            self.tasks.iter().copied().filter(|task| task.spec_version == service.spec_version_of(task.slot));
         // A worker that exits with 0 after a while, to be restarted, has not crashed.
         current.filter(|task| {
             task.state == TaskState::Failed
@@ -117,6 +120,7 @@ pub(super) fn check(report: &mut Report<'_>) {
             continue;
         }
         check_update(report, service);
+        check_steering(report, service);
         match replicas.slots.iter().find_map(|slot| slot.crash_loop(service, report.now)) {
             Some(last) => add_crash_loop(report, service, &replicas, last),
             None => {
@@ -124,6 +128,26 @@ pub(super) fn check(report: &mut Report<'_>) {
                 check_replicas(report, service, &replicas);
             }
         }
+    }
+}
+
+fn check_steering(report: &mut Report<'_>, service: &Service) {
+    let name = &service.spec.name;
+    if let Some(problem) = report.observed.autoscale_problems.get(&service.id) {
+        report.add(Finding {
+            summary: format!("service {name} {problem}"),
+            command: format!("ctl service explain {name}"),
+            ..warning("autoscale", "service", name)
+        });
+    }
+    if service.awaits_promotion() {
+        report.add(Finding {
+            severity: Severity::Info,
+            summary: format!("the canary of service {name} waits to be promoted or rolled back"),
+            command: format!("ctl service promote {name}"),
+            since: Some(service.update.started_at),
+            ..warning("canary", "service", name)
+        });
     }
 }
 
@@ -170,7 +194,7 @@ fn check_replicas<'a>(report: &mut Report<'a>, service: &'a Service, replicas: &
     let Some(first) = missing.first() else { return };
     let running = replicas.running();
     let replaced_at_once = service.policy().parallelism.max(1) as usize;
-    if service.update.state.is_active() && running > 0 && missing.len() <= replaced_at_once {
+    if service.is_replacing_tasks() && running > 0 && missing.len() <= replaced_at_once {
         return;
     }
     for node in missing.iter().filter_map(|slot| slot.stranded(state)?.node) {

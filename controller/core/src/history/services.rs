@@ -67,12 +67,21 @@ fn with_spec(record: Record, spec: &TaskSpec, revision: u64) -> Record {
 
 fn service_change(old: &Service, new: &Service, command: &Command) -> Vec<Record> {
     let mut records = Vec::new();
-    let is_automatic = matches!(command, Command::Plan(_));
+    let is_automatic = matches!(command, Command::Plan(_) | Command::EndCanary { .. });
+    let reason = match command {
+        Command::ScaleService { reason, .. } | Command::EndCanary { reason, .. } => reason,
+        _ => "",
+    };
     let revision = new.spec_version;
     let message = &new.update.message;
     if old.spec.replicas != new.spec.replicas {
         let predicate = format!("was scaled from {} to {}", old.spec.replicas, new.spec.replicas);
-        records.push(record(new, "scale", &predicate));
+        let scaled = match (old.spec.is_asleep(), new.spec.is_asleep()) {
+            (true, _) => record(new, "wake", "woke up"),
+            (_, true) => record(new, "sleep", "was scaled to zero until the next request"),
+            _ => record(new, "scale", &predicate),
+        };
+        records.push(scaled.because(reason));
     }
     let is_revised = old.spec_version != revision;
     if is_revised && matches!(new.update.state, UpdateState::RollingBack | UpdateState::RolledBack) {
@@ -83,6 +92,12 @@ fn service_change(old: &Service, new: &Service, command: &Command) -> Vec<Record
         let predicate =
             format!("is updating to revision {revision} ({})", difference(&old.template, &new.template));
         records.push(record(new, "update", &predicate));
+    }
+    if !is_revised && old.update.canary != new.update.canary {
+        records.push(match new.update.canary {
+            Some(_) => record(new, "canary", &format!("runs revision {revision} as a canary")),
+            None => record(new, "promote", &format!("had revision {revision} promoted")).because(reason),
+        });
     }
     if old.update.state != new.update.state {
         records.extend(match new.update.state {

@@ -52,6 +52,18 @@ pub struct UpdateStatus {
     pub started_in: u64,
     /// When it ended, well or not.
     pub completed_at: Option<Timestamp>,
+    /// Until the update is promoted or rolled back.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<CanaryStatus>,
+}
+
+/// The stage of an update in which only the first slots get the new revision.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CanaryStatus {
+    /// Slots 1 to this.
+    pub slots: u32,
+    /// Whether their new tasks have started and been monitored.
+    pub is_ready: bool,
 }
 
 /// The most revisions that are kept beside the current one.
@@ -171,6 +183,51 @@ impl Service {
         self.previous_spec = is_kept.then(|| {
             Arc::new(PreviousSpec { spec: self.spec.clone(), digest: self.template.digest.clone() })
         });
+    }
+
+    /// The canary that can be promoted: not that of an update that has failed and is paused.
+    #[must_use]
+    pub fn active_canary(&self) -> Option<CanaryStatus> {
+        self.update.canary.filter(|_| self.update.state == UpdateState::Updating)
+    }
+
+    /// Whether an update or rollback is in progress, and has not stopped at its canary.
+    pub(crate) fn is_replacing_tasks(&self) -> bool {
+        self.update.state.is_active() && !self.update.canary.is_some_and(|canary| canary.is_ready)
+    }
+
+    /// Whether its canary runs, and only a user moves the update on.
+    #[must_use]
+    pub fn awaits_promotion(&self) -> bool {
+        self.active_canary().is_some_and(|canary| canary.is_ready)
+            && self.spec.canary.is_some_and(|policy| policy.analysis.is_none())
+    }
+
+    /// What its canary waits for, in words.
+    pub(crate) fn canary_stage(&self) -> Option<String> {
+        Some(match self.active_canary()?.is_ready {
+            false => "starting the canary".to_owned(),
+            true if self.awaits_promotion() => {
+                format!("the canary waits for: ctl service promote {}", self.spec.name)
+            }
+            true => "measuring the canary's error rate".to_owned(),
+        })
+    }
+
+    /// The earlier revision that a slot beyond the canary keeps, also for its new tasks.
+    pub(crate) fn held_back(&self, slot: u32) -> Option<&Revision> {
+        self.previous.as_ref().filter(|_| self.update.canary.is_some_and(|canary| slot > canary.slots))
+    }
+
+    /// The revision that a slot is to run.
+    #[must_use]
+    pub fn spec_version_of(&self, slot: u32) -> u64 {
+        self.held_back(slot).map_or(self.spec_version, |revision| revision.spec_version)
+    }
+
+    /// What a new task in a slot runs.
+    pub(crate) fn template_of(&self, slot: u32) -> &Arc<TaskSpec> {
+        self.held_back(slot).map_or(&self.template, |revision| &revision.template)
     }
 
     /// How tasks are replaced just now.

@@ -117,7 +117,7 @@ pub(super) fn begin(
 ) {
     let policy = service.policy();
     let mut past = Past::default();
-    if let Some(ended) = slot.ended(service.spec_version) {
+    if let Some(ended) = slot.ended(service.spec_version_of(number)) {
         match restart::due(service, ended) {
             Some(due) if due <= now => past = restart::past(service, ended, now),
             Some(due) => return outcome.look_again(due),
@@ -137,9 +137,9 @@ pub(super) fn begin(
     let stays = running().filter(may_stay).max_by_key(|task| state.rank(task)).map(|task| task.id);
     let surplus = running().filter(|task| Some(task.id) != stays);
     outcome.changes.extend(surplus.map(|task| desire(task, Desired::Shutdown)));
-    let shares_data = slot
-        .tasks()
-        .any(|old| old.holds_resources() && volume::overlap(state, &service.template, number, old).is_some());
+    let shares_data = slot.tasks().any(|old| {
+        old.holds_resources() && volume::overlap(state, service.template_of(number), number, old).is_some()
+    });
     let desired = match policy.order {
         Order::StartFirst if !shares_data => Desired::Running,
         Order::StartFirst | Order::StopFirst => Desired::Ready,

@@ -25,7 +25,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         slot.poll_writers(&view.state, now, &mut outcome);
         if slot.wanted().next().is_none()
             && slot.wanted_but_lost().next().is_none()
-            && slot.ended(service.spec_version).is_none()
+            && slot.ended(service.spec_version_of(number)).is_none()
         {
             outcome.changes.push(slot.successor(service.id, number, Past::default(), ids));
         }

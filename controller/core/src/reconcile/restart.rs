@@ -100,7 +100,7 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
         }
         if let Some(past) = inherited {
             outcome.changes.push(slot.successor(service.id, number, past, ids));
-        } else if let Some(ended) = slot.ended(service.spec_version) {
+        } else if let Some(ended) = slot.ended(service.spec_version_of(number)) {
             match due(service, ended) {
                 Some(due) if due > now => outcome.look_again(due),
                 Some(_) => {

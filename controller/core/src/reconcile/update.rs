@@ -4,6 +4,8 @@
 //! not open in time, is a failure. When there are more of them than the service allows, it returns to the revision
 //! before, or pauses, or goes on. A rollback is an update too; one that fails only pauses. All progress is in the State,
 //! so a newer specification or a newer leader just goes on from what is there.
+//!
+//! An update with a canary replaces only the first slots, and monitors their tasks until it is promoted.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -27,25 +29,49 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     let Some(service) = view.standing().filter(|service| service.update.state.is_active()) else {
         return outcome;
     };
-    let policy = service.policy();
     let progress =
         |progress| Change::Update { service: service.id, spec_version: service.spec_version, progress };
     if let Some(next) = failure(view, service, now, &mut outcome) {
         outcome.changes.push(progress(next));
         return outcome;
     }
-    let stays = |task: &Task| task.spec_version == service.spec_version && !view.must_leave(task);
+    let (held_back, slots): (Vec<_>, Vec<_>) =
+        view.wanted_slots().partition(|(number, _)| service.held_back(*number).is_some());
+    // Their tasks may have to leave a node, or be of an update that this one has overtaken.
+    replace_tasks(view, service, &held_back, now, ids, &mut outcome);
+    match (replace_tasks(view, service, &slots, now, ids, &mut outcome), service.update.canary) {
+        (None, _) => {}
+        (Some(until), _) if until > now => outcome.look_again(until),
+        (Some(_), None) => outcome.changes.push(progress(Progress::Done)),
+        (Some(_), Some(canary)) => {
+            outcome.changes.extend((!canary.is_ready).then(|| progress(Progress::CanaryReady)));
+        }
+    }
+    outcome
+}
+
+/// Moves these slots towards their revision. Once all of them run it, returns until when they are monitored.
+fn replace_tasks(
+    view: &View,
+    service: &Service,
+    slots: &[(u32, &Slot)],
+    now: Timestamp,
+    ids: &mut Ids,
+    outcome: &mut Outcome,
+) -> Option<Timestamp> {
+    let policy = service.policy();
+    let is_current = |task: &Task| task.spec_version == service.spec_version_of(task.slot);
+    let stays = |task: &Task| is_current(task) && !view.must_leave(task);
     let mut busy = 0;
     let mut outdated = Vec::new();
     let mut monitored_until = Some(now);
-    for (number, slot) in view.wanted_slots() {
+    for &(number, slot) in slots {
         // What an earlier update had only prepared must not hold the room that this one waits for.
-        let prepared =
-            |task: &&Arc<Task>| task.desired == Desired::Ready && task.spec_version != service.spec_version;
+        let prepared = |task: &&Arc<Task>| task.desired == Desired::Ready && !is_current(task);
         for staged in slot.wanted().filter(prepared) {
             outcome.changes.push(Change::Desire { task: staged.id, desired: Desired::Remove });
         }
-        match replace::advance(view, slot, &stays, &mut outcome) {
+        match replace::advance(view, slot, &stays, outcome) {
             Stage::Done(task) => {
                 let since = task.running_since.unwrap_or(task.since);
                 let next = since.plus(policy.delay());
@@ -64,14 +90,9 @@ pub fn plan(view: &View, now: Timestamp, ids: &mut Ids) -> Outcome {
     }
     let room = policy.parallelism().saturating_sub(busy);
     for (number, slot) in outdated.into_iter().take(room) {
-        replace::begin(&view.state, service, number, slot, now, ids, &mut outcome);
+        replace::begin(&view.state, service, number, slot, now, ids, outcome);
     }
-    match monitored_until {
-        Some(until) if until <= now => outcome.changes.push(progress(Progress::Done)),
-        Some(until) => outcome.look_again(until),
-        None => {}
-    }
-    outcome
+    monitored_until
 }
 
 /// Whether a task was made by the update that is under way.
@@ -89,7 +110,7 @@ fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome
         let late = task.created_at.max(started_at.unwrap_or_default()).plus(policy.progress());
         let runs_late = task.is_wanted() && task.state < TaskState::Running;
         let has_failed =
-            is_new(service, task) && has_failed(policy, task) && !replace::has_completed(view, task);
+            is_new(service, task) && has_failed(service, task) && !replace::has_completed(view, task);
         // Routes are no part of a revision, so a rollback may have to bring back tasks that do not fit them.
         let is_unreachable = service.update.state == UpdateState::Updating
             && task.is_wanted()
@@ -101,7 +122,8 @@ fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome
         }
     }
     let first = failed.values().next()?;
-    if !policy.is_too_much(failed.len(), view.wanted_slots().count()) {
+    let slots = view.slot_numbers().filter(|number| service.held_back(*number).is_none());
+    if !policy.is_too_much(failed.len(), slots.count()) {
         return None;
     }
     let message = words(policy, first);
@@ -114,9 +136,10 @@ fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome
 }
 
 /// Whether a task ended by itself while it was monitored.
-fn has_failed(policy: &UpdatePolicy, task: &Task) -> bool {
+fn has_failed(service: &Service, task: &Task) -> bool {
+    let policy = service.policy();
     let monitored = task.running_since.is_none_or(|running| task.since.since(running) <= policy.monitor());
-    task.state.ended_by_itself() && monitored
+    task.state.ended_by_itself() && (monitored || service.update.canary.is_some())
 }
 
 fn words(policy: &UpdatePolicy, task: &Task) -> String {

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use container_spec::route::Route;
+use container_spec::{autoscale::Autoscale, canary::Canary, route::Route};
 use serde::{Deserialize, Serialize};
 
 use crate::spec::{ContainerSpec, Mode, Options, Placement, RestartPolicy, Schedule, UpdatePolicy};
@@ -148,6 +148,9 @@ pub struct ServiceSpec {
     pub mode: Mode,
     /// Tasks wanted, in slots 1 to this; 0 where nodes decide.
     pub replicas: u32,
+    /// With this, the leader sets `replicas` by the load, and updates leave them as they are.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub autoscale: Option<Autoscale>,
     /// Of a job, the most tasks that run at a time; 0: all.
     pub max_concurrent: u32,
     /// Of a job, when it runs; `None`: once, at once.
@@ -163,6 +166,9 @@ pub struct ServiceSpec {
     pub ports: Vec<PublishedPort>,
     /// How changes of the container are rolled out.
     pub update: UpdatePolicy,
+    /// With this, an update stops after some replicas until it is promoted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub canary: Option<Canary>,
     /// How an update that failed is taken back.
     pub rollback: UpdatePolicy,
     /// What follows on a task that ended by itself.
@@ -214,6 +220,9 @@ impl ServiceSpec {
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        if self.autoscale.is_some() || self.canary.is_some() {
+            return crate::steering::GENERATION;
+        }
         if self.container.logging.has_collector() {
             return 9;
         }

@@ -56,6 +56,7 @@ impl ServiceSpec {
             return Err(broken("replicas", format!("must be at most {MAX_REPLICAS}, not {}", self.replicas)));
         }
         slots(self)?;
+        super::steering::validate(self)?;
         labels("labels", self.labels.iter())?;
         ports(self)?;
         networks(self)?;

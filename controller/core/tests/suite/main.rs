@@ -2,6 +2,8 @@
 //! must hold at scale. One test program, so that the cluster in memory is compiled once.
 
 mod agent;
+mod autoscale;
+mod canary;
 mod certificates;
 mod cluster;
 mod controllers;
@@ -13,6 +15,7 @@ mod images;
 mod lifecycle;
 mod managers;
 mod one_off;
+mod overload;
 mod peers;
 mod people;
 mod plans;

@@ -21,7 +21,7 @@ use crate::context::Context;
 use crate::{convert, file_value};
 
 /// The most services, networks, or secrets and configs of one stack.
-const MAX_OBJECTS: usize = 500;
+const MAX_OBJECTS: usize = 1_000;
 
 /// The stack as it runs, with whatever was changed by hand.
 pub(super) fn live(state: &State, stack: &str) -> StackContent {
@@ -181,7 +181,10 @@ fn service(
 ) -> Result<StackService, Status> {
     let name = wanted.spec.as_ref().map_or("", |spec| spec.name.as_str());
     let live = trial.state.service_by_name(name);
-    let spec = convert::service_spec(&trial.state, wanted.spec.clone(), live.map(|live| &live.spec));
+    // Unlike an update, a deploy removes the policies that it does not name.
+    let before =
+        live.map(|live| controller_core::ServiceSpec { autoscale: None, canary: None, ..live.spec.clone() });
+    let spec = convert::service_spec(&trial.state, wanted.spec.clone(), before.as_ref());
     let mut spec = spec.map_err(about("service", name))?;
     data::check_agents(&trial.state, &spec).map_err(about("service", name))?;
     let live = live.filter(|live| live.spec.mode == spec.mode);
@@ -192,7 +195,7 @@ fn service(
         file.version = versions.get(&(file.kind, file.source.clone())).copied().or(file.version);
     }
     if let Some(live) = live.filter(|_| wanted.keep_replicas) {
-        spec.replicas = live.spec.replicas;
+        spec.replicas = if live.spec.is_asleep() { 1 } else { live.spec.replicas };
     }
     let dependency = |dependency: &v1::StackDependency| Dependency {
         service: dependency.service.clone(),

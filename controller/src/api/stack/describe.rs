@@ -29,7 +29,7 @@ pub(super) fn service(state: &State, action: Action, old: Option<&Service>, new:
     let details = old.map(|old| details(old, new)).unwrap_or_default();
     let rollout = match old {
         Some(old) if action == Action::Update && old.template == new.template => String::new(),
-        Some(_) if action == Action::Update && !new.spec.mode.is_job() => update(state, &new.spec),
+        Some(_) if action == Action::Update && !new.spec.mode.is_job() => update(state, new),
         _ => tasks(&new.spec) + &placement(&new.spec),
     };
     Difference { kind: "service".to_owned(), name: new.spec.name.clone(), action, details, rollout }
@@ -51,8 +51,10 @@ fn placement(spec: &ServiceSpec) -> String {
     }
 }
 
-fn update(state: &State, spec: &ServiceSpec) -> String {
+fn update(state: &State, service: &Service) -> String {
+    let spec = &service.spec;
     let mut parts = vec![tasks(spec)];
+    parts.extend(service.active_canary().map(|canary| format!("{} first as a canary", canary.slots)));
     if spec.replicas > 1 || spec.mode == Mode::Global {
         parts.push(match spec.update.parallelism() {
             1 => "one after the other".to_owned(),
@@ -108,6 +110,8 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         ("mounts", o.mounts != p.mounts),
         ("isolation", (&o.isolation, o.read_only) != (&p.isolation, p.read_only)),
         ("update policy", (a.update, a.rollback) != (b.update, b.rollback)),
+        ("autoscaling", a.autoscale != b.autoscale),
+        ("canary policy", a.canary != b.canary),
         ("restart policy", a.restart != b.restart),
         ("schedule", a.schedule != b.schedule),
         ("restarts with a dependency", a.force != b.force),

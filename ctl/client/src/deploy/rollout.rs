@@ -13,6 +13,7 @@ use crate::connect::Stacks;
 use crate::error::{CommandError, Kind};
 use crate::event::Progress;
 use crate::follow::{connection_lost, is_job, last_log_lines, retry_watch, watch_ended};
+use crate::service::awaits_promotion;
 use crate::target::Target;
 
 /// A change of a stack that the controllers have started.
@@ -33,13 +34,15 @@ impl Rollout {
         Self { stack, revision, target: client.target.clone(), stacks, last_log_lines: Vec::new() }
     }
 
-    /// Waits until the revision is deployed, and returns the stack as it runs then.
+    /// Waits until the revision is deployed or waits only for a user to promote a canary, and returns the stack.
     ///
     /// # Errors
     /// [`Kind::NotConverged`], with the last log lines of the failed tasks as hints, when it was rolled back.
     pub async fn deployed(mut self, report: impl FnMut(Progress<'_>)) -> Result<Stack, CommandError> {
         let stack = self.ended(report).await?.ok_or_else(|| self.removed())?;
-        let Some(failed) = self.revision_in(&stack).filter(|revision| revision.state() != State::Deployed)
+        let Some(failed) = self
+            .revision_in(&stack)
+            .filter(|revision| !matches!(revision.state(), State::Deployed | State::Deploying))
         else {
             return Ok(stack);
         };
@@ -66,7 +69,7 @@ impl Rollout {
         }
     }
 
-    /// Waits until the revision has ended in any way. Returns the stack, or `None` once it is removed.
+    /// Waits until the revision has ended, or stopped at a canary. Returns the stack, or `None` once it is removed.
     ///
     /// # Errors
     /// When the controllers stay unreachable.
@@ -116,6 +119,7 @@ impl Rollout {
                 self.last_log_lines = read_logs(&self.target, &stack, revision).await.unwrap_or_default();
             }
             let message = match revision.state() {
+                State::Deploying if stops_at_canary(&stack, revision) => return Ok(Some(stack)),
                 State::Deploying | State::Removing => stack.progress.clone(),
                 State::RollingBack if stack.progress.is_empty() => "rolling back".to_owned(),
                 State::RollingBack => format!("rolling back: {}", stack.progress),
@@ -131,6 +135,17 @@ impl Rollout {
             }
         }
     }
+}
+
+/// Whether all that a deploy waits for is a user who promotes a canary.
+fn stops_at_canary(stack: &Stack, revision: &StackRevision) -> bool {
+    let is_awaited = |service: &&Service| {
+        let name = service.spec.as_ref().map(|spec| &spec.name);
+        service.convergence.as_ref().is_some_and(|it| it.state() == convergence::State::Waiting)
+            && revision.differences.iter().any(|difference| Some(&difference.name) == name)
+    };
+    let mut awaited = stack.services.iter().filter(is_awaited).peekable();
+    !stack.progress.is_empty() && awaited.peek().is_some() && awaited.all(awaits_promotion)
 }
 
 /// The last log lines of the service that made a revision fail; `None` if they cannot be read.

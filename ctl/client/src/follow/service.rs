@@ -13,6 +13,7 @@ use super::reconnect::{connection_lost, retry_watch, watch_ended};
 use crate::connect::Control;
 use crate::error::{CommandError, Kind};
 use crate::event::Progress;
+use crate::service::is_same_spec;
 
 /// Whether its tasks are meant to end.
 pub fn is_job(service: &Service) -> bool {
@@ -62,16 +63,25 @@ impl Change {
         Self { since_ms: service.updated_at_ms.max(service.created_at_ms), spec: service.spec.clone() }
     }
 
+    /// Whether it has got as far as it can before a user promotes the service's canary.
+    fn stops_at_canary(&self, service: &Service) -> bool {
+        service.update_status.as_ref().is_some_and(|update| {
+            update.awaits_promotion
+                && (update.started_at_ms >= self.since_ms || service.running >= service.wanted)
+        })
+    }
+
     /// Whether somebody has changed the service again since; an automatic rollback after a failure does not count.
     fn is_overtaken(&self, service: &Service) -> bool {
         use update_status::State;
         let update = service.update_status.as_ref().map_or(State::None, UpdateStatus::state);
         let rolls_back = matches!(update, State::RollingBack | State::RolledBack | State::Paused);
-        self.spec.is_some() && self.spec != service.spec && !rolls_back
+        self.spec.is_some() && !is_same_spec(self.spec.as_ref(), service.spec.as_ref()) && !rolls_back
     }
 }
 
-/// Waits until the service has converged after `change`. A controller that restarts meanwhile is found again.
+/// Waits until the service has converged after `change`, or its canary waits for a user, and returns it.
+/// A controller that restarts meanwhile is found again.
 ///
 /// # Errors
 /// [`Kind::NotConverged`], with the last log lines of its tasks as hints, when it fails or `timeout` passes;
@@ -82,7 +92,7 @@ pub async fn convergence(
     change: &Change,
     timeout: Duration,
     mut report: impl FnMut(Progress<'_>),
-) -> Result<(), CommandError> {
+) -> Result<Service, CommandError> {
     let mut waiting_for = String::new();
     let mut report = |progress: Progress<'_>| {
         progress.message.clone_into(&mut waiting_for);
@@ -93,7 +103,7 @@ pub async fn convergence(
     });
     let outcome = tokio::time::timeout(timeout, watching).await;
     let mut error = match outcome {
-        Ok(Ok(())) => return Ok(()),
+        Ok(Ok(service)) => return Ok(service),
         Ok(Err(error)) => error,
         Err(_) => {
             let why = if waiting_for.is_empty() { waiting_for } else { format!(": {waiting_for}") };
@@ -129,7 +139,7 @@ async fn watch(
     change: &Change,
     report: &mut impl FnMut(Progress<'_>),
     last_contact: &mut Instant,
-) -> Result<(), CommandError> {
+) -> Result<Service, CommandError> {
     let request = WatchServiceRequest { service: name.to_owned(), since_ms: change.since_ms };
     let mut changes = control.watch_service(request).await.map_err(connection_lost)?.into_inner();
     while let Some(WatchServiceResponse { service, .. }) = changes.message().await.map_err(connection_lost)? {
@@ -155,7 +165,8 @@ async fn watch(
         };
         report(Progress { done: done.into(), wanted: service.wanted.into(), message: &message });
         match state {
-            State::Converged => return Ok(()),
+            State::Converged => return Ok(service),
+            State::Waiting if change.stops_at_canary(&service) => return Ok(service),
             State::Failed => return Err(failed(name, &service, &message)),
             State::Waiting | State::Unknown => {}
         }

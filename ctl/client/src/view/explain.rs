@@ -12,6 +12,8 @@ pub struct Explanation {
     nodes: Vec<Node>,
     /// Where the data is that decides about its nodes.
     volumes: Vec<String>,
+    /// Its load, what autoscaling makes of that, and how its canary is doing.
+    scaling: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
@@ -45,6 +47,7 @@ impl From<ExplainServiceResponse> for Explanation {
             slots: told.slots.into_iter().map(|note| Slot { slot: note.slot, text: note.text }).collect(),
             nodes: told.nodes.into_iter().map(node).collect(),
             volumes: told.volumes,
+            scaling: told.scaling,
         }
     }
 }
@@ -53,7 +56,7 @@ impl Explanation {
     /// In words, for the service with this name.
     pub fn lines(&self, service: &str) -> Vec<String> {
         let mut lines = vec![format!("{} of {} tasks are in the desired state", self.running, self.wanted)];
-        lines.extend(self.volumes.iter().cloned());
+        lines.extend(self.scaling.iter().chain(&self.volumes).cloned());
         lines.extend(self.slots.iter().map(|slot| format!("{service}.{}  {}", slot.slot, slot.text)));
         lines.extend(self.nodes.iter().map(|node| {
             let has = match node.tasks {

@@ -36,6 +36,8 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
         placement: where_to,
         schedule,
         routes,
+        autoscale,
+        canary,
     } = spec;
     let v1::Schedule { cron, time_zone } = schedule.clone().unwrap_or_default();
     let tasks = json!({
@@ -51,6 +53,8 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
         "force": some(*force),
         "schedule": cron,
         "time_zone": time_zone,
+        "autoscale": autoscale,
+        "update_canary": canary,
         "restart": restart(restart_policy.unwrap_or_default()),
         "update": policy(update.unwrap_or_default()),
         "rollback": policy(rollback.unwrap_or_default()),

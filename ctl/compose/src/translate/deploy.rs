@@ -1,5 +1,7 @@
 //! `deploy` apart from its resources, and the older keys `scale` and `restart`.
 
+use container_spec::autoscale::Autoscale;
+use container_spec::canary::Canary;
 use proto::v1::restart_policy::Condition;
 use proto::v1::service_spec::{EndpointMode, Mode};
 use proto::v1::update_policy::{FailureAction, Order};
@@ -24,6 +26,8 @@ pub(super) fn fill(
     container: &mut ContainerSpec,
 ) -> bool {
     spec.schedule = extensions::schedule(service);
+    spec.autoscale = extensions::policy::<Autoscale>(service, extensions::AUTOSCALE);
+    spec.canary = extensions::policy::<Canary>(service, extensions::CANARY);
     let is_job = is_awaited || spec.schedule.is_some();
     let mode = match deploy.choice("mode", &MODES).unwrap_or_default() {
         Mode::Replicated if is_job => Mode::ReplicatedJob,

@@ -1,21 +1,29 @@
 //! Roadstead's own keys, which start with `x-`. Compose ignores such keys, so a misspelt or misplaced one is warned of.
 
+use std::fmt::Display;
+use std::str::FromStr;
+
+use container_spec::settings::unless_off;
 use proto::v1::Schedule;
 
 use super::keys::Keys;
 use crate::node::Node;
 
 pub(super) const ALLOW_OVERLAP: &str = "x-allow-overlap";
+pub(super) const AUTOSCALE: &str = "x-autoscale";
 pub(super) const BACKUP: &str = "x-backup";
+pub(super) const CANARY: &str = "x-update-canary";
 pub(super) const PER_NODE: &str = "x-per-node";
 pub(super) const ROUTE: &str = "x-route";
 const ENV: &str = "x-env";
 const SCHEDULE: &str = "x-schedule";
 
 /// Each key, and where it belongs.
-const PLACES: [(&str, &str); 6] = [
+const PLACES: [(&str, &str); 8] = [
     (BACKUP, "volumes.NAME, at the top level"),
     (ALLOW_OVERLAP, "services.NAME"),
+    (AUTOSCALE, "services.NAME"),
+    (CANARY, "services.NAME"),
     (ENV, "an item of services.NAME.secrets"),
     (PER_NODE, "volumes.NAME, at the top level"),
     (ROUTE, "services.NAME"),
@@ -29,6 +37,11 @@ pub(crate) fn is_known(key: &str) -> bool {
 
 /// The warning for an `x-` key that nothing has read, if it looks like one of Roadstead's.
 pub(super) fn misplaced(key: &str, value: &Node, is_top_level: bool) -> Option<String> {
+    let key = match key {
+        "x-autoscaling" => AUTOSCALE,
+        "x-canary" => CANARY,
+        other => other,
+    };
     let is_close =
         |known: &str| key.len() < 30 && strsim::osa_distance(&key.to_lowercase(), known) <= known.len() / 5;
     let (known, place) = PLACES.into_iter().find(|(known, _)| is_close(known))?;
@@ -49,6 +62,19 @@ pub(super) fn schedule(service: &Keys<'_>) -> Option<Schedule> {
         keys.error("", "has no cron; write for example {cron: \"0 3 * * *\", time_zone: Europe/Berlin}");
     }
     Some(Schedule { cron: cron?, time_zone })
+}
+
+/// A policy in the notation of its flag, or as a mapping with the same keys.
+pub(super) fn policy<T: FromStr<Err = String> + Display>(service: &Keys<'_>, key: &str) -> Option<String> {
+    let text = if service.is_object(key) {
+        let keys = service.object(key);
+        let setting = |name: &str| Some(format!("{name}={}", keys.extension(name)?));
+        service.names(key).into_iter().filter_map(setting).collect::<Vec<_>>().join(",")
+    } else {
+        service.extension(key)?
+    };
+    let policy = unless_off::<T>(&text).map_err(|why| service.error(key, why)).ok()?;
+    policy.map(|policy| policy.to_string())
 }
 
 /// The variable that a service's secret arrives in; empty if it arrives as a file.

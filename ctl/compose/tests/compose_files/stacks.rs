@@ -250,3 +250,23 @@ fn names_that_a_cluster_cannot_have_are_refused() {
         assert!(error.to_string().contains(expected), "{error}");
     }
 }
+
+#[test]
+fn scaling_policies_are_a_text_or_a_mapping() {
+    let stack = translate(
+        "services:
+  a: {image: a, x-autoscale: 'max=9, cpu=70%', x-update-canary: 2}
+  b: {image: a, x-autoscale: {max: 9, cpu: 70%}, x-update-canary: {replicas: 2}}
+  c: {image: a, x-autoscale: false, deploy: {update_config: {x-canary: 2}}}
+  d: {image: a, x-autoscale: {max: 9, cpu: 70}}",
+    );
+    for name in ["a", "b"] {
+        assert_eq!(spec(&stack, name).autoscale.as_deref(), Some("min=1,max=9,cpu=70%"));
+        assert_eq!(spec(&stack, name).canary.as_deref(), Some("2"));
+    }
+    assert_eq!(spec(&stack, "c").autoscale, None);
+    assert_eq!(
+        findings(&stack),
+        [("services.c.deploy.update_config.x-canary", false), ("services.d.x-autoscale", true)]
+    );
+}

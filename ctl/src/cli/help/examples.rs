@@ -173,7 +173,16 @@ const EXAMPLES: &[Examples] = &[
         "# Roll out a new image, two tasks at a time
          ctl service update --image nginx:1.27 --update-parallelism 2 web
          # Set a variable and a memory limit
-         ctl service update --env-add MODE=fast --memory 512m web",
+         ctl service update --env-add MODE=fast --memory 512m web
+         # Run 2 to 20 replicas, depending on their CPU usage
+         ctl service update --autoscale min=2,max=20,cpu=70% web",
+    ),
+    of(
+        &["service promote"],
+        "# Try a new image on one task
+         ctl service update --update-canary 1 --image nginx:1.27 web
+         # Give it to the other tasks
+         ctl service promote web",
     ),
     of(
         &["service scale"],

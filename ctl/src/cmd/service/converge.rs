@@ -1,6 +1,7 @@
 //! Waits for a service to converge, with a progress display and Ctrl-C.
 
 pub(super) use ctl_client::follow::Change;
+use ctl_client::service::awaits_promotion;
 use ctl_client::{Progress, follow};
 
 use super::waiting::Waiting;
@@ -21,12 +22,17 @@ pub(super) async fn wait(
     let mut bar = waiting.progress(name);
     let show = |progress: Progress<'_>| bar.set(progress.done, progress.wanted, progress.message);
     let outcome = tokio::select! {
-        outcome = follow::convergence(control, name, change, waiting.timeout(), show) => outcome.map(|()| true),
-        _ = tokio::signal::ctrl_c() => Ok(false),
+        outcome = follow::convergence(control, name, change, waiting.timeout(), show) => outcome.map(Some),
+        _ = tokio::signal::ctrl_c() => Ok(None),
     };
-    match outcome {
-        Ok(true) => bar.finish(),
-        Ok(false) => {
+    match &outcome {
+        Ok(Some(service)) => {
+            bar.finish();
+            if awaits_promotion(service) {
+                note_canary(name);
+            }
+        }
+        Ok(None) => {
             bar.clear();
             output::note(&format!(
                 "stopped waiting; the service keeps converging in the background (ctl service ps {name})"
@@ -34,5 +40,12 @@ pub(super) async fn wait(
         }
         Err(_) => bar.clear(),
     }
-    outcome
+    outcome.map(|service| service.is_some())
+}
+
+/// Tells the user that an update has stopped at its canary, and how to go on.
+pub(in crate::cmd) fn note_canary(name: &str) {
+    output::note(&format!("the update of {name} has stopped at its canary"));
+    output::note(&format!("  to continue:   ctl service promote {name}"));
+    output::note(&format!("  to roll back:  ctl service rollback {name}"));
 }

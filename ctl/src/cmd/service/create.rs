@@ -13,6 +13,7 @@ use tonic::Code;
 use super::container::Container;
 use super::converge::{self, Change};
 use super::lists::{self, Added};
+use super::scaling::{self, Scaling};
 use super::waiting::Waiting;
 use super::{file, network, policy, publish, route, spec};
 use crate::client::Control;
@@ -92,6 +93,9 @@ pub struct Args {
     /// Updates.
     #[command(flatten)]
     update: policy::Update,
+    /// Autoscaling and canaries.
+    #[command(flatten)]
+    scaling: Scaling,
     /// Their way back.
     #[command(flatten)]
     rollback: policy::Rollback,
@@ -153,10 +157,11 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         wanted.name = free_name(image, &known);
     }
     let name = wanted.name.clone();
-    let request = CreateServiceRequest { spec: Some(wanted), auth, no_resolve_image };
+    let request = CreateServiceRequest { spec: Some(wanted.clone()), auth, no_resolve_image };
     let made = control.create_service(request).await?.into_inner();
     output::warnings(&made.warnings);
     let service = made.service.unwrap_or_default();
+    scaling::check_stored(&wanted, &service)?;
     if !waiting.detach {
         settle(&mut control, &name, &service, &waiting).await?;
         if service.waits {
@@ -244,6 +249,7 @@ fn spec_of(args: Args) -> Result<ServiceSpec, CommandError> {
     args.container.change(&mut spec)?;
     args.lists.add(&mut spec);
     args.tasks.change(&mut spec);
+    args.scaling.change(&mut spec);
     args.update.change(&mut spec.update);
     args.rollback.change(&mut spec.rollback);
     Ok(spec)

@@ -9,7 +9,7 @@ use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::{self, Format};
 
-/// Explain why a service's tasks are pending, and whether each node can run another
+/// Explain why a service's tasks are pending, how it is scaled, and which nodes can run another
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// Service name or ID

@@ -10,6 +10,7 @@ use proto::v1::{
 use super::container::Container;
 use super::converge::{self, Change};
 use super::lists::{self, Added, Removed};
+use super::scaling::{self, Scaling};
 use super::waiting::Waiting;
 use super::{file, network, policy, publish, rollback, spec};
 use crate::cmd::logging::Logging;
@@ -114,6 +115,9 @@ pub(super) struct Changes {
     /// Updates.
     #[command(flatten)]
     update: policy::Update,
+    /// Autoscaling and canaries.
+    #[command(flatten)]
+    scaling: Scaling,
     /// Their way back.
     #[command(flatten)]
     rollback: policy::Rollback,
@@ -148,7 +152,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
         _ => None,
     };
     let request = UpdateServiceRequest {
-        spec: Some(wanted),
+        spec: Some(wanted.clone()),
         auth,
         resolve_image: args.changes.image.is_some(),
         no_resolve_image: args.no_resolve_image,
@@ -157,6 +161,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let answer = ctl_client::service::update(&mut control, &service, request).await?;
     output::warnings(&answer.warnings);
     let updated = answer.service.unwrap_or_default();
+    scaling::check_stored(&wanted, &updated)?;
     if !args.waiting.detach {
         let waited = converge::wait(&mut control, &name, &Change::of(&updated), &args.waiting).await;
         if !waited.map_err(|error| rollback::what_runs(error, &name))? {
@@ -182,6 +187,7 @@ impl Changes {
         network::change(spec, &self.network_rm, &self.network_add)?;
         self.added.add(spec);
         self.tasks.change(spec);
+        self.scaling.change(spec);
         self.update.change(&mut spec.update);
         self.rollback.change(&mut spec.rollback);
         change(spec, self);

@@ -12,7 +12,7 @@ pub(super) struct Waiting {
     pub(super) detach: bool,
     /// Do not show progress
     #[arg(long, short = 'q')]
-    quiet: bool,
+    pub(super) quiet: bool,
     /// Timeout for waiting for the service to converge, in seconds
     #[arg(long, default_value_t = 600, value_name = "SECONDS")]
     timeout: u64,

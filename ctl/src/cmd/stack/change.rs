@@ -3,6 +3,7 @@
 use std::io::Write as _;
 
 use ctl_client::deploy::{Plan, Rollout};
+use ctl_client::service::awaits_promotion;
 use ctl_client::{Client, Progress};
 
 use super::show;
@@ -47,8 +48,21 @@ pub(super) async fn carry_out(
         output::note(&format!("revision {revision} is being rolled out; follow it:  ctl stack ps {stack}"));
         return Ok(());
     }
-    let stack = wait(&stack.clone(), quiet, async |report| rollout.deployed(report).await).await?;
+    finish(rollout, format, quiet).await
+}
+
+/// Waits for a deploy, and shows the stack and the canaries at which it has stopped.
+pub(in crate::cmd) async fn finish(
+    rollout: Rollout,
+    format: Format,
+    quiet: bool,
+) -> Result<(), CommandError> {
+    let stack = wait(&rollout.stack.clone(), quiet, async |report| rollout.deployed(report).await).await?;
     show::print_stack(format, &stack);
+    let canaries = stack.services.iter().filter(|service| awaits_promotion(service));
+    for name in canaries.filter_map(|service| Some(&service.spec.as_ref()?.name)) {
+        crate::cmd::service::note_canary(name);
+    }
     Ok(())
 }
 

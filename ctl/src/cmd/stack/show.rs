@@ -61,6 +61,7 @@ pub(super) fn print_stack(format: Format, stack: &Stack) {
             Mode::ReplicatedJob | Mode::GlobalJob => {
                 format!("{name} {}/{} done", service.completed, service.wanted)
             }
+            _ if ctl_client::service::is_asleep(service) => format!("{name} asleep"),
             _ => format!("{name} {}/{}", service.running, service.wanted),
         })
     };

@@ -138,6 +138,7 @@ async fn placement(view: &View, service: &str) -> Result<Markup> {
         @for note in explained.slots.iter().take(MAX_NOTES) {
             p.notice.idle { (service) "." (note.slot) ": " (note.text) }
         }
+        @for line in &explained.scaling { p.notice.idle { (line) } }
         @for volume in &explained.volumes { p.notice.idle { (volume) } }
         (list::table(&html! { th { "Node" } th.num { "Tasks" } th { "Next task" } }, nodes, |node| html! {
             td { (ui::link("nodes", &node.node)) }

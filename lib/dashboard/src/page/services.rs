@@ -40,6 +40,9 @@ pub(super) fn state(view: &View, service: &Service) -> Badge {
     let problem =
         finding::problems(view).find(|it| it.object_type == "service" && it.object == spec(service).name);
     match (service.update_status.as_ref().map(v1::UpdateStatus::state), problem) {
+        _ if service.update_status.as_ref().is_some_and(|it| it.canary_replicas > 0) => {
+            Tone::Busy.badge("canary")
+        }
         (Some(State::Updating), _) => Tone::Busy.badge("updating"),
         (Some(State::RollingBack), _) => Tone::Warn.badge("rolling back"),
         (_, Some(problem)) => finding::tone(problem.severity()).badge(match problem.check.as_str() {
@@ -48,6 +51,7 @@ pub(super) fn state(view: &View, service: &Service) -> Badge {
             check => check.replace('-', " "),
         }),
         (Some(State::Paused), _) => Tone::Warn.badge("update paused"),
+        _ if service.wanted == 0 && spec(service).autoscale.is_some() => Tone::Idle.badge("asleep"),
         _ if service.wanted == 0 => Tone::Idle.badge("stopped"),
         _ if is_job(service) && service.running > 0 => Tone::Busy.badge("running"),
         _ if service.next_run_ms > 0 => Tone::Idle.badge("scheduled"),

@@ -39,6 +39,8 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
         placement,
         schedule,
         routes,
+        autoscale,
+        canary,
         docker_spec: _,
     } = spec;
     let v1::ContainerSpec {
@@ -79,6 +81,8 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
             .as_ref()
             .map(|v1::Schedule { cron, time_zone }| json!({ "cron": cron, "time_zone": time_zone }))
     );
+    described["autoscale"] = json!(autoscale);
+    described["update_canary"] = json!(canary);
     described["may_complete"] = may_complete.into();
     described["binpack"] = (strategy == i32::from(v1::placement::Strategy::Binpack)).into();
     described["update_deadline_seconds"] = update.unwrap_or_default().progress_seconds.into();

@@ -48,7 +48,8 @@ pub(super) fn show_mode(spec: &v1::ServiceSpec) -> model::Mode {
 pub(super) fn read_mode(asked: &model::Mode, spec: &mut v1::ServiceSpec) -> Result<(), ApiError> {
     let mode = match (&asked.replicated, &asked.global, &asked.replicated_job, &asked.global_job) {
         (replicated, None, None, None) => {
-            spec.replicas = replicated.as_ref().and_then(|mode| mode.replicas).unwrap_or(1);
+            let default = if spec.autoscale.is_some() { spec.replicas } else { 1 };
+            spec.replicas = replicated.as_ref().and_then(|mode| mode.replicas).unwrap_or(default);
             Mode::Replicated
         }
         (None, Some(_), None, None) => Mode::Global,
