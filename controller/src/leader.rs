@@ -3,30 +3,32 @@
 //! One task on every controller; it acts only while this one leads. What feeds it:
 //!
 //! ```text
-//!   agent sessions ──(bounded)──► heartbeats, reports, connects ──┐
+//!   agent sessions ──(inbox)──► heartbeats, reports ──────────────┐
 //!   store: what was applied ──────────────────────────────────────┼──► Control::step ──► proposals
 //!   clock, every 100 ms ──────────────────────────────────────────┤
 //!   store: leadership gained or lost ─────────────────────────────┘
 //! ```
 //!
-//! Reports are held back for up to 50 ms and merged per node, so a thousand
-//! tasks that start together are a handful of entries. Proposals are not waited
-//! for: one that gets lost is decided again, and a plan proposed twice is carried
-//! out once. Their number at a time is bounded; at the bound the loop stops
-//! reading, and so do in turn its inputs.
+//! Sessions never wait for the loop: the inbox keeps one mark per node and the newest status per task. Every step takes all
+//! heartbeats first, so no lease ends while its heartbeat waits. A few reports are taken at once; after many, the next wait
+//! for up to 50 ms, so a thousand tasks that start together are a handful of entries. Proposals are not waited for: one
+//! that gets lost is decided again, and a plan proposed twice is carried out once. Their number at a time is bounded; at the
+//! bound the loop decides nothing.
 //!
 //! Deliberately absent: decisions (the core's), and notices to agents' sessions,
 //! which follow the store's changes themselves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Duration;
 
 use controller_core::command::TaskStatus;
-use controller_core::{Clock, Command, Control, Ids, Input, NodeId};
+use controller_core::{Clock, Command, Control, Ids, Input, NodeId, TaskId};
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use tokio::sync::mpsc;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 
 use crate::calendar;
@@ -35,27 +37,35 @@ use crate::store::{ProposeError, Store};
 
 /// How often time passes for the core.
 const TICK: Duration = Duration::from_millis(100);
-/// How long a report may wait for others.
-const COALESCE: Duration = Duration::from_millis(50);
-/// Inputs that may wait; a sender beyond them waits.
-const WAITING_INPUTS: usize = 1024;
-/// Inputs taken at once.
-const BATCH: usize = 256;
+/// For each status that was taken, the next reports wait this long for others.
+const DELAY_PER_STATUS: Duration = Duration::from_millis(2);
+/// The longest that a report waits for others.
+const MAX_DELAY: Duration = Duration::from_millis(50);
 /// Proposals under way at once.
 const PROPOSALS: usize = 64;
 
-/// Where agents' sessions send what they hear.
+/// Where agents' sessions leave what they hear. It is dropped while this controller does not lead.
 #[derive(Debug, Clone)]
-pub struct LeaderHandle {
-    inputs: mpsc::Sender<Input>,
+pub struct LeaderHandle(Arc<Inbox>);
+
+#[derive(Debug, Default)]
+struct Inbox {
+    heard: Mutex<BTreeSet<NodeId>>,
+    reports: Mutex<BTreeMap<NodeId, BTreeMap<TaskId, TaskStatus>>>,
+    has_reports: Notify,
 }
 
 impl LeaderHandle {
-    /// Hands an input to the loop; waits while it is busy. While this controller does not lead, inputs are dropped, and
-    /// so they are after it has stopped.
-    pub async fn send(&self, input: Input) {
-        // An error means that the controller is stopping.
-        let _ = self.inputs.send(input).await;
+    /// A node is alive.
+    pub fn heard(&self, node: NodeId) {
+        self.0.heard.lock().insert(node);
+    }
+
+    /// What a node says of its own tasks. Later statuses of a task replace earlier ones.
+    pub fn report(&self, node: NodeId, statuses: Vec<TaskStatus>) {
+        let by_task = statuses.into_iter().map(|status| (status.task, status));
+        self.0.reports.lock().entry(node).or_default().extend(by_task);
+        self.0.has_reports.notify_one();
     }
 }
 
@@ -63,18 +73,17 @@ impl LeaderHandle {
 ///
 /// `seed` is where the ids of new tasks come from: random, and of no other source of ids.
 pub fn run(store: Store, seed: u64) -> (LeaderHandle, impl Future<Output = ()> + Send) {
-    let (inputs, receiver) = mpsc::channel(WAITING_INPUTS);
+    let inbox = Arc::default();
     let leader = Loop {
         store,
         control: Control::new(),
         ids: Ids::new(seed),
         clock: Clock::default(),
         began: Instant::now(),
-        reports: BTreeMap::new(),
-        flush_at: None,
+        inbox: Arc::clone(&inbox),
         proposals: FuturesUnordered::new(),
     };
-    (LeaderHandle { inputs }, leader.run(receiver))
+    (LeaderHandle(inbox), leader.run())
 }
 
 struct Loop {
@@ -84,23 +93,26 @@ struct Loop {
     clock: Clock,
     /// Where the part of the clock begins that nobody can set.
     began: Instant,
-    /// Reports that wait to be merged with later ones.
-    reports: BTreeMap<NodeId, Vec<TaskStatus>>,
-    flush_at: Option<Instant>,
+    inbox: Arc<Inbox>,
     proposals: FuturesUnordered<BoxFuture<'static, Result<(), ProposeError>>>,
 }
 
 impl Loop {
-    async fn run(mut self, mut inputs: mpsc::Receiver<Input>) {
+    async fn run(mut self) {
         let mut status = self.store.status_changes();
         status.mark_changed();
         let mut changes = self.store.changes();
         let mut ticks = interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut batch = Vec::with_capacity(BATCH);
+        let inbox = Arc::clone(&self.inbox);
+        let mut reports_at = Instant::now();
         loop {
             let room = self.proposals.len() < PROPOSALS;
-            let flush_at = self.flush_at;
+            let has_reports = inbox.has_reports.notified();
+            let reports = async move {
+                sleep_until(reports_at).await;
+                has_reports.await;
+            };
             tokio::select! {
                 changed = status.changed() => {
                     if changed.is_err() {
@@ -117,14 +129,10 @@ impl Loop {
                     }
                     self.step(Input::Changed);
                 }
-                () = sleep_until(flush_at.unwrap_or_else(Instant::now)), if room && flush_at.is_some() => self.flush(),
-                taken = inputs.recv_many(&mut batch, BATCH), if room => {
-                    if taken == 0 {
-                        return;
-                    }
-                    batch.drain(..).for_each(|input| self.take(input));
-                }
+                () = reports, if room && self.control.is_leading() => reports_at = Instant::now() + self.take_reports(),
             }
+            // A step can take long, and the next reason for one is often there by then.
+            tokio::task::yield_now().await;
         }
     }
 
@@ -141,32 +149,36 @@ impl Loop {
                 "this controller is no longer the leader"
             }
         );
-        self.reports.clear();
-        self.flush_at = None;
+        if !leading {
+            self.inbox.reports.lock().clear();
+        }
         self.step(if leading { Input::BecameLeader } else { Input::LostLeadership });
     }
 
-    fn take(&mut self, input: Input) {
-        match input {
-            _ if !self.control.is_leading() => {}
-            Input::Report { node, statuses } => {
-                merge(self.reports.entry(node).or_default(), statuses);
-                self.flush_at.get_or_insert_with(|| Instant::now() + COALESCE);
-            }
-            other => self.step(other),
+    /// Returns how long the next reports are to wait.
+    fn take_reports(&mut self) -> Duration {
+        let reports = std::mem::take(&mut *self.inbox.reports.lock());
+        let count = u32::try_from(reports.values().map(BTreeMap::len).sum::<usize>()).unwrap_or(u32::MAX);
+        let state = self.store.state();
+        let now = self.clock.read(clock(), self.began.elapsed(), state.time());
+        for (node, statuses) in reports {
+            self.control.take(
+                &state,
+                Input::Report { node, statuses: statuses.into_values().collect() },
+                now,
+            );
         }
-    }
-
-    fn flush(&mut self) {
-        self.flush_at = None;
-        for (node, statuses) in std::mem::take(&mut self.reports) {
-            self.step(Input::Report { node, statuses });
-        }
+        self.step(Input::Tick);
+        DELAY_PER_STATUS.saturating_mul(count).min(MAX_DELAY)
     }
 
     fn step(&mut self, input: Input) {
         let state = self.store.state();
         let now = self.clock.read(clock(), self.began.elapsed(), state.time());
+        let heard = std::mem::take(&mut *self.inbox.heard.lock());
+        for node in heard {
+            self.control.take(&state, Input::Heartbeat { node }, now);
+        }
         for mut command in self.control.step(&state, input, now, &mut self.ids) {
             calendar::date(&state, &mut command, now);
             self.propose(command);
@@ -184,16 +196,6 @@ impl Loop {
             // Decided again from the state as it is by now.
             Err(ProposeError::Refused(refusal)) => tracing::debug!(%refusal, "dropped a stale decision"),
             Err(error) => tracing::debug!(%error, "a decision was not committed"),
-        }
-    }
-}
-
-/// Later statuses of a task replace earlier ones.
-fn merge(waiting: &mut Vec<TaskStatus>, newer: Vec<TaskStatus>) {
-    for status in newer {
-        match waiting.iter_mut().find(|old| old.task == status.task) {
-            Some(old) => *old = status,
-            None => waiting.push(status),
         }
     }
 }

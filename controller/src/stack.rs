@@ -9,16 +9,22 @@ use controller_core::volume::survey::Survey;
 use controller_core::{
     Clock, Command, Login, Refusal, ServiceId, StackContent, StackService, StackStep, State, Timestamp,
 };
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::clock::clock;
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::registry_login;
 use crate::store::{ProposeError, settled};
+use crate::{pace, registry_login};
 
 /// How often to look when nothing changes: services also converge and time out by the clock.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
+/// The longest pause after a look at large deploys.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+/// Steps of different stacks that are proposed at a time.
+const MAX_PROPOSALS: usize = 16;
 
 /// Runs for as long as it is polled.
 pub(crate) async fn run(context: Context) {
@@ -32,19 +38,32 @@ pub(crate) async fn run(context: Context) {
         let state = context.store.state();
         let now = cluster_clock.read(clock(), began.elapsed(), state.time());
         let active = || state.stacks().filter(|stack| stack.rollout.is_some());
+        let mut spent = Duration::ZERO;
+        let mut proposals = FuturesUnordered::new();
         for stack in active().filter(|_| context.store.status().leading) {
-            let Some(command) = step::step(&mut &context, &state, stack, now) else { continue };
-            if let Command::ChangeStack { step: StackStep::Undo { reason }, .. } = &command {
-                tracing::warn!(stack = stack.name, reason, "a deploy failed and is rolled back");
-            }
-            if let Err(error) = context.store.propose_checked(command).await {
-                tracing::info!(stack = stack.name, %error, "will retry a step of a deploy");
+            let looked_at = Instant::now();
+            let command = step::step(&mut &context, &state, stack, now);
+            spent += looked_at.elapsed();
+            proposals.extend(command.map(|command| propose(&context, &stack.name, command)));
+            if proposals.len() == MAX_PROPOSALS {
+                proposals.next().await;
             }
         }
+        while proposals.next().await.is_some() {}
+        tokio::time::sleep(pace::pause(spent, Duration::ZERO, MAX_PAUSE)).await;
         tokio::select! {
             _ = look.tick() => {}
             changed = settled(&mut changes) => if changed.is_err() { return },
         }
+    }
+}
+
+async fn propose(context: &Context, stack: &str, command: Command) {
+    if let Command::ChangeStack { step: StackStep::Undo { reason }, .. } = &command {
+        tracing::warn!(stack, reason, "a deploy failed and is rolled back");
+    }
+    if let Err(error) = context.store.propose_checked(command).await {
+        tracing::info!(stack, %error, "will retry a step of a deploy");
     }
 }
 

@@ -9,8 +9,8 @@ use controller::leader::{self, LeaderHandle};
 use controller::store::Store;
 use controller_core::command::TaskStatus;
 use controller_core::{
-    Command, ContainerSpec, Ids, ImageSource, Input, NodeDescription, NodeId, Resources, Role, ServiceSpec,
-    State, Task, TaskState, Timestamp,
+    Command, ContainerSpec, Ids, ImageSource, NodeDescription, NodeId, Resources, Role, ServiceSpec, State,
+    Task, TaskState, Timestamp,
 };
 use tokio::time::{sleep, timeout};
 
@@ -47,7 +47,7 @@ async fn rig() -> Result<Rig, Box<dyn Error>> {
         let capacity = Resources { memory_bytes: 8 << 30, ..Resources::default() };
         let description = NodeDescription { capacity, ..NodeDescription::default() };
         store.propose_checked(Command::RegisterNode { id: node, description, at }).await?;
-        leader.send(Input::Connected { node }).await;
+        leader.heard(node);
     }
     let container = ContainerSpec { image: "roadstead/hello".into(), ..ContainerSpec::default() };
     let spec = ServiceSpec { name: "web".into(), replicas: REPLICAS, container, ..ServiceSpec::default() };
@@ -110,7 +110,7 @@ async fn reports_that_come_together_are_merged() -> Outcome {
     for task in &tasks {
         for state in [TaskState::Accepted, TaskState::Preparing, TaskState::Running] {
             let node = task.node.ok_or("placed")?;
-            rig.leader.send(Input::Report { node, statuses: vec![status(task, state)] }).await;
+            rig.leader.report(node, vec![status(task, state)]);
         }
     }
     let running = |state: &State| state.tasks().all(|task| task.state == TaskState::Running);
@@ -127,14 +127,14 @@ async fn a_settled_cluster_proposes_nothing() -> Outcome {
     rig.until("20 placed tasks", |state| placed(state).len() == 20).await?;
     for task in placed(&rig.store.state()) {
         let node = task.node.ok_or("placed")?;
-        rig.leader.send(Input::Report { node, statuses: vec![status(&task, TaskState::Running)] }).await;
+        rig.leader.report(node, vec![status(&task, TaskState::Running)]);
     }
     rig.until("20 running tasks", |state| state.tasks().all(|task| task.state == TaskState::Running)).await?;
     sleep(Duration::from_millis(300)).await;
     let before = rig.store.status().applied;
     for _ in 0..10 {
         for node in rig.nodes {
-            rig.leader.send(Input::Heartbeat { node }).await;
+            rig.leader.heard(node);
         }
         sleep(Duration::from_millis(150)).await;
     }

@@ -5,6 +5,7 @@
 //! deadlines that have passed, so an idle cluster costs nothing and proposes nothing.
 
 mod lease;
+mod outage;
 mod pass;
 mod report;
 
@@ -29,6 +30,9 @@ pub const SEARCH: Duration = Duration::from_secs(60);
 /// Steps that are further apart than this, or go back this far, mean that the leader was stopped or its clock set:
 /// nobody could have been heard meanwhile.
 pub const GAP: Duration = Duration::from_secs(2);
+/// Of the time between two steps, at most this much counts against leases: a leader that is late has not read its
+/// sessions either.
+const MAX_STEP: Duration = Duration::from_millis(500);
 /// How long a proposal may take before it is made again. Making it twice does no harm.
 pub const TIMEOUT: Duration = Duration::from_secs(2);
 /// The most changes of one plan, which is one entry of the log.
@@ -96,9 +100,22 @@ impl Control {
 
     /// Takes one input in and says what is to be done about everything known by now.
     pub fn step(&mut self, state: &State, input: Input, now: Timestamp, ids: &mut Ids) -> Vec<Command> {
+        self.take(state, input, now);
+        if !self.leading {
+            return Vec::new();
+        }
+        let report = self.reports.flush(state, now);
+        let plan = self.pass.run(state, &mut self.leases, now, ids);
+        report.into_iter().chain(plan).collect()
+    }
+
+    /// Takes one input in, and leaves the decisions to the next [`Self::step`].
+    pub fn take(&mut self, state: &State, input: Input, now: Timestamp) {
         if self.leading && self.last.since(now).max(now.since(self.last)) > GAP {
             self.leases.begin(state, now);
             self.pass.restart_fences();
+        } else if now.since(self.last) > MAX_STEP {
+            self.leases.extend(now.since(self.last.plus(MAX_STEP)));
         }
         self.last = now;
         match input {
@@ -113,11 +130,5 @@ impl Control {
             Input::Report { node, statuses } if self.leading => self.reports.take(state, node, statuses),
             _ => {}
         }
-        if !self.leading {
-            return Vec::new();
-        }
-        let report = self.reports.flush(state, now);
-        let plan = self.pass.run(state, &mut self.leases, now, ids);
-        report.into_iter().chain(plan).collect()
     }
 }

@@ -137,7 +137,7 @@ fn awaited_text(state: &State, service: &Arc<Service>, task: &Task) -> String {
     } else if let Some(volume) = pinning.iter().find(|volume| volume.nodes.len() == 1) {
         format!("it stays there with {}", volume.title())
     } else if node.is_some_and(|node| node.is_awaited(state.up_since())) {
-        "it is rescheduled once the other nodes have been up for a minute".to_owned()
+        "many nodes fell silent together, so it may still run and is not rescheduled yet".to_owned()
     } else {
         "it stays there, since no other node can run it".to_owned()
     };

@@ -5,10 +5,13 @@
 //! its plain containers may join. It knows the services and tasks that are on one of the first two kinds, or that every
 //! node has to lead to. A node that serves routes knows the networks by which they lead to tasks as if it had a task there.
 //!
-//! What changed between two versions of the State is found from what was touched between them, so it costs no more than
-//! that, however large the cluster is.
+//! What changed between two versions of the State is found once for all nodes, from what was touched, and is sorted by
+//! network. A node's share then costs no more than what changed on its own networks, however large the cluster is.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use crate::{
     ids::{NetworkId, NodeId, ServiceId, TaskId},
@@ -109,26 +112,116 @@ impl FabricDiff {
 /// Everything that a node has to know.
 #[must_use]
 pub fn fabric(state: &State, node: &NodeId) -> FabricDiff {
-    let nothing = Sight::nothing(state);
-    let now = Sight::of(state, *node);
-    compare(
-        &nothing,
-        &now,
-        Touched { nodes: state.nodes().map(|node| node.id).collect(), ..Touched::default() },
-    )
+    let nodes = state.nodes().filter_map(|node| fabric_node(state, &node.id)).collect();
+    let nothing = Sight { state, places: BTreeSet::new() };
+    FabricChanges { nodes, ..FabricChanges::default() }.compare(&nothing, &Sight::of(state, *node))
 }
 
-/// What a node that knows its part of `old` has to learn to know its part of `new`, a later version.
-#[must_use]
-pub fn fabric_diff(old: &State, new: &State, node: &NodeId) -> FabricDiff {
-    let was = Sight::of(old, *node);
-    let is = Sight::of(new, *node);
-    let touched = Touched::since(old, new).unwrap_or_else(|| Touched::all(&was, &is));
-    compare(&was, &is, touched)
+/// What changed between two versions of the State, for all nodes.
+#[derive(Debug, Default)]
+pub struct FabricChanges {
+    nodes: Vec<FabricNode>,
+    removed_nodes: Vec<NodeId>,
+    services: BTreeMap<NetworkId, Vec<ServiceId>>,
+    /// `None`: it has ended.
+    tasks: BTreeMap<NetworkId, Vec<(TaskId, Option<FabricTask>)>>,
+}
+
+impl FabricChanges {
+    /// From `old` to `new`, a later version.
+    #[must_use]
+    pub fn between(old: &State, new: &State) -> Self {
+        let mut touched = Touched::since(old, new).unwrap_or_else(|| Touched::all([old, new]));
+        let mut changes = Self::default();
+        // A task that changes touches its node and its service, which are mostly what they were.
+        for id in touched.nodes.into_iter().filter(|id| !is_same(old.node(id), new.node(id))) {
+            sort(
+                fabric_node(old, &id).as_ref(),
+                fabric_node(new, &id),
+                id,
+                &mut changes.nodes,
+                &mut changes.removed_nodes,
+            );
+            if is_lost(old, &id) != is_lost(new, &id) {
+                touched
+                    .tasks
+                    .extend(old.tasks_on_node(&id).chain(new.tasks_on_node(&id)).map(|task| task.id));
+            }
+        }
+        for id in touched.services.into_iter().filter(|id| !is_same(old.service(id), new.service(id))) {
+            let versions = [old, new].map(|state| fabric_service(state, &id));
+            if versions[0] != versions[1] {
+                for place in versions.into_iter().flatten().flat_map(|(_, places)| places) {
+                    changes.services.entry(place).or_default().push(id);
+                }
+            }
+        }
+        // Whether these are in service depends on the other tasks of their services.
+        touched.tasks.extend(old.wanted_lost_tasks().chain(new.wanted_lost_tasks()).map(|task| task.id));
+        for id in touched.tasks {
+            let was = fabric_task(old, &id);
+            let is = fabric_task(new, &id);
+            let changed = is.as_ref().or(was.as_ref()).filter(|_| was != is);
+            for place in changed.into_iter().flat_map(FabricTask::places).collect::<BTreeSet<_>>() {
+                changes.tasks.entry(place).or_default().push((id, is.clone()));
+            }
+        }
+        changes
+    }
+
+    /// What a node that knows its part of `old` has to learn. The two States are those given to [`Self::between`].
+    #[must_use]
+    pub fn for_node(&self, old: &State, new: &State, node: &NodeId) -> FabricDiff {
+        self.compare(&Sight::of(old, *node), &Sight::of(new, *node))
+    }
+
+    fn compare(&self, was: &Sight<'_>, is: &Sight<'_>) -> FabricDiff {
+        let known = was.networks();
+        let needed = is.networks();
+        let mut diff = FabricDiff {
+            nodes: self.nodes.clone(),
+            removed_nodes: self.removed_nodes.clone(),
+            networks: needed.difference(&known).filter_map(|id| is.state.network(id).cloned()).collect(),
+            removed_networks: known.difference(&needed).copied().collect(),
+            ..FabricDiff::default()
+        };
+        let kept = || was.places.intersection(&is.places);
+        // All members of a network that the node leaves or joins are compared.
+        let moved = || {
+            let left = was.places.difference(&is.places).map(|place| (&was.state.index.members, *place));
+            left.chain(is.places.difference(&was.places).map(|place| (&is.state.index.members, *place)))
+        };
+        let services = kept().filter_map(|place| self.services.get(place)).flatten().copied();
+        for id in services
+            .chain(moved().flat_map(|(members, place)| members.services(place)))
+            .collect::<BTreeSet<_>>()
+        {
+            sort(
+                was.service(&id).as_ref(),
+                is.service(&id),
+                id,
+                &mut diff.services,
+                &mut diff.removed_services,
+            );
+        }
+        let changed = kept().filter_map(|place| self.tasks.get(place)).flatten();
+        let changed: BTreeMap<_, _> = changed.map(|(id, task)| (*id, task)).collect();
+        let others = moved().flat_map(|(members, place)| members.tasks(place));
+        for id in others.filter(|id| !changed.contains_key(id)).collect::<BTreeSet<_>>() {
+            sort(was.task(&id).as_ref(), is.task(&id), id, &mut diff.tasks, &mut diff.removed_tasks);
+        }
+        for (id, task) in changed {
+            match task {
+                Some(task) => diff.tasks.push(task.clone()),
+                None => diff.removed_tasks.push(id),
+            }
+        }
+        diff
+    }
 }
 
 /// What may be another thing now.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Touched {
     nodes: BTreeSet<NodeId>,
     services: BTreeSet<ServiceId>,
@@ -147,59 +240,17 @@ impl Touched {
         })
     }
 
-    fn all(was: &Sight<'_>, is: &Sight<'_>) -> Self {
-        let nodes = was.state.nodes().chain(is.state.nodes()).map(|node| node.id).collect();
-        let mut all = Self { nodes, ..Self::default() };
-        all.add(was, was.places.iter());
-        all.add(is, is.places.iter());
-        all
-    }
-
-    /// Everything that is on these networks.
-    fn add<'a>(&mut self, sight: &Sight<'_>, places: impl Iterator<Item = &'a NetworkId>) {
-        for place in places {
-            self.services.extend(sight.state.index.members.services(*place));
-            self.tasks.extend(sight.state.index.members.tasks(*place));
+    fn all(states: [&State; 2]) -> Self {
+        Self {
+            nodes: states.iter().flat_map(|state| state.nodes.keys()).copied().collect(),
+            services: states.iter().flat_map(|state| state.services.keys()).copied().collect(),
+            tasks: states.iter().flat_map(|state| state.index.endpoints.keys()).copied().collect(),
         }
     }
 }
 
-fn compare(was: &Sight<'_>, is: &Sight<'_>, mut touched: Touched) -> FabricDiff {
-    touched.add(was, was.places.difference(&is.places));
-    touched.add(is, is.places.difference(&was.places));
-    // A task that changes touches its node and its service, which are mostly what they were.
-    if was.places == is.places {
-        let same =
-            |id: &NodeId| is.state.node(id).zip(was.state.node(id)).is_some_and(|(a, b)| Arc::ptr_eq(a, b));
-        touched.nodes.retain(|id| !same(id));
-        let same = |id: &ServiceId| {
-            is.state.service(id).zip(was.state.service(id)).is_some_and(|(a, b)| Arc::ptr_eq(a, b))
-        };
-        touched.services.retain(|id| !same(id));
-    }
-    for id in &touched.nodes {
-        if was.has_lost(id) != is.has_lost(id) {
-            let tasks = was.state.tasks_on_node(id).chain(is.state.tasks_on_node(id));
-            touched.tasks.extend(tasks.map(|task| task.id));
-        }
-    }
-    // Whether these are in service depends on the other tasks of their services.
-    touched.tasks.extend(is.state.wanted_lost_tasks().map(|task| task.id));
-    let mut diff = FabricDiff::default();
-    for id in touched.nodes {
-        sort(was.node(&id).as_ref(), is.node(&id), id, &mut diff.nodes, &mut diff.removed_nodes);
-    }
-    let known = was.networks();
-    let needed = is.networks();
-    diff.networks = needed.difference(&known).filter_map(|id| is.state.network(id).cloned()).collect();
-    diff.removed_networks = known.difference(&needed).copied().collect();
-    for id in touched.services {
-        sort(was.service(&id).as_ref(), is.service(&id), id, &mut diff.services, &mut diff.removed_services);
-    }
-    for id in touched.tasks {
-        sort(was.task(&id).as_ref(), is.task(&id), id, &mut diff.tasks, &mut diff.removed_tasks);
-    }
-    diff
+fn is_same<T>(old: Option<&Arc<T>>, new: Option<&Arc<T>>) -> bool {
+    old.zip(new).is_some_and(|(old, new)| Arc::ptr_eq(old, new))
 }
 
 fn sort<K, T: PartialEq>(was: Option<&T>, is: Option<T>, id: K, update: &mut Vec<T>, remove: &mut Vec<K>) {
@@ -215,7 +266,6 @@ struct Sight<'a> {
     state: &'a State,
     /// Networks whose members it knows.
     places: BTreeSet<NetworkId>,
-    knows_nodes: bool,
 }
 
 impl<'a> Sight<'a> {
@@ -225,11 +275,7 @@ impl<'a> Sight<'a> {
             state.index.members.of_routers().chain(state.auth_networks()).filter(|_| state.is_router(&node));
         let places =
             state.index.members.of_node(node).chain(routed).chain(ingress).chain([EVERYWHERE]).collect();
-        Self { state, places, knows_nodes: true }
-    }
-
-    fn nothing(state: &'a State) -> Self {
-        Self { state, places: BTreeSet::new(), knows_nodes: false }
+        Self { state, places }
     }
 
     fn networks(&self) -> BTreeSet<NetworkId> {
@@ -240,44 +286,47 @@ impl<'a> Sight<'a> {
         networks
     }
 
-    fn node(&self, id: &NodeId) -> Option<FabricNode> {
-        self.state
-            .node(id)
-            .filter(|node| self.knows_nodes && node.number != 0)
-            .map(|node| FabricNode::of(node))
-    }
-
-    fn has_lost(&self, id: &NodeId) -> bool {
-        self.state.node(id).is_none_or(|node| node.status == NodeStatus::Down)
-    }
-
     fn service(&self, id: &ServiceId) -> Option<FabricService> {
-        let service = self.state.service(id)?;
-        let mut places = self.state.index.places(service);
+        let places = self.state.index.places(self.state.service(id)?);
         if places.is_disjoint(&self.places) {
             return None;
         }
-        places.remove(&EVERYWHERE);
-        let name = |network| FabricName::of(self.state, service, network);
-        Some(FabricService {
-            id: *id,
-            name: service.spec.name.clone(),
-            names: places.into_iter().map(name).collect(),
-            ports: mesh_ports(&service.spec.ports),
-        })
+        fabric_service(self.state, id).map(|(service, _)| service)
     }
 
     fn task(&self, id: &TaskId) -> Option<FabricTask> {
-        if let Some(container) = self.state.containers.get(id) {
-            return self.places.contains(&container.network).then(|| FabricTask::from(container.as_ref()));
+        if self.places.is_empty() {
+            return None;
         }
-        // Who still talks to one that was replaced because its node is silent would wait for ever; so it is as one that has ended.
-        let is_there = |task: &&Arc<Task>| !self.state.is_out_of_service(task);
-        let task = self.state.task(id).filter(|task| !task.held_addresses().is_empty()).filter(is_there)?;
-        let served = task.spec.has_mesh_ports().then_some(EVERYWHERE);
-        let mut places = task.addresses.iter().map(|held| held.network).chain(served);
-        places.any(|place| self.places.contains(&place)).then(|| FabricTask::of(task))?
+        fabric_task(self.state, id).filter(|task| task.places().any(|place| self.places.contains(&place)))
     }
+}
+
+fn is_lost(state: &State, id: &NodeId) -> bool {
+    state.node(id).is_none_or(|node| node.status == NodeStatus::Down)
+}
+
+fn fabric_node(state: &State, id: &NodeId) -> Option<FabricNode> {
+    state.node(id).filter(|node| node.number != 0).map(|node| FabricNode::of(node))
+}
+
+/// A service, and the networks whose nodes know it.
+fn fabric_service(state: &State, id: &ServiceId) -> Option<(FabricService, BTreeSet<NetworkId>)> {
+    let service = state.service(id)?;
+    let places = state.index.places(service);
+    let networks = places.iter().filter(|place| **place != EVERYWHERE);
+    let names = networks.map(|network| FabricName::of(state, service, *network)).collect();
+    let ports = mesh_ports(&service.spec.ports);
+    Some((FabricService { id: *id, name: service.spec.name.clone(), names, ports }, places))
+}
+
+fn fabric_task(state: &State, id: &TaskId) -> Option<FabricTask> {
+    if let Some(container) = state.containers.get(id) {
+        return Some(FabricTask::from(container.as_ref()));
+    }
+    // Who still talks to one that was replaced because its node is silent would wait for ever; so it is as one that has ended.
+    let is_there = |task: &&Arc<Task>| !task.held_addresses().is_empty() && !state.is_out_of_service(task);
+    FabricTask::of(state.task(id).filter(is_there)?)
 }
 
 fn mesh_ports(ports: &[PublishedPort]) -> Vec<PublishedPort> {
@@ -309,6 +358,11 @@ impl FabricName {
 }
 
 impl FabricTask {
+    /// The networks whose nodes know it. They stay the same all its life.
+    fn places(&self) -> impl Iterator<Item = NetworkId> {
+        self.addresses.iter().map(|held| held.network).chain((!self.ports.is_empty()).then_some(EVERYWHERE))
+    }
+
     fn of(task: &Task) -> Option<Self> {
         Some(Self {
             id: task.id,

@@ -28,6 +28,12 @@ pub struct ClusterImages {
     pub peers: Vec<ImagePeer>,
 }
 
+/// Whether [`cluster_images`] may differ between two versions of the State.
+#[must_use]
+pub fn may_differ(old: &State, new: &State) -> bool {
+    new.index.services_version.max(new.index.nodes_version) > old.version() || !old.stacks.ptr_eq(&new.stacks)
+}
+
 /// The distributed images of a cluster; without any, no nodes are named either.
 #[must_use]
 pub fn cluster_images(state: &State) -> ClusterImages {

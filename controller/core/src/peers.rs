@@ -18,6 +18,8 @@ const MAX_PEERS: usize = 32;
 pub(crate) const MAX_CLUSTER_PEERS: usize = 64;
 /// The registry in references to images that were distributed to the cluster.
 pub(crate) const CLUSTER: &str = "cluster.invalid";
+/// Tasks whose peers one message names again. Agents remember the others.
+const MAX_REPEATED: usize = 32;
 /// Tasks of one service that are looked at, history included.
 const LOOKED_AT: usize = 1024;
 
@@ -32,13 +34,18 @@ pub struct ImagePeer {
     pub has_image: bool,
 }
 
-/// The nodes for every service of which `set` has tasks that are still to be prepared. A service whose image no other
-/// node has or wants is left out.
+/// The nodes for the services of `new` tasks that are still to be prepared, and again for some such tasks of `set`. A service
+/// whose image no other node has or wants is left out.
 #[must_use]
-pub fn image_peers(state: &State, own: &NodeId, set: &AssignmentSet) -> BTreeMap<ServiceId, Vec<ImagePeer>> {
+pub fn image_peers(
+    state: &State,
+    own: &NodeId,
+    set: &AssignmentSet,
+    new: &[Assignment],
+) -> BTreeMap<ServiceId, Vec<ImagePeer>> {
     let fetches = |task: &&Assignment| task.desired <= Desired::Running && task.state < TaskState::Ready;
     let mut found = BTreeMap::new();
-    for task in set.tasks.values().filter(fetches) {
+    for task in set.tasks.values().filter(fetches).take(MAX_REPEATED).chain(new.iter().filter(fetches)) {
         found.entry(task.service).or_insert_with(|| of_service(state, task));
     }
     found.retain(|_, peers| peers.iter().any(|peer| peer.node != *own));

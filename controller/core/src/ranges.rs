@@ -12,6 +12,9 @@ use crate::{
 /// The prefix length of a network, unless the cluster has another.
 const SUBNET_SIZE: u8 = 20;
 
+/// The prefix length of `ingress`, and of the largest network that a stack gets.
+const LARGE_SUBNET_SIZE: u8 = 16;
+
 /// What ranges are cut from, and how long they are.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkPools {
@@ -55,6 +58,22 @@ impl NetworkPools {
         ipv4: bool,
         ipv6: bool,
     ) -> Result<(), Refusal> {
+        self.complete_for(state, spec, ipv4, ipv6, 0)
+    }
+
+    /// As [`Self::complete`], for a network that begins with this many tasks and services. Unless the cluster has a subnet
+    /// size, it gets room for twice as many: an update, or a node that is down, holds two addresses for a replica.
+    ///
+    /// # Errors
+    /// When the pool of a family has no such range left.
+    pub fn complete_for(
+        &self,
+        state: &State,
+        spec: &mut NetworkSpec,
+        ipv4: bool,
+        ipv6: bool,
+        members: u64,
+    ) -> Result<(), Refusal> {
         let (chosen, size) = self.shown(state);
         let is_exact = state.cluster().is_some_and(|cluster| cluster.swarm.networks.subnet_size > 0);
         // Of a pool such as Swarm's 10.0.0.0/8 the default ranges come first: the hosts' own networks are rarely there.
@@ -62,9 +81,11 @@ impl NetworkPools {
             |own: &&Subnet| chosen.iter().any(|pool| pool.prefix() < own.prefix() && pool.overlaps(own));
         let ipv4_pools: Vec<Subnet> = self.ipv4.iter().filter(is_inside).chain(&chosen).copied().collect();
         // Everything is on the first network; the others may be many.
+        let has_room = |length: &u8| 1 << (32 - length) > members.saturating_mul(2);
         let (length, share) = match spec.is_ingress() {
-            true => (16, 1),
-            false => (size, if is_exact { 0 } else { 4 }),
+            true => (LARGE_SUBNET_SIZE, 1),
+            false if is_exact => (size, 0),
+            false => ((LARGE_SUBNET_SIZE..=size).rfind(has_room).unwrap_or(LARGE_SUBNET_SIZE), 4),
         };
         for (wanted, pools, length) in [(ipv4, &ipv4_pools, length), (ipv6, &self.ipv6, 64)] {
             let is_family = |other: &Subnet| {
@@ -73,8 +94,11 @@ impl NetworkPools {
             if !wanted || spec.pools.iter().any(|pool| is_family(&pool.subnet)) {
                 continue;
             }
+            let taken: Vec<_> =
+                state.networks().flat_map(|network| &network.spec.pools).map(|pool| pool.subnet).collect();
             let parts = pools.iter().flat_map(|pool| pool.parts(length.max(pool.prefix() + share)));
-            let Some(free) = parts.into_iter().find(|part| state.range_conflict(part).is_none()) else {
+            let Some(free) = parts.into_iter().find(|part| !taken.iter().any(|range| range.overlaps(part)))
+            else {
                 return Err(Refusal::PoolsExhausted { pools: pools.clone() });
             };
             spec.pools.push(free.into());
@@ -123,6 +147,17 @@ mod tests {
         assert_eq!(state.check(), []);
         let services: Subnet = "10.96.0.0/12".parse().unwrap();
         assert!(!pools.ipv4.iter().any(|pool| pool.overlaps(&services)));
+    }
+
+    #[test]
+    fn a_network_with_many_members_gets_a_larger_range() {
+        let pools = NetworkPools::new(&[], &Ids::new(1).cluster());
+        let prefix = |members| {
+            let mut spec = NetworkSpec::default();
+            pools.complete_for(&State::new(), &mut spec, true, false, members).unwrap();
+            spec.pools[0].subnet.prefix()
+        };
+        assert_eq!([10, 2_000, 3_000, 6_000, 1_000_000].map(prefix), [20, 20, 19, 18, 16]);
     }
 
     #[test]

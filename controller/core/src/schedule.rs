@@ -11,7 +11,7 @@ mod filter;
 mod problem;
 mod turn;
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 pub(crate) use self::filter::unavailability;
 pub use self::{balance::misplaced, filter::Reason, turn::turns};
@@ -29,6 +29,9 @@ use crate::{
     time::Timestamp,
 };
 
+/// How many waiting tasks one pass searches for updates.
+const MAX_SEARCHED: usize = 20_000;
+
 /// What one scheduling pass decided.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Placements {
@@ -41,7 +44,7 @@ pub struct Placements {
 /// Looks at every waiting task, by service and slot, until `budget` changes are decided.
 #[must_use]
 pub fn plan(state: &State, budget: usize, now: Timestamp) -> Placements {
-    let mut waiting = state.unplaced_tasks().peekable();
+    let mut waiting = queue(state).peekable();
     if waiting.peek().is_none() {
         return Placements { changes: Vec::new(), complete: true };
     }
@@ -82,6 +85,17 @@ pub fn plan(state: &State, budget: usize, now: Timestamp) -> Placements {
         }
     }
     Placements { changes, complete: true }
+}
+
+/// The waiting tasks. Updates that found no room come first: they stop their old tasks to make some, and other services
+/// must not take it.
+fn queue(state: &State) -> impl Iterator<Item = &Arc<Task>> {
+    let refused = state.unplaced_tasks().take(MAX_SEARCHED).filter(|task| !task.message.is_empty());
+    let mut updating: BTreeSet<_> = refused.map(|task| task.service).collect();
+    updating.retain(|id| state.service(id).is_some_and(|service| service.update.state.is_active()));
+    let first = updating.clone().into_iter().flat_map(|id| state.tasks_of_service(&id));
+    let others = state.unplaced_tasks().filter(move |task| !updating.contains(&task.service));
+    first.filter(|task| task.is_unplaced()).chain(others)
 }
 
 /// The one node that a task of a service that is everywhere can go to.
@@ -141,7 +155,12 @@ pub fn candidates(state: &State, spec: &TaskSpec) -> Vec<NodeId> {
         let is_full = match first_reason(row, &need) {
             None => false,
             Some(
-                Reason::Processor { .. } | Reason::Memory { .. } | Reason::Generic { .. } | Reason::Port(_),
+                Reason::Processor { .. }
+                | Reason::Memory { .. }
+                | Reason::Generic { .. }
+                | Reason::Port(_)
+                | Reason::TaskLimit(_)
+                | Reason::BridgeFull,
             ) => true,
             Some(_) => return None,
         };

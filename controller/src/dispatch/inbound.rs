@@ -1,10 +1,12 @@
 //! From the agent: heartbeats, reports and usage. What does not parse ends the session
 //! of this agent and touches no other; what comes too fast waits in the agent.
+//! Nothing here waits for the leader loop or the log, so no heartbeat does.
 
 use std::time::Duration;
 
-use controller_core::{Command, Input, NodeDescription, NodeId, State, TaskStatus};
+use controller_core::{Command, NodeDescription, NodeId, State, TaskStatus};
 use proto::v1::{self, session_request::Message as Up};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until};
 use tonic::{Status, Streaming};
 
@@ -22,20 +24,28 @@ pub(super) async fn run(
     node: NodeId,
     requests: &mut Streaming<v1::SessionRequest>,
 ) -> Result<(), Status> {
+    let mut clock_write = JoinSet::new();
     while let Some(request) = requests.message().await? {
         let next = Instant::now() + PACE;
         match request.message {
             Some(Up::Heartbeat(v1::Heartbeat { clock_ms, challenge_ids })) => {
                 context.challenges.set(node, &challenge_ids);
-                context.leader.send(Input::Heartbeat { node }).await;
-                follow_clock(context, node, clock_ms).await;
+                context.leader.heard(node);
+                clock_write.try_join_next();
+                if clock_write.is_empty()
+                    && let Some(command) = clock_change(&context.store.state(), node, clock_ms)
+                {
+                    let store = context.store.clone();
+                    // If this fails, the next heartbeat tries again.
+                    clock_write.spawn(async move { store.propose_checked(command).await });
+                }
             }
             Some(Up::Report(report)) => {
                 let statuses = convert::statuses(report).map_err(ApiError::from)?;
                 let statuses = own(&context.store.state(), node, statuses);
-                if !statuses.is_empty() {
-                    context.leader.send(Input::Report { node, statuses }).await;
-                }
+                // A heartbeat may be behind many reports.
+                context.leader.heard(node);
+                context.leader.report(node, statuses);
             }
             Some(Up::Usage(sample)) => context.usage.receive(&context.store.state(), node, sample),
             Some(Up::Register(_)) => {
@@ -48,22 +58,13 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Notes that the clock of a node was set since it registered.
-async fn follow_clock(context: &Context, id: NodeId, clock_ms: u64) {
-    let state = context.store.state();
-    let now = clock();
-    let Some(known) = state.node(&id).filter(|_| clock_ms != 0).map(|node| &node.description) else { return };
-    let Some(minutes) = convert::clock_set(known.clock_ahead_minutes, clock_ms, now) else { return };
-    let description = NodeDescription { clock_ahead_minutes: minutes, ..known.clone() };
-    if state.behind(description.generation()).is_some() {
-        return;
-    }
-    // It is told again a moment later.
-    if let Err(error) =
-        context.store.propose_checked(Command::RegisterNode { id, description, at: now }).await
-    {
-        tracing::debug!(%error, "cannot record a node's clock offset yet");
-    }
+/// What to record if the clock of a node was set since it registered.
+fn clock_change(state: &State, id: NodeId, clock_ms: u64) -> Option<Command> {
+    let at = clock();
+    let known = &state.node(&id).filter(|_| clock_ms != 0)?.description;
+    let clock_ahead_minutes = convert::clock_set(known.clock_ahead_minutes, clock_ms, at)?;
+    let description = NodeDescription { clock_ahead_minutes, ..known.clone() };
+    state.behind(description.generation()).is_none().then_some(Command::RegisterNode { id, description, at })
 }
 
 /// A node may write the status of its own tasks only. What it says of others,

@@ -2,31 +2,35 @@
 //! is taken from what was sent last, so an agent that reads slowly gets fewer
 //! and larger messages and nothing piles up here.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use controller_core::assign::{self, AssignmentDiff, AssignmentSet};
-use controller_core::fabric::{fabric, fabric_diff};
+use controller_core::assign::{AssignmentDiff, AssignmentSet};
+use controller_core::fabric::fabric;
 use controller_core::peers::image_peers;
 use controller_core::{NodeId, State};
 use proto::v1::{self, session_response::Message as Down};
+use tokio::sync::Mutex;
 
+use super::round::Round;
 use super::routing::Told;
 use super::session::Sender;
 use super::{images, volumes};
 use crate::ca::{Ca, wanted_roots};
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::{convert, file_value, registry_login};
+use crate::{convert, file_value, pace, registry_login};
 
-/// Changes within this time become one message.
-const MERGE: Duration = Duration::from_millis(20);
+/// The shortest pause after a turn. Changes during it become one message.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+/// The longest one: other nodes are to hear within 100 ms that a task stops.
+const MAX_PAUSE: Duration = Duration::from_millis(80);
 
 /// Runs until the agent is gone (`Ok`) or may not be served any more.
 pub(super) async fn run(
     context: &Context,
     node: NodeId,
     serial: u64,
-    images: images::Latest,
+    round: &Mutex<Round>,
     sender: &Sender,
 ) -> Result<(), ApiError> {
     let mut changes = context.store.changes();
@@ -39,26 +43,36 @@ pub(super) async fn run(
         floating: v1::FloatingPlan::default(),
         managers: None,
         sent: None,
-        images: images::Told::new(images),
+        images: images::Told::default(),
         routing: Told::default(),
         volumes: volumes::Told::default(),
     };
     loop {
-        changes.borrow_and_update();
-        let state = context.store.state();
-        if state.node(&node).is_none() {
-            return Err(ApiError::Denied(format!("node {node} was removed from the cluster")));
-        }
         // Room first: what is sent is what holds when the agent can take it.
         let Ok(place) = sender.reserve().await else { return Ok(()) };
-        if let Some(message) = chain.next(context.store.state()) {
+        let mut turn = round.lock().await;
+        // Lets the other sessions queue for the lock, rather than for this thread.
+        tokio::task::yield_now().await;
+        let began = Instant::now();
+        changes.borrow_and_update();
+        let newest = context.store.state();
+        if newest.node(&node).is_none() {
+            return Err(ApiError::Denied(format!("node {node} was removed from the cluster")));
+        }
+        let version = newest.version();
+        turn.enter(chain.sent.as_ref().map(|(_, state)| state), newest);
+        if turn.state.version() < version {
+            changes.mark_changed();
+        }
+        if let Some(message) = chain.next(&mut turn) {
             place.send(Ok(v1::SessionResponse { message: Some(Down::Assignments(message)) }));
         }
+        drop(turn);
+        tokio::time::sleep(pace::pause(began.elapsed(), MIN_PAUSE, MAX_PAUSE)).await;
         tokio::select! {
             changed = changes.changed() => changed.map_err(|_| ApiError::ShuttingDown)?,
             () = sender.closed() => return Ok(()),
         }
-        tokio::time::sleep(MERGE).await;
     }
 }
 
@@ -81,10 +95,11 @@ struct Chain {
 }
 
 impl Chain {
-    /// The message that brings the agent to `state`; none when it is there.
-    fn next(&mut self, state: State) -> Option<v1::Assignments> {
+    /// The message that brings the agent to the round's State; none when it is there.
+    fn next(&mut self, round: &mut Round) -> Option<v1::Assignments> {
+        let state = round.state.clone();
         let floating = super::floating::next(&mut self.floating, &state, &self.node);
-        let images = self.images.next(&state, &self.node);
+        let images = self.images.next(&round.images, &self.node);
         let renew = self.renew(&state);
         let routing = self.routing.next(&self.ca, &state, &self.node);
         let volumes = self.volumes.next(&self.ca, &state, &self.node);
@@ -92,16 +107,15 @@ impl Chain {
         let has_other_managers = std::mem::replace(&mut self.managers, managers) != self.managers;
         let id = |count: u64| format!("{}.{count}", self.serial);
         let (set, diff, fabric, applies_to) = match self.sent.take() {
-            Some((sent, old)) => {
+            Some((mut set, old)) => {
                 let same = old.node_touched(&self.node) == state.node_touched(&self.node);
-                let set = if same { sent.clone() } else { assign::assignments(&state, &self.node) };
-                let diff = assign::diff(&sent, &set);
-                (set, diff, fabric_diff(&old, &state, &self.node), Some(id(self.count)))
+                let diff = if same { AssignmentDiff::default() } else { set.advance(&state, &self.node) };
+                let fabric = round.changes_since(&old).for_node(&old, &state, &self.node);
+                (set, diff, fabric, Some(id(self.count)))
             }
             None => {
-                let set = assign::assignments(&state, &self.node);
-                let update = set.tasks.values().cloned().collect();
-                let diff = AssignmentDiff { update, remove: Vec::new() };
+                let mut set = AssignmentSet::default();
+                let diff = set.advance(&state, &self.node);
                 (set, diff, fabric(&state, &self.node), None)
             }
         };
@@ -118,7 +132,7 @@ impl Chain {
             message.renew = renew;
             message.managers = self.managers.clone().filter(|_| has_other_managers);
             message.routing = routing;
-            message.peers = convert::peers(image_peers(&state, &self.node, &set));
+            message.peers = convert::peers(image_peers(&state, &self.node, &set, &diff.update));
             message.fabric = (message.complete || !fabric.is_empty()).then(|| convert::fabric(&fabric));
             if state.node(&self.node).is_some_and(|node| node.description.agent_generation < 6) {
                 drop_ports_with_address(&mut message);

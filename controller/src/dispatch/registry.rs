@@ -7,7 +7,7 @@ use controller_core::NodeId;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
-use super::images::Latest;
+use super::round::Round;
 
 #[derive(Debug)]
 struct Current {
@@ -26,7 +26,7 @@ struct Table {
 #[derive(Debug, Default)]
 pub(super) struct Sessions {
     table: Mutex<Table>,
-    images: Latest,
+    round: Arc<tokio::sync::Mutex<Round>>,
 }
 
 /// A session's place in the table; leaves it when dropped.
@@ -60,13 +60,14 @@ impl Registration {
         self.serial
     }
 
-    /// The distributed images, which all sessions share.
-    pub(super) fn images(&self) -> Latest {
-        self.sessions.images.clone()
+    /// What all sessions share to build their messages.
+    pub(super) fn round(&self) -> Arc<tokio::sync::Mutex<Round>> {
+        Arc::clone(&self.sessions.round)
     }
 
     /// Whether no newer session has taken over.
-    pub(super) fn is_current(&self) -> bool {
+    #[cfg(test)]
+    fn is_current(&self) -> bool {
         self.sessions.table().current.get(&self.node).is_some_and(|current| current.serial == self.serial)
     }
 

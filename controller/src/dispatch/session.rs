@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use controller_core::Cluster;
 use controller_core::control::{HEARTBEAT, LEASE};
-use controller_core::{Command, Input, NodeDescription, NodeId, State};
+use controller_core::{Command, NodeDescription, NodeId, State};
 use proto::v1::{self, session_request::Message as Up, session_response::Message as Down};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -95,17 +95,13 @@ async fn run(
     if sender.send(Ok(welcome)).await.is_err() {
         return Ok(());
     }
-    context.leader.send(Input::Connected { node }).await;
+    context.leader.heard(node);
     tracing::info!("a session began");
-    let end = tokio::select! {
+    tokio::select! {
         end = serve(context, node, &mut registration, &mut requests, sender) => end,
         // So that the agent says again what was left out.
         () = upgraded(context, generation), if is_cut => Ok(()),
-    };
-    if registration.is_current() {
-        context.leader.send(Input::Disconnected { node }).await;
     }
-    end
 }
 
 /// Both directions until one of them ends, or a reason to end comes from outside.
@@ -117,10 +113,10 @@ async fn serve(
     sender: &Sender,
 ) -> Result<(), Status> {
     let serial = registration.serial();
-    let images = registration.images();
+    let round = registration.round();
     tokio::select! {
         end = inbound::run(context, node, requests) => end,
-        end = outbound::run(context, node, serial, images, sender) => Ok(end?),
+        end = outbound::run(context, node, serial, &round, sender) => Ok(end?),
         () = registration.superseded() => Err(ApiError::Superseded.into()),
         () = stops_leading(context) => Err(ApiError::NotLeading.into()),
     }
@@ -130,6 +126,10 @@ async fn serve(
 /// proposed again: a restart of many agents must not flood the log.
 async fn admit(context: &Context, id: NodeId, description: NodeDescription) -> Result<String, ApiError> {
     let state = context.store.state();
+    if state.node(&id).is_some_and(|node| node.is_ready()) {
+        // Its agent sends no heartbeat before the welcome, which may have to wait for the log.
+        context.leader.heard(id);
+    }
     if state.node(&id).is_none_or(|node| !node.is_ready() || node.description != description) {
         // By a clock that was set back, the node would seem to have been up while the others went down.
         let command = Command::RegisterNode { id, description, at: clock().max(state.time()) };

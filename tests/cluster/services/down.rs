@@ -1,4 +1,4 @@
-//! A node whose host goes down in order, and comes back.
+//! Nodes that go down, one in order or many at once, and come back.
 
 use itest::host::Lan;
 use itest::{dev, programs, wait};
@@ -6,6 +6,37 @@ use itest::{dev, programs, wait};
 use super::{Cluster, hosts};
 use crate::SOON;
 use crate::net::hosts::text;
+
+#[test]
+fn nodes_that_are_cut_off_together_keep_their_tasks() {
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = hosts(&lan, 3);
+    let cluster = Cluster::start(&hosts, dir.path());
+    // Long enough that a busy machine pulls both cables at what counts as the same time.
+    cluster.run("cluster update --lost-after 15s");
+    cluster.run(&format!("service create --name web --replicas 3 {}", cluster.image()));
+    let ids = || cluster.tasks("web").iter().map(|task| text(task, "id")).collect::<Vec<_>>();
+    let before = ids();
+    let status = || programs::said(&cluster.attempt(&["status"]));
+
+    hosts[1..].iter().for_each(|host| lan.plug(host, false));
+    wait::until("the status names both nodes", SOON, || {
+        let said = status();
+        if said.matches("like many other nodes").count() == 2 { Ok(()) } else { Err(said) }
+    });
+    assert!(status().contains("many-nodes-down"), "{}", status());
+    let explained = cluster.run("service explain web");
+    assert_eq!(explained.matches("is not rescheduled yet").count(), 2, "{explained}");
+
+    hosts[1..].iter().for_each(|host| lan.plug(host, true));
+    wait::until("the outage is over", SOON, || {
+        let said = status();
+        if said.contains("-down") { Err(said) } else { Ok(()) }
+    });
+    assert_eq!(ids(), before);
+    cluster.end();
+}
 
 #[test]
 fn tasks_are_stopped_with_their_host_and_there_again_after_its_boot() {

@@ -43,6 +43,7 @@ pub(super) fn admit(
         status: NodeStatus::Unknown,
         status_message: "has not connected yet".into(),
         status_since: at,
+        is_in_outage: false,
         availability: Availability::default(),
         labels: BTreeMap::new(),
         description: NodeDescription::default(),
@@ -154,6 +155,12 @@ fn touch_services(state: &mut State, id: &NodeId) {
     }
 }
 
+/// Marks a ready node as down in an outage.
+pub(super) fn set_outage(state: &mut State, id: &NodeId, message: &str, at: Timestamp) -> Option<Event> {
+    let node = Node { is_in_outage: true, ..Node::clone(state.node(id).filter(|node| node.is_ready())?) };
+    Some(set_status(state, node, NodeStatus::Down, message.to_owned(), at))
+}
+
 /// Writes the node with its new status, and marks everything that has to look at its tasks again.
 pub(super) fn set_status(
     state: &mut State,
@@ -166,6 +173,7 @@ pub(super) fn set_status(
     node.status = status;
     node.status_message = message;
     node.status_since = at;
+    node.is_in_outage &= status == NodeStatus::Down;
     state.put_node(node);
     touch_services(state, &id);
     Event::NodeChanged { node: id, status }

@@ -6,7 +6,10 @@ use std::{
 };
 
 use crate::{
-    control::{HEARTBEAT, LEASE, SEARCH},
+    control::{
+        HEARTBEAT, LEASE, SEARCH,
+        outage::{self, Awaited},
+    },
     ids::NodeId,
     object::{Cluster, NodeStatus},
     state::State,
@@ -25,6 +28,9 @@ pub(super) struct Leases {
     few: usize,
     /// When any node was heard of.
     last: Timestamp,
+    awaited: Awaited,
+    /// The version of the nodes that was last followed.
+    followed: Option<u64>,
 }
 
 /// How long nodes of this cluster are waited for.
@@ -44,13 +50,13 @@ impl Leases {
     }
 
     /// While hardly any node is there, the leader was cut off, or all hosts are being started. Once half of them have
-    /// found it, something is wrong with the others.
+    /// found it, something is wrong with the others, unless they keep arriving.
     fn found(&mut self, state: &State, id: NodeId, now: Timestamp) {
         if !self.missing.remove(&id) || self.missing.len() > self.few {
             return;
         }
         let end = now.plus(lease(state) * 2 / 3);
-        for late in std::mem::take(&mut self.missing) {
+        for late in self.missing.clone() {
             self.set(late, end);
         }
     }
@@ -67,51 +73,53 @@ impl Leases {
         }
     }
 
-    /// A node that the State says is up, but that has no lease yet, registered a moment ago. If it is the first one after
-    /// all were down, the others are waited for.
-    pub(super) fn adopt(&mut self, state: &State, id: NodeId, now: Timestamp) {
-        if !state.node(&id).is_some_and(|node| node.is_ready()) {
-            return;
-        }
-        if !self.ends.contains_key(&id) {
-            self.set(id, now.plus(lease(state)));
-        }
-        let up_since = state.up_since();
-        for node in state.nodes().filter(|node| node.is_awaited(up_since)) {
-            if !self.ends.contains_key(&node.id) {
-                self.set(node.id, now.plus(SEARCH));
-            }
+    /// Adds time during which the leader could not listen.
+    pub(super) fn extend(&mut self, by: Duration) {
+        for (id, end) in self.ends.clone() {
+            self.set(id, end.plus(by));
         }
     }
 
-    /// Nodes that are to be given up: they are up in the State, or awaited, and their time is over. While nobody at all
-    /// is heard of, the fault may be on this side: then all are given up together, or none.
-    pub(super) fn ended(&mut self, state: &State, now: Timestamp) -> Vec<NodeId> {
-        let past: Vec<_> = self.order.range(..=(now, NodeId::MAX)).copied().collect();
-        if past.is_empty() {
-            return Vec::new();
+    /// Follows changes of the nodes. One that is up in the State, but has no lease yet, registered a moment ago.
+    pub(super) fn follow(&mut self, state: &State, now: Timestamp) {
+        if self.followed.replace(state.index.nodes_version) == Some(state.index.nodes_version) {
+            return;
         }
-        let up_since = state.up_since();
-        let mut ended = Vec::new();
-        let mut silent = 0;
-        for (end, id) in past {
-            match state.node(&id) {
-                Some(node) if node.is_ready() => {
-                    silent += 1;
-                    ended.push(id);
-                }
-                Some(node) if up_since.is_some() && node.is_awaited(up_since) => ended.push(id),
-                _ => {
-                    self.order.remove(&(end, id));
-                    self.ends.remove(&id);
-                }
+        self.missing.retain(|id| state.node(id).is_some_and(|node| node.is_ready()));
+        for node in state.nodes().filter(|node| node.is_ready()) {
+            if !self.ends.contains_key(&node.id) {
+                self.set(node.id, now.plus(lease(state)));
             }
         }
-        let is_silent = now.since(self.last) >= 2 * HEARTBEAT.min(lease(state) / 3);
-        if is_silent && silent < state.nodes().filter(|node| node.is_ready()).count() {
-            return Vec::new();
+        self.awaited.follow(state, now);
+    }
+
+    /// Nodes that are to be given up: they are up in the State, or awaited, and their time is over. While nobody at all
+    /// is heard of, the fault may be on this side: then all go down together, or none.
+    pub(super) fn ended(&mut self, state: &State, now: Timestamp) -> Vec<NodeId> {
+        let past: Vec<_> = self.order.range(..=(now, NodeId::MAX)).copied().collect();
+        let mut ended = Vec::new();
+        for (end, id) in past {
+            if state.node(&id).is_some_and(|node| node.is_ready()) {
+                ended.push(id);
+            } else {
+                self.order.remove(&(end, id));
+                self.ends.remove(&id);
+            }
+        }
+        if now.since(self.last) < 2 * HEARTBEAT.min(lease(state) / 3) {
+            let batch = self.awaited.next_batch(state, now);
+            ended.extend(batch.into_iter().filter(|id| !self.heard.contains(id)));
+        } else if ended.len() < state.nodes().filter(|node| node.is_ready()).count() {
+            ended.clear();
         }
         ended
+    }
+
+    /// Whether many nodes are silent. Heartbeats are not in step, so a lease that is about to end counts too.
+    pub(super) fn is_outage(&self, state: &State, now: Timestamp) -> bool {
+        let soon = now.plus(lease(state) / 3);
+        outage::is_outage(state, |id| self.ends.get(id).is_some_and(|end| *end <= soon), now)
     }
 
     /// Nodes that were heard of lately and are down in the State.

@@ -95,7 +95,8 @@ impl Pass {
         }
         let mut draft = Draft { state: state.clone(), changes: Vec::new(), at: now };
         draft.state.begin();
-        draft.take(node_health::plan(state, &ended, &heard));
+        let is_outage = !ended.is_empty() && leases.is_outage(state, now);
+        draft.take(node_health::plan(state, &ended, &heard, is_outage));
         for node in orphaned {
             if !draft.take(node_health::orphan(state, &node)) {
                 self.orphans_due.insert(node, now);
@@ -126,8 +127,8 @@ impl Pass {
     }
 
     fn note_touches(&mut self, state: &State, leases: &mut Leases, now: Timestamp) {
+        leases.follow(state, now);
         for node in state.nodes_touched_since(self.seen) {
-            leases.adopt(state, node, now);
             match node_health::orphans_due(state, &node) {
                 Some(due) => self.orphans_due.insert(node, due),
                 None => self.orphans_due.remove(&node),

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::{
     command::{Command, NodeReport, TaskStatus},
-    control::TIMEOUT,
+    control::{BUDGET, TIMEOUT},
     ids::{NodeId, TaskId},
     state::State,
     time::Timestamp,
@@ -44,7 +44,13 @@ impl Reports {
 
     /// The next batch, unless there is nothing to say or one is under way.
     pub(super) fn flush(&mut self, state: &State, now: Timestamp) -> Option<Command> {
-        self.proposed.retain(|_, (node, status)| is_news(state, *node, status));
+        while self
+            .proposed
+            .first_key_value()
+            .is_some_and(|(_, (node, status))| !is_news(state, *node, status))
+        {
+            self.proposed.pop_first();
+        }
         if !self.proposed.is_empty() {
             if now < self.again_at {
                 return None;
@@ -53,11 +59,13 @@ impl Reports {
                 self.waiting.entry(task).or_insert(status);
             }
         }
-        self.waiting.retain(|_, (node, status)| is_news(state, *node, status));
-        if self.waiting.is_empty() {
+        // A larger entry would hold up the log, and with it the leader's heartbeats to the other controllers.
+        let waiting = std::iter::from_fn(|| self.waiting.pop_first());
+        self.proposed =
+            waiting.filter(|(_, (node, status))| is_news(state, *node, status)).take(BUDGET).collect();
+        if self.proposed.is_empty() {
             return None;
         }
-        self.proposed = std::mem::take(&mut self.waiting);
         self.again_at = now.plus(TIMEOUT);
         let mut by_node: BTreeMap<NodeId, Vec<TaskStatus>> = BTreeMap::new();
         for (node, status) in self.proposed.values() {

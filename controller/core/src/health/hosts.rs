@@ -1,5 +1,7 @@
 //! Findings about nodes and controllers.
 
+use std::collections::BTreeSet;
+
 use super::{Report, critical_if, warning};
 use crate::{
     object::{
@@ -23,6 +25,7 @@ pub(super) fn check(report: &mut Report<'_>) {
             ..warning("no-leader", "cluster", "")
         });
     }
+    check_outage(report);
     for node in state.nodes() {
         match node.status {
             NodeStatus::Down => add_down(report, node),
@@ -43,6 +46,23 @@ pub(super) fn check(report: &mut Report<'_>) {
             ..warning("controller-down", "controller", &controller.name)
         });
     }
+}
+
+fn check_outage(report: &mut Report<'_>) {
+    let state = report.state;
+    let awaited = || state.nodes().filter(|node| node.is_in_outage);
+    let Some(since) = awaited().map(|node| node.status_since).min() else { return };
+    let names = text::list(awaited().map(|node| node.name.as_str()).collect::<BTreeSet<_>>());
+    report.add(Finding {
+        severity: Severity::Critical,
+        summary: format!(
+            "many nodes fell silent together: check the network and the controllers' load. Tasks may still run, and are \
+             rescheduled only slowly, after a minute: those of {names}"
+        ),
+        command: "ctl node ls".to_owned(),
+        since: Some(since),
+        ..warning("many-nodes-down", "cluster", "")
+    });
 }
 
 fn add_down(report: &mut Report<'_>, node: &Node) {

@@ -78,6 +78,9 @@ pub struct NodeDescription {
     pub max_tasks: u32,
 }
 
+/// The task limit of a node whose agent is too old to state one.
+const DEFAULT_MAX_TASKS: u32 = 2_000;
+
 /// A disk that has no room for another task.
 pub const DISK_FULL: u8 = 100;
 
@@ -100,6 +103,9 @@ pub struct Node {
     pub status_message: String,
     /// Since when it has this status.
     pub status_since: Timestamp,
+    /// It went down together with many others, and has not been given up yet.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub is_in_outage: bool,
     /// What people let it do.
     #[serde(default)]
     pub availability: Availability,
@@ -134,11 +140,21 @@ impl Node {
         self.status == NodeStatus::Ready
     }
 
-    /// Whether it went down when all others were down too, and may come back as they do. Its tasks are not replaced yet:
-    /// the first node to come back would get them all. `up_since` is [`crate::State::up_since`].
+    /// Whether it went down with many or all others, and may come back as they do. Its tasks are not replaced yet:
+    /// the few nodes that are up would get them all. `up_since` is [`crate::State::up_since`].
     #[must_use]
     pub fn is_awaited(&self, up_since: Option<Timestamp>) -> bool {
-        self.status == NodeStatus::Down && up_since.is_none_or(|up| up > self.status_since)
+        self.status == NodeStatus::Down
+            && up_since.is_none_or(|up| self.is_in_outage || up > self.status_since)
+    }
+
+    /// How many unfinished tasks it may have.
+    #[must_use]
+    pub fn max_tasks(&self) -> u32 {
+        match self.description.max_tasks {
+            0 => DEFAULT_MAX_TASKS,
+            stated => stated,
+        }
     }
 
     /// Whether tasks may be placed here.

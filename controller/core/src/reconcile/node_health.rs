@@ -10,13 +10,18 @@ use crate::{
 /// After this long down, what ran on a node counts as gone.
 pub const ORPHAN_AFTER: Duration = Duration::from_secs(24 * 3600);
 
-/// What follows from the leases: `ended` nodes have not been heard of in time, `heard` ones have.
+/// What follows from the leases: `ended` nodes have not been heard of in time, `heard` ones have. In an outage,
+/// nodes that go down keep their tasks.
 #[must_use]
-pub fn plan(state: &State, ended: &[NodeId], heard: &[NodeId]) -> Vec<Change> {
+pub fn plan(state: &State, ended: &[NodeId], heard: &[NodeId], is_outage: bool) -> Vec<Change> {
     let to = |node, status, message: &str| Change::Node { node, status, message: message.to_owned() };
     let mut changes = Vec::new();
     for id in ended {
         match state.node(id).map(|node| node.status) {
+            Some(NodeStatus::Ready) if is_outage => {
+                let message = format!("no heartbeat for {} s, like many other nodes", lease(state).as_secs());
+                changes.push(Change::Outage { node: *id, message });
+            }
             Some(NodeStatus::Ready) => {
                 let message = format!("no heartbeat for {} s", lease(state).as_secs());
                 changes.push(to(*id, NodeStatus::Down, &message));

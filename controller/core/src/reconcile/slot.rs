@@ -130,14 +130,8 @@ fn is_irreplaceable(state: &State, task: &Task) -> bool {
 /// Whether a task that was told to stop may still write data of this one on its node. That holds also while the node is
 /// down, and for a task of another service, such as this one under its old name.
 pub(super) fn awaits_writer(state: &State, task: &Task) -> bool {
-    let may_have_data =
-        !task.spec.options.mounts.is_empty() || state.stack_of(&task.spec.container).is_some();
-    let mut others = task.node.iter().filter(|_| may_have_data).flat_map(|node| state.tasks_on_node(node));
-    others.any(|other| {
-        other.holds_resources()
-            && !other.is_wanted()
-            && volume::overlap(state, &task.spec, task.slot, other).is_some()
-    })
+    let mut others = task.node.iter().flat_map(|node| state.stopping_writers(node));
+    others.any(|other| volume::overlap(state, &task.spec, task.slot, other).is_some())
 }
 
 /// Whether a node has a slot of a service that is everywhere. One that takes no more tasks, or is awaited, keeps those it has.

@@ -11,7 +11,7 @@ use std::{
 use crate::{
     ids::NodeId,
     schedule::{
-        filter::{first_reason, units},
+        filter::{first_reason, task_limit, units},
         problem::{Need, Problem, Row},
     },
     spec::{Strategy, constraint::Subject},
@@ -72,7 +72,7 @@ impl Branch {
                 let row = &problem.rows[ordinal];
                 let is_full = need.max_per_node != 0 && row.service_tasks >= need.max_per_node;
                 let fits = need.reserved.fits(row.free) && units(row, need).is_none();
-                if fits && need.ports.is_empty() && !is_full {
+                if fits && need.ports.is_empty() && !is_full && task_limit(row, need).is_none() {
                     nodes.push(Reverse(rank(row, need.strategy, ordinal)));
                 }
                 Some(node)

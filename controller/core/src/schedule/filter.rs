@@ -9,6 +9,9 @@ use crate::{
     spec::{Constraint, PublishedPort},
 };
 
+/// A node's bridge has 1,023 ports and 1,021 addresses. Some are left for containers that are no tasks.
+const MAX_BRIDGE_TASKS: u32 = 1_000;
+
 /// Why one node cannot take a task.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reason {
@@ -25,6 +28,10 @@ pub enum Reason {
     Drained,
     /// There is no room on its disk.
     DiskFull,
+    /// It has as many tasks as its agent allows.
+    TaskLimit(u32),
+    /// The task would be on the node's default bridge, which may have no port left.
+    BridgeFull,
     /// It has as many tasks of the service as may be on one node.
     Enough(u32),
     /// A constraint of the service excludes it.
@@ -67,6 +74,10 @@ impl fmt::Display for Reason {
             Self::Paused => f.write_str("is paused"),
             Self::Drained => f.write_str("is drained"),
             Self::DiskFull => f.write_str("has a full disk"),
+            Self::TaskLimit(limit) => write!(f, "has reached its limit of {limit} tasks (agent --max-tasks)"),
+            Self::BridgeFull => {
+                write!(f, "has {MAX_BRIDGE_TASKS} tasks, too many for a bridge (use an overlay network)")
+            }
             Self::Enough(most) => write!(f, "has {most} of its tasks already, the maximum per node"),
             Self::Constraint(constraint) => write!(f, "does not match {constraint}"),
             Self::Data(data) => write!(f, "lacks {data}"),
@@ -96,6 +107,13 @@ impl Reason {
             Self::Paused => ("is paused".to_owned(), "are paused".to_owned()),
             Self::Drained => ("is drained".to_owned(), "are drained".to_owned()),
             Self::DiskFull => ("has a full disk".to_owned(), "have a full disk".to_owned()),
+            Self::TaskLimit(limit) => {
+                (self.to_string(), format!("have reached their limit of {limit} tasks (agent --max-tasks)"))
+            }
+            Self::BridgeFull => (
+                self.to_string(),
+                format!("have {MAX_BRIDGE_TASKS} tasks, too many for a bridge (use an overlay network)"),
+            ),
             Self::Enough(most) => {
                 (format!("has {most} of its tasks already"), format!("have {most} of its tasks already"))
             }
@@ -140,6 +158,7 @@ fn unsuitability(row: &Row<'_>, need: &Need) -> Option<Reason> {
         .or_else(|| units(row, need))
         .or_else(|| port(row, need))
         .or_else(|| enough(row, need))
+        .or_else(|| task_limit(row, need))
 }
 
 /// Why a node takes no task at all.
@@ -188,6 +207,16 @@ pub(super) fn units(row: &Row<'_>, need: &Need) -> Option<Reason> {
 fn port(row: &Row<'_>, need: &Need) -> Option<Reason> {
     let taken = |port: &&PublishedPort| row.ports.iter().any(|held| held.overlaps(port));
     need.ports.iter().find(taken).copied().map(Reason::Port)
+}
+
+/// Which limit on the number of its tasks a node has reached.
+pub(super) fn task_limit(row: &Row<'_>, need: &Need) -> Option<Reason> {
+    let limit = row.node.max_tasks();
+    if row.tasks >= limit {
+        return Some(Reason::TaskLimit(limit));
+    }
+    let is_on_bridge = need.uses_default_network && row.node.addresses.is_empty();
+    (is_on_bridge && row.tasks >= MAX_BRIDGE_TASKS).then_some(Reason::BridgeFull)
 }
 
 fn enough(row: &Row<'_>, need: &Need) -> Option<Reason> {

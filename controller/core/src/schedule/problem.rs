@@ -52,7 +52,7 @@ impl<'a> Row<'a> {
             node,
             free: free.plus(freed),
             generic: state.free_generic(node, without.map(|task| task.id)),
-            tasks: usage.tasks,
+            tasks: usage.tasks.saturating_sub(without.is_some().into()),
             service_tasks: 0,
             like: 0,
             failures: 0,
@@ -189,6 +189,8 @@ pub(super) struct Need {
     pub(super) constraints: Vec<Constraint>,
     /// Ports of the node itself.
     pub(super) ports: Vec<PublishedPort>,
+    /// It names no network: it is on `ingress`, or on the node's bridge if `ingress` was removed.
+    pub(super) uses_default_network: bool,
     /// The most tasks of the service on one node; 0: as many as fit.
     pub(super) max_per_node: u32,
     /// What to spread over before nodes are compared.
@@ -207,6 +209,7 @@ impl Need {
             generic: spec.container.generic.clone(),
             constraints: spec.container.constraints().collect(),
             ports: spec.ports.iter().filter(|port| !port.is_mesh()).copied().collect(),
+            uses_default_network: spec.networks.is_empty() && spec.options.joins_networks(),
             max_per_node: placement.max_per_node,
             preferences: placement.preferences.iter().filter_map(|text| preference(text).ok()).collect(),
             strategy: placement.strategy,

@@ -17,7 +17,9 @@ pub(crate) use self::{
 };
 use crate::{
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId},
-    object::{AttachedContainer, INGRESS, Network, NetworkAddress, Node, NodeStatus, Service, Task},
+    object::{
+        AttachedContainer, INGRESS, Network, NetworkAddress, Node, NodeStatus, STACK_LABEL, Service, Task,
+    },
     resources::Resources,
     spec::{FileKind, PublishedPort},
     time::Timestamp,
@@ -43,6 +45,12 @@ pub(crate) struct Index {
     pub(crate) down: RedBlackTreeSetSync<NodeId>,
     /// The version of the last write to any node itself.
     pub(crate) nodes_version: u64,
+    /// The version of the last write to any service itself.
+    pub(crate) services_version: u64,
+    /// Services by the name in their stack label.
+    pub(crate) stack_services: RedBlackTreeSetSync<(String, ServiceId)>,
+    /// Tasks that were told to stop, and may still write to a mount.
+    pub(crate) stopping_writers: RedBlackTreeSetSync<(NodeId, TaskId)>,
     /// Service's name, slot, and the key of a volume that belongs to that slot.
     pub(crate) slot_volumes: RedBlackTreeSetSync<(String, u32, (String, String))>,
     /// Services that have a task on every node.
@@ -86,6 +94,12 @@ pub(crate) fn ports_held(service: &Service) -> impl Iterator<Item = PublishedPor
 /// The ports that only the task's own node serves.
 fn host_ports(task: &Task) -> impl Iterator<Item = PublishedPort> + '_ {
     task.spec.ports.iter().filter(|port| !port.is_mesh()).copied()
+}
+
+/// A task's key in [`Index::stopping_writers`], if it belongs there.
+fn stopping_writer(task: &Task) -> Option<(NodeId, TaskId)> {
+    let has_mounts = !task.spec.options.mounts.is_empty() || !task.slot_volumes.is_empty();
+    (has_mounts && task.holds_resources() && !task.is_wanted()).then_some((task.node?, task.id))
 }
 
 impl Index {
@@ -225,6 +239,10 @@ impl Index {
 
     pub(crate) fn service_added(&mut self, service: &Service, version: u64) {
         self.route(service, true, version);
+        self.services_version = version;
+        if let Some(stack) = service.spec.labels.get(STACK_LABEL) {
+            self.stack_services.insert_mut((stack.clone(), service.id));
+        }
         self.service_names.insert_mut(service.spec.name.clone(), service.id);
         for port in ports_held(service) {
             self.ports.insert_mut((port, service.id));
@@ -241,6 +259,10 @@ impl Index {
 
     pub(crate) fn service_removed(&mut self, service: &Service, version: u64) {
         self.route(service, false, version);
+        self.services_version = version;
+        if let Some(stack) = service.spec.labels.get(STACK_LABEL) {
+            self.stack_services.remove_mut(&(stack.clone(), service.id));
+        }
         self.service_names.remove_mut(&service.spec.name);
         for port in ports_held(service) {
             self.ports.remove_mut(&(port, service.id));
@@ -306,6 +328,12 @@ impl Index {
         }
         if self.routed.contains(&task.service) || self.auth_services.contains_key(&task.spec.service_name) {
             self.routing = version;
+        }
+        if let Some(key) = old.and_then(stopping_writer) {
+            self.stopping_writers.remove_mut(&key);
+        }
+        if let Some(key) = new.and_then(stopping_writer) {
+            self.stopping_writers.insert_mut(key);
         }
         self.hold(old, new, version);
         self.attach(old, new, version);

@@ -245,6 +245,20 @@ impl State {
         self.index.node_tasks.range(range).filter_map(|(_, task)| self.tasks.get(task))
     }
 
+    /// The tasks on a node that were told to stop, and may still write to a mount.
+    pub(crate) fn stopping_writers(&self, id: &NodeId) -> impl Iterator<Item = &Arc<Task>> + use<'_> {
+        let range = (*id, TaskId::MIN)..=(*id, TaskId::MAX);
+        self.index.stopping_writers.range(range).filter_map(|(_, task)| self.tasks.get(task))
+    }
+
+    /// The tasks whose service was removed.
+    pub(crate) fn tasks_of_removed_services(&self) -> impl Iterator<Item = &Arc<Task>> {
+        // A removed service stays among the touched ones for as long as it has tasks.
+        let count = self.index.services.size().saturating_sub(self.services.size());
+        let removed = self.services_touched_since(0).filter(|id| self.service(id).is_none());
+        removed.take(count).flat_map(|id| self.tasks_of_service(&id))
+    }
+
     /// Whether a task was placed on a node that is down or gone, so that nothing more is heard of it.
     #[must_use]
     pub fn is_lost(&self, task: &Task) -> bool {

@@ -3,7 +3,8 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use crate::{
-    object::{STACK_LABEL, Service, Stack, is_of_stack},
+    ids::ServiceId,
+    object::{STACK_LABEL, Service, Stack},
     spec::ContainerSpec,
     state::State,
 };
@@ -35,6 +36,7 @@ impl State {
 
     /// The services that carry the label of a stack.
     pub fn services_of_stack<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
-        self.services().filter(move |service| is_of_stack(&service.spec.labels, name))
+        let range = (name.to_owned(), ServiceId::MIN)..=(name.to_owned(), ServiceId::MAX);
+        self.index.stack_services.range(range).filter_map(|(_, id)| self.service(id))
     }
 }

@@ -28,6 +28,8 @@ impl State {
             ("node numbers", have.node_numbers == want.node_numbers),
             ("nodes that are down", have.down == want.down),
             ("volumes of slots", have.slot_volumes == want.slot_volumes),
+            ("services of stacks", have.stack_services == want.stack_services),
+            ("stopping writers", have.stopping_writers == want.stopping_writers),
             ("global services", have.global == want.global),
             ("services with routes", have.routed == want.routed),
             ("services for forward authentication", have.auth_services == want.auth_services),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use controller_core::{
     Desired, NodeId, RoutePorts, State, TaskId, TaskState, TaskStatus,
-    assign::{Assignment, AssignmentSet, assignments, diff},
+    assign::{Assignment, AssignmentSet, assignments},
 };
 
 /// What the agent does with tasks of an image.
@@ -57,7 +57,7 @@ impl Agent {
     /// Takes the difference to what the State wants of its node.
     pub(crate) fn receive(&mut self, state: &State, node: &NodeId) {
         let wanted = assignments(state, node);
-        let change = diff(&self.known, &wanted);
+        let change = self.known.clone().advance(state, node);
         for task in &change.remove {
             self.tasks.remove(task);
             self.stopping.remove(task);

@@ -8,10 +8,14 @@ use std::{
 use controller_core::{
     Command, EndpointMode, INGRESS, NetworkAddress, NetworkId, NetworkSpec, NodeId, PortMode, PublishedPort,
     ServiceId, ServiceNetwork, State, Subnet, TaskId, TaskState,
-    fabric::{FabricDiff, FabricNode, FabricService, FabricTask, fabric, fabric_diff},
+    fabric::{FabricChanges, FabricDiff, FabricNode, FabricService, FabricTask, fabric},
 };
 
 use crate::cluster::{Cluster, NODE, spec};
+
+fn fabric_diff(old: &State, new: &State, node: &NodeId) -> FabricDiff {
+    FabricChanges::between(old, new).for_node(old, new, node)
+}
 
 /// What an agent knows of the cluster's networks, from one message after the other.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use controller_core::{
-    Command, Desired, Input, NodeStatus, TaskState, Timestamp, UpdateState,
-    assign::{assignments, diff},
+    Command, Desired, Input, NodeStatus, TaskState, Timestamp, UpdateState, assign::assignments,
     reconcile::reaper,
 };
 
@@ -306,15 +305,15 @@ fn what_an_agent_said_itself_is_not_sent_back_to_it() {
     cluster.create(spec("web", 2, 0));
     cluster.input(Input::Tick);
     let node = cluster.node("n1").id;
-    let before = assignments(&cluster.state, &node);
+    let mut before = assignments(&cluster.state, &node);
     cluster.settle();
     let after = assignments(&cluster.state, &node);
     assert_ne!(before, after);
-    assert!(diff(&before, &after).is_empty());
+    assert!(before.advance(&cluster.state, &node).is_empty());
     cluster.update("web", |spec| spec.replicas = 1);
     cluster.settle();
-    let least = assignments(&cluster.state, &node);
-    assert_eq!((diff(&after, &least).update.len(), diff(&after, &least).remove.len()), (0, 1));
+    let change = before.advance(&cluster.state, &node);
+    assert_eq!((change.update.len(), change.remove.len()), (0, 1));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::cluster::{Cluster, NODE, spec};
 /// Names of the nodes that `node` is told of for `service`, those that have the image in capitals.
 fn told(cluster: &Cluster, node: &str, service: &str) -> Vec<String> {
     let id = cluster.state.node_by_name(node).unwrap().id;
-    let peers = image_peers(&cluster.state, &id, &assignments(&cluster.state, &id));
+    let peers = image_peers(&cluster.state, &id, &assignments(&cluster.state, &id), &[]);
     let name = |id: &NodeId| cluster.state.node(id).unwrap().name.clone();
     let word = |peer: &ImagePeer| match peer.has_image {
         true => name(&peer.node).to_uppercase(),

@@ -127,7 +127,7 @@ pub(super) async fn plan(
         }
     };
     for network in &wanted.networks {
-        self::network(&mut trial, network)?;
+        self::network(&mut trial, network, &wanted)?;
     }
     let mut differences = services(&mut trial, &state, &mut wanted)?;
     trial.warnings.extend(port_warning(&state, &name, &wanted));
@@ -198,11 +198,15 @@ fn earlier(state: &State, name: &str, number: u64) -> Result<StackRevision, Stat
 }
 
 /// Creates a network that is missing. One that exists cannot change while tasks are on it.
-fn network(trial: &mut Trial<'_>, wanted: &StackNetwork) -> Result<(), Status> {
+fn network(trial: &mut Trial<'_>, wanted: &StackNetwork, content: &StackContent) -> Result<(), Status> {
     let name = &wanted.spec.name;
     let Some(live) = trial.state.network_by_name(name) else {
         let mut spec = wanted.spec.clone();
-        let chosen = trial.context.pools.complete(&trial.state, &mut spec, wanted.ipv4, wanted.ipv6);
+        let services = content.services.iter().map(|service| &service.spec);
+        let attached = services.filter(|service| service.networks.iter().any(|asked| asked.network == *name));
+        let members = attached.map(|service| 1 + u64::from(service.replicas)).sum();
+        let chosen =
+            trial.context.pools.complete_for(&trial.state, &mut spec, wanted.ipv4, wanted.ipv6, members);
         chosen.map_err(ProposeError::Refused).map_err(about("network", name))?;
         let create = Command::CreateNetwork { id: trial.context.ids.network(), spec, at: trial.at };
         return trial.set_up(create).map_err(about("network", name));

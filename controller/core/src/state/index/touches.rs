@@ -62,6 +62,10 @@ impl<K: Ord + Copy> Touches<K> {
         self.at.get(key).copied()
     }
 
+    pub(crate) fn size(&self) -> usize {
+        self.at.size()
+    }
+
     pub(crate) fn keys(&self) -> impl Iterator<Item = &K> {
         self.at.keys()
     }
