@@ -38,8 +38,12 @@ pub(crate) struct Host {
     pub(crate) life: u32,
     /// Until then the agent is stopped, and what arrives waits.
     pub(crate) asleep_until: Time,
-    /// Until then the agent neither registers nor sends heartbeats.
+    /// Until then the agent neither registers nor sends heartbeats or reports.
     pub(crate) stuck_until: Time,
+    /// While it is overloaded: how many times longer work on a container takes.
+    pub(crate) slowness: Option<u64>,
+    /// While it is overloaded: when the work that is queued ends.
+    pub(crate) busy_until: Time,
     /// By task; they survive the agent.
     pub(crate) containers: BTreeMap<String, Container>,
     /// By name; they survive their containers.
@@ -132,6 +136,8 @@ impl Host {
             life: 0,
             asleep_until: 0,
             stuck_until: 0,
+            slowness: None,
+            busy_until: 0,
             containers: BTreeMap::new(),
             volumes: BTreeMap::new(),
             agent: None,

@@ -17,6 +17,7 @@ use crate::world::Broken;
 pub(crate) mod history;
 mod messages;
 pub(crate) mod one_off;
+mod overload;
 mod stack;
 
 /// How long after a break of all nodes nobody is to be replaced yet; the product waits for a minute.
@@ -47,6 +48,8 @@ pub(crate) struct Judge {
     dark: bool,
     /// When the first one was back after all were down.
     light_since: Option<Timestamp>,
+    /// The last plan that gave up an awaited node with tasks.
+    last_given_up: Option<overload::GivenUp>,
     pub(crate) stacks: stack::Stacks,
     pub(crate) one_offs: one_off::OneOffs,
     pub(crate) histories: history::Histories,
@@ -94,6 +97,7 @@ impl Judge {
             }
             if let Some(before) = self.states.last() {
                 history(before, state, command)?;
+                overload::check_task_limits(before, state)?;
                 command.map_or(Ok(()), |command| self.stacks.applied(before, state, command))?;
             }
             if let Some((before, command)) = self.states.last().zip(command) {

@@ -16,11 +16,13 @@
 //!
 //! `sim SEEDS [FIRST]` runs so many seeds and prints what came of them; a broken rule is told with its story.
 //! `sim story SEED` tells the story of one. `sim first SEEDS` ends with the first broken rule, in one line.
+//! `sim days SEEDS` plays a [`day`] of traffic for each seed.
 
 #![expect(clippy::print_stdout, reason = "what came of the runs is what it is for")]
 
 mod calm;
 mod campaign;
+mod day;
 mod disk;
 mod event;
 mod host;
@@ -47,6 +49,7 @@ fn main() -> ExitCode {
     let number = |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok());
     match words.first().map(String::as_str) {
         Some("story") => tell(number(1).unwrap_or(1)),
+        Some("days") => days(number(1).unwrap_or(10)),
         Some("first") => {
             let tally = campaign(1..1 + number(1).unwrap_or(1000), true);
             match tally.broken.first_key_value() {
@@ -59,6 +62,19 @@ fn main() -> ExitCode {
         }
         _ => many(number(0).unwrap_or(1000), number(1).unwrap_or(1)),
     }
+}
+
+fn days(count: u64) -> ExitCode {
+    for seed in 1..=count {
+        match day::play(seed) {
+            Ok(records) => records.iter().for_each(|record| println!("day {seed}, {record}")),
+            Err(broken) => {
+                println!("{seed}\t{broken}");
+                return ExitCode::FAILURE;
+            }
+        }
+    }
+    ExitCode::SUCCESS
 }
 
 fn tell(seed: u64) -> ExitCode {

@@ -30,6 +30,10 @@ pub(crate) enum Fault {
     PauseAgent(usize),
     /// An agent's session is stuck, while its other calls arrive.
     StuckSession(usize),
+    /// These hosts work on one container at a time, and so many times slower.
+    SlowAgents(Vec<usize>, u64),
+    /// The sessions of these hosts are stuck at once, while their containers run on.
+    Silence(Vec<usize>),
     /// Hosts lose their power.
     PowerCut(Vec<usize>),
     /// Everything is switched off, and on again so many days later.
@@ -77,11 +81,13 @@ pub(crate) struct Plan {
     pub(crate) spares: usize,
     pub(crate) hosts: usize,
     pub(crate) people: usize,
+    /// The task limit of each host.
+    pub(crate) max_tasks: u32,
     /// How many of their wishes are about stacks, not single services.
     pub(crate) stack_percent: u64,
     /// The agents know cluster volumes. Else they are of an older release, and no data moves.
     pub(crate) moves_data: bool,
-    /// From then on nothing goes wrong and nobody wants anything.
+    /// From then on no fault begins and nobody wants anything.
     pub(crate) calm_from: Time,
     /// Entries after which a controller writes a snapshot.
     pub(crate) snapshot_every: u64,
@@ -120,6 +126,8 @@ impl Fault {
             Self::HandOver => "leaders that hand over",
             Self::Stranded(_) => "controllers stranded",
             Self::StuckSession(_) => "sessions stuck",
+            Self::SlowAgents(..) => "slow agents",
+            Self::Silence(_) => "many hosts silent",
             Self::LoseData => "hosts with data lost",
         }
     }
@@ -141,6 +149,7 @@ impl Plan {
             people: 2 + rng.index(3),
             stack_percent: if moves_data { 90 } else { *rng.pick(&[25, 50, 90]) },
             moves_data,
+            max_tasks: 2_000,
             calm_from,
             snapshot_every: rng.between(10, 120),
             keep: rng.between(0, 30),
@@ -155,7 +164,25 @@ impl Plan {
         if moves_data {
             plan.lose_hosts(rng);
         }
+        // From a stream of its own, so that the other faults of a seed do not depend on it.
+        plan.overload(&mut Rng::new(rng.clone().next()));
         plan
+    }
+
+    /// Hosts are small or slow, or many fall silent, sometimes for longer than they are awaited.
+    fn overload(&mut self, rng: &mut Rng) {
+        if rng.percent(15) {
+            self.max_tasks = *rng.pick(&[2, 4, 8]);
+        }
+        let hosts: Vec<usize> = (rng.index(self.hosts / 2 + 1)..self.hosts).collect();
+        let from = rng.between(10 * SECOND, self.calm_from - SECOND);
+        let (fault, seconds) = match rng.between(0, 19) {
+            0..=3 => (Fault::SlowAgents(hosts, rng.between(2, 10)), 20),
+            4..=6 => (Fault::Silence(hosts), 15),
+            7 => (Fault::Silence(hosts), 90),
+            _ => return,
+        };
+        self.strikes.push(Strike { from, until: from + seconds * SECOND, fault });
     }
 
     /// Hosts are away for longer than a lease.

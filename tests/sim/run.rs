@@ -68,6 +68,7 @@ pub(crate) fn run(seed: u64, with_story: bool) -> Outcome {
 fn play(world: &mut World) -> Result<u64, Broken> {
     world.found()?;
     let calm_from = world.plan.calm_from;
+    let calm_from = world.plan.strikes.iter().map(|strike| strike.until).fold(calm_from, Ord::max);
     world.run(calm_from)?;
     world.tell(|| "--- calm".to_owned());
     let mut reasons: BTreeMap<String, u64> = BTreeMap::new();

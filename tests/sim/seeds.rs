@@ -27,9 +27,17 @@ fn two_hundred_clusters_keep_every_rule() {
         "failovers by hand",
         "leases that ended",
         "messages about alerts",
+        "slow agents",
+        "awaited nodes given up",
     ] {
         assert!(text(&output).contains(judged), "no {judged}:\n{}", text(&output));
     }
+}
+
+#[test]
+fn services_follow_a_day_of_traffic_without_flapping() {
+    let output = sim(&["days", "1"]);
+    assert!(output.status.success(), "{}", text(&output));
 }
 
 #[test]

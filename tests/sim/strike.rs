@@ -49,6 +49,14 @@ impl World {
                 let stuck = &mut self.hosts[host].stuck_until;
                 *stuck = until.max(*stuck);
             }
+            Fault::SlowAgents(hosts, factor) => {
+                hosts.into_iter().for_each(|host| self.hosts[host].slowness = Some(factor));
+            }
+            Fault::Silence(hosts) => {
+                for host in hosts {
+                    self.hosts[host].stuck_until = until.max(self.hosts[host].stuck_until);
+                }
+            }
             Fault::PowerCut(hosts) => hosts.into_iter().for_each(|host| self.power_off(host)),
             Fault::Holiday(days) => {
                 for member in 0..self.members.len() {
@@ -128,6 +136,9 @@ impl World {
             Fault::FullDisk(member) => self.members[member].disk.full = false,
             Fault::Clock(member, _) => self.members[member].clock = 0,
             Fault::PowerCut(hosts) => hosts.into_iter().for_each(|host| self.power_on(host)),
+            Fault::SlowAgents(hosts, _) => {
+                hosts.into_iter().for_each(|host| self.hosts[host].slowness = None);
+            }
             Fault::Holiday(_) => (0..self.plan.hosts).for_each(|host| self.power_on(host)),
             Fault::FullHost(host) => self.fill(host, false),
             // The removal may still be on its way into the log.
@@ -160,6 +171,7 @@ impl World {
             | Fault::StuckSession(_)
             | Fault::RemoveAbsent(_)
             | Fault::Liar(_)
+            | Fault::Silence(_)
             | Fault::LoseData
             | Fault::Join(..)
             | Fault::Leave(_)

@@ -52,7 +52,12 @@ impl World {
         self.lines.insert(line, Line::new(host, member, member_life, node));
         let disk_percent = if self.hosts[host].full { DISK_FULL } else { 0 };
         let agent_generation = if self.plan.moves_data { cluster_volume::GENERATION } else { 0 };
-        let description = NodeDescription { disk_percent, agent_generation, ..description(host) };
+        let description = NodeDescription {
+            disk_percent,
+            agent_generation,
+            max_tasks: self.plan.max_tasks,
+            ..description(host)
+        };
         self.send_up(line, Up::Register(Box::new(description)));
         self.queue.put(self.now + SECOND, Event::Beat { host, life, line });
     }
@@ -107,7 +112,10 @@ impl World {
         let Some(agent) = &mut machine.agent else { return };
         if !agent.reporting && agent.told && agent.line.is_some() && !agent.waiting.is_empty() {
             agent.reporting = true;
-            self.queue.put(self.now + 50 * MS, Event::Report { host, life: machine.life });
+            self.queue.put(
+                (self.now + 50 * MS).max(machine.stuck_until),
+                Event::Report { host, life: machine.life },
+            );
         }
     }
 

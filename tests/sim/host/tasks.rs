@@ -168,7 +168,14 @@ impl World {
             };
             entry.busy = Some(work);
             let until = entry.retry_at_ms.filter(|_| work == Work::Pause).map_or(0, |at| at * MS);
-            let at = (self.now + work.duration(&mut self.rng)).max(until);
+            let duration = work.duration(&mut self.rng);
+            let mut at = (self.now + duration).max(until);
+            if let Some(factor) =
+                machine.slowness.filter(|_| matches!(work, Work::Prepare | Work::Start | Work::Remove))
+            {
+                at = machine.busy_until.max(self.now) + duration * factor;
+                machine.busy_until = at;
+            }
             self.queue.put(at, Event::Worked { host, life, task: id.to_owned(), work });
             return;
         }

@@ -55,6 +55,9 @@ impl World {
         if process.applied == self.judge.entries() {
             commands.iter().try_for_each(|command| self.judge.decided(&process.state, command, now))?;
         }
+        for command in &commands {
+            self.judge.judge_overload(process, command, self.now)?;
+        }
         for command in commands {
             self.patience(member, &command)?;
             self.propose(member, &command, Purpose::Decision)?;
@@ -68,7 +71,10 @@ impl World {
             return Ok(());
         };
         for change in &plan.changes {
-            let Change::Node { node, status: NodeStatus::Down, .. } = change else { continue };
+            let (Change::Node { node, status: NodeStatus::Down, .. } | Change::Outage { node, .. }) = change
+            else {
+                continue;
+            };
             let heard = process.heard.get(node).copied().unwrap_or(0).max(process.leads_since);
             // A clock may be set forward by less than what is noticed.
             let least = u64::try_from((LEASE - GAP).as_micros()).unwrap_or(0);

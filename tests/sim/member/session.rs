@@ -1,7 +1,7 @@
 //! What the dispatcher of a controller does: one session per node, its assignments whole first, then what changed.
 
 use controller::convert;
-use controller_core::assign::{self, AssignmentDiff, AssignmentSet};
+use controller_core::assign::AssignmentSet;
 use controller_core::{Command, Input, NodeDescription, NodeId};
 use proto::v1::{Assignments, VolumeAssignments};
 
@@ -44,7 +44,7 @@ impl World {
                 if !statuses.is_empty() {
                     self.take_report(member, node, statuses);
                 }
-                Ok(())
+                self.control(member, Input::Heartbeat { node })
             }
         }
     }
@@ -113,14 +113,8 @@ impl World {
         let Some(process) = &mut self.members[member].process else { return };
         let Some(seat) = process.seats.get_mut(&node).filter(|seat| seat.welcome) else { return };
         let name = |count: u64| format!("{}.{count}", seat.line);
-        let set = assign::assignments(&process.state, &node);
-        let (diff, applies_to) = match &seat.sent {
-            Some(sent) => (assign::diff(sent, &set), Some(name(seat.count))),
-            None => {
-                let update = set.tasks.values().cloned().collect();
-                (AssignmentDiff { update, remove: Vec::new() }, None)
-            }
-        };
+        let applies_to = seat.sent.is_some().then(|| name(seat.count));
+        let diff = seat.sent.get_or_insert_default().advance(&process.state, &node);
         let line = seat.line;
         let volumes = convert::volume_assignments(&process.state, &node);
         let volumes = (std::mem::replace(&mut seat.volumes, volumes.clone()) != volumes).then_some(volumes);
@@ -130,7 +124,6 @@ impl World {
             ..convert::assignments(&diff, applies_to, name(seat.count + 1))
         });
         seat.count += u64::from(is_news);
-        seat.sent = Some(set);
         if let Some(message) = message {
             self.send_down(line, message);
         }
