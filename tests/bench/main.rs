@@ -4,11 +4,12 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer`, `raft`, `volumes`, `observe`.
+//! `lists`, `layer`, `raft`, `volumes`, `observe`, `fleet`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod build;
 mod docker;
+mod fleet;
 mod floor;
 mod group;
 mod idle;
@@ -53,10 +54,15 @@ fn main() {
     if is_wanted("volumes") {
         volumes::print(&dir.path().join("volumes"));
     }
+    if is_wanted("fleet") {
+        fleet::print(&dir.path().join("fleet"));
+    }
     if is_wanted("observe") {
         observe::print(&dir.path().join("observe"));
     }
-    if parts.is_empty() || parts.iter().any(|part| !["raft", "volumes", "observe"].contains(&part.as_str())) {
+    if parts.is_empty()
+        || parts.iter().any(|part| !["raft", "volumes", "observe", "fleet"].contains(&part.as_str()))
+    {
         beside_docker(dir.path(), is_wanted);
     }
 }
