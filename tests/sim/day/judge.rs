@@ -9,7 +9,7 @@ use super::{Day, STEP};
 use crate::world::Broken;
 
 /// How often a service may turn from growing to shrinking or back, apart from sleeping. The demand turns three times.
-const MAX_REVERSALS: u32 = 12;
+const MAX_REVERSALS: u32 = 24;
 /// Once at the start, and after each visit and release.
 const MAX_SLEEPS: u32 = 13;
 /// The default scale-down delay, in seconds.
