@@ -15,8 +15,8 @@ use rtnetlink::packet_route::{
 use rtnetlink::{LinkBridge, LinkMessageBuilder, LinkUnspec, RouteMessageBuilder};
 
 use super::error::NetworkError;
-use super::inside::skip_duplicate_detection;
 use super::link::{Links, request};
+use super::route_socket::skip_duplicate_detection;
 use super::sysctl;
 
 /// The routing table of the host's own addresses.

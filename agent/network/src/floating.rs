@@ -12,11 +12,7 @@ use rtnetlink::packet_route::{
     link::{LinkAttribute, LinkFlags},
 };
 
-use crate::{
-    NetworkError,
-    link::{Connection, request},
-    uplink,
-};
+use crate::{NetworkError, connection::Connection, link::request, uplink};
 
 mod announcement;
 pub mod election;

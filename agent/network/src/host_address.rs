@@ -8,10 +8,7 @@ use rtnetlink::packet_route::{
     link::{LinkAttribute, LinkMessage},
 };
 
-use crate::{
-    error::NetworkError,
-    link::{Connection, request},
-};
+use crate::{connection::Connection, error::NetworkError, link::request};
 
 /// One address of one interface.
 #[derive(Debug, Clone, PartialEq, Eq)]

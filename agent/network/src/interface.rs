@@ -60,7 +60,7 @@ impl Interface {
     }
 
     /// Whether it is on a network of the cluster, on which packets are routed.
-    pub(super) fn is_routed(&self) -> bool {
+    pub fn is_routed(&self) -> bool {
         self.host_end.as_ref().is_some_and(|name| name.starts_with(OVERLAY_PREFIX))
     }
 }

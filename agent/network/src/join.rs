@@ -77,7 +77,8 @@ impl Networks {
         if is_wired {
             return Ok(self.interfaces(container));
         }
-        let spared = if is_plain { BTreeSet::new() } else { spared() };
+        let is_overlay_only = entries.iter().all(|entry| entry.driver() == Driver::Overlay);
+        let spared = if is_plain || is_overlay_only { BTreeSet::new() } else { spared() };
         for (spec, entry) in wanted.iter().zip(&entries) {
             self.reserve_place(container, spec, entry, &spared).await?;
         }
@@ -86,7 +87,7 @@ impl Networks {
         for (interface, entry) in interfaces.iter().zip(&entries) {
             wires.push(self.wire_of(interface.clone(), entry).await?);
         }
-        host.wire(container, &wires).await?;
+        host.wire(container, wires).await?;
         Ok(interfaces)
     }
 
@@ -138,10 +139,13 @@ impl Networks {
         }
         let path = self.inner.host.netns_path(container);
         if surplus.iter().any(|held| held.interface.host_end.is_none()) && netns::is_namespace(&path) {
-            let (netns, _) = Netns::ensure(&path, false).await?;
-            for held in surplus.iter().filter(|held| held.interface.host_end.is_none()) {
-                netns.delete(&held.interface.name)?;
-            }
+            let unpaired = surplus.iter().filter(|held| held.interface.host_end.is_none());
+            let names: Vec<String> = unpaired.map(|held| held.interface.name.clone()).collect();
+            netns::on_thread(move || {
+                let (netns, _) = Netns::ensure(&path, false)?;
+                names.iter().try_for_each(|name| netns.delete(name))
+            })
+            .await?;
         }
         let links = surplus.iter().filter_map(|held| held.interface.host_end.clone()).collect();
         let leases = surplus.into_iter().flat_map(|held| held.leases).collect();

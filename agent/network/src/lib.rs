@@ -5,7 +5,8 @@
 //! | part | what it owns |
 //! |---|---|
 //! | `link` | the bridge and the host ends of the pairs (rtnetlink) |
-//! | `netns`, `inside` | namespaces, kept by the files `<run>/netns/<id>`, and the settings inside |
+//! | `connection`, `route_socket` | rtnetlink: requests with replies, and batches of changes |
+//! | `netns` | namespaces, kept by the files `<run>/netns/<id>`, and the settings inside |
 //! | `lease` | who has which address |
 //! | `home`, `name` | the bridge of the default network; what things are called |
 //! | `pool` | networks made before they are needed |
@@ -55,6 +56,7 @@ use self::{
 mod addresses;
 mod bridge;
 mod bridge_port;
+mod connection;
 mod disposal;
 pub mod dns;
 mod endpoint;
@@ -63,7 +65,6 @@ mod error;
 pub mod floating;
 mod home;
 pub mod host_address;
-mod inside;
 pub mod interface;
 mod join;
 pub mod known;
@@ -83,6 +84,7 @@ mod publisher;
 mod range;
 mod reaper;
 mod relay;
+mod route_socket;
 mod rules;
 pub mod spec;
 mod subnet;
@@ -261,7 +263,9 @@ impl Network {
         spawned(async move {
             let lock = network.lock(&id);
             let _busy = lock.lock().await;
-            network.inner.reaper.delete(network.plug(&id, rest)).await
+            let plug = network.plug(&id, rest);
+            // Nothing to delete is no reason to wait for the deletions of others.
+            if plug.is_gone() { Ok(()) } else { network.inner.reaper.delete(plug).await }
         })
         .await
     }
@@ -365,7 +369,7 @@ impl Network {
             medium: self.default_medium().await?,
             mtu: None,
         };
-        self.wire(id, &[wire]).await?;
+        self.wire(id, vec![wire]).await?;
         Ok(self.endpoint(id, address))
     }
 

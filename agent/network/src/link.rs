@@ -20,6 +20,7 @@ use rtnetlink::{
 };
 
 use super::{
+    connection::Connection,
     error::NetworkError,
     subnet::{Subnet, address_of_host_mac, container_mac, host_mac},
     uplink::Uplink,
@@ -50,46 +51,6 @@ pub(super) struct Pair<'a> {
     pub(super) group: Option<u32>,
 }
 
-/// An open connection to the kernel's link tables, and the task that drives it.
-#[derive(Debug)]
-pub(super) struct Connection {
-    pub(super) handle: Handle,
-    driver: tokio::task::JoinHandle<()>,
-}
-
-impl Connection {
-    /// Connects to the network namespace of the calling thread; needs a runtime to be entered.
-    pub(super) fn open() -> io::Result<Self> {
-        let (connection, handle, _) = rtnetlink::new_connection()?;
-        Ok(Self { handle, driver: tokio::spawn(connection) })
-    }
-
-    /// The link of this name, if there is one.
-    pub(super) async fn find(&self, name: &str) -> Result<Option<LinkMessage>, NetworkError> {
-        let get = self.handle.link().get().match_name(name.to_owned()).execute();
-        let mut get = std::pin::pin!(get);
-        match request(|| format!("look up interface '{name}'"), get.try_next()).await {
-            Err(NetworkError::Link { source, .. }) if is_gone(&source) => Ok(None),
-            other => other,
-        }
-    }
-
-    /// The index of the link of this name.
-    pub(super) async fn index(&self, name: &str) -> Result<u32, NetworkError> {
-        let link = self.find(name).await?;
-        link.map(|link| link.header.index).ok_or_else(|| NetworkError::Link {
-            action: format!("find interface '{name}'"),
-            source: io::ErrorKind::NotFound.into(),
-        })
-    }
-}
-
-impl Drop for Connection {
-    fn drop(&mut self) {
-        self.driver.abort();
-    }
-}
-
 /// Runs a request and names what it was for when it fails.
 pub(super) async fn request<T>(
     action: impl FnOnce() -> String,
@@ -113,7 +74,7 @@ fn gone_is_fine(result: Result<(), NetworkError>) -> Result<(), NetworkError> {
     }
 }
 
-fn is_gone(error: &io::Error) -> bool {
+pub(super) fn is_gone(error: &io::Error) -> bool {
     let code = error.raw_os_error();
     [rustix::io::Errno::NODEV, rustix::io::Errno::NOENT]
         .iter()
@@ -267,12 +228,11 @@ impl Links {
         netns: BorrowedFd<'_>,
     ) -> Result<(), NetworkError> {
         let Pair { name, mtu, .. } = *pair;
-        let mut peer =
-            LinkUnspec::new_with_name(pair.peer).address(pair.mac.to_vec()).setns_by_fd(netns.as_raw_fd());
-        let mut host = LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
-            .name(name)
-            .controller(pair.bridge)
-            .up();
+        let mut peer = LinkUnspec::new_with_name(pair.peer).address(pair.mac.to_vec());
+        if let Some(mtu) = mtu {
+            peer = peer.mtu(mtu);
+        }
+        let mut host = veth(name, peer, netns).controller(pair.bridge).up();
         if let Some(address) = pair.address {
             host = host.address(host_mac(address).to_vec());
         }
@@ -280,9 +240,9 @@ impl Links {
             host = host.link_group(group);
         }
         if let Some(mtu) = mtu {
-            (host, peer) = (host.mtu(mtu), peer.mtu(mtu));
+            host = host.mtu(mtu);
         }
-        let message = host.set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build()))).build();
+        let message = host.build();
         request(|| format!("create interface '{name}'"), self.handle().link().add(message).execute()).await
     }
 
@@ -319,6 +279,24 @@ impl Links {
         let delete = self.handle().link().del(index).execute();
         gone_is_fine(request(|| format!("delete bridge '{name}'"), delete).await)
     }
+}
+
+/// A veth pair whose `peer` is born in a container's namespace.
+pub(super) fn veth(
+    name: &str,
+    peer: LinkMessageBuilder<LinkUnspec>,
+    netns: BorrowedFd<'_>,
+) -> LinkMessageBuilder<LinkVeth> {
+    // Otherwise the kernel makes a queue for each processor, and takes all but one away again.
+    let peer = peer
+        .setns_by_fd(netns.as_raw_fd())
+        .append_extra_attribute(LinkAttribute::NumTxQueues(1))
+        .append_extra_attribute(LinkAttribute::NumRxQueues(1));
+    LinkMessageBuilder::<LinkVeth>::new_with_info_kind(InfoKind::Veth)
+        .name(name)
+        .append_extra_attribute(LinkAttribute::NumTxQueues(1))
+        .append_extra_attribute(LinkAttribute::NumRxQueues(1))
+        .set_info_data(InfoData::Veth(InfoVeth::Peer(peer.build())))
 }
 
 fn refuse_unless_bridge(name: &str, link: &LinkMessage) -> Result<(), NetworkError> {

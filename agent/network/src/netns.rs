@@ -1,14 +1,15 @@
 //! Network namespaces: made on a thread of their own, kept by a file, set up from inside.
 //!
 //! No helper process: a thread leaves the host's namespace by `unshare`, binds its own `/proc` entry to a file, opens
-//! a netlink socket (which stays in the namespace it was opened in) and ends. The thread never runs anything else.
+//! a netlink socket (which stays in the namespace it was opened in) and returns. All of this blocks, and belongs
+//! [`on_thread`].
 
 use std::{
     fs::{File, OpenOptions},
     io,
     net::IpAddr,
     os::{
-        fd::{AsFd, OwnedFd},
+        fd::{AsFd, BorrowedFd, OwnedFd},
         unix::fs::OpenOptionsExt,
     },
     path::{Path, PathBuf},
@@ -27,7 +28,7 @@ use rustix::{
 
 use super::{
     error::NetworkError,
-    inside::{Inside, address, up, way_out},
+    route_socket::{RouteSocket, address, up, way_out},
     sysctl,
 };
 
@@ -49,23 +50,27 @@ const TRUSTING: [(&str, &str); 2] = [("accept_dad", "0"), ("accept_ra", "0")];
 #[derive(Debug)]
 pub(super) struct Netns {
     file: File,
-    inside: Inside,
+    pub(super) inside: RouteSocket,
 }
 
 impl Netns {
     /// Enters the namespace kept by the file, or makes one there, whose new interfaces have IPv6 if `ipv6` says so. True
     /// when it was made.
-    pub(super) async fn ensure(path: &Path, ipv6: bool) -> Result<(Self, bool), NetworkError> {
-        let path = path.to_owned();
-        on_thread(move || match is_namespace(&path) {
-            true => Ok((enter(&path)?, false)),
-            false => Ok((make(&path, None, ipv6)?, true)),
-        })
-        .await
+    pub(super) fn ensure(path: &Path, ipv6: bool) -> Result<(Self, bool), NetworkError> {
+        match is_namespace(path) {
+            true => Ok((Self::of(open(path)?)?, false)),
+            false => Ok((and_return(|| make(path, None, ipv6))?, true)),
+        }
+    }
+
+    /// The namespace that this descriptor refers to.
+    pub(super) fn of(file: File) -> Result<Self, NetworkError> {
+        let inside = within(file.as_fd(), RouteSocket::open)?;
+        Ok(Self { file, inside })
     }
 
     /// The namespace's descriptor.
-    pub(super) fn descriptor(&self) -> std::os::fd::BorrowedFd<'_> {
+    pub(super) fn descriptor(&self) -> BorrowedFd<'_> {
         self.file.as_fd()
     }
 
@@ -91,13 +96,11 @@ impl Netns {
     }
 
     /// Turns IPv6 on or off for these interfaces.
-    pub(super) async fn set_ipv6(&self, interfaces: Vec<(String, bool)>) -> Result<(), NetworkError> {
-        let file = self.file.try_clone();
-        on_thread(move || {
-            let failed = |source| NetworkError::File { action: "enter", path: OWN_NAMESPACE.into(), source };
-            let file = file.map_err(failed)?;
-            move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network))
-                .map_err(|errno| failed(errno.into()))?;
+    pub(super) fn set_ipv6<'a>(
+        &self,
+        interfaces: impl IntoIterator<Item = (&'a str, bool)>,
+    ) -> Result<(), NetworkError> {
+        within(self.descriptor(), || {
             for (name, is_on) in interfaces {
                 let settings = TRUSTING.into_iter().chain([("disable_ipv6", if is_on { "0" } else { "1" })]);
                 for (setting, value) in settings {
@@ -106,7 +109,6 @@ impl Netns {
             }
             Ok(())
         })
-        .await
     }
 }
 
@@ -142,12 +144,24 @@ pub(super) fn is_namespace(path: &Path) -> bool {
     statfs(path).is_ok_and(|found| i128::from(found.f_type) == i128::from(NSFS_MAGIC))
 }
 
-fn enter(path: &Path) -> Result<Netns, NetworkError> {
-    let file = open(path)?;
-    move_into_link_name_space(file.as_fd(), Some(LinkNameSpaceType::Network)).map_err(|errno| {
-        NetworkError::File { action: "enter network namespace", path: path.to_owned(), source: errno.into() }
-    })?;
-    connect(path, file)
+fn enter(namespace: BorrowedFd<'_>) -> Result<(), NetworkError> {
+    move_into_link_name_space(namespace, Some(LinkNameSpaceType::Network)).map_err(|errno| {
+        NetworkError::Link { action: "enter a network namespace".into(), source: errno.into() }
+    })
+}
+
+fn within<T>(
+    namespace: BorrowedFd<'_>,
+    work: impl FnOnce() -> Result<T, NetworkError>,
+) -> Result<T, NetworkError> {
+    and_return(|| enter(namespace).and_then(|()| work()))
+}
+
+/// Runs work that moves this thread into another namespace, and moves it back.
+fn and_return<T>(work: impl FnOnce() -> Result<T, NetworkError>) -> Result<T, NetworkError> {
+    let before = open(OWN_NAMESPACE.as_ref())?;
+    let result = work();
+    enter(before.as_fd()).and(result)
 }
 
 /// Makes a namespace, or takes the one `given`, and binds it to the file.
@@ -156,8 +170,7 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
     // What a dead agent left half-made.
     remove(path)?;
     match given {
-        Some(given) => move_into_link_name_space(given.as_fd(), Some(LinkNameSpaceType::Network))
-            .map_err(|errno| failed("enter the network namespace of", errno.into()))?,
+        Some(given) => enter(given.as_fd())?,
         None => unshare(CloneFlags::CLONE_NEWNET)
             .map_err(|errno| failed("create the network namespace of", errno.into()))?,
     }
@@ -181,7 +194,7 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
         .map_err(|source| failed("create", source))?;
     let kept = mount_bind(OWN_NAMESPACE, path)
         .map_err(|errno| failed("bind a network namespace to", errno.into()))
-        .and_then(|()| connect(path, open(path)?));
+        .and_then(|()| Ok(Netns { file: open(path)?, inside: RouteSocket::open()? }));
     if kept.is_err() {
         // The first error says more than one of the clean-up would.
         let _ = remove(path);
@@ -193,23 +206,12 @@ fn open(path: &Path) -> Result<File, NetworkError> {
     File::open(path).map_err(|source| NetworkError::File { action: "open", path: path.to_owned(), source })
 }
 
-fn connect(path: &Path, file: File) -> Result<Netns, NetworkError> {
-    let inside = Inside::open().map_err(|source| NetworkError::File {
-        action: "open a netlink socket in",
-        path: path.to_owned(),
-        source,
-    })?;
-    Ok(Netns { file, inside })
-}
-
-/// Runs the work on a new thread, which may change namespaces as it likes, with the runtime entered.
+/// Runs the work on a new thread, which may change namespaces as it likes and wait for the kernel's link lock.
 pub(super) async fn on_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, NetworkError> + Send + 'static,
 ) -> Result<T, NetworkError> {
-    let runtime = tokio::runtime::Handle::current();
     let (sender, receiver) = tokio::sync::oneshot::channel();
     let run = move || {
-        let _entered = runtime.enter();
         // The receiver is gone only when the whole runtime is.
         let _ = sender.send(work());
     };

@@ -216,7 +216,7 @@ impl Filter {
             return Ok(());
         }
         match self.commit(&change, false) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            Err(error) if error.kind() == io::ErrorKind::NotFound || socket::was_lost(&error) => {
                 self.write_again()?;
                 self.commit(&change, false)?;
             }

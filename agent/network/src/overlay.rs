@@ -30,7 +30,12 @@ use self::{
     wanted::Entries,
     watcher::Watcher,
 };
-use super::{error::NetworkError, link::Connection, sysctl, tunnel};
+use super::{
+    connection::Connection,
+    error::NetworkError,
+    netns::{Netns, on_thread},
+    sysctl, tunnel,
+};
 
 mod device;
 mod entry;
@@ -130,9 +135,12 @@ impl Overlay {
         wanted: &OverlayPlug,
     ) -> Result<(), NetworkError> {
         let mtu = self.mtu().await;
-        let connection = Connection::open()
-            .map_err(|source| NetworkError::Link { action: "open a netlink socket".into(), source })?;
-        plug::plug(&connection, name, netns, wanted, mtu).await
+        let netns = netns
+            .try_clone_to_owned()
+            .map_err(|source| NetworkError::Link { action: "open a network namespace".into(), source })?;
+        let name = name.to_owned();
+        let wanted = wanted.clone();
+        on_thread(move || wanted.plug(&name, &Netns::of(netns.into())?, mtu)).await
     }
 
     /// The largest packet that reaches all nodes, in bytes.

@@ -218,13 +218,13 @@ mod tests {
     use nix::sched::{CloneFlags, unshare};
 
     use super::*;
-    use crate::inside::{Inside, up};
+    use crate::route_socket::{RouteSocket, up};
 
     /// In a network namespace of its own, where no other test or program has a port.
     fn on_an_empty_host(test: impl FnOnce() + Send + 'static) {
         let thread = std::thread::spawn(|| {
             unshare(CloneFlags::CLONE_NEWNET).unwrap();
-            Inside::open().unwrap().tell(vec![up("lo")]).unwrap();
+            RouteSocket::open().unwrap().tell(vec![up("lo")]).unwrap();
             test();
         });
         thread.join().unwrap();

@@ -32,6 +32,13 @@ pub(super) struct Plug {
     pub(super) leases: Vec<Lease>,
 }
 
+impl Plug {
+    /// Whether nothing of it is on the host.
+    pub(super) fn is_gone(&self) -> bool {
+        self.links.is_empty() && !self.netns.iter().chain(&self.notes).any(|file| file.exists())
+    }
+}
+
 struct Request {
     /// None asks only that everything before is done.
     plug: Option<Plug>,

@@ -3,11 +3,12 @@
 
 use std::net::{IpAddr, Ipv4Addr};
 
+use futures::executor::block_on;
 use ipnet::IpNet;
 
 use super::interface::{Interface, way_out};
 use super::link::Pair;
-use super::netns::Netns;
+use super::netns::{Netns, on_thread};
 use super::overlay::OverlayPlug;
 use super::subnet::container_mac;
 use super::{Network, NetworkError, host_end};
@@ -33,14 +34,20 @@ pub(super) enum Medium {
 
 impl Network {
     /// Makes what is missing of the namespace and of these interfaces, and brings them up. The caller holds the container's lock.
-    pub(super) async fn wire(&self, container: &str, wires: &[Wire]) -> Result<(), NetworkError> {
+    pub(super) async fn wire(&self, container: &str, wires: Vec<Wire>) -> Result<(), NetworkError> {
+        let network = self.clone();
+        let container = container.to_owned();
+        on_thread(move || block_on(network.wire_on_this_thread(&container, &wires))).await
+    }
+
+    async fn wire_on_this_thread(&self, container: &str, wires: &[Wire]) -> Result<(), NetworkError> {
         let interfaces: Vec<Interface> = wires.iter().map(|wire| wire.interface.clone()).collect();
         let has_ipv6 = interfaces.iter().any(|one| one.ipv6.is_some());
-        let (netns, is_new) = Netns::ensure(&self.netns_path(container), has_ipv6).await?;
+        let (netns, is_new) = Netns::ensure(&self.netns_path(container), has_ipv6)?;
         for wire in wires {
             self.make_interface(wire, &netns, is_new).await?;
         }
-        set_up(&netns, &interfaces).await
+        set_up(&netns, &interfaces)
     }
 
     /// The interface of a container that has this address on the default network, whose id is `network`, and asks for nothing.
@@ -96,7 +103,7 @@ impl Network {
                     .collect();
                 let wanted =
                     OverlayPlug { interface: interface.name.clone(), mac: interface.mac, addresses, mtu };
-                self.overlay().plug(name, netns.descriptor(), &wanted).await
+                wanted.plug(name, netns, self.overlay().mtu().await)
             }
             _ => Ok(()),
         }
@@ -104,9 +111,9 @@ impl Network {
 }
 
 /// Brings the interfaces up inside, with their addresses and the way out.
-async fn set_up(netns: &Netns, interfaces: &[Interface]) -> Result<(), NetworkError> {
+fn set_up(netns: &Netns, interfaces: &[Interface]) -> Result<(), NetworkError> {
     if interfaces.iter().any(|one| one.ipv6.is_some()) {
-        netns.set_ipv6(interfaces.iter().map(|one| (one.name.clone(), one.ipv6.is_some())).collect()).await?;
+        netns.set_ipv6(interfaces.iter().map(|one| (one.name.as_str(), one.ipv6.is_some())))?;
     }
     netns.set_up("lo", [])?;
     for interface in interfaces.iter().filter(|one| !one.is_routed()) {

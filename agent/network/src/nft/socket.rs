@@ -1,8 +1,9 @@
 //! A netlink socket to the kernel's packet filter: sends a transaction and waits for its answer.
 //!
-//! Synchronous on purpose: the kernel answers within the send, so there is nothing to wait for asynchronously.
+//! Synchronous on purpose: the kernel answers within the send, so there is nothing to wait for. An answer that
+//! is not there by then was dropped, which is the error `ENOBUFS`.
 
-use std::{io, os::fd::OwnedFd, time::Duration};
+use std::{io, os::fd::OwnedFd};
 
 use rustix::io::Errno;
 use rustix::net::{
@@ -18,8 +19,6 @@ const KIND_ERROR: u16 = 2;
 const KIND_DONE: u16 = 3;
 /// The kernel fills at most 32 KiB per read of a dump.
 const BUFFER: usize = 64 * 1024;
-/// Far beyond anything observed; an answer that is lost must not hang the agent.
-const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A socket bound to the network namespace of the thread that opened it.
 #[derive(Debug)]
@@ -40,7 +39,6 @@ impl Socket {
         let descriptor = socket_with(AddressFamily::NETLINK, kind, SocketFlags::CLOEXEC, Some(NETFILTER))?;
         bind(&descriptor, &SocketAddrNetlink::new(0, 0))?;
         let port = SocketAddrNetlink::try_from(getsockname(&descriptor)?)?.pid();
-        sockopt::set_socket_timeout(&descriptor, sockopt::Timeout::Recv, Some(TIMEOUT))?;
         Ok(Self { descriptor, sequence: 1, send_buffer: 64 * 1024, buffer: vec![0; BUFFER], sent: 0, port })
     }
 
@@ -49,7 +47,7 @@ impl Socket {
         Batch::new(sees, table, self.sequence)
     }
 
-    /// Applies the transaction; an error means that none of it was applied.
+    /// Applies the transaction; an error means that none of it was applied, unless its answer [`was_lost`].
     pub(super) fn commit(&mut self, batch: Batch) -> io::Result<()> {
         if batch.is_empty() {
             return Ok(());
@@ -64,7 +62,7 @@ impl Socket {
                 if message.kind != KIND_ERROR {
                     continue;
                 }
-                // Answers to an earlier transaction that timed out are not ours.
+                // Answers to an earlier transaction that failed are not ours.
                 let offset = message.sequence.wrapping_sub(first);
                 if offset > last.wrapping_sub(first) {
                     continue;
@@ -117,17 +115,26 @@ impl Socket {
 
     fn receive(&mut self) -> io::Result<usize> {
         loop {
-            match recv(&self.descriptor, self.buffer.as_mut_slice(), RecvFlags::TRUNC) {
+            match recv(&self.descriptor, self.buffer.as_mut_slice(), RecvFlags::TRUNC | RecvFlags::DONTWAIT) {
                 Ok((_, count)) if count > self.buffer.len() => {
                     return Err(io::Error::other("the kernel's answer is longer than the buffer"));
                 }
                 Ok((_, count)) => return Ok(count),
                 Err(Errno::INTR) => {}
-                Err(Errno::AGAIN) => return Err(io::ErrorKind::TimedOut.into()),
+                Err(Errno::AGAIN | Errno::NOBUFS) => {
+                    // The kernel drops every answer until the socket has been emptied.
+                    while recv(&self.descriptor, self.buffer.as_mut_slice(), RecvFlags::DONTWAIT).is_ok() {}
+                    return Err(Errno::NOBUFS.into());
+                }
                 Err(errno) => return Err(errno.into()),
             }
         }
     }
+}
+
+/// Whether the kernel's answer was dropped, so that nobody knows what it did.
+pub(super) fn was_lost(error: &io::Error) -> bool {
+    Errno::from_io_error(error) == Some(Errno::NOBUFS)
 }
 
 struct Message<'a> {

@@ -13,11 +13,7 @@ use rtnetlink::{
 };
 
 use super::entry::node_mac;
-use crate::{
-    error::NetworkError,
-    link::{Connection, request},
-    sysctl,
-};
+use crate::{connection::Connection, error::NetworkError, link::request, sysctl};
 
 /// The VXLAN device.
 pub(super) const TUNNEL: &str = "rsvx0";

@@ -15,12 +15,9 @@ use super::{
     message::{self, Interfaces},
     wanted::Entries,
 };
-use crate::{
-    error::NetworkError,
-    link::{Connection, request},
-};
+use crate::{connection::Connection, error::NetworkError, link::request};
 
-/// Requests under way; the socket has room for so many answers.
+/// Requests that are queued at a time.
 const AT_ONCE: usize = 64;
 
 /// The tables of the network namespace of the thread that opened the connection.

@@ -26,10 +26,10 @@ const ANSWER: usize = 8192;
 
 /// A socket in the namespace of the thread that opened it.
 #[derive(Debug)]
-pub(super) struct Inside(OwnedFd);
+pub(super) struct RouteSocket(OwnedFd);
 
 /// What is to be done, and what it is called when it fails.
-pub(super) struct Step(&'static str, RouteNetlinkMessage);
+pub(super) struct Step(pub(super) &'static str, pub(super) RouteNetlinkMessage);
 
 /// The interface is to be up.
 pub(super) fn up(name: &str) -> Step {
@@ -70,10 +70,12 @@ pub(super) fn way_out(gateway: IpAddr) -> Step {
     Step("set a container's default route", RouteNetlinkMessage::NewRoute(message))
 }
 
-impl Inside {
-    pub(super) fn open() -> io::Result<Self> {
+impl RouteSocket {
+    pub(super) fn open() -> Result<Self, NetworkError> {
         // Protocol 0 is that of links, addresses and routes.
-        Ok(Self(socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None)?))
+        socket_with(AddressFamily::NETLINK, SocketType::RAW, SocketFlags::CLOEXEC, None).map(Self).map_err(
+            |errno| NetworkError::Link { action: "open a netlink socket".into(), source: errno.into() },
+        )
     }
 
     /// The index of an interface.
@@ -94,6 +96,9 @@ impl Inside {
 
     /// Does these in order; what is so already is fine. After an error the others are done as far as they can be.
     pub(super) fn tell(&self, steps: Vec<Step>) -> Result<(), NetworkError> {
+        if steps.is_empty() {
+            return Ok(());
+        }
         let mut bytes = Vec::new();
         let mut actions = Vec::new();
         let count = steps.len();
