@@ -7,11 +7,11 @@ use std::os::fd::AsFd as _;
 use std::rc::Rc;
 
 use bytes::Bytes;
-use rustix::fs::{FileType, Timespec, fstat};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, Timespec, fstat, openat, statat};
 use tokio::sync::mpsc;
 
 use super::pack::{Change, Owners, PackError, Packer};
-use super::root::child;
+use super::root::{READ, child};
 use super::tree::Tree;
 use super::{FileKind, FilesError};
 
@@ -133,12 +133,23 @@ impl<'s> LayerWriter<'s> {
         let mut waiting = vec![(Rc::new(tree.mark(source, false)?), Vec::new(), Vec::new(), 0, true)];
         while let Some((parent, name, below, depth, may_collide)) = waiting.pop() {
             let failed = |fault| FilesError::system("read", &below, fault);
-            let marked =
-                if depth == 0 { parent } else { Rc::new(child(parent.as_fd(), &name).map_err(failed)?) };
-            let stat = fstat(&marked).map_err(failed)?;
+            // The first entry has no name: it is `parent` itself.
+            let stat = statat(&parent, &name[..], AtFlags::SYMLINK_NOFOLLOW | AtFlags::EMPTY_PATH)
+                .map_err(failed)?;
             let path = join(target, &below);
             let is_directory = FileType::from_raw_mode(stat.st_mode) == FileType::Directory;
             let exists = may_collide && self.check_place(&path, is_directory)?;
+            if depth > 0 && FileType::from_raw_mode(stat.st_mode).is_file() {
+                // Nothing writes to a tree, so the name still is that of a regular file.
+                self.packer.file(
+                    || openat(&parent, &name[..], READ | OFlags::NOFOLLOW, Mode::empty()),
+                    &stat,
+                    &path,
+                )?;
+                continue;
+            }
+            let marked =
+                if depth == 0 { parent } else { Rc::new(child(parent.as_fd(), &name).map_err(failed)?) };
             // Only what is in a directory is copied: its target is the one that was there, or a new one.
             if is_directory && below.is_empty() {
                 let (uid, gid) = self.packer.change.owner.unwrap_or_default();

@@ -9,7 +9,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
 use pax::{Entry, EntryType, Writer};
 use rustix::fs::{
-    Dir, FileType, Mode, OFlags, Stat, Timespec, fstat, getxattr, listxattr, major, minor, openat,
+    Dir, FileType, Mode, OFlags, Stat, Timespec, flistxattr, fstat, getxattr, listxattr, major, minor, openat,
 };
 use rustix::io::Errno;
 
@@ -199,26 +199,14 @@ impl<W: Write> Packer<W> {
     pub(crate) fn one(&mut self, fd: BorrowedFd<'_>, stat: &Stat, path: &[u8]) -> Result<(), PackError> {
         let kind = FileType::from_raw_mode(stat.st_mode);
         let failed = |fault| FilesError::system("read", path, fault);
-        let mut entry = Entry {
-            path,
-            mode: stat.st_mode,
-            uid: self.owners.id(stat.st_uid),
-            gid: self.owners.id(stat.st_gid),
-            mtime: Timespec {
-                tv_sec: stat.st_mtime,
-                tv_nsec: i64::try_from(stat.st_mtime_nsec).unwrap_or(0),
-            },
-            ..Entry::default()
-        };
-        self.change.apply(&mut entry);
-        let xattrs = if matches!(kind, FileType::RegularFile | FileType::Directory) {
-            xattrs(fd, self.owners).map_err(failed)?
-        } else {
-            Vec::new()
-        };
+        if kind == FileType::RegularFile {
+            return self.file(|| reopen(fd), stat, path);
+        }
+        let mut entry = self.entry(stat, path);
+        let xattrs =
+            if kind == FileType::Directory { xattrs(fd, self.owners).map_err(failed)? } else { Vec::new() };
         entry.xattrs = &xattrs;
         match kind {
-            FileType::RegularFile => return self.file(fd, stat, entry),
             FileType::Directory => {
                 let path = [path, b"/"].concat();
                 self.writer.entry(EntryType::Directory, &Entry { path: &path, ..entry }, io::empty())?;
@@ -240,11 +228,34 @@ impl<W: Write> Packer<W> {
         Ok(())
     }
 
-    fn file(&mut self, fd: BorrowedFd<'_>, stat: &Stat, mut entry: Entry<'_>) -> Result<(), PackError> {
+    fn entry<'a>(&self, stat: &Stat, path: &'a [u8]) -> Entry<'a> {
+        let mut entry = Entry {
+            path,
+            mode: stat.st_mode,
+            uid: self.owners.id(stat.st_uid),
+            gid: self.owners.id(stat.st_gid),
+            mtime: Timespec {
+                tv_sec: stat.st_mtime,
+                tv_nsec: i64::try_from(stat.st_mtime_nsec).unwrap_or(0),
+            },
+            ..Entry::default()
+        };
+        self.change.apply(&mut entry);
+        entry
+    }
+
+    /// Writes a regular file, which `open` opens for reading.
+    pub(crate) fn file(
+        &mut self,
+        open: impl FnOnce() -> rustix::io::Result<OwnedFd>,
+        stat: &Stat,
+        path: &[u8],
+    ) -> Result<(), PackError> {
+        let mut entry = self.entry(stat, path);
         if stat.st_nlink > 1 {
             let key = (stat.st_dev, stat.st_ino);
             if let Some(first) = self.links.get(&key) {
-                let entry = Entry { link: first, xattrs: &[], ..entry };
+                let entry = Entry { link: first, ..entry };
                 self.writer.entry(EntryType::Link, &entry, io::empty())?;
                 self.copied.entries += 1;
                 return Ok(());
@@ -254,10 +265,15 @@ impl<W: Write> Packer<W> {
                 self.links.insert(key, entry.path.to_vec());
             }
         }
-        let file = match reopen(fd) {
-            Ok(file) => File::from(file),
-            Err(fault) => return Err(FilesError::system("open", entry.path, fault).into()),
+        let file = File::from(open().map_err(|fault| FilesError::system("open", path, fault))?);
+        // Most files have none, which the descriptor tells faster than its name in /proc.
+        let xattrs = match flistxattr(&file, &mut [0_u8; 0]) {
+            Ok(0) => Vec::new(),
+            _ => {
+                xattrs(file.as_fd(), self.owners).map_err(|fault| FilesError::system("read", path, fault))?
+            }
         };
+        entry.xattrs = &xattrs;
         entry.size = u64::try_from(stat.st_size).unwrap_or(0);
         let is_whole = self.writer.file(&entry, &file, u64::try_from(stat.st_blocks).unwrap_or(0))?;
         if !is_whole {

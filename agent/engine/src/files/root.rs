@@ -8,6 +8,10 @@ use rustix::fs::{CWD, FileType, Mode, OFlags, ResolveFlags, Stat, fstat, fstatfs
 
 use super::{FileInfo, FileKind};
 
+/// How regular files are opened.
+pub(super) const READ: OFlags =
+    OFlags::RDONLY.union(OFlags::NONBLOCK).union(OFlags::NOCTTY).union(OFlags::CLOEXEC);
+
 /// The root directory of a container.
 #[derive(Debug)]
 pub(super) struct Root(OwnedFd);
@@ -43,8 +47,7 @@ pub(super) fn child(directory: BorrowedFd<'_>, name: &[u8]) -> rustix::io::Resul
 /// Opens for reading what a descriptor marks: that very file, whatever its name leads to by now. Only for what is
 /// known to be a regular file: opening a device or a fifo would reach whoever is behind it.
 pub(super) fn reopen(marked: BorrowedFd<'_>) -> rustix::io::Result<OwnedFd> {
-    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-    openat(CWD, place(marked), flags, Mode::empty())
+    openat(CWD, place(marked), READ, Mode::empty())
 }
 
 /// The name under which this process finds what a descriptor marks.

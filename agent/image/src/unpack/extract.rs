@@ -131,8 +131,15 @@ impl<'a> Extractor<'a> {
         let fd =
             self.create(entry, name, |parent, last| openat(parent, last, flags, Mode::from_raw_mode(0o600)))?;
         let failed = |fault| UnpackError::write("write", &entry.path, fault);
-        archive.copy_data(|place, piece| holes::write(fd.as_fd(), place, piece).map_err(failed))?;
-        if entry.size > 0 {
+        // How long the file is at least: zeros at its end may have become a hole.
+        let mut length = 0;
+        archive.copy_data(|place, piece| {
+            if piece.last().is_some_and(|byte| *byte != 0) {
+                length = place + piece.len() as u64;
+            }
+            holes::write(fd.as_fd(), place, piece).map_err(failed)
+        })?;
+        if entry.size > length {
             ftruncate(&fd, entry.size).map_err(failed)?;
         }
         metadata::apply(fd.as_fd(), entry)?;
