@@ -140,6 +140,9 @@ pub struct Config {
         value_parser = clap::value_parser!(u8).range(..=64)
     )]
     pub network_pool: u8,
+    /// Maximum number of tasks that the cluster may place on this node
+    #[arg(long, value_name = "NUMBER", default_value_t = 2000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub max_tasks: u32,
     /// How long to keep the logs of removed tasks; 0 keeps none
     #[arg(long, value_name = "DURATION", default_value = "7d", value_parser = container_spec::notation::duration)]
     pub task_logs_max_age: Duration,

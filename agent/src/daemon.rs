@@ -322,6 +322,7 @@ fn node(config: &Config, name: String, metrics_address: Option<SocketAddr>) -> N
         address: advertised(config),
         data_address: config.data_address,
         labels: config.labels(),
+        max_tasks: config.max_tasks,
         generic_resources: config.generic_resources(),
         data_dir: config.data_dir.clone(),
     }

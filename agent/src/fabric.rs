@@ -6,13 +6,12 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use agent_engine::Engine;
 use agent_engine::dns::Directory;
 use agent_engine::network::NetworkError;
 use agent_engine::network::tunnel::PrivateKey;
-use prost::Message;
 use tracing::{info, warn};
 
 use crate::config::Config;
@@ -21,14 +20,18 @@ use crate::publish::Publisher;
 
 mod draining;
 mod known;
+mod saved;
 
 use draining::Draining;
 use known::{Known, Touched};
+use saved::Record;
 
 /// Where it is kept, in the agent's data directory.
 const FILE: &str = "fabric";
 /// Where the key for encrypted networks is kept, in the directory of the node's identity.
 const KEY: &str = "tunnel.key";
+/// Between two attempts to configure the host after the kernel refused, or lost its answer.
+const RETRY: Duration = Duration::from_secs(5);
 
 /// Cheap to clone.
 #[derive(Debug, Clone)]
@@ -60,6 +63,9 @@ struct State {
     port: u32,
     /// Something was refused: the next message makes the host as everything says, not only as it says.
     is_behind: bool,
+    is_retry_due: bool,
+    /// Bytes of changes that may be appended to the file before it is written anew.
+    file_room: usize,
 }
 
 impl Fabric {
@@ -71,9 +77,10 @@ impl Fabric {
         let key = config.data_dir.join("identity").join(KEY);
         let inner = Inner { engine, port, names, publisher, file, key, state: tokio::sync::Mutex::default() };
         let fabric = Self { inner: Arc::new(inner) };
-        if let Some(Record { node_id, fabric: Some(message), port }) = fabric.read().await {
+        if let Some((Record { node_id, port, .. }, known)) = Record::read(&fabric.inner.file).await {
             let mut state = fabric.inner.state.lock().await;
-            (state.own, state.known) = (node_id, Known::new(message));
+            state.own = node_id;
+            state.known = known;
             state.port = port;
             fabric.inner.renew(&mut state).await;
         }
@@ -93,7 +100,7 @@ impl Fabric {
             state.draining = Draining::default();
             let before = std::mem::replace(&mut state.known, Known::new(message));
             self.inner.forget(&before, &state.known);
-            self.inner.save(&state).await;
+            self.inner.save(&mut state).await;
             self.inner.renew(&mut state).await;
             return;
         }
@@ -136,12 +143,6 @@ impl Fabric {
     pub fn tunnel_key(&self) -> Vec<u8> {
         self.inner.key().map(|key| key.public().0.to_vec()).unwrap_or_default()
     }
-
-    async fn read(&self) -> Option<Record> {
-        let bytes = tokio::fs::read(&self.inner.file).await.ok()?;
-        // What cannot be read is told again by the controller.
-        Record::decode(bytes.as_slice()).ok()
-    }
 }
 
 impl Inner {
@@ -153,16 +154,19 @@ impl Inner {
     }
 
     /// Takes in what changes.
-    async fn apply(&self, state: &mut State, message: proto::v1::Fabric) {
+    async fn apply(self: &Arc<Self>, state: &mut State, message: proto::v1::Fabric) {
+        let room = saved::append(&self.file, &message, state.file_room).await;
         let mut touched = state.known.apply(message);
-        self.save(state).await;
+        match room {
+            Some(room) => state.file_room = room,
+            None => self.save(state).await,
+        }
         let names = std::mem::take(&mut touched.names);
         let removed = std::mem::take(&mut touched.removed_networks);
         if touched.nodes || state.is_behind {
             self.renew(state).await;
         } else if let Err(error) = self.change(&state.known, touched).await {
-            warn!(error = describe(&error), "cannot configure the cluster's networks");
-            state.is_behind = true;
+            self.retry_later(state, &error);
         }
         for ((network, service), names) in names {
             self.names.set_names(&network, &service, names);
@@ -172,7 +176,7 @@ impl Inner {
         }
     }
 
-    async fn remove_drained(&self) {
+    async fn remove_drained(self: &Arc<Self>) {
         let state = &mut *self.state.lock().await;
         let mut message = proto::v1::Fabric::default();
         state.draining.rewrite(&state.known, &mut message, Instant::now());
@@ -182,12 +186,31 @@ impl Inner {
     }
 
     /// Makes the host as everything says that is known.
-    async fn renew(&self, state: &mut State) {
-        let made = self.make(state).await;
-        state.is_behind = made.is_err();
-        if let Err(error) = made {
-            warn!(error = describe(&error), "cannot configure the cluster's networks");
+    async fn renew(self: &Arc<Self>, state: &mut State) {
+        match self.make(state).await {
+            Ok(()) => state.is_behind = false,
+            Err(error) => self.retry_later(state, &error),
         }
+    }
+
+    /// On an idle cluster no next message comes.
+    fn retry_later(self: &Arc<Self>, state: &mut State, error: &NetworkError) {
+        if !std::mem::replace(&mut state.is_behind, true) {
+            warn!(error = describe(error), "cannot configure the cluster's networks; retrying");
+        }
+        if std::mem::replace(&mut state.is_retry_due, true) {
+            return;
+        }
+        let inner = Arc::downgrade(self);
+        tokio::spawn(async move {
+            tokio::time::sleep(RETRY).await;
+            let Some(inner) = inner.upgrade() else { return };
+            let mut state = inner.state.lock().await;
+            state.is_retry_due = false;
+            if state.is_behind {
+                inner.renew(&mut state).await;
+            }
+        });
     }
 
     async fn make(&self, state: &State) -> Result<(), NetworkError> {
@@ -261,27 +284,12 @@ impl Inner {
     }
 
     /// Before the host is changed: what is kept is never older than what is there.
-    async fn save(&self, state: &State) {
-        let record =
-            Record { node_id: state.own.clone(), fabric: Some(state.known.to_message()), port: state.port };
-        let new = self.file.with_extension("new");
-        let written = async {
-            tokio::fs::write(&new, record.encode_to_vec()).await?;
-            tokio::fs::rename(&new, &self.file).await
-        };
-        if let Err(error) = written.await {
+    async fn save(&self, state: &mut State) {
+        let fabric = Some(state.known.to_message());
+        let record = Record { node_id: state.own.clone(), fabric, port: state.port, changes: Vec::new() };
+        state.file_room = 0;
+        if let Err(error) = record.write(&self.file).await.map(|size| state.file_room = size) {
             warn!(%error, file = %self.file.display(), "cannot save the cluster's DNS names; after a restart they are unknown until a controller is reachable");
         }
     }
-}
-
-/// What is kept in the file.
-#[derive(Clone, PartialEq, prost::Message)]
-struct Record {
-    #[prost(string, tag = "1")]
-    node_id: String,
-    #[prost(message, optional, tag = "2")]
-    fabric: Option<proto::v1::Fabric>,
-    #[prost(uint32, tag = "3")]
-    port: u32,
 }

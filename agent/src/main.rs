@@ -50,6 +50,7 @@ fn main() -> ExitCode {
         return agent_engine::trial_main();
     }
     if std::env::args_os().nth(1).is_some_and(|argument| argument == "router") {
+        agent_engine::oom::protect_agent();
         return agent::router::main();
     }
     let arguments: Vec<_> = std::env::args_os().collect();
@@ -59,6 +60,7 @@ fn main() -> ExitCode {
     let matches = Config::command().long_version(version::with_commit!()).get_matches();
     let config = Config::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     agent_engine::share_arenas();
+    agent_engine::oom::protect_agent();
     match run(config) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -50,8 +50,7 @@ impl Membership {
             tokio::select! {
                 request = requests.recv() => match request {
                     Some(request) => {
-                        members.insert(request.container.clone());
-                        self.answer(request).await;
+                        self.answer(request, &mut members).await;
                     }
                     None => return,
                 },
@@ -74,12 +73,13 @@ impl Membership {
         }
     }
 
-    async fn answer(&self, request: AddressRequest) {
+    async fn answer(&self, request: AddressRequest, members: &mut BTreeSet<String>) {
         let AddressRequest { container, network, addresses, aliases, answer } = request;
         let found = self.engine.inspect(&container).ok();
         let addresses = match found {
             Some(Container { config, .. }) if config.task.is_some() => Ok(addresses),
             found => {
+                members.insert(container.clone());
                 let names = found.into_iter().map(|found| found.name).chain(aliases).collect();
                 let addresses = addresses.iter().map(ToString::to_string).collect();
                 self.join(JoinNetworkRequest { container_id: container, network, names, addresses }).await

@@ -23,7 +23,7 @@ use crate::identity::Identity;
 use remote::Remote;
 
 /// Services whose nodes are remembered; the images of others come from their registries.
-const SERVICES: usize = 256;
+const SERVICES: usize = 2048;
 /// Nodes that are asked for one image at most.
 const NODES: usize = 64;
 

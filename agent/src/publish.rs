@@ -96,7 +96,7 @@ impl Publisher {
     }
 
     fn wanted(&self) -> Vec<PublishedPort> {
-        let containers = self.engine.list();
+        let containers = self.engine.list_where(|config| !config.ports.is_empty());
         let mut leaving = self.leaving();
         let live = containers.iter().filter(|container| container.state != ContainerState::Exited);
         let live: BTreeSet<_> = live.filter_map(|container| container.config.task.as_deref()).collect();
@@ -154,7 +154,12 @@ impl Publisher {
                 Err(RecvError::Lagged(_)) => true,
                 Err(RecvError::Closed) => return,
             };
-            if matters && let Err(error) = self.refresh().await {
+            if !matters {
+                continue;
+            }
+            // The refresh covers those that have queued up too.
+            events = events.resubscribe();
+            if let Err(error) = self.refresh().await {
                 warn!(%error, "published ports are not up to date");
             }
         }

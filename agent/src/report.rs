@@ -29,6 +29,7 @@ pub struct Reports {
 struct Inner {
     waiting: Mutex<BTreeMap<String, Status>>,
     filled: Notify,
+    flushed: Notify,
 }
 
 impl Reports {
@@ -40,6 +41,13 @@ impl Reports {
     pub fn put(&self, task_id: &str, status: Status) {
         self.waiting().insert(task_id.to_owned(), status);
         self.inner.filled.notify_one();
+    }
+
+    /// Has what waits sent at once, because no more is about to come.
+    pub fn flush(&self) {
+        if !self.waiting().is_empty() {
+            self.inner.flushed.notify_one();
+        }
     }
 
     /// Has nothing sent for a task that the controller has forgotten.
@@ -54,7 +62,7 @@ impl Reports {
             if self.waiting().is_empty() {
                 self.inner.filled.notified().await;
             }
-            tokio::time::sleep(BATCH).await;
+            let _ = tokio::time::timeout(BATCH, self.inner.flushed.notified()).await;
             let batch = self.take();
             if !batch.is_empty() {
                 return batch;

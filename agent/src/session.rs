@@ -60,6 +60,8 @@ pub struct Node {
     pub labels: BTreeMap<String, String>,
     /// What it has beyond processor and memory.
     pub generic_resources: Vec<GenericResource>,
+    /// How many tasks it may be given.
+    pub max_tasks: u32,
     /// On the disk that containers and images are on.
     pub data_dir: PathBuf,
 }

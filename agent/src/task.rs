@@ -7,6 +7,7 @@
 //! finds. Deliberately absent: restarting. A task is one-shot; the controller
 //! makes a new one.
 
+mod admission;
 mod archive;
 pub mod container;
 pub mod fetch;

@@ -230,15 +230,30 @@ impl Engine {
         Ok(self.duties.networking.describe(&entry))
     }
 
+    /// The container of a task.
+    pub fn of_task(&self, task: &str) -> Option<Arc<Container>> {
+        Some(self.shown(&*self.context.registry.of_task(task)?))
+    }
+
     /// All containers, oldest first; not those that have ended and are just being removed.
     pub fn list(&self) -> Vec<Arc<Container>> {
-        let entries = self.context.registry.all();
-        let stays = |entry: &&Arc<Entry>| !entry.live().is_leaving();
-        let networks = self.context.networks.changes();
-        let shown = |entry: &Arc<Entry>| entry.shown(networks, || self.duties.networking.describe(entry));
-        let mut all: Vec<_> = entries.iter().filter(stays).map(shown).collect();
+        self.list_where(|_| true)
+    }
+
+    /// As [`Engine::list`], only those that were created in this way.
+    pub fn list_where(&self, is_wanted: impl Fn(&ContainerConfig) -> bool) -> Vec<Arc<Container>> {
+        let is_listed = |entry: &&Arc<Entry>| {
+            let live = entry.live();
+            is_wanted(&live.record.config) && !live.is_leaving()
+        };
+        let entries: Vec<_> = self.context.registry.entries().values().filter(is_listed).cloned().collect();
+        let mut all: Vec<_> = entries.iter().map(|entry| self.shown(entry)).collect();
         all.sort_by(|one, other| (one.created_at_ms, &one.id).cmp(&(other.created_at_ms, &other.id)));
         all
+    }
+
+    fn shown(&self, entry: &Entry) -> Arc<Container> {
+        entry.shown(self.context.networks.changes(), || self.duties.networking.describe(entry))
     }
 
     /// A container's output from now on, and its input. On a created one they

@@ -17,12 +17,15 @@ use parking_lot::Mutex;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::retry_on_intr;
 use rustix::process::{Pid, PidfdFlags, WaitId, WaitIdOptions, pidfd_open, waitid};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 
 use crate::{EngineConfig, EngineError};
 
 /// Connections kept for later requests.
 const POOL: usize = 8;
+
+/// Requests under way. Each takes a thread and one of the keeper's 512 connections; further ones wait without either.
+const MAX_REQUESTS: usize = 128;
 
 /// A keeper that is lost is replaced within this time; requests wait so long for the next one.
 const REPLACED: Duration = Duration::from_secs(3);
@@ -53,6 +56,7 @@ pub(crate) struct Keeper {
     /// Whether the keeper that runs was started here.
     ours: AtomicBool,
     pool: Mutex<Vec<Client>>,
+    requests: Semaphore,
     lost: Arc<Loss>,
     /// Shutting it down ends the thread that reads events.
     events: Mutex<Option<UnixStream>>,
@@ -68,6 +72,7 @@ impl Keeper {
             large_ids: AtomicBool::new(false),
             ours: AtomicBool::new(false),
             pool: Mutex::default(),
+            requests: Semaphore::new(MAX_REQUESTS),
             lost: Arc::default(),
             events: Mutex::default(),
         }
@@ -199,6 +204,7 @@ impl Keeper {
         traceparent: Option<String>,
         requests: impl FnOnce(&mut Client) -> Result<T, E> + Send + 'static,
     ) -> Result<Result<T, E>, EngineError> {
+        let _permit = self.requests.acquire().await.map_err(|_| EngineError::Closed)?;
         let pooled = self.pool.lock().pop();
         let socket = self.socket.clone();
         let lost = Arc::clone(&self.lost);

@@ -51,5 +51,5 @@ pub use agent_network::{self as network, dns};
 pub use agent_records as records;
 pub use agent_runtime::cgroup::{BlockIo, CgroupError, Layout as CgroupLayout};
 pub use agent_runtime::keeper::{Exit, boot_ms};
-pub use agent_runtime::{oci, share_arenas};
+pub use agent_runtime::{oci, oom, share_arenas};
 pub use agent_volume as storage;

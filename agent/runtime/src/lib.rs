@@ -24,6 +24,7 @@ mod execute;
 pub mod keeper;
 pub mod log;
 pub mod oci;
+pub mod oom;
 pub mod plan;
 pub mod process;
 pub mod quota;

@@ -28,6 +28,8 @@ pub(super) struct Known {
     networks: BTreeMap<String, FabricNetwork>,
     services: BTreeMap<String, FabricService>,
     tasks: BTreeMap<String, FabricTask>,
+    /// The same, as pairs of a service's id and a task's.
+    by_service: BTreeSet<(String, String)>,
 }
 
 /// Where a virtual address leads; nowhere if there are no tasks.
@@ -117,15 +119,22 @@ impl Known {
         let names = &mut touched.names;
         let known = removed.iter().chain(tasks.iter().map(|task| &task.task_id));
         for task in known.filter_map(|id| self.tasks.get(id)) {
+            self.by_service.remove(&(task.service_id.clone(), task.task_id.clone()));
             routes.tasks.extend(addresses(&task.addresses).map(|(_, address)| (address, None)));
             names.extend(container_names(task).map(|(place, _)| (place, Names::new())));
         }
         for task in &tasks {
+            self.by_service.insert((task.service_id.clone(), task.task_id.clone()));
             let number = self.number(&task.node_id);
             routes.tasks.extend(addresses(&task.addresses).map(|(_, address)| (address, number)));
             names.extend(container_names(task));
         }
         take(&mut self.tasks, tasks, removed, |task| &task.task_id);
+    }
+
+    fn tasks_of(&self, service: &str) -> impl Iterator<Item = &FabricTask> {
+        let from = self.by_service.range((service.to_owned(), String::new())..);
+        from.take_while(move |(of, _)| of == service).filter_map(|(_, task)| self.tasks.get(task))
     }
 
     fn number(&self, node: &str) -> Option<u16> {
@@ -140,8 +149,7 @@ impl Known {
     /// Whether no other task of this task's service takes connections.
     pub(super) fn is_last_replica(&self, id: &str) -> bool {
         self.task(id).is_some_and(|task| {
-            let mut others = self.tasks.values().filter(|other| other.task_id != id);
-            !others.any(|other| other.service_id == task.service_id && other.ready)
+            !self.tasks_of(&task.service_id).any(|other| other.task_id != id && other.ready)
         })
     }
 
@@ -230,7 +238,7 @@ impl Known {
         for port in self.services.values().flat_map(|service| &service.ports).filter_map(host_ports) {
             ports.entry(port).or_default();
         }
-        for task in self.tasks.values() {
+        for task in self.tasks.values().filter(|task| !task.ports.is_empty()) {
             let Some(first) = task.addresses.first().map(|address| &address.network_id) else { continue };
             let at: Vec<IpAddr> = addresses(&task.addresses)
                 .filter(|(network, _)| *network == first && task.ready)
@@ -258,10 +266,9 @@ impl Known {
     }
 
     fn served(&self, id: &str) -> Served {
-        let tasks: Vec<&FabricTask> =
-            self.tasks.values().filter(|task| task.service_id == id && task.ready).collect();
+        let tasks: Vec<&FabricTask> = self.tasks_of(id).filter(|task| task.ready).collect();
         // Its tasks have their ports for as long as they live, be it that the service is gone.
-        let has_ports = self.tasks.values().any(|task| task.service_id == id && !task.ports.is_empty());
+        let has_ports = self.tasks_of(id).any(|task| !task.ports.is_empty());
         let Some(service) = self.services.get(id) else { return Served { has_ports, ..Served::default() } };
         let has_ports = has_ports || !service.ports.is_empty();
         let mut served = Served { has_ports, ..Served::default() };

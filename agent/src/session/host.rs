@@ -52,6 +52,7 @@ pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> R
         disk_percent: disk_percent(&node.data_dir),
         clock_ms: crate::clock::now_ms(),
         generation: GENERATION,
+        max_tasks: node.max_tasks,
         ..Register::default()
     }
 }

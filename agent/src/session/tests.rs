@@ -161,6 +161,7 @@ impl Bench {
         let address = ":7444".into();
         let labels = BTreeMap::new();
         let node = Node {
+            max_tasks: 10,
             name,
             address,
             data_address: None,

@@ -75,11 +75,8 @@ impl Containers {
         is_reached && !(is_moving && self.fabric.is_last_replica(task_id).await)
     }
 
-    fn find(&self, task_id: &str) -> Option<Container> {
-        self.engine
-            .inspect(task_id)
-            .ok()
-            .filter(|container| container.config.task.as_deref() == Some(task_id))
+    fn find(&self, task_id: &str) -> Option<Arc<Container>> {
+        self.engine.of_task(task_id)
     }
 
     fn config(&self, task: &TaskAssignment) -> Result<ContainerConfig, String> {
@@ -133,10 +130,8 @@ impl Containers {
 
     /// A container that was created without stack rules and has not run yet would start on empty volumes.
     async fn recreate_with_slot_volumes(&self, task: &TaskAssignment) -> Result<(), String> {
-        let is_stale = |container: Container| {
-            let mut mounts = container.config.mounts.iter();
-            container.state == ContainerState::Created
-                && mounts.any(|mount| mount.anonymous && mount.writes_data())
+        let is_stale = |container: Arc<Container>| {
+            container.state == ContainerState::Created && has_anonymous_data(&container.config)
         };
         if task.desired_state() > TaskState::Running || !self.find(&task.task_id).is_some_and(is_stale) {
             return Ok(());
@@ -157,6 +152,10 @@ impl Containers {
         }
         self.publisher.check(ports).map_err(|error| describe(&error))
     }
+}
+
+fn has_anonymous_data(config: &ContainerConfig) -> bool {
+    config.task.is_some() && config.mounts.iter().any(|mount| mount.anonymous && mount.writes_data())
 }
 
 fn origin(task: &TaskAssignment) -> TaskOrigin {
@@ -205,7 +204,7 @@ fn endpoints(addresses: &[NetworkAddress]) -> Vec<EndpointSpec> {
 impl World for Containers {
     fn see(&self, task_id: &str) -> Seen {
         let Some(container) = self.find(task_id) else { return Seen::Absent };
-        match (container.state, container.exit) {
+        match (container.state, &container.exit) {
             (ContainerState::Created, _) => Seen::Created,
             (ContainerState::Running | ContainerState::Paused, _) => Seen::Running {
                 address: container.address,
@@ -215,13 +214,13 @@ impl World for Containers {
             (ContainerState::Exited | ContainerState::Restarting, Some(exit)) => Seen::Exited(Ended {
                 code: exit.code,
                 out_of_memory: exit.oom_killed,
-                reason: container.error,
+                reason: container.error.clone(),
                 taken_down: container.taken_down,
                 at_ms: exit.at_ms,
             }),
             (ContainerState::Exited | ContainerState::Restarting, None) => {
                 let at_ms = container.started_at_ms.unwrap_or(container.created_at_ms);
-                let reason = container.error;
+                let reason = container.error.clone();
                 let taken_down = container.taken_down;
                 Seen::Exited(Ended { code: 255, out_of_memory: false, reason, taken_down, at_ms })
             }
@@ -237,7 +236,10 @@ impl World for Containers {
     }
 
     fn slot_volumes(&self, task: &TaskAssignment) -> Vec<String> {
-        self.engine.slot_volumes(&task.task_id, &stack::slot(task))
+        let container = self.find(&task.task_id);
+        container
+            .map(|container| self.engine.slot_volumes(&container.id, &stack::slot(task)))
+            .unwrap_or_default()
     }
 
     fn adopt_logs(&self, tasks: &[TaskAssignment]) {
@@ -245,6 +247,9 @@ impl World for Containers {
     }
 
     async fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) {
+        if self.engine.list_where(has_anonymous_data).is_empty() {
+            return;
+        }
         let containers = self.engine.list();
         for task in tasks {
             let slot = stack::slot(task);
@@ -287,7 +292,7 @@ impl World for Containers {
     async fn start(&self, task: Arc<TaskAssignment>) -> Result<(), Failure> {
         let trace = telemetry::context(&task.traceparent);
         let Link { node_id, node_name, .. } = self.link.borrow().clone();
-        let config = self.find(&task.task_id).map(|container| container.config).unwrap_or_default();
+        let config = self.find(&task.task_id).map(|container| container.config.clone()).unwrap_or_default();
         let files = file::all(&task, &Names::of(&task, &node_id, &node_name), &config.env)?;
         archive::unpack_all(&self.engine, &task, &config.mounts).await?;
         let begun = SystemTime::now();

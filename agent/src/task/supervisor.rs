@@ -8,11 +8,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proto::v1::{TaskAssignment, TaskState};
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use tracing::{Instrument, debug, info, warn};
 
+use super::admission::Admission;
 use super::world::{Failure, World};
 use crate::clock::now_ms;
 use crate::report::Reports;
@@ -23,8 +24,6 @@ use agent_task::overlap;
 use agent_task::ports::{Probe, Watch};
 use agent_task::status::Status;
 
-/// Tasks that are prepared side by side; more would only contend for disk and network.
-const PREPARATIONS: usize = 16;
 /// Messages that may wait; the session pauses when there are more.
 const QUEUE: usize = 256;
 /// Between two looks at a task that waits for something of which no event tells: a plain container, or a check's output.
@@ -65,7 +64,6 @@ pub fn start<W: World>(world: Arc<W>, reports: Reports, stop: CancellationToken)
     if !entries.is_empty() {
         info!(tasks = entries.len(), "adopted the containers of tasks");
     }
-    let preparations = Arc::new(Semaphore::new(PREPARATIONS));
     let supervisor = Supervisor {
         world,
         reports,
@@ -73,7 +71,7 @@ pub fn start<W: World>(world: Arc<W>, reports: Reports, stop: CancellationToken)
         work: JoinSet::new(),
         begun: BTreeMap::new(),
         probes: JoinSet::new(),
-        preparations,
+        admission: Admission::new(),
         blocked: BTreeSet::new(),
         polled: BTreeSet::new(),
     };
@@ -91,8 +89,10 @@ struct Entry {
     fault: Option<Failure>,
     retry_at_ms: Option<u64>,
     failures: u32,
-    /// The work under way, and what fires when a preparation is not wanted any more.
+    /// The work under way, and what fires when a preparation or a queued start is not wanted any more.
     busy: Option<(Action, CancellationToken)>,
+    /// The queue of the message that last changed what is wanted of it.
+    admission: Option<Admission>,
     /// Of a stack's task: its slot was given the anonymous volumes of older containers.
     has_adopted_volumes: bool,
     /// Its ports that routes lead to.
@@ -114,6 +114,9 @@ impl Entry {
     }
 
     fn want(&mut self, task: TaskAssignment, desired: Desired) {
+        if self.wanted.as_ref().is_none_or(|(_, before)| *before != desired) {
+            self.admission = None;
+        }
         self.wanted = Some((Arc::new(task), desired));
         if desired >= Desired::Shutdown {
             self.cancel();
@@ -137,7 +140,7 @@ impl Entry {
     }
 
     fn cancel(&self) {
-        if let Some((_, cancel)) = &self.busy {
+        if let Some((Action::Prepare | Action::Start, cancel)) = &self.busy {
             cancel.cancel();
         }
     }
@@ -152,7 +155,7 @@ struct Supervisor<W> {
     begun: BTreeMap<tokio::task::Id, (String, Action)>,
     /// Each with the ID of its task.
     probes: JoinSet<(String, Probe)>,
-    preparations: Arc<Semaphore>,
+    admission: Admission,
     /// Tasks that wait for another container to stop.
     blocked: BTreeSet<String>,
     /// Those, and tasks that wait to become healthy.
@@ -189,6 +192,9 @@ impl<W: World> Supervisor<W> {
                     }
                 }
             }
+            if self.begun.is_empty() {
+                self.reports.flush();
+            }
         }
     }
 
@@ -224,7 +230,11 @@ impl<W: World> Supervisor<W> {
         if !adopting.is_empty() {
             self.world.adopt_volumes(&adopting).await;
         }
+        self.admission = self.admission.next_batch();
         for id in &changed {
+            if let Some(entry) = self.entries.get_mut(id) {
+                entry.admission.get_or_insert_with(|| self.admission.clone());
+            }
             self.drive(id);
         }
     }
@@ -367,14 +377,12 @@ impl<W: World> Supervisor<W> {
     fn begin(&mut self, task: Arc<TaskAssignment>, action: Action) {
         let id = task.task_id.clone();
         let cancel = CancellationToken::new();
-        if let Some(entry) = self.entries.get_mut(&id) {
-            entry.busy = Some((action.clone(), cancel.clone()));
-        }
+        let Some(entry) = self.entries.get_mut(&id) else { return };
+        entry.busy = Some((action.clone(), cancel.clone()));
+        let admission = entry.admission.as_ref().unwrap_or(&self.admission).clone();
         let span = telemetry::task_span(&action, &task);
-        let world = Arc::clone(&self.world);
-        let places = Arc::clone(&self.preparations);
-        let work = perform(world, places, task, action.clone(), cancel).instrument(span);
-        let begun = self.work.spawn(work);
+        let work = perform(Arc::clone(&self.world), admission, task, action.clone(), cancel);
+        let begun = self.work.spawn(work.instrument(span));
         self.begun.insert(begun.id(), (id, action));
     }
 
@@ -405,30 +413,26 @@ impl<W: World> Supervisor<W> {
 /// Does one piece of work, in a span that tells whether it failed.
 async fn perform<W: World>(
     world: Arc<W>,
-    places: Arc<Semaphore>,
+    admission: Admission,
     task: Arc<TaskAssignment>,
     action: Action,
     cancel: CancellationToken,
 ) -> Result<(), Failure> {
-    let result = match action {
-        Action::Prepare => {
-            let place = tokio::select! {
-                place = places.acquire_owned() => place,
-                () = cancel.cancelled() => return Err("not wanted any more".to_owned().into()),
-            };
-            let result = world.prepare(task, cancel).await;
-            drop(place);
-            result.map_err(Failure::from)
+    let work = || async {
+        match action {
+            Action::Prepare => world.prepare(task, cancel.clone()).await.map_err(Failure::from),
+            Action::Start => world.start(task).await,
+            Action::Stop => world.stop(&task.task_id).await.map_err(Failure::from),
+            Action::Remove => world.remove(&task.task_id).await.map_err(Failure::from),
+            Action::WaitUntil(at_ms) => {
+                tokio::time::sleep(Duration::from_millis(at_ms.saturating_sub(now_ms()))).await;
+                Ok(())
+            }
+            Action::Advance(_) | Action::Forget | Action::Wait => Ok(()),
         }
-        Action::Start => world.start(task).await,
-        Action::Stop => world.stop(&task.task_id).await.map_err(Failure::from),
-        Action::Remove => world.remove(&task.task_id).await.map_err(Failure::from),
-        Action::WaitUntil(at_ms) => {
-            tokio::time::sleep(Duration::from_millis(at_ms.saturating_sub(now_ms()))).await;
-            Ok(())
-        }
-        Action::Advance(_) | Action::Forget | Action::Wait => Ok(()),
     };
+    // Work that is not wanted any more when its turn comes is left undone; the task's next step follows from that.
+    let result = admission.run(&action, &cancel, work).await.unwrap_or(Ok(()));
     result.inspect_err(|failure| telemetry::record_failure(&tracing::Span::current(), &failure.reason))
 }
 

@@ -8,7 +8,11 @@ const COMPOSE_PROJECT_LABEL: &str = "com.docker.compose.project";
 
 /// Every container that mounts data writable, running or not.
 pub(crate) fn writers(engine: &Engine) -> Vec<Writer> {
-    engine.list().iter().filter_map(|container| writer(container)).collect()
+    engine
+        .list_where(|config| !config.mounts.is_empty())
+        .iter()
+        .filter_map(|container| writer(container))
+        .collect()
 }
 
 fn writer(container: &Container) -> Option<Writer> {

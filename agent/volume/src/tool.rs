@@ -114,6 +114,10 @@ impl Run {
         let arguments: Vec<&OsStr> = self.command.as_std().get_args().collect();
         tracing::debug!(program = self.program, ?arguments, "running a program");
         let mut child = self.command.spawn().map_err(Error::host("run", Path::new(self.program)))?;
+        if let Some(pid) = child.id() {
+            // It must not inherit the agent's protection from the OOM killer. This fails if it has ended already.
+            let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "0");
+        }
         let said = tokio::spawn(tail(child.stderr.take()));
         Ok(Running { program: self.program, child, said })
     }

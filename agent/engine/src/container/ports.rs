@@ -198,7 +198,7 @@ impl Ports {
 
     /// Publishes a plain container's ports before it runs.
     pub(crate) async fn claim_ports(&self, entry: &Arc<Entry>) -> Result<(), EngineError> {
-        if entry.live().record.has_rights_over_network() {
+        if self.needs_watching(entry) {
             self.watch_senders().await?;
         }
         let (ports, is_plain) = {
@@ -227,8 +227,7 @@ impl Ports {
 
     /// After a container is gone from the network.
     pub(crate) async fn release_ports(&self, entry: &Entry) {
-        let is_watched =
-            self.has_watched.load(Ordering::Relaxed) && entry.live().record.has_rights_over_network();
+        let is_watched = self.has_watched.load(Ordering::Relaxed) && self.needs_watching(entry);
         if is_watched && let Err(error) = self.watch_senders().await {
             tracing::warn!(container = entry.id, %error, "cannot remove a container's anti-spoofing rules");
         }

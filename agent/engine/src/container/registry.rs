@@ -27,6 +27,8 @@ pub(crate) struct Registry {
     config: Arc<EngineConfig>,
     table: Table,
     entries: Mutex<BTreeMap<String, Arc<Entry>>>,
+    /// The ids of the containers of tasks, by task.
+    tasks: Mutex<BTreeMap<String, String>>,
     closing: AtomicBool,
 }
 
@@ -38,8 +40,10 @@ impl Registry {
         let ids = known.iter().map(|(id, _)| id.as_str()).collect();
         let unknown = fleeting::unknown(&config.containers_dir(), &ids);
         known.extend(unknown.into_iter().map(|record| (record.id.clone(), record)));
+        let tasks = known.iter().filter_map(|(id, record)| Some((record.config.task.clone()?, id.clone())));
+        let tasks = Mutex::new(tasks.collect());
         let entries = known.into_iter().map(|(id, record)| (id, Arc::new(Entry::new(record)))).collect();
-        Ok(Self { config, table, entries: Mutex::new(entries), closing: AtomicBool::new(false) })
+        Ok(Self { config, table, entries: Mutex::new(entries), tasks, closing: AtomicBool::new(false) })
     }
 
     pub(crate) fn entries(&self) -> MutexGuard<'_, BTreeMap<String, Arc<Entry>>> {
@@ -56,9 +60,15 @@ impl Registry {
         self.entries().get(id).cloned()
     }
 
-    /// By id, name, task or unique prefix of the id.
+    /// The container of a task.
+    pub(crate) fn of_task(&self, task: &str) -> Option<Arc<Entry>> {
+        let id = self.tasks.lock().get(task).cloned()?;
+        self.get(&id)
+    }
+
+    /// By task, id, name or unique prefix of the id.
     pub(crate) fn resolve(&self, container: &str) -> Result<Arc<Entry>, EngineError> {
-        identity::resolve(&self.entries(), container)
+        self.of_task(container).map_or_else(|| identity::resolve(&self.entries(), container), Ok)
     }
 
     /// The engine shuts down: nothing new is begun, and nothing is restarted.
@@ -104,25 +114,28 @@ impl Registry {
             // Should this be lost, it is removed again.
             self.table.delete(&record.id, Durability::Volatile).await?;
         }
-        self.entries().remove(&record.id);
+        let mut entries = self.entries();
+        entries.remove(&record.id);
+        if let Some(task) = &record.config.task {
+            self.tasks.lock().remove(task);
+        }
         Ok(())
     }
 
     /// Takes the name and a range of ids, in one step with becoming known.
     pub(super) fn reserve(&self, mut record: Record) -> Result<Arc<Entry>, EngineError> {
         let mut entries = self.entries();
-        let mut taken = BTreeSet::new();
+        // One of the first ranges is free.
+        let mut is_taken = vec![false; entries.len() + 1];
         let mut projects = BTreeSet::new();
         for entry in entries.values() {
             let live = entry.live();
             if live.record.name == record.name && !live.is_leaving() {
                 return Err(EngineError::NameTaken { name: record.name, id: live.record.short_id() });
             }
-            if record.config.task.is_some() && live.record.config.task == record.config.task {
-                let name = record.config.task.unwrap_or_default();
-                return Err(EngineError::NameTaken { name, id: live.record.short_id() });
+            if let Some(is_taken) = is_taken.get_mut(live.record.range as usize) {
+                *is_taken = true;
             }
-            taken.insert(live.record.range);
             projects.extend(live.record.project);
         }
         if record.config.isolation.resources.root_bytes.is_some() {
@@ -130,18 +143,23 @@ impl Registry {
         }
         if let Some(shared) = shared_range(&entries, &record)? {
             (record.range, record.large_ids) = shared;
-            record.check_ids(&record.identity)?;
-            let entry = Arc::new(Entry::new(record));
-            entries.insert(entry.id.clone(), Arc::clone(&entry));
-            return Ok(entry);
+        } else {
+            let free = (0..RANGES).zip(is_taken).find_map(|(range, is_taken)| (!is_taken).then_some(range));
+            record.range = free.ok_or_else(|| {
+                EngineError::invalid(
+                    "container",
+                    format!("this host has reached its limit of {RANGES} containers"),
+                )
+            })?;
         }
-        record.range = (0..RANGES).find(|range| !taken.contains(range)).ok_or_else(|| {
-            EngineError::invalid(
-                "container",
-                format!("this host has reached its limit of {RANGES} containers"),
-            )
-        })?;
         record.check_ids(&record.identity)?;
+        if let Some(task) = &record.config.task {
+            let mut tasks = self.tasks.lock();
+            if let Some(id) = tasks.get(task) {
+                return Err(EngineError::NameTaken { name: task.clone(), id: short(id) });
+            }
+            tasks.insert(task.clone(), record.id.clone());
+        }
         let entry = Arc::new(Entry::new(record));
         entries.insert(entry.id.clone(), Arc::clone(&entry));
         Ok(entry)

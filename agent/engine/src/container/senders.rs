@@ -52,6 +52,15 @@ impl Ports {
         found.any(|network| network.driver() == Driver::Macvlan)
     }
 
+    /// Whether the rules depend on this container. On an overlay network the route back to it proves who it is.
+    pub(super) fn needs_watching(&self, entry: &Entry) -> bool {
+        let is_overlay = |endpoint: &EndpointSpec| {
+            self.networks.find(&endpoint.network).is_ok_and(|network| network.driver() == Driver::Overlay)
+        };
+        let networks = entry.live().record.networks();
+        !networks.iter().all(is_overlay) && entry.live().record.has_rights_over_network()
+    }
+
     /// Whether this kernel filters on bridges. It is tried until it has worked once.
     async fn can_watch(&self) -> bool {
         let mut has_worked = self.watching.lock().await;
@@ -102,7 +111,9 @@ impl Ports {
             let addresses = one.all_addresses().map(|(address, _)| address).collect();
             Some((one.host_end?, Sender { mac: one.mac, addresses }))
         };
-        senders.extend(self.networks.interfaces(&entry.id).into_iter().filter_map(sender));
+        senders.extend(
+            self.networks.interfaces(&entry.id).into_iter().filter(|one| !one.is_routed()).filter_map(sender),
+        );
         senders
     }
 }

@@ -21,6 +21,7 @@ use super::journal::Journal;
 use super::protocol::{CodecError, ErrorKind, Message, Reply};
 use super::stream::CHUNK;
 use super::wire::{Connection, Read};
+use crate::oom::{self, ContainerScore};
 use crate::process::Staging;
 
 mod execs;
@@ -49,6 +50,7 @@ pub(crate) struct Server {
     listener: Watched,
     staging: Staging,
     journal: Journal,
+    oom_score: ContainerScore,
     clients: BTreeMap<u64, Connection>,
     containers: BTreeMap<Rc<str>, Held>,
     /// Further processes in them.
@@ -73,6 +75,7 @@ impl Server {
             listener,
             staging,
             journal,
+            oom_score: oom::protect_keeper(),
             clients: BTreeMap::new(),
             containers: BTreeMap::new(),
             executions: BTreeMap::new(),

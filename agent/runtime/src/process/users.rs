@@ -1,9 +1,11 @@
 //! User namespaces without a container in them, held open by a child that does nothing. Safe among many threads, as in the agent.
 
+use std::ffi::CStr;
 use std::io;
-use std::os::fd::{AsRawFd, OwnedFd};
+use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::path::Path;
 
+use nix::sys::signal::{SigSet, SigmaskHow};
 use rustix::fs::{CWD, Mode, OFlags, openat};
 use rustix::pipe::{PipeFlags, pipe_with};
 
@@ -29,12 +31,45 @@ pub struct UsersNetwork {
 pub fn network_of_users(runs: &[[u32; 3]]) -> io::Result<UsersNetwork> {
     let runs: Vec<IdMap> =
         runs.iter().map(|&[container, host, size]| IdMap { container, host, size }).collect();
-    let (pid, _child) = idle_child(flag(libc::CLONE_NEWUSER | libc::CLONE_NEWNET), || {})?;
+    let mut opened = None;
+    let (pid, _child) = vfork(libc::CLONE_NEWUSER | libc::CLONE_NEWNET, &mut || {
+        let open = |path: &CStr| rustix::fs::open(path, OFlags::CLOEXEC, Mode::empty());
+        opened = Some([open(c"/proc/self/ns/user"), open(c"/proc/self/ns/net")]);
+    })?;
+    let [users, network] = opened.ok_or(io::ErrorKind::Interrupted)?;
+    // A process keeps its user namespace until it is reaped.
     write_maps(pid, &runs, &runs)?;
-    Ok(UsersNetwork {
-        users: open(pid, "ns/user", OFlags::RDONLY)?,
-        network: open(pid, "ns/net", OFlags::RDONLY)?,
-    })
+    Ok(UsersNetwork { users: users?, network: network? })
+}
+
+/// Runs `work`, which may make system calls and nothing else, in a child with new namespaces, and returns when that has
+/// exited. The child shares this process's memory and descriptors: a fork would take as long as the agent is large.
+fn vfork(namespaces: libc::c_int, mut work: &mut dyn FnMut()) -> io::Result<(i32, Unfinished)> {
+    extern "C" fn run(work: *mut libc::c_void) -> libc::c_int {
+        // SAFETY: it points to the caller's `work`, and the caller is suspended until this process exits.
+        let work = unsafe { &mut *work.cast::<&mut dyn FnMut()>() };
+        work();
+        0
+    }
+    // 64 KiB, aligned as a stack has to be.
+    let mut stack = Box::<[u128]>::new_uninit_slice(4096);
+    let shared = libc::CLONE_VM | libc::CLONE_VFORK | libc::CLONE_FILES;
+    let flags = namespaces | shared | libc::CLONE_PIDFD | libc::SIGCHLD;
+    let mut pidfd: libc::c_int = -1;
+    let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_SETMASK)?;
+    // SAFETY: the child has a stack of its own, which grows down from its end and outlives it, as `work` and `pidfd` do:
+    // with CLONE_VFORK this thread goes on only when the child has exited. So the child alone uses this thread's local
+    // storage. It takes no lock, and runs no signal handler because all signals are blocked.
+    let pid = unsafe {
+        libc::clone(run, stack.as_mut_ptr_range().end.cast(), flags, (&raw mut work).cast(), &raw mut pidfd)
+    };
+    let child = match pid {
+        -1 => Err(io::Error::last_os_error()),
+        // SAFETY: the kernel stored a new descriptor, which nobody else owns.
+        _ => Ok((pid, Unfinished::new(unsafe { OwnedFd::from_raw_fd(pidfd) }))),
+    };
+    mask.thread_set_mask()?;
+    child
 }
 
 /// A new user namespace with these maps.

@@ -40,13 +40,14 @@ impl Server {
         }
         Some(match message.request {
             Request::Hello { .. } => Ok(Reply::Done),
-            Request::Create { spec, netns, mounts } => {
+            Request::Create { mut spec, netns, mounts } => {
                 if descriptors.len() != usize::from(netns) + mounts {
                     let message =
                         "the request lacks the file descriptors of the network namespace and the mounts";
                     return Some(Err(Refused::new(ErrorKind::Invalid, message)));
                 }
                 let mounts = descriptors.split_off(usize::from(netns));
+                spec.oci.process_mut().iter_mut().for_each(|process| self.oom_score.fill_in(process));
                 return self.create(token, &spec, descriptors.first(), mounts, trace);
             }
             Request::Start { id } if self.executions.contains_key(id.as_str()) => {
@@ -56,7 +57,8 @@ impl Server {
             Request::Kill { id, signal } => self.kill(&id, signal),
             Request::Resize { id, size } => self.resize(&id, size),
             Request::Attach { id } => self.attach(&id, descriptors.pop()),
-            Request::Exec { container, spec, attach, hold } => {
+            Request::Exec { container, mut spec, attach, hold } => {
+                self.oom_score.fill_in(&mut spec.process);
                 let socket = attach.then(|| descriptors.pop());
                 return self.exec(token, &container, &spec, Asked { socket, hold });
             }
