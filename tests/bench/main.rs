@@ -4,10 +4,11 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer`, `raft`, `volumes`, `observe`, `fleet`.
+//! `lists`, `layer`, `raft`, `volumes`, `observe`, `fleet`, `burst`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod build;
+mod burst;
 mod docker;
 mod fleet;
 mod floor;
@@ -54,6 +55,9 @@ fn main() {
     if is_wanted("volumes") {
         volumes::print(&dir.path().join("volumes"));
     }
+    if is_wanted("burst") {
+        burst::print(&dir.path().join("burst"));
+    }
     if is_wanted("fleet") {
         fleet::print(&dir.path().join("fleet"));
     }
@@ -61,7 +65,7 @@ fn main() {
         observe::print(&dir.path().join("observe"));
     }
     if parts.is_empty()
-        || parts.iter().any(|part| !["raft", "volumes", "observe", "fleet"].contains(&part.as_str()))
+        || parts.iter().any(|part| !["raft", "volumes", "observe", "fleet", "burst"].contains(&part.as_str()))
     {
         beside_docker(dir.path(), is_wanted);
     }

@@ -150,14 +150,14 @@ fn print_costs(title: &str, seconds: u64, groups: &[(&str, &[u32])]) {
     }
 }
 
-fn cpu_seconds(pid: u32) -> f64 {
+pub(crate) fn cpu_seconds(pid: u32) -> f64 {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).expect("it runs");
     let fields = stat.rsplit_once(") ").expect("a name in parentheses").1.split(' ');
     // User and system time, in hundredths of a second.
     fields.skip(11).take(2).map(first_number).sum::<f64>() / 100.0
 }
 
-fn megabytes(pid: u32, field: &str) -> f64 {
+pub(crate) fn megabytes(pid: u32, field: &str) -> f64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     first_number(status.split_once(field).expect("the kernel has the field").1) * 1024.0 / 1e6
 }

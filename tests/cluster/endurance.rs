@@ -3,6 +3,7 @@
 
 mod client;
 pub(crate) mod node;
+mod overload;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -6,6 +6,7 @@
 //! fails for, saying so.
 #![forbid(unsafe_code)]
 
+pub mod burst;
 pub mod calls;
 pub mod controllers;
 pub mod databases;

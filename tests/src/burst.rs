@@ -1,0 +1,147 @@
+//! A cluster that is given a large stack at once, while clients of a service beside it go on asking.
+
+mod bystander;
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Child;
+use std::thread;
+use std::time::{Duration, Instant};
+
+pub use self::bystander::{Bystander, Slowest};
+use crate::controllers::Controllers;
+use crate::host::Host;
+use crate::{dev, node, wait};
+
+const REPLICAS: usize = 5;
+const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// One controller, an agent on each host, and the service that a [`Bystander`] asks.
+#[derive(Debug)]
+pub struct Cluster<'h> {
+    /// The controller, and the way to run `ctl`.
+    pub group: Controllers<'h>,
+    hosts: &'h [Host],
+    root: PathBuf,
+    agents: Vec<Child>,
+    keepers: Vec<u32>,
+}
+
+impl<'h> Cluster<'h> {
+    /// Starts it, with its data below `root`.
+    ///
+    /// # Panics
+    /// When it does not come up.
+    pub fn start(hosts: &'h [Host], root: &Path) -> Self {
+        fs::create_dir_all(root).expect("the test's directory is writable");
+        let group = Controllers::start(&hosts[..1], root);
+        let start = |(number, host): (usize, &Host)| {
+            node::agent(
+                host,
+                root,
+                &format!("n{number}"),
+                &group.address(0),
+                &format!("{}:7444", host.address()),
+            )
+        };
+        let agents = hosts.iter().enumerate().map(start).collect();
+        let mut cluster = Self { group, hosts, root: root.to_owned(), agents, keepers: Vec::new() };
+        cluster.group.wait_for_nodes(hosts.len());
+        let programs = cluster.node_dirs().flat_map(|dir| dev::processes_of(&dir));
+        let keepers = programs.filter(|(_, line)| line.iter().any(|word| word == "keeper"));
+        cluster.keepers = keepers.map(|(pid, _)| pid).collect();
+        bystander::create_service(&cluster.group);
+        cluster
+    }
+
+    /// The processes of the agents and their keepers.
+    pub fn daemons(&self) -> Vec<u32> {
+        self.agents.iter().map(Child::id).chain(self.keepers.iter().copied()).collect()
+    }
+
+    /// The first processes of all containers. Asking the cluster instead would be a load of its own.
+    pub fn containers(&self) -> BTreeSet<u32> {
+        let children = |keeper| fs::read_to_string(format!("/proc/{keeper}/task/{keeper}/children"));
+        let all: String = self.keepers.iter().flat_map(children).collect();
+        all.split_whitespace().flat_map(str::parse).collect()
+    }
+
+    /// Starts asking on the first node.
+    pub fn bystander(&self) -> Bystander {
+        Bystander::start(&self.hosts[0], self.root.join("n0/run/docker.sock"))
+    }
+
+    /// Deploys a version of the stack, and answers how long it took until all tasks of that version ran.
+    ///
+    /// # Panics
+    /// When the deploy fails.
+    pub fn deploy(&self, tasks: usize, version: u32) -> Duration {
+        let service = format!(
+            "{{image: roadstead/hello, environment: [VERSION={version}], deploy: {{replicas: {REPLICAS}}}}}"
+        );
+        let services: Vec<_> =
+            (0..tasks / REPLICAS).map(|number| format!("  s{number}: {service}\n")).collect();
+        let file = self.root.join("compose.yaml");
+        fs::write(&file, format!("name: burst\nservices:\n{}", services.concat())).expect("it is writable");
+        let before = self.containers();
+        self.time(&["deploy", "--yes", "--file", &file.to_string_lossy()], || {
+            tasks.saturating_sub(self.containers().difference(&before).count())
+        })
+    }
+
+    /// Removes the stack, and answers how long it took until no node had a container of it.
+    ///
+    /// # Panics
+    /// When that fails.
+    pub fn remove(&self) -> Duration {
+        let count = |dir: PathBuf| fs::read_dir(dir.join("data/containers")).expect("agents have it").count();
+        // One is the bystander's.
+        self.time(&["stack", "rm", "burst"], || self.node_dirs().map(count).sum::<usize>() - 1)
+    }
+
+    /// The cluster's events about nodes that went down and tasks that failed, one on each line.
+    pub fn failures(&self) -> String {
+        self.group.ctl(&[
+            "events",
+            "--cluster",
+            "--since",
+            "1d",
+            "--filter",
+            "event=down",
+            "--filter",
+            "event=fail",
+        ])
+    }
+
+    fn node_dirs(&self) -> impl Iterator<Item = PathBuf> {
+        (0..self.hosts.len()).map(|number| self.root.join(format!("n{number}")))
+    }
+
+    /// From the start of a command, which has to succeed, until no task is `left`.
+    fn time(&self, command: &[&str], left: impl Fn() -> usize) -> Duration {
+        let began = Instant::now();
+        thread::scope(|scope| {
+            let mut running = Some(scope.spawn(|| self.group.ctl(command)));
+            wait::until("the burst is over", TIMEOUT, || {
+                if let Some(ended) = running.take_if(|command| command.is_finished()) {
+                    ended.join().expect("the command succeeds");
+                }
+                let count = left();
+                if count == 0 {
+                    return Ok(began.elapsed());
+                }
+                // Counting takes time from those who work.
+                thread::sleep(Duration::from_millis(count as u64 / 4));
+                Err(format!("{count} tasks are left"))
+            })
+        })
+    }
+}
+
+impl Drop for Cluster<'_> {
+    fn drop(&mut self) {
+        self.agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
+        self.agents.iter_mut().for_each(|agent| drop(agent.wait()));
+    }
+}
