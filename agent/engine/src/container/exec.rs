@@ -223,7 +223,7 @@ impl Execs {
             state: watch::Sender::new((0, None)),
         });
         let further = Further { spec, container, socket: theirs };
-        let pid = self.admit(entry, further).await.inspect_err(|_| self.known.forget(&id))?;
+        let pid = Box::pin(self.admit(entry, further)).await.inspect_err(|_| self.known.forget(&id))?;
         if !config.quiet {
             self.announcer.tell(entry, ContainerEventKind::ExecStarted { exec: id.clone(), command });
         }
