@@ -266,8 +266,8 @@ impl<W: Write> Packer<W> {
             }
         }
         let file = File::from(open().map_err(|fault| FilesError::system("open", path, fault))?);
-        // Most files have none, which the descriptor tells faster than its name in /proc.
-        let xattrs = match flistxattr(&file, &mut [0_u8; 0]) {
+        // Most files have none, which the descriptor tells faster than its name in /proc. Any name overflows one byte.
+        let xattrs = match flistxattr(&file, &mut [0_u8; 1]) {
             Ok(0) => Vec::new(),
             _ => {
                 xattrs(file.as_fd(), self.owners).map_err(|fault| FilesError::system("read", path, fault))?
