@@ -89,6 +89,15 @@ fn tell(from: &UdpSocket, to: &UdpSocket) {
     assert!(heard, "no packet from {from:?} to {to:?}");
 }
 
+#[track_caller]
+fn until_counted(is_counted: impl Fn() -> bool) {
+    let began = std::time::Instant::now();
+    while !is_counted() {
+        assert!(began.elapsed() < crate::lab::TIMEOUT, "the tunnel has not counted every packet");
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
 /// Both ends open, with an address each.
 async fn pair(lab: &Lab) -> (OwnedFd, [PrivateKey; 2], [Tunnel; 2]) {
     let far = lab.lan_peer().await;
@@ -100,8 +109,9 @@ async fn pair(lab: &Lab) -> (OwnedFd, [PrivateKey; 2], [Tunnel; 2]) {
     give_address(&own_namespace(), NEAR).await;
     give_address(&own_namespace(), STRAY).await;
     give_address(&far, FAR).await;
-    near_tunnel.set_peers(peer(&keys[1], LAN_PEER, FAR));
+    // The far end first: a handshake that it refused as a stranger's would be new to it, and valid, when replayed.
     far_tunnel.set_peers(peer(&keys[0], HOST_ON_LAN, NEAR));
+    near_tunnel.set_peers(peer(&keys[1], LAN_PEER, FAR));
     (far, keys, [near_tunnel, far_tunnel])
 }
 
@@ -122,9 +132,7 @@ fn nobody_between_two_hosts_can_read_repeat_or_forge() {
         assert!(seen.len() >= 100 && !has_canary(&frames), "{} packets seen", seen.len());
 
         // Counted a moment after it was delivered.
-        while far_tunnel.received().0 < 100 {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        until_counted(|| far_tunnel.received().0 >= 100);
         let before = far_tunnel.received().1;
         let enemy = UdpSocket::bind((HOST_ON_LAN, 0)).unwrap();
         let mut sent = 0;
@@ -140,9 +148,7 @@ fn nobody_between_two_hosts_can_read_repeat_or_forge() {
             }
             sent += seen.len();
             // All of them are looked at: none may be lost in a queue.
-            while far_tunnel.received().1 < before + sent as u64 {
-                std::thread::sleep(Duration::from_millis(1));
-            }
+            until_counted(|| far_tunnel.received().1 >= before + sent as u64);
         }
         assert_eq!(far_tunnel.received(), (100, before + sent as u64));
         receiver.set_nonblocking(true).unwrap();
@@ -151,9 +157,7 @@ fn nobody_between_two_hosts_can_read_repeat_or_forge() {
         // The near host itself cannot speak for an address that is not its own.
         let stray = listen(&own_namespace(), STRAY);
         stray.send_to(CANARY, (FAR, 7000)).unwrap();
-        while far_tunnel.received().1 == before + sent as u64 {
-            std::thread::sleep(Duration::from_millis(1));
-        }
+        until_counted(|| far_tunnel.received().1 > before + sent as u64);
         assert_eq!(far_tunnel.received().0, 100);
     });
 }
