@@ -22,7 +22,7 @@ use clap::{Arg, ArgAction, ArgMatches, Args, CommandFactory, FromArgMatches, Sub
 
 use self::shortcuts::Shortcut;
 use crate::cmd;
-use crate::global::{Global, OnHost, Short};
+use crate::global::{Global, OnHost, Short, node_option};
 
 /// A parsed command line.
 #[derive(Debug)]
@@ -38,6 +38,9 @@ pub struct Cli {
 /// # Errors
 /// What is wrong with it, or the help text that was asked for.
 pub fn parse(line: &[OsString]) -> Result<ArgMatches, clap::Error> {
+    if let Some(matches) = parse_run(line) {
+        return Ok(matches);
+    }
     let is_help = |error: &clap::Error| {
         matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand)
     };
@@ -49,6 +52,23 @@ pub fn parse(line: &[OsString]) -> Result<ArgMatches, clap::Error> {
         }
         Err(error) => Err(error),
     }
+}
+
+/// Parses a valid `ctl run` or `ctl container run` with a grammar that has nothing else. Building the other commands takes as
+/// long as starting the container.
+fn parse_run(line: &[OsString]) -> Option<ArgMatches> {
+    line.iter().find(|word| *word == "run")?;
+    let run = || {
+        clap::Command::new("run")
+            .defer(|run| cmd::container::run::Args::augment_args(run).mut_args(allow_value))
+    };
+    let container = clap::Command::new("container").arg(node_option().global(true)).subcommand_required(true);
+    Global::augment_args(clap::Command::new("ctl"))
+        .mut_args(allow_value)
+        .subcommand_required(true)
+        .subcommands([run().arg(node_option()), container.subcommand(run())])
+        .try_get_matches_from(line)
+        .ok()
 }
 
 impl CommandFactory for Cli {

@@ -247,3 +247,30 @@ fn no_command_has_an_option_that_is_called_like_a_global_one() {
     assert!(globals.contains(&"agent_socket") && globals.len() >= 3, "{globals:?}");
     cli.get_subcommands().for_each(|command| walk(command, &globals));
 }
+
+#[test]
+fn the_grammar_of_run_alone_reads_a_line_as_the_whole_one_does() {
+    use clap::FromArgMatches as _;
+
+    let words = |line: &str| line.split(' ').map(Into::into).collect::<Vec<_>>();
+    let read = |matches| format!("{:?}", Cli::from_arg_matches(&matches).unwrap());
+    for line in [
+        "ctl run --rm=true -it -v a:/b -c 2 image sh --help",
+        "ctl run --node n1 -d image",
+        "ctl -o json container --node n1 run -e A=1 image run",
+        "ctl container run --agent-socket /s --init=false image",
+    ] {
+        let whole = super::for_parsing().try_get_matches_from(words(line)).unwrap();
+        assert_eq!(super::parse_run(&words(line)).map(read), Some(read(whole)), "{line}");
+    }
+    for line in [
+        "ctl service run web",
+        "ctl run --help",
+        "ctl run --version",
+        "ctl run -V",
+        "ctl -H host run image",
+        "ctl container rm run",
+    ] {
+        assert!(super::parse_run(&words(line)).is_none(), "{line}");
+    }
+}

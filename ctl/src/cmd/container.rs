@@ -24,7 +24,7 @@ mod port;
 mod prune;
 mod remove;
 mod rename;
-mod run;
+pub(crate) mod run;
 pub(super) mod session;
 pub(super) mod several;
 mod start;
