@@ -74,14 +74,15 @@ pub(super) async fn prepare(
         }
     }
     let mut names = BTreeSet::new();
+    let mut references = BTreeMap::new();
     for (key, service, spec) in services {
         let image = image_of(spec).to_owned();
         let is_built = service.build.is_some();
-        let reference = match &builder {
-            Some(builder) => builder.reference(&image, is_built).await?,
-            None => None,
-        };
-        let Some(reference) = reference else {
+        let lookup = (image.clone(), is_built);
+        if let Some(builder) = builder.as_ref().filter(|_| !references.contains_key(&lookup)) {
+            references.insert(lookup.clone(), builder.reference(&image, is_built).await?);
+        }
+        let Some(reference) = references.get(&lookup).cloned().flatten() else {
             if is_built && service.image.is_none() {
                 let error = CommandError::new(Kind::NotFound, format!("image {image} has not been built"));
                 return Err(project.locate(key, "build", error.hint("deploy without --no-build")));
