@@ -160,3 +160,18 @@ fn a_throw_away_container_that_was_renamed_has_its_new_name_after_a_crash() {
     let listed = solo.json(&["container", "ls", "--all"]);
     assert_eq!(listed, serde_json::json!([]));
 }
+
+#[test]
+fn only_a_root_that_nobody_needs_after_a_power_cut_is_volatile() {
+    let dir = scratch();
+    let host = Host::new("volatile");
+    let solo = Solo::start(&host, dir.path());
+    let ctl = |line: &str| solo.ctl(&line.split_whitespace().collect::<Vec<_>>());
+    for (name, flags) in [("kept", ""), ("with-data", "--rm -v data:/data"), ("disposable", "--rm")] {
+        ctl(&format!("run -d --name {name} {flags} -v /bin/busybox:/busybox:ro roadstead/hello"));
+        ctl(&format!("exec {name} /busybox touch /written"));
+        ctl(&format!("restart --time 0 {name}"));
+        let mounts = ctl(&format!("exec {name} /busybox cat /proc/mounts /written"));
+        assert_eq!(mounts.contains("volatile"), name == "disposable", "{mounts}");
+    }
+}

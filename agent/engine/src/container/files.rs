@@ -2,7 +2,7 @@
 //! `/etc/resolv.conf`, as a layer (`etc_layer.rs`) or as bind mounts. Its root may change them.
 
 use std::net::{IpAddr, Ipv4Addr};
-use std::os::unix::fs::{DirBuilderExt, PermissionsExt, chown};
+use std::os::unix::fs::{DirBuilderExt, FileExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use super::isolation::Names;
@@ -54,12 +54,20 @@ pub(crate) struct Named<'a> {
 pub(crate) fn write(dir: &Path, named: &Named<'_>, owner: u32) -> Result<(), EngineError> {
     for ((name, _), text) in BOUND.iter().zip(texts(named)) {
         let path = dir.join(name);
-        let failed = |error| EngineError::file("write", &path, error);
-        std::fs::write(&path, text).map_err(failed)?;
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).map_err(failed)?;
-        chown(&path, Some(owner), Some(owner)).map_err(failed)?;
+        overwrite(&path, &text, owner).map_err(|error| EngineError::file("write", &path, error))?;
     }
     Ok(())
+}
+
+fn overwrite(path: &Path, text: &str, owner: u32) -> std::io::Result<()> {
+    // ext4 and XFS write a file to the disk when it is closed, if it was truncated to nothing.
+    let file = std::fs::File::options().write(true).create(true).truncate(false).open(path)?;
+    file.write_all_at(text.as_bytes(), 0)?;
+    if file.metadata()?.len() > text.len() as u64 {
+        file.set_len(text.len() as u64)?;
+    }
+    file.set_permissions(std::fs::Permissions::from_mode(0o644))?;
+    fchown(&file, Some(owner), Some(owner))
 }
 
 /// Brings the files of a running container up to date, but for those that it has changed.

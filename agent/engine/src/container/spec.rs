@@ -10,6 +10,7 @@ use oci_spec::runtime::{
     LinuxCpu, LinuxIdMappingBuilder, LinuxMemory, LinuxPidsBuilder, LinuxResources, MountBuilder, Spec, User,
 };
 
+use super::ContainerConfig;
 use super::isolation::{NetworkMode, OnHost};
 use super::record::Record;
 use super::{Limits, files};
@@ -66,7 +67,7 @@ pub(crate) fn build(
     Ok(ContainerSpec {
         id: record.id.clone(),
         oci,
-        rootfs: Rootfs::Overlay { lower, upper, work, volatile: config.is_build_step },
+        rootfs: Rootfs::Overlay { lower, upper, work, volatile: has_volatile_root(config) },
         state_dir: place.state_dir,
         terminal: config.terminal.then(|| config.window.unwrap_or(WindowSize { rows: 24, columns: 80 })),
         open_stdin: config.open_stdin,
@@ -77,6 +78,14 @@ pub(crate) fn build(
         host_files: None,
         traceparent,
     })
+}
+
+/// Whether nothing that it writes is used after a power cut. Unmounting any other root syncs the whole file system, which
+/// waits for what all other containers have written.
+fn has_volatile_root(config: &ContainerConfig) -> bool {
+    let is_disposable = config.auto_remove || config.task.is_some();
+    config.is_build_step
+        || is_disposable && !config.mounts.iter().any(container_spec::mount::Mount::writes_data)
 }
 
 fn map_ids(oci: &mut Spec, ids: IdRange) -> Result<(), oci_spec::OciSpecError> {

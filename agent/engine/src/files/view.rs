@@ -232,6 +232,8 @@ fn bare(mut record: Record, id: &str) -> Record {
     record.command = vec!["/".to_owned()];
     "/".clone_into(&mut record.working_dir);
     record.config.terminal = false;
+    // What is copied in before the first start has to reach the disk.
+    record.config.auto_remove = false;
     record.config.open_stdin = false;
     // For its program only: it is filled before that runs.
     record.config.read_only_root = false;

@@ -34,6 +34,7 @@ pub(super) fn prepare(
     for dir in [&own, &upper, &work] {
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|fault| store(dir, &fault))?;
     }
+    clear_volatile_mark(&work);
     let shifted = |id: u32| owner.outside(id).unwrap_or(owner.base);
     give(&work, owner.base, owner.base)?;
     give(&upper, shifted(root.uid()), shifted(root.gid()))?;
@@ -54,9 +55,18 @@ pub(super) fn limit(own: &Path, project: u32, bytes: u64) -> Result<(), Snapshot
 pub(super) fn remove(snapshots: &Snapshots, id: &str) -> Result<(), SnapshotError> {
     check(id)?;
     let own = snapshots.dir("containers").join(id);
+    clear_volatile_mark(&own.join("work"));
     // Most containers write nothing but into their mounts. What overlayfs leaves in its own directory is empty, too.
     let empty = ["upper", "work/work", "work", ""].iter().all(|name| fs::remove_dir(own.join(name)).is_ok());
     if empty { Ok(()) } else { snapshots.discard(&own) }
+}
+
+/// overlayfs marks the directory of a volatile mount, and refuses to mount it again. If the mark stays, that mount says so.
+fn clear_volatile_mark(work: &Path) {
+    let _ = fs::remove_file(work.join("work/incompat/volatile/dirty"));
+    let _ = ["work/incompat/volatile", "work/incompat"]
+        .iter()
+        .try_for_each(|name| fs::remove_dir(work.join(name)));
 }
 
 fn give(path: &Path, uid: u32, gid: u32) -> Result<(), SnapshotError> {

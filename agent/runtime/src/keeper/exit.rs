@@ -71,7 +71,7 @@ impl Exit {
     /// Writes the record so that it is on disk, whole, when this returns.
     pub(crate) fn write(&self, state_dir: impl AsFd) -> io::Result<()> {
         let dir = state_dir.as_fd();
-        fsync(self.put(dir)?)?;
+        fsync(self.put(dir, NEW)?)?;
         renameat(dir, RUNNING, dir, EXIT)?;
         Ok(fsync(dir)?)
     }
@@ -79,12 +79,13 @@ impl Exit {
     /// Writes the record for whoever comes after a crash of ours, and does not wait for the disk.
     pub(crate) fn note(&self, state_dir: impl AsFd) -> io::Result<()> {
         let dir = state_dir.as_fd();
-        drop(self.put(dir)?);
+        // It is empty, and truncating it would make ext4 write it to the disk at once.
+        drop(self.put(dir, NEW - OFlags::TRUNC)?);
         Ok(renameat(dir, RUNNING, dir, EXIT)?)
     }
 
-    fn put(&self, dir: BorrowedFd<'_>) -> io::Result<OwnedFd> {
-        let file = openat(dir, RUNNING, NEW, Mode::from_raw_mode(0o600))?;
+    fn put(&self, dir: BorrowedFd<'_>, flags: OFlags) -> io::Result<OwnedFd> {
+        let file = openat(dir, RUNNING, flags, Mode::from_raw_mode(0o600))?;
         let text = serde_json::to_vec(self)?;
         match rustix::io::write(&file, &text)? {
             count if count == text.len() => Ok(file),
