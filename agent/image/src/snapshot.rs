@@ -60,8 +60,10 @@ pub mod size;
 #[cfg(test)]
 mod suite;
 pub mod view;
+mod writeback;
 
 pub use self::layer::IncomingLayer;
+pub(crate) use self::writeback::Writeback;
 
 /// The digest of a layer's uncompressed archive.
 pub type DiffId = Digest;

@@ -10,13 +10,13 @@
 //! failure behind it. If the network's side is dropped, the stages end one after the other; what came of the blob is kept
 //! aside, and the next try goes on from there.
 
-use std::fs::File;
 use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 
 use crate::content::{ContentError, Digest, Ingest};
 use crate::peer::Growing;
+use crate::snapshot::Writeback;
 use crate::unpack::{Job, Unpacker, WorkFault};
 use crate::{Inner, PullError};
 use agent_base::caller::Caller;
@@ -57,6 +57,7 @@ fn stages(inner: &Inner, layer: &Layer, source: Source, caller: &Caller) -> Resu
     };
     let (worker, feed) =
         unpacker(inner).start(&job, incoming.directory()).map_err(|fault| failed(fault.to_string()))?;
+    let feed = incoming.with_writeback(feed);
     match source {
         Source::Network(ingest, pieces) => store(inner, layer, ingest, pieces, feed),
         Source::Stored => replay(inner, blob, feed, caller),
@@ -98,7 +99,7 @@ fn store(
     layer: &Layer,
     mut ingest: Box<dyn Ingest>,
     mut pieces: tokio::sync::mpsc::Receiver<Bytes>,
-    next: File,
+    next: Writeback,
 ) -> Result<(), PullError> {
     let arriving = |fault: ContentError| PullError::arriving("layer", &layer.blob.digest, fault);
     let shared = ingest.file().and_then(|file| inner.arrivals.begin(&layer.blob.digest, file));
@@ -106,7 +107,7 @@ fn store(
     let mut hand_on = |piece: &[u8]| {
         shared.iter().for_each(|shared| shared.add(piece.len()));
         // The other side stopped reading, and says why.
-        next = next.take().filter(|mut next| next.write_all(piece).is_ok());
+        next.take_if(|next| next.write_all(piece).is_err());
     };
     ingest.replay(&mut hand_on)?;
     while let Some(piece) = pieces.blocking_recv() {
@@ -119,7 +120,7 @@ fn store(
 }
 
 /// First stage, from the store: the diff id will tell whether the disk kept it well.
-fn replay(inner: &Inner, blob: &Digest, mut next: File, caller: &Caller) -> Result<(), PullError> {
+fn replay(inner: &Inner, blob: &Digest, mut next: Writeback, caller: &Caller) -> Result<(), PullError> {
     let mut stored = inner.content.open_blob(blob)?;
     while !caller.has_gone() {
         match io::copy(&mut stored.by_ref().take(PIECE), &mut next) {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 use rustix::io::Errno;
 
-use super::{DiffId, SnapshotError, Snapshots, store, sync_dir, sync_file_system};
+use super::{DiffId, SnapshotError, Snapshots, Writeback, store, sync_dir, sync_file_system};
 
 /// A directory that becomes a layer, or goes away when it is dropped.
 #[derive(Debug)]
@@ -31,6 +31,11 @@ impl IncomingLayer {
     /// The directory to fill.
     pub fn directory(&self) -> BorrowedFd<'_> {
         self.directory.as_fd()
+    }
+
+    /// Wraps the input of the process that fills it.
+    pub(crate) fn with_writeback(&self, feed: File) -> Writeback {
+        Writeback::new(feed, self.path.clone())
     }
 
     /// Where it lies while it is filled.

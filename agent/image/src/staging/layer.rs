@@ -1,6 +1,5 @@
 //! A new layer: its archive goes into the content store and to the unpacking process at the same time.
 
-use std::fs::File;
 use std::io::{self, Write};
 
 use serde_json::json;
@@ -11,7 +10,7 @@ use crate::content::{Digest, Expected, Ingest};
 use crate::lease::Lease;
 use crate::manifest::{Compression, OWN_LAYER};
 use crate::pull::take_in::{unpack_error, unpacker};
-use crate::snapshot::IncomingLayer;
+use crate::snapshot::{IncomingLayer, Writeback};
 use crate::unpack::{Job, Worker};
 use crate::{DraftLayer, Inner, PullError, commit};
 use agent_base::caller::Caller;
@@ -52,7 +51,7 @@ struct Tee<'a> {
 /// Dropped in this order: the process has ended before its directory is removed.
 struct Sinks {
     ingest: Box<dyn Ingest>,
-    feed: File,
+    feed: Writeback,
     worker: Worker,
     incoming: IncomingLayer,
 }
@@ -68,7 +67,7 @@ impl Sinks {
         let ingest = inner.content.begin(Expected::default())?;
         let (worker, feed) =
             unpacker(inner).start(&job, incoming.directory()).map_err(|error| failed(&error))?;
-        Ok(Self { ingest, feed, worker, incoming })
+        Ok(Self { ingest, feed: incoming.with_writeback(feed), worker, incoming })
     }
 }
 
