@@ -168,7 +168,7 @@ pub(super) fn set_up(name: &str, has_ipv6: bool) -> Result<(), NetworkError> {
     // Lets answers to connections from 127.0.0.1 come back over the bridge.
     sysctl::ensure(&format!("net/ipv4/conf/{name}/route_localnet"), "1")?;
     if !has_ipv6 {
-        return sysctl::set_if_there(&format!("net/ipv6/conf/{name}/disable_ipv6"), "1");
+        return sysctl::Private::open()?.set_if_there(&format!("net/ipv6/conf/{name}/disable_ipv6"), "1");
     }
     sysctl::forward_ipv6()?;
     sysctl::ensure(&format!("net/ipv6/conf/{name}/disable_ipv6"), "0")?;

@@ -174,15 +174,16 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
         None => unshare(CloneFlags::CLONE_NEWNET)
             .map_err(|errno| failed("create the network namespace of", errno.into()))?,
     }
+    let sysctls = sysctl::Private::open()?;
     for (name, value) in SETTINGS {
-        sysctl::set(name, value)?;
+        sysctls.set(name, value)?;
     }
     // Containers' larger groups, too. Linux before 6.4 counts to half of that only.
-    let _ = sysctl::set(PING_GROUPS, "0 4294967294");
+    let _ = sysctls.set(PING_GROUPS, "0 4294967294");
     if ipv6 {
-        TRUSTING.iter().try_for_each(|(name, value)| sysctl::set(&format!("{DEFAULT}/{name}"), value))?;
+        TRUSTING.iter().try_for_each(|(name, value)| sysctls.set(&format!("{DEFAULT}/{name}"), value))?;
     } else {
-        sysctl::set_if_there(&format!("{DEFAULT}/disable_ipv6"), "1")?;
+        sysctls.set_if_there(&format!("{DEFAULT}/disable_ipv6"), "1")?;
     }
     OpenOptions::new()
         .write(true)

@@ -1,21 +1,51 @@
 //! Kernel settings below `/proc/sys`, of the network namespace of the calling thread.
 
-use std::{io, path::PathBuf};
+use std::{io, os::fd::OwnedFd, path::PathBuf};
+
+use rustix::{
+    fs::{Mode, OFlags, open, openat},
+    mount::{FsMountFlags, FsOpenFlags, MountAttrFlags, fsconfig_create, fsmount, fsopen},
+};
 
 use super::error::NetworkError;
+
+/// A procfs for setting up one container's namespace. The host's would cache each name once for every namespace, and
+/// search all of those at each lookup: with a thousand containers that takes milliseconds.
+pub(super) struct Private(OwnedFd);
+
+impl Private {
+    pub(super) fn open() -> Result<Self, NetworkError> {
+        let mounted = fsopen("proc", FsOpenFlags::FSOPEN_CLOEXEC).and_then(|context| {
+            fsconfig_create(&context)?;
+            fsmount(&context, FsMountFlags::FSMOUNT_CLOEXEC, MountAttrFlags::empty())
+        });
+        let root = mounted.or_else(|_| open("/proc", OFlags::PATH | OFlags::CLOEXEC, Mode::empty()));
+        root.map(Self).map_err(|errno| NetworkError::File {
+            action: "open",
+            path: "/proc".into(),
+            source: errno.into(),
+        })
+    }
+
+    pub(super) fn set(&self, name: &str, value: &str) -> Result<(), NetworkError> {
+        openat(&self.0, format!("sys/{name}"), OFlags::WRONLY | OFlags::CLOEXEC, Mode::empty())
+            .and_then(|file| rustix::io::write(file, value.as_bytes()).map(drop))
+            .map_err(|errno| NetworkError::File { action: "write", path: path(name), source: errno.into() })
+    }
+
+    /// Writes a setting that some kernels do not have.
+    pub(super) fn set_if_there(&self, name: &str, value: &str) -> Result<(), NetworkError> {
+        match self.set(name, value) {
+            Err(NetworkError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
+    }
+}
 
 /// Writes a setting, for example `net/ipv4/ip_forward`.
 pub(super) fn set(name: &str, value: &str) -> Result<(), NetworkError> {
     let path = path(name);
     std::fs::write(&path, value).map_err(|source| NetworkError::File { action: "write", path, source })
-}
-
-/// Writes a setting that some kernels do not have.
-pub(super) fn set_if_there(name: &str, value: &str) -> Result<(), NetworkError> {
-    match set(name, value) {
-        Err(NetworkError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => Ok(()),
-        other => other,
-    }
 }
 
 /// Writes a setting unless it has the value: some writes have side effects even then.

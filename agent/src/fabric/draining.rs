@@ -1,10 +1,10 @@
 //! Tasks that were withdrawn while they served, as when their node counts as down. Only its agent may be away, so their
 //! routes stay for a moment: they get no new connections, and requests under way are answered. Pure.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, Instant};
 
-use proto::v1::{Fabric, FabricTask};
+use proto::v1::{Fabric, FabricTask, NetworkAddress};
 
 use super::known::Known;
 
@@ -22,7 +22,8 @@ impl Draining {
         for task in &message.tasks {
             self.0.remove(&task.task_id);
         }
-        let may_stay = |task: &&FabricTask| !is_in_the_way(task, message);
+        let given: HashSet<&NetworkAddress> = message.tasks.iter().flat_map(|task| &task.addresses).collect();
+        let may_stay = |task: &&FabricTask| !is_in_the_way(task, message, &given);
         let serving = message.removed_tasks.iter().filter_map(|id| known.task(id));
         let kept: Vec<FabricTask> = serving
             .filter(|task| task.ready && !task.service_id.is_empty())
@@ -41,18 +42,16 @@ impl Draining {
 }
 
 /// Whether the message takes away the task's node or network, or gives its address to another.
-fn is_in_the_way(task: &FabricTask, message: &Fabric) -> bool {
+fn is_in_the_way(task: &FabricTask, message: &Fabric, given: &HashSet<&NetworkAddress>) -> bool {
     message.removed_nodes.contains(&task.node_id)
-        || task.addresses.iter().any(|held| {
-            message.removed_networks.contains(&held.network_id)
-                || message.tasks.iter().any(|other| other.addresses.contains(held))
-        })
+        || task
+            .addresses
+            .iter()
+            .any(|held| message.removed_networks.contains(&held.network_id) || given.contains(held))
 }
 
 #[cfg(test)]
 mod tests {
-    use proto::v1::NetworkAddress;
-
     use super::*;
 
     fn serving(id: &str) -> Fabric {

@@ -1,6 +1,7 @@
 //! The [`World`] that is made of the engine: each task is one container, which
 //! carries the task's id, so that it is found again by whoever comes next.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -243,7 +244,8 @@ impl World for Containers {
     }
 
     fn adopt_logs(&self, tasks: &[TaskAssignment]) {
-        self.engine.fill_in_task_origins(|id| tasks.iter().find(|task| task.task_id == id).map(origin));
+        let by_id: BTreeMap<&str, _> = tasks.iter().map(|task| (task.task_id.as_str(), task)).collect();
+        self.engine.fill_in_task_origins(|id| by_id.get(id).copied().map(origin));
     }
 
     async fn adopt_volumes(&self, tasks: &[Arc<TaskAssignment>]) {

@@ -100,7 +100,9 @@ impl LogArchive {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(container = record.name, %error, "cannot keep the log of a removed task");
             }
-            _ => self.trim(),
+            // Other limits can wait for the timer.
+            _ if self.used_bytes() > self.max_bytes() => self.trim(),
+            _ => {}
         }
     }
 
@@ -155,10 +157,17 @@ impl LogArchive {
         }
     }
 
+    fn used_bytes(&self) -> u64 {
+        self.logs.lock().values().map(|log| log.bytes).sum()
+    }
+
     fn max_bytes(&self) -> u64 {
-        let configured = self.retention.lock().map_or(u64::MAX, |retention| retention.max_bytes);
-        let used = self.logs.lock().values().map(|log| log.bytes).sum();
-        Room::on(&self.containers_dir).map_or(configured, |room| configured.min(share_of(&room, used)))
+        let configured = match *self.retention.lock() {
+            Some(retention) if retention.max_age.is_zero() => 0,
+            retention => retention.map_or(u64::MAX, |retention| retention.max_bytes),
+        };
+        Room::on(&self.containers_dir)
+            .map_or(configured, |room| configured.min(share_of(&room, self.used_bytes())))
     }
 }
 
@@ -257,7 +266,8 @@ mod tests {
     async fn the_first_log_starts_the_trimming() {
         let data = tempfile::tempdir().unwrap();
         let archive = LogArchive::open(data.path().join("containers"));
-        *archive.retention.lock() = Some(LogRetention { max_age: Duration::ZERO, max_bytes: 1 << 20 });
+        *archive.retention.lock() =
+            Some(LogRetention { max_age: Duration::from_millis(1), max_bytes: 1 << 20 });
         tokio::spawn(LogArchive::keep_trimmed(Arc::downgrade(&archive)));
         tokio::task::yield_now().await;
         add(&archive, "a", &["a-json.log"]);
