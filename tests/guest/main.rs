@@ -5,6 +5,7 @@
 //! guest; `cargo test` does not.
 
 mod limits;
+mod overload;
 mod quotas;
 
 /// A directory for one test, short enough for unix sockets and gone afterwards.

@@ -15,7 +15,8 @@ use crate::host::Host;
 use crate::{dev, node, wait};
 
 const REPLICAS: usize = 5;
-const TIMEOUT: Duration = Duration::from_secs(300);
+/// Updating 5,000 tasks on one kernel takes minutes.
+const TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// One controller, an agent on each host, and the service that a [`Bystander`] asks.
 #[derive(Debug)]
@@ -65,6 +66,15 @@ impl<'h> Cluster<'h> {
         let children = |keeper| fs::read_to_string(format!("/proc/{keeper}/task/{keeper}/children"));
         let all: String = self.keepers.iter().flat_map(children).collect();
         all.split_whitespace().flat_map(str::parse).collect()
+    }
+
+    /// Runs a script of busybox's shell in so many tasks of the service `load`, without limits.
+    pub fn run_script(&self, replicas: usize, script: &str) {
+        let line = format!(
+            "service create --detach --name load --replicas {replicas} --restart-condition none --stop-grace-period 0 \
+             --mount type=bind,src=/bin/busybox,dst=/bin/busybox,ro --entrypoint /bin/busybox roadstead/hello sh -c"
+        );
+        self.group.ctl(&line.split(' ').chain([script]).collect::<Vec<_>>());
     }
 
     /// Starts asking on the first node.

@@ -80,7 +80,7 @@ fn ids(group: &Controllers<'_>, service: &str) -> Vec<String> {
 /// What the earlier version does not know waits until all controllers are of this one. `place` is the one that is asked.
 #[track_caller]
 fn use_the_newest(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
-    attempt(group, place, &["alert", "delay", "5m"], expected);
+    attempt(group, place, &["service", "update", "--update-canary", "1", "stays"], expected);
 }
 
 #[track_caller]
@@ -165,12 +165,17 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     }
     works(&group, "all controllers");
     use_the_newest(&group, first, Ok(()));
+    let autoscale = ["service", "update", "--autoscale", "min=4,max=8,cpu=70%", "stays"];
+    if generation_before() < controller_core::steering::GENERATION {
+        attempt(&group, first, &autoscale, Err("too old for autoscaling"));
+    }
 
     programs::take("agent", None);
     for place in 0..2 {
         replace_agent(&group, &mut agents, place);
         works(&group, &format!("agent {place}"));
     }
+    attempt(&group, first, &autoscale, Ok(()));
     let events = group.ctl(&["events", "--cluster", "--since", "1h"]);
     assert!(
         events.contains("service stays was created"),

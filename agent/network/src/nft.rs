@@ -229,7 +229,7 @@ impl Filter {
     fn write_again(&mut self) -> io::Result<()> {
         tracing::warn!(
             table = self.table,
-            "the nftables rules were flushed by another program; restoring them"
+            "the nftables rules were flushed by another program, or a reply of the kernel was lost; restoring them"
         );
         // What is left of it may be half of it.
         let mut batch = self.socket.batch(self.sees, &self.table);

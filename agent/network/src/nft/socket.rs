@@ -173,6 +173,22 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_dropped_answer_is_reported_as_lost_and_the_next_transaction_works() {
+        nix::sched::unshare(nix::sched::CloneFlags::CLONE_NEWNET).expect("this test needs root");
+        let mut socket = Socket::open().unwrap();
+        let add_table = |socket: &Socket| {
+            let mut batch = socket.batch(Sees::Bridge, "test");
+            batch.add_table();
+            batch
+        };
+        sockopt::set_socket_recv_buffer_size(&socket.descriptor, 0).unwrap();
+        let (unread, ..) = add_table(&socket).finish();
+        (0..100).for_each(|_| socket.send(&unread).unwrap());
+        assert!(was_lost(&socket.commit(add_table(&socket)).unwrap_err()));
+        socket.commit(add_table(&socket)).unwrap();
+    }
+
+    #[test]
     fn malformed_answers_end_the_reading() {
         for bytes in [&[][..], &[0; 15], &[3; 40], &[0; 64]] {
             assert_eq!(Messages(bytes).count(), 0);

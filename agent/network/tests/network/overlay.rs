@@ -276,6 +276,28 @@ fn what_somebody_else_removes_is_back_at_once() {
 }
 
 #[test]
+fn a_route_is_restored_even_if_the_notice_of_its_removal_was_dropped() {
+    on_fresh_host(async |lab| {
+        let hosts = hosts(&lab, 2).await;
+        let flood = "route add blackhole 192.0.2.1\nroute del 192.0.2.1\n".repeat(30_000);
+        let batch = lab.run_dir.path().join("batch");
+        std::fs::write(&batch, flood + "route del 10.9.1.2\n").unwrap();
+        hosts[0].run(async |_| {
+            // This blocks the host's only thread, so the watcher's socket overflows.
+            ip(&format!("-batch {}", batch.display()));
+            let sockets = std::fs::read_to_string("/proc/thread-self/net/netlink").unwrap();
+            assert!(
+                sockets.lines().skip(1).any(|line| line.split_whitespace().nth(8) != Some("0")),
+                "no drops: {sockets}"
+            );
+            let has_route = || ip("route get 10.9.1.2").contains("rsvx0");
+            assert!(!has_route());
+            crate::lab::until("the route is back", has_route).await;
+        });
+    });
+}
+
+#[test]
 fn a_task_that_is_gone_is_refused_at_once_and_nothing_leaves_by_the_default_route() {
     on_fresh_host(async |lab| {
         let hosts = hosts(&lab, 2).await;

@@ -1,0 +1,36 @@
+//! Containers that use up the whole machine, which only a guest can afford.
+
+use std::time::Duration;
+
+use itest::burst::Cluster;
+use itest::host::Lan;
+use itest::wait;
+
+const TIMEOUT: Duration = Duration::from_secs(900);
+
+#[test]
+#[ignore = "it starves every test beside it: tests/guest/run itest:guest --ignored"]
+fn a_node_stays_a_member_while_its_containers_use_all_cores_and_all_memory() {
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = [lan.host("n0")];
+    let cluster = Cluster::start(&hosts, dir.path());
+    let oom_score = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap();
+    assert_eq!(cluster.containers().into_iter().map(oom_score).collect::<String>(), "0\n");
+
+    let bystander = cluster.bystander();
+    // Together they want twice the guest's memory, and each then computes for ever.
+    cluster.run_script(16, "exec /bin/busybox dd if=/dev/zero of=/dev/null bs=512M");
+    wait::until("the kernel has killed half of them", TIMEOUT, || {
+        std::thread::sleep(Duration::from_secs(2));
+        let failures = cluster.failures();
+        if failures.matches("load.").count() >= 8 { Ok(()) } else { Err(failures) }
+    });
+    // Several heartbeat timeouts.
+    std::thread::sleep(Duration::from_secs(30));
+    println!("{:?}", bystander.finish());
+
+    let failures = cluster.failures();
+    assert!(failures.lines().all(|line| line.contains("load.")), "{failures}");
+    assert_eq!(cluster.daemons().into_iter().map(oom_score).collect::<String>(), "-900\n-999\n");
+}
