@@ -14,8 +14,12 @@ use super::{addresses::Lease, error::NetworkError, guard, interface, lease::Leas
 
 /// Requests that may wait; more callers than that wait to get in.
 const QUEUE: usize = 1024;
-/// Links deleted at once: the kernel holds its link lock all that time, about 0.4 ms each.
-const BATCH: usize = 128;
+/// Containers whose links are deleted at once. The kernel holds its link lock all that time: about 0.4 ms for each, but on
+/// some kernels a hundred times as long when the host has thousands of containers.
+const MAX_BATCH: usize = 128;
+const MIN_BATCH: usize = 4;
+/// How long a batch may keep starts and route changes waiting.
+const BATCH_TIME: Duration = Duration::from_millis(500);
 /// What nobody waits for waits for company: under load the link lock is then held a tenth of the time.
 const GATHER: Duration = Duration::from_millis(250);
 
@@ -106,11 +110,14 @@ struct Host {
 }
 
 async fn run(mut host: Host, mut requests: mpsc::Receiver<Request>) {
-    let mut batch = Vec::with_capacity(BATCH);
+    let mut batch = Vec::new();
+    let mut limit = MIN_BATCH;
     while let Some(first) = requests.recv().await {
         batch.push(first);
-        gather(&mut requests, &mut batch).await;
+        gather(&mut requests, &mut batch, limit).await;
+        let began = Instant::now();
         let results = host.delete(batch.iter_mut().map(|request| request.plug.take()).collect()).await;
+        limit = next_limit(batch.len(), began.elapsed());
         for (request, result) in batch.drain(..).zip(results) {
             match request.done {
                 // Whoever asked may have gone away; it is gone all the same.
@@ -125,14 +132,20 @@ async fn run(mut host: Host, mut requests: mpsc::Receiver<Request>) {
     }
 }
 
+/// As many as fit into [`BATCH_TIME`] at the pace of the last batch.
+fn next_limit(count: usize, took: Duration) -> usize {
+    let fitting = count as u128 * BATCH_TIME.as_micros() / took.as_micros().max(1);
+    usize::try_from(fitting).unwrap_or(MAX_BATCH).clamp(MIN_BATCH, MAX_BATCH)
+}
+
 /// Adds what comes within the time, or at this moment once somebody waits.
-async fn gather(requests: &mut mpsc::Receiver<Request>, batch: &mut Vec<Request>) {
+async fn gather(requests: &mut mpsc::Receiver<Request>, batch: &mut Vec<Request>, limit: usize) {
     let until = Instant::now() + GATHER;
-    while batch.len() < BATCH {
+    while batch.len() < limit {
         if batch.iter().any(|request| request.done.is_some()) {
             // Others that are leaving at this moment may be in the same batch.
             tokio::task::yield_now().await;
-            while batch.len() < BATCH
+            while batch.len() < limit
                 && let Ok(request) = requests.try_recv()
             {
                 batch.push(request);
@@ -173,5 +186,16 @@ impl Host {
             removed.await.unwrap_or_else(|_| (0..count).map(|_| Err(NetworkError::Stopped)).collect());
         let own = |result: Result<(), NetworkError>| result.map_err(|error| Failure(Arc::new(error)));
         removed.into_iter().map(|result| deleted.clone().and(own(result))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn batches_shrink_when_the_kernel_is_slow_and_grow_again() {
+        let after = |count, millis| next_limit(count, Duration::from_millis(millis));
+        assert_eq!([after(128, 2_000), after(32, 20_000), after(4, 20), after(100, 0)], [32, 4, 100, 128]);
     }
 }
