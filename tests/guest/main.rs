@@ -8,6 +8,14 @@ mod limits;
 mod overload;
 mod quotas;
 
+/// Held for writing by a test that would starve the others.
+static MACHINE: std::sync::RwLock<()> = std::sync::RwLock::new(());
+
+fn require_guest() {
+    let only = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default();
+    assert!(only.contains("pids"), "no version 2 of cgroups with its controllers: use tests/guest/run");
+}
+
 /// A directory for one test, short enough for unix sockets and gone afterwards.
 fn scratch() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable")
@@ -15,8 +23,8 @@ fn scratch() -> tempfile::TempDir {
 
 /// A host with an agent that has the image `busybox`.
 fn on_a_host(name: &str, test: impl FnOnce(&itest::solo::Solo<'_>, &str)) {
-    let only = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default();
-    assert!(only.contains("pids"), "no version 2 of cgroups with its controllers: use tests/guest/run");
+    let _shared = MACHINE.read();
+    require_guest();
     let host = itest::host::Host::new(name);
     let dir = scratch();
     let registry = itest::registry::Registry::start(&host, dir.path());

@@ -9,8 +9,9 @@ use itest::wait;
 const TIMEOUT: Duration = Duration::from_secs(900);
 
 #[test]
-#[ignore = "it starves every test beside it: tests/guest/run itest:guest --ignored"]
 fn a_node_stays_a_member_while_its_containers_use_all_cores_and_all_memory() {
+    let _alone = crate::MACHINE.write();
+    crate::require_guest();
     let lan = Lan::new();
     let dir = crate::scratch();
     let hosts = [lan.host("n0")];

@@ -5,7 +5,7 @@ mod bystander;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Child;
+use std::process::{Child, ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ use crate::{dev, node, wait};
 
 const REPLICAS: usize = 5;
 /// Updating 5,000 tasks on one kernel takes minutes.
-const TIMEOUT: Duration = Duration::from_secs(1800);
+const TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// One controller, an agent on each host, and the service that a [`Bystander`] asks.
 #[derive(Debug)]
@@ -131,21 +131,26 @@ impl<'h> Cluster<'h> {
     /// From the start of a command, which has to succeed, until no task is `left`.
     fn time(&self, command: &[&str], left: impl Fn() -> usize) -> Duration {
         let began = Instant::now();
-        thread::scope(|scope| {
-            let mut running = Some(scope.spawn(|| self.group.ctl(command)));
-            wait::until("the burst is over", TIMEOUT, || {
-                if let Some(ended) = running.take_if(|command| command.is_finished()) {
-                    ended.join().expect("the command succeeds");
-                }
-                let count = left();
-                if count == 0 {
-                    return Ok(began.elapsed());
-                }
-                // Counting takes time from those who work.
-                thread::sleep(Duration::from_millis(count as u64 / 4));
-                Err(format!("{count} tasks are left"))
-            })
-        })
+        let log = self.root.join("ctl.log");
+        let mut command = dev::ctl(&self.hosts[0], &self.root, command);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(fs::File::create(&log).expect("it is writable"));
+        let mut ctl = command.spawn().expect("ctl starts");
+        let check = |status: ExitStatus| assert!(status.success(), "{:?}", fs::read_to_string(&log));
+        let taken = wait::until("the burst is over", TIMEOUT, || {
+            ctl.try_wait().expect("it is our child").into_iter().for_each(check);
+            let count = left();
+            if count == 0 {
+                return Ok(began.elapsed());
+            }
+            // Counting takes time from those who work.
+            thread::sleep(Duration::from_millis(count as u64 / 4));
+            Err(format!("{count} tasks are left"))
+        });
+        check(ctl.wait().expect("it is our child"));
+        taken
     }
 }
 
