@@ -9,7 +9,7 @@ mod overload;
 mod quotas;
 
 /// Held for writing by a test that would starve the others.
-static MACHINE: std::sync::RwLock<()> = std::sync::RwLock::new(());
+static MACHINE: parking_lot::RwLock<()> = parking_lot::RwLock::new(());
 
 fn require_guest() {
     let only = std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default();
