@@ -113,9 +113,9 @@ pub(crate) fn script(text: &str) -> ContainerConfig {
 
 pub(crate) async fn run(engine: &Engine, config: ContainerConfig) -> (String, Exit) {
     let id = engine.create(config).await.unwrap();
-    engine.start(&id).await.unwrap();
-    let exit = engine.wait(&id).await.unwrap();
-    (id, exit)
+    // The wait comes first: a container that removes itself may be gone when its start returns.
+    let (exit, ()) = futures::join!(engine.wait(&id), async { engine.start(&id).await.map(drop).unwrap() });
+    (id, exit.unwrap())
 }
 
 /// The log so far, or with `follow` until the container's end.
