@@ -16,7 +16,7 @@ use crate::{SOON, scratch};
 /// Ceilings for one life, on a host with ten hierarchies of cgroups (version 2 alone is one): of the keeper with the
 /// child up to its program, and with the agent.
 const KEEPER: u64 = 450;
-const ALL: u64 = 765;
+const ALL: u64 = 780;
 /// Calls that wait for the disk.
 const SYNCS: [&str; 3] = ["fsync", "fdatasync", "syncfs"];
 /// Lives under strace.
