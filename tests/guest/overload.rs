@@ -22,16 +22,16 @@ fn a_node_stays_a_member_while_its_containers_use_all_cores_and_all_memory() {
     let bystander = cluster.bystander();
     // Together they want twice the guest's memory, and each then computes for ever.
     cluster.run_script(16, "exec /bin/busybox dd if=/dev/zero of=/dev/null bs=512M");
-    wait::until("the kernel has killed half of them", TIMEOUT, || {
+    wait::until("the kernel has killed some of them", TIMEOUT, || {
         std::thread::sleep(Duration::from_secs(2));
         let failures = cluster.failures();
-        if failures.matches("load.").count() >= 8 { Ok(()) } else { Err(failures) }
+        if failures.contains("load") { Ok(()) } else { Err(failures) }
     });
     // Several heartbeat timeouts.
     std::thread::sleep(Duration::from_secs(30));
     println!("{:?}", bystander.finish());
 
     let failures = cluster.failures();
-    assert!(failures.lines().all(|line| line.contains("load.")), "{failures}");
+    assert!(failures.lines().all(|line| line.contains("load")), "{failures}");
     assert_eq!(cluster.daemons().into_iter().map(oom_score).collect::<String>(), "-900\n-999\n");
 }

@@ -121,6 +121,8 @@ impl<'h> Cluster<'h> {
             "event=down",
             "--filter",
             "event=fail",
+            "--filter",
+            "event=oom",
         ])
     }
 
