@@ -319,6 +319,12 @@ impl Networks {
         self.inner.host.retire_with(container, rest).await
     }
 
+    /// Whether interfaces of stopped containers wait for their turn to be deleted.
+    #[must_use]
+    pub fn has_teardown_backlog(&self) -> bool {
+        self.inner.host.inner.reaper.has_backlog()
+    }
+
     /// What a container has beyond the default network.
     fn rest(&self, container: &str) -> Plug {
         let Some(held) = self.inner.joined.lock().remove(container) else { return Plug::default() };

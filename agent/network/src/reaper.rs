@@ -83,6 +83,11 @@ impl Reaper {
         self.ask(None).await
     }
 
+    /// Whether requests wait behind the batch that is being deleted.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.queue.capacity() < QUEUE
+    }
+
     async fn ask(&self, plug: Option<Plug>) -> Result<(), NetworkError> {
         let (done, answer) = oneshot::channel();
         let request = Request { plug, done: Some(done) };

@@ -1,19 +1,21 @@
 //! Admits work on tasks as fast as the host finishes it, so that a burst leaves threads and processors for everything else.
 //!
-//! The tasks of one message from the controller share half of the slots. So a task that is assigned during a burst, such
-//! as one that a request waits for, does not queue behind all of it.
+//! Half of the slots go to the work that has waited longest. Of the others, the tasks of one message from the controller
+//! get at most half. So a task that is assigned during a burst, such as one that a request waits for, does not queue behind
+//! all of it, and many such tasks do not starve the burst.
 
 use std::num::NonZero;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent_task::machine::Action;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 
-/// Work that takes longer waits for something other than the host, such as a grace period or a file server, and gives
-/// up its slot.
+/// Work that takes longer waits for something other than the host, such as a file server, and gives up its slot.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Many programs ignore their stop signal, and idle through the grace period.
+const STOP_SLOT_TIMEOUT: Duration = Duration::from_millis(500);
 /// The kernel serialises much of a start, so more cores do not call for more slots.
 const MAX_CORES: usize = 8;
 
@@ -29,12 +31,11 @@ struct Slots {
 impl Slots {
     fn new(cores: usize, shares: usize) -> Arc<Self> {
         Arc::new(Self {
-            prepare: Semaphore::new(shares * 8),
-            start: Semaphore::new(shares * 2 * cores),
-            // Most of a stop is spent waiting for connections to drain.
-            stop: Semaphore::new(shares * 64),
+            prepare: Semaphore::new(shares * 4),
+            start: Semaphore::new(shares * cores),
             // The kernel deletes many interfaces as fast as one.
-            remove: Semaphore::new(shares * 16),
+            stop: Semaphore::new(shares * 8),
+            remove: Semaphore::new(shares * 8),
         })
     }
 
@@ -53,14 +54,22 @@ impl Slots {
 #[derive(Debug, Clone)]
 pub(super) struct Admission {
     cores: usize,
-    host: Arc<Slots>,
+    /// Slots that are given in order of arrival.
+    in_order: Arc<Slots>,
+    /// Slots for work that also has one of its batch.
+    shared: Arc<Slots>,
     batch: Arc<Slots>,
 }
 
 impl Admission {
     pub(super) fn new() -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get).min(MAX_CORES);
-        Self { cores, host: Slots::new(cores, 2), batch: Slots::new(cores, 1) }
+        Self {
+            cores,
+            in_order: Slots::new(cores, 2),
+            shared: Slots::new(cores, 2),
+            batch: Slots::new(cores, 1),
+        }
     }
 
     /// A queue for another batch on the same host.
@@ -68,76 +77,128 @@ impl Admission {
         Self { batch: Slots::new(self.cores, 1), ..self.clone() }
     }
 
-    /// Runs `work` once there is a slot for it; `None` if `cancel` fires before that.
+    /// Runs `work` once there is a slot for it; `None` if `cancel` fires before that. While the host `is_congested`, slow
+    /// work keeps its slot.
     pub(super) async fn run<F: Future>(
         &self,
         action: &Action,
         cancel: &CancellationToken,
+        is_congested: impl Fn() -> bool,
         work: impl FnOnce() -> F,
     ) -> Option<F::Output> {
-        let queues = self.batch.of(action).zip(self.host.of(action));
-        let Some((batch, host)) = queues else { return Some(Box::pin(work()).await) };
-        let slots =
-            cancel.run_until_cancelled(async { [batch.acquire().await, host.acquire().await] }).await?;
+        let slot = cancel.run_until_cancelled(self.acquire(action)).await?;
         // Boxed, so that queued work takes little memory.
         let mut work = Box::pin(work());
-        // A pull is slow because it uses the host.
-        if *action != Action::Prepare {
-            match tokio::time::timeout(SLOT_TIMEOUT, &mut work).await {
-                Ok(done) => return Some(done),
-                Err(_) => drop(slots),
+        let timeout = match action {
+            Action::Stop => STOP_SLOT_TIMEOUT,
+            Action::Start | Action::Remove => SLOT_TIMEOUT,
+            // A pull is slow because it uses the host.
+            _ => return Some(work.await),
+        };
+        loop {
+            if let Ok(done) = tokio::time::timeout(timeout, &mut work).await {
+                return Some(done);
+            }
+            if !is_congested() {
+                drop(slot);
+                return Some(work.await);
             }
         }
-        Some(work.await)
+    }
+
+    /// `None` for an action that needs no slot.
+    async fn acquire(&self, action: &Action) -> Option<Vec<SemaphorePermit<'_>>> {
+        let in_order = self.in_order.of(action)?;
+        let shared = self.shared.of(action)?;
+        let batch = self.batch.of(action)?;
+        let overtake = async { Some(vec![batch.acquire().await.ok()?, shared.acquire().await.ok()?]) };
+        tokio::select! {
+            biased;
+            permit = in_order.acquire() => Some(vec![permit.ok()?]),
+            permits = overtake => permits,
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::pending;
-    use std::sync::atomic::{AtomicUsize, Ordering};
-
     use futures::FutureExt as _;
+    use tokio::sync::{mpsc, oneshot};
 
     use super::*;
 
-    /// Queues work that never ends, and counts how much of it has begun.
-    fn burst(admission: &Admission, action: &'static Action, count: usize) -> Arc<AtomicUsize> {
-        let begun = Arc::new(AtomicUsize::new(0));
+    /// Work that has begun. It ends when this is dropped.
+    type Begun = oneshot::Sender<()>;
+
+    async fn burst(
+        admission: &Admission,
+        action: &'static Action,
+        count: usize,
+        is_congested: bool,
+    ) -> mpsc::UnboundedReceiver<Begun> {
+        let (announce, begun) = mpsc::unbounded_channel();
         for _ in 0..count {
             let admission = admission.clone();
-            let begun = Arc::clone(&begun);
+            let announce = announce.clone();
             tokio::spawn(async move {
                 let work = || {
-                    begun.fetch_add(1, Ordering::Relaxed);
-                    pending::<()>()
+                    let (end, ended) = oneshot::channel();
+                    drop(announce.send(end));
+                    ended
                 };
-                admission.run(action, &CancellationToken::new(), work).await
+                admission.run(action, &CancellationToken::new(), || is_congested, work).await
             });
         }
+        settle().await;
         begun
+    }
+
+    async fn settle() {
+        tokio::spawn(async {}).await.unwrap();
     }
 
     #[tokio::test]
     async fn a_later_batch_passes_a_burst_and_queued_work_can_be_cancelled() {
         let admission = Admission::new();
-        let begun = burst(&admission, &Action::Prepare, 1000);
-        tokio::spawn(async {}).await.unwrap();
-        assert_eq!(begun.load(Ordering::Relaxed), 8);
+        let begun = burst(&admission, &Action::Prepare, 1000, false).await;
+        assert_eq!(begun.len(), 12);
         let cancel = CancellationToken::new();
-        assert_eq!(admission.next_batch().run(&Action::Prepare, &cancel, || async {}).await, Some(()));
+        assert_eq!(
+            admission.next_batch().run(&Action::Prepare, &cancel, || false, || async {}).await,
+            Some(())
+        );
 
-        let mut queued = Box::pin(admission.run(&Action::Prepare, &cancel, || async {}));
+        let mut queued = Box::pin(admission.run(&Action::Prepare, &cancel, || false, || async {}));
         assert_eq!(queued.as_mut().now_or_never(), None);
         cancel.cancel();
         assert_eq!(queued.await, None);
     }
 
     #[tokio::test]
-    async fn starts_that_hang_do_not_hold_up_others_for_ever() {
+    async fn many_later_batches_leave_half_of_the_slots_to_a_burst() {
         let admission = Admission::new();
-        burst(&admission, &Action::Start, 2 * admission.cores);
-        tokio::spawn(async {}).await.unwrap();
-        assert_eq!(admission.run(&Action::Start, &CancellationToken::new(), || async {}).await, Some(()));
+        let mut begun = burst(&admission, &Action::Prepare, 100, false).await;
+        let mut later = Vec::new();
+        for _ in 0..100 {
+            later.push(burst(&admission.next_batch(), &Action::Prepare, 1, false).await);
+        }
+        for _ in 0..50 {
+            drop(begun.try_recv().unwrap());
+            settle().await;
+        }
+        settle().await;
+        assert_eq!(begun.len(), 8);
+    }
+
+    #[tokio::test]
+    async fn slow_work_gives_up_its_slot_unless_the_host_is_congested() {
+        let admission = Admission::new();
+        let congested = burst(&admission, &Action::Stop, 100, true).await;
+        let _hanging = burst(&admission, &Action::Start, 3 * admission.cores, false).await;
+        assert_eq!(
+            admission.run(&Action::Start, &CancellationToken::new(), || false, || async {}).await,
+            Some(())
+        );
+        assert_eq!(congested.len(), 24);
     }
 }

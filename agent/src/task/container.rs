@@ -318,7 +318,11 @@ impl World for Containers {
         probe::probe(&self.engine, &task.task_id, address, ports).await
     }
 
-    async fn stop(&self, task_id: &str) -> Result<(), String> {
+    fn is_congested(&self) -> bool {
+        self.engine.has_teardown_backlog()
+    }
+
+    async fn drain(&self, task_id: &str) {
         let container = self.find(task_id);
         if container.as_ref().is_some_and(|container| !container.config.ports.is_empty()) {
             self.publisher.leave(task_id).await;
@@ -328,6 +332,9 @@ impl World for Containers {
         {
             tokio::time::sleep(DRAIN).await;
         }
+    }
+
+    async fn stop(&self, task_id: &str) -> Result<(), String> {
         match self.engine.stop(task_id, None).await {
             Ok(_) | Err(EngineError::NoSuchContainer(_) | EngineError::State { .. }) => Ok(()),
             Err(error) => Err(describe(&error)),

@@ -418,6 +418,10 @@ async fn perform<W: World>(
     action: Action,
     cancel: CancellationToken,
 ) -> Result<(), Failure> {
+    if action == Action::Stop {
+        // Boxed, so that queued work takes little memory.
+        Box::pin(world.drain(&task.task_id)).await;
+    }
     let work = || async {
         match action {
             Action::Prepare => world.prepare(task, cancel.clone()).await.map_err(Failure::from),
@@ -432,7 +436,7 @@ async fn perform<W: World>(
         }
     };
     // Work that is not wanted any more when its turn comes is left undone; the task's next step follows from that.
-    let result = admission.run(&action, &cancel, work).await.unwrap_or(Ok(()));
+    let result = admission.run(&action, &cancel, || world.is_congested(), work).await.unwrap_or(Ok(()));
     result.inspect_err(|failure| telemetry::record_failure(&tracing::Span::current(), &failure.reason))
 }
 

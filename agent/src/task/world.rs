@@ -69,6 +69,16 @@ pub trait World: Send + Sync + 'static {
     /// Tries to connect to these ports of the running container.
     fn probe(&self, task: &TaskAssignment, ports: Vec<u32>) -> impl Future<Output = Probe> + Send;
 
+    /// Whether work on containers is queueing for the kernel, so that more at once would only wait longer.
+    fn is_congested(&self) -> bool {
+        false
+    }
+
+    /// Waits until no new connection is sent to the container.
+    fn drain(&self, _task_id: &str) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+
     /// Stops the container, gently first.
     fn stop(&self, task_id: &str) -> impl Future<Output = Result<(), String>> + Send;
 

@@ -46,6 +46,12 @@ impl Engine {
         self.context.networks.list().iter().map(|entry| self.with_endpoints(entry)).collect()
     }
 
+    /// Whether interfaces of stopped containers wait for their turn to be deleted.
+    #[must_use]
+    pub fn has_teardown_backlog(&self) -> bool {
+        self.context.networks.has_teardown_backlog()
+    }
+
     /// One network, by id, name or unique beginning of the id.
     ///
     /// # Errors

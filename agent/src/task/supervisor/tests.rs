@@ -297,7 +297,7 @@ async fn preparations_are_bounded() {
         bench.reported(&format!("t{number}"), TaskState::Running).await;
     }
     let most = bench.world.most_preparing.load(Ordering::SeqCst);
-    assert!(most > 1 && most <= 8, "{most}");
+    assert!(most > 1 && most <= 12, "{most}");
 }
 
 #[tokio::test]
