@@ -114,7 +114,7 @@ impl Control {
         if self.leading && self.last.since(now).max(now.since(self.last)) > GAP {
             self.leases.begin(state, now);
             self.pass.restart_fences();
-        } else if now.since(self.last) > MAX_STEP {
+        } else if self.leading && now.since(self.last) > MAX_STEP {
             self.leases.extend(now.since(self.last.plus(MAX_STEP)));
         }
         self.last = now;
