@@ -2,7 +2,7 @@
 
 mod bystander;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ExitStatus, Stdio};
@@ -94,9 +94,14 @@ impl<'h> Cluster<'h> {
             (0..tasks / REPLICAS).map(|number| format!("  s{number}: {service}\n")).collect();
         let file = self.root.join("compose.yaml");
         fs::write(&file, format!("name: burst\nservices:\n{}", services.concat())).expect("it is writable");
-        let before = self.containers();
+        let before: BTreeMap<_, _> =
+            self.containers().into_iter().map(|pid| (pid, start_time(pid))).collect();
+        // Process IDs wrap around during a large update.
+        let is_new = |pid: &u32| {
+            before.get(pid).is_none_or(|old| start_time(*pid).is_some_and(|time| Some(time) != *old))
+        };
         self.time(&["deploy", "--yes", "--file", &file.to_string_lossy()], || {
-            tasks.saturating_sub(self.containers().difference(&before).count())
+            tasks.saturating_sub(self.containers().into_iter().filter(is_new).count())
         })
     }
 
@@ -154,6 +159,12 @@ impl<'h> Cluster<'h> {
         check(ctl.wait().expect("it is our child"));
         taken
     }
+}
+
+/// In clock ticks since boot; `None` if the process is gone.
+fn start_time(pid: u32) -> Option<u64> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
 }
 
 impl Drop for Cluster<'_> {
