@@ -37,6 +37,9 @@ const LOG_GRACE: Duration = Duration::from_secs(2);
 /// A time that is further in the future was written by a leader whose clock was wrong; no timeout counts from it.
 const MAX_CLOCK_LEAD: Duration = Duration::from_secs(1);
 
+/// How many of the services that a deploy waits for are named.
+const MAX_NAMED: usize = 20;
+
 /// The next thing to do for a stack.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Next<'a> {
@@ -108,7 +111,11 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
         Convergence::Waiting { message, .. } => Some(format!("{name}: {message}")),
         _ => None,
     });
-    let waiting: Vec<String> = waiting.collect();
+    let mut waiting: Vec<String> = waiting.collect();
+    if waiting.len() > MAX_NAMED {
+        let more = waiting.split_off(MAX_NAMED).len();
+        waiting.push(format!("and {more} more"));
+    }
     if !waiting.is_empty() {
         return Some(Next::Wait(waiting.join("; ")));
     }

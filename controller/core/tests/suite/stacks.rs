@@ -82,6 +82,18 @@ fn services_come_once_those_that_they_depend_on_run() {
 }
 
 #[test]
+fn the_progress_of_a_large_deploy_names_only_some_services() {
+    let mut cluster = Cluster::new(1);
+    let services: Vec<_> = (0..100).map(|number| service(&format!("s{number}"), &[])).collect();
+    let applied = services.iter().map(|service| service.spec.name.clone()).collect();
+    let commands = services.iter().map(|service| create(&mut cluster, service)).collect();
+    cluster.must(&change(&cluster, begin(services), Vec::new()));
+    cluster.must(&change(&cluster, StackStep::Advance { applied, skipped: BTreeMap::new() }, commands));
+    let next = rollout::next(&cluster.state, cluster.state.stack("app").unwrap(), cluster.now);
+    assert!(matches!(&next, Some(Next::Wait(why)) if why.ends_with("; and 80 more")), "{next:?}");
+}
+
+#[test]
 fn a_service_that_no_node_takes_fails_the_deploy_after_its_progress_timeout() {
     let mut cluster = Cluster::new(1);
     let mut stuck = service("db", &[]);
