@@ -107,8 +107,12 @@ fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome
     for task in view.slots().flat_map(Slot::tasks).filter(|task| task.spec_version == service.spec_version) {
         // A return to an earlier revision may find a task of it that is waiting already. Its time starts with the update.
         let started_at = Some(service.update.started_at).filter(|at| !is_new(service, task) && *at <= now);
-        let late = task.created_at.max(started_at.unwrap_or_default()).plus(policy.progress());
+        let mut late = task.created_at.max(started_at.unwrap_or_default()).plus(policy.progress());
         let runs_late = task.is_wanted() && task.state < TaskState::Running;
+        // The default deadline waits for a node that works through its queue; one that a user has set does not.
+        if runs_late && late <= now && policy.progress_seconds == 0 {
+            late = queue_moved_at(view, task, now).map_or(late, |at| at.plus(policy.progress()));
+        }
         let has_failed =
             is_new(service, task) && has_failed(service, task) && !replace::has_completed(view, task);
         // Routes are no part of a revision, so a rollback may have to bring back tasks that do not fit them.
@@ -133,6 +137,12 @@ fn failure(view: &View, service: &Service, now: Timestamp, outcome: &mut Outcome
         FailureAction::Rollback if returns => Some(Progress::RollBack { message }),
         FailureAction::Rollback | FailureAction::Pause => Some(Progress::Pause { message }),
     }
+}
+
+/// When the task's node last started one that was created no later.
+fn queue_moved_at(view: &View, task: &Task, now: Timestamp) -> Option<Timestamp> {
+    let ahead = view.state.tasks_on_node(&task.node?).filter(|other| other.created_at <= task.created_at);
+    ahead.filter_map(|other| other.running_since).filter(|since| *since <= now).max()
 }
 
 /// Whether a task ended by itself while it was monitored.

@@ -7,6 +7,7 @@ use controller_core::{
     health::{Observed, findings},
 };
 
+use crate::agent::Behaviour;
 use crate::cluster::{Cluster, spec};
 
 fn cluster_with_web(nodes: usize) -> Cluster {
@@ -62,6 +63,29 @@ fn the_time_that_a_leader_is_late_does_not_count_against_nodes() {
         cluster.input(Input::Heartbeat { node: cluster.node("n1").id });
     }
     assert!(cluster.node("n2").is_ready());
+}
+
+#[test]
+fn the_default_deadline_of_an_update_counts_from_the_last_start_of_an_older_task() {
+    let mut cluster = Cluster::new(1);
+    let services = [("older", 0), ("default", 0), ("explicit", 600), ("newer", 3600)];
+    for (name, deadline) in services {
+        cluster.create(spec(name, 1, 0));
+        cluster.run(Duration::from_secs(2));
+        cluster.images.insert(name.into(), Behaviour::Sick);
+        cluster.update(name, |spec| {
+            spec.container.image = name.into();
+            spec.update.progress_seconds = deadline;
+        });
+    }
+    let mut run = |seconds, then_start| {
+        cluster.run(Duration::from_secs(seconds));
+        cluster.images.remove(then_start);
+        ["default", "explicit"].map(|name| cluster.service(name).update.state == UpdateState::Updating)
+    };
+    assert_eq!(run(400, "older"), [true, true]);
+    assert_eq!(run(590, "newer"), [true, false]);
+    assert_eq!(run(20, ""), [false, false]);
 }
 
 #[test]
