@@ -31,6 +31,9 @@ use crate::{
 /// How long the tasks of removed services may take to stop. After that, what they still use is left behind.
 const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The same for each replica of a stack so large that its tasks queue to be stopped.
+const STOP_TIMEOUT_PER_REPLICA: Duration = Duration::from_millis(250);
+
 /// How long new services stay after their deploy failed, so that whoever waits for it can read their logs.
 const LOG_GRACE: Duration = Duration::from_secs(2);
 
@@ -125,7 +128,7 @@ pub fn next<'a>(state: &State, stack: &'a Stack, now: Timestamp) -> Option<Next<
     if !removals.is_empty() {
         return Some(Next::Remove(removals));
     }
-    if now.since(rollout.stepped_at) < STOP_TIMEOUT && is_stopping(state, &stack.name) {
+    if now.since(rollout.stepped_at) < stop_timeout(stack) && is_stopping(state, &stack.name) {
         return Some(Next::Wait("tasks of removed services are stopping".to_owned()));
     }
     Some(Next::Finish { cleanup: cleanup(state, stack, content), problems })
@@ -249,6 +252,16 @@ fn has_started(state: &State, name: &str) -> bool {
             state.tasks_of_service(&service.id).filter(|task| task.spec_version == service.spec_version);
         current.any(|task| (TaskState::Starting..=TaskState::Complete).contains(&task.state))
     })
+}
+
+fn stop_timeout(stack: &Stack) -> Duration {
+    let replicas = |content: &StackContent| {
+        content.services.iter().map(|service| service.spec.replicas).fold(0, u32::saturating_add)
+    };
+    let revisions = stack.current().into_iter().chain(stack.revisions.last());
+    revisions
+        .map(|revision| STOP_TIMEOUT_PER_REPLICA * replicas(&revision.content))
+        .fold(STOP_TIMEOUT, Ord::max)
 }
 
 fn is_stopping(state: &State, stack: &str) -> bool {

@@ -94,6 +94,27 @@ fn the_progress_of_a_large_deploy_names_only_some_services() {
 }
 
 #[test]
+fn the_tasks_of_a_large_stack_have_longer_to_stop() {
+    for (replicas, timeout) in [(1, 120), (600, 150)] {
+        let mut cluster = Cluster::new(3);
+        let mut web = service("web", &[]);
+        web.spec.replicas = replicas;
+        web.spec.container.labels.insert(STACK_LABEL.into(), "app".into());
+        deploy(&mut cluster, vec![web]);
+        cluster.must(&change(&cluster, begin(Vec::new()), Vec::new()));
+        cluster.remove("web");
+        let waits_after = |seconds| {
+            let now = cluster.now.plus(Duration::from_secs(seconds));
+            matches!(
+                rollout::next(&cluster.state, cluster.state.stack("app").unwrap(), now),
+                Some(Next::Wait(_))
+            )
+        };
+        assert_eq!([timeout - 1, timeout].map(waits_after), [true, false]);
+    }
+}
+
+#[test]
 fn a_service_that_no_node_takes_fails_the_deploy_after_its_progress_timeout() {
     let mut cluster = Cluster::new(1);
     let mut stuck = service("db", &[]);
