@@ -128,8 +128,9 @@ fn update_a_service_and_drain_a_node(manager: &Machine) {
     prints(manager, "docker service ps redis", &["redis.3 redis:7.4.1", r"\_ redis.3 redis:7.4.0"]);
 
     prints(manager, "docker node update --availability drain worker1", &["worker1"]);
-    prints(manager, "docker node inspect --pretty worker1", &["State: Ready Availability: Drain"]);
+    // A message may stand between the two, such as that the machine's disk is filling up.
+    prints(manager, "docker node inspect --pretty worker1", &["State: Ready", "Availability: Drain"]);
     manager.until("docker service ps redis | grep -v worker1 | grep -c 'Running  *Running' | grep -x 3");
     prints(manager, "docker node update --availability active worker1", &["worker1"]);
-    prints(manager, "docker node inspect --pretty worker1", &["State: Ready Availability: Active"]);
+    prints(manager, "docker node inspect --pretty worker1", &["State: Ready", "Availability: Active"]);
 }
