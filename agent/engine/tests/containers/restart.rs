@@ -56,8 +56,11 @@ fn a_stop_by_hand_holds_until_a_start_by_hand() {
     on_a_host(async |host| {
         let engine = host.open().await;
         let id = started(&engine, with("always", "sleep 0.1; exit 1")).await;
-        until("it waits for its next start", || state(&engine, &id) == ContainerState::Restarting).await;
-        assert!(engine.inspect(&id).unwrap().restart_at_ms.is_some());
+        until("it waits for its next start", || {
+            let container = engine.inspect(&id).unwrap();
+            container.state == ContainerState::Restarting && container.restart_at_ms.is_some()
+        })
+        .await;
         engine.stop(&id, None).await.unwrap();
         assert_eq!(state(&engine, &id), ContainerState::Exited);
         let running = started(&engine, with("unless-stopped", "sleep 1000")).await;
