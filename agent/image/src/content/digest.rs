@@ -115,22 +115,30 @@ impl From<Digest> for String {
 }
 
 /// Computes a digest while bytes pass by.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Hasher {
     state: State,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 enum State {
-    Sha256(sha2::Sha256),
+    /// On processors without SHA instructions, such as Xeons before Ice Lake, hashing is most of a pull. There `ring`
+    /// uses vector instructions, and is nearly twice as fast as `sha2`.
+    Sha256(Box<ring::digest::Context>),
     Sha512(Box<sha2::Sha512>),
+}
+
+impl fmt::Debug for Hasher {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Hasher").finish_non_exhaustive()
+    }
 }
 
 impl Hasher {
     /// Starts with no bytes.
     pub fn new(algorithm: Algorithm) -> Self {
         let state = match algorithm {
-            Algorithm::Sha256 => State::Sha256(sha2::Sha256::new()),
+            Algorithm::Sha256 => State::Sha256(Box::new(ring::digest::Context::new(&ring::digest::SHA256))),
             Algorithm::Sha512 => State::Sha512(Box::new(sha2::Sha512::new())),
         };
         Self { state }
@@ -147,9 +155,7 @@ impl Hasher {
     /// The digest of all bytes so far.
     pub fn finish(self) -> Digest {
         match self.state {
-            State::Sha256(state) => {
-                Digest { algorithm: Algorithm::Sha256, hex: hex::encode(state.finalize()) }
-            }
+            State::Sha256(state) => Digest { algorithm: Algorithm::Sha256, hex: hex::encode(state.finish()) },
             State::Sha512(state) => {
                 Digest { algorithm: Algorithm::Sha512, hex: hex::encode(state.finalize()) }
             }
@@ -206,7 +212,7 @@ mod tests {
             let mut hasher = Hasher::new(Algorithm::Sha256);
             hasher.update(left);
             hasher.update(right);
-            prop_assert_eq!(hasher.finish(), Digest::of(&bytes));
+            prop_assert_eq!(hasher.finish().hex, hex::encode(sha2::Sha256::digest(&bytes)));
         }
     }
 }
