@@ -52,7 +52,7 @@ fn stages(inner: &Inner, layer: &Layer, source: Source, caller: &Caller) -> Resu
     let incoming = inner.snapshots.begin_layer()?;
     let job = Job {
         compression: layer.compression,
-        algorithm: layer.diff_id.algorithm().name().to_owned(),
+        algorithm: Some(layer.diff_id.algorithm().name().to_owned()),
         limits: inner.limits.clone(),
     };
     let (worker, feed) =
@@ -64,12 +64,9 @@ fn stages(inner: &Inner, layer: &Layer, source: Source, caller: &Caller) -> Resu
     }?;
     let done =
         worker.finish(incoming.directory(), caller).map_err(|fault| unpack_error(fault, blob, caller))?;
-    if done.diff_id != layer.diff_id {
-        return Err(PullError::WrongLayer {
-            layer: blob.clone(),
-            expected: layer.diff_id.clone(),
-            actual: done.diff_id,
-        });
+    let actual = done.diff_id.ok_or_else(|| failed("it reported no digest".to_owned()))?;
+    if actual != layer.diff_id {
+        return Err(PullError::WrongLayer { layer: blob.clone(), expected: layer.diff_id.clone(), actual });
     }
     tracing::debug!(layer = %blob, entries = done.unpacked.entries, bytes = done.unpacked.bytes, "unpacked");
     Ok(incoming.commit(&layer.diff_id)?)

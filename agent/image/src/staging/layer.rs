@@ -59,11 +59,8 @@ struct Sinks {
 impl Sinks {
     fn open(inner: &Inner) -> Result<Self, PullError> {
         let incoming = inner.snapshots.begin_layer()?;
-        let job = Job {
-            compression: Compression::None,
-            algorithm: "sha256".to_owned(),
-            limits: inner.limits.clone(),
-        };
+        // The archive is not compressed, so its digest in the content store is its diff id.
+        let job = Job { compression: Compression::None, algorithm: None, limits: inner.limits.clone() };
         let ingest = inner.content.begin(Expected::default())?;
         let (worker, feed) =
             unpacker(inner).start(&job, incoming.directory()).map_err(|error| failed(&error))?;

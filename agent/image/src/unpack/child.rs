@@ -166,10 +166,9 @@ fn calls() -> serde_json::Result<LinuxSeccomp> {
 
 /// Decompresses on one thread, and hashes and writes on another.
 pub(super) fn work(job: &Job, input: File, root: BorrowedFd<'_>) -> Answer {
-    let algorithm =
-        [Algorithm::Sha256, Algorithm::Sha512].into_iter().find(|one| one.name() == job.algorithm);
-    let Some(algorithm) = algorithm else {
-        return Answer::Helper(format!("{:?} is not a supported digest algorithm", job.algorithm));
+    let hasher = match job.algorithm.as_deref().map(hasher).transpose() {
+        Ok(hasher) => hasher,
+        Err(reason) => return Answer::Helper(reason),
     };
     let (plain, pieces) = sync_channel::<Vec<u8>>(WAITING);
     let (used, used_pieces) = sync_channel::<Vec<u8>>(WAITING + 2);
@@ -179,7 +178,7 @@ pub(super) fn work(job: &Job, input: File, root: BorrowedFd<'_>) -> Answer {
             let input = BufReader::with_capacity(PIECE, input);
             inflate::run(input, job.compression, &job.limits, &output)
         });
-        let source = Chunks::new(pieces, used, Hasher::new(algorithm));
+        let source = Chunks::new(pieces, used, hasher);
         let written = write_files(source, root, &job.limits);
         (inflater.map(|thread| thread.join()), written)
     });
@@ -190,8 +189,13 @@ pub(super) fn work(job: &Job, input: File, root: BorrowedFd<'_>) -> Answer {
     }
 }
 
+fn hasher(name: &str) -> Result<Hasher, String> {
+    let algorithm = [Algorithm::Sha256, Algorithm::Sha512].into_iter().find(|one| one.name() == name);
+    algorithm.map(Hasher::new).ok_or_else(|| format!("{name:?} is not a supported digest algorithm"))
+}
+
 /// Bad data explains a bad archive. The writer reads to the end, so where it succeeded the other was not stopped.
-fn judge(inflated: Result<(), Stop>, written: Result<(Written, Digest), UnpackError>) -> Answer {
+fn judge(inflated: Result<(), Stop>, written: Result<(Written, Option<Digest>), UnpackError>) -> Answer {
     match (inflated, written) {
         (Err(Stop::Data(reason)), _) => Answer::Inflate(reason),
         (_, Err(fault)) => Answer::Unpack(fault.to_string()),
@@ -207,7 +211,7 @@ fn write_files(
     mut source: Chunks,
     root: BorrowedFd<'_>,
     limits: &Limits,
-) -> Result<(Written, Digest), UnpackError> {
+) -> Result<(Written, Option<Digest>), UnpackError> {
     let written = write(&mut source, root, limits)?;
     Ok((written, source.finish()?))
 }

@@ -14,19 +14,23 @@ pub(super) struct Chunks {
     used: usize,
     /// Where pieces go once they are read, to be filled again.
     emptied: SyncSender<Vec<u8>>,
-    hasher: Hasher,
+    hasher: Option<Hasher>,
 }
 
 impl Chunks {
     /// Hands pieces back through `emptied` as far as there is room.
-    pub(super) fn new(pieces: Receiver<Vec<u8>>, emptied: SyncSender<Vec<u8>>, hasher: Hasher) -> Self {
+    pub(super) fn new(
+        pieces: Receiver<Vec<u8>>,
+        emptied: SyncSender<Vec<u8>>,
+        hasher: Option<Hasher>,
+    ) -> Self {
         Self { pieces, current: Vec::new(), used: 0, emptied, hasher }
     }
 
-    /// Reads to the end; answers the digest of everything that came.
-    pub(super) fn finish(mut self) -> io::Result<Digest> {
+    /// Reads to the end; answers the digest of everything that came, if there is a hasher.
+    pub(super) fn finish(mut self) -> io::Result<Option<Digest>> {
         io::copy(&mut self, &mut io::sink())?;
-        Ok(self.hasher.finish())
+        Ok(self.hasher.map(Hasher::finish))
     }
 }
 
@@ -34,7 +38,9 @@ impl BufRead for Chunks {
     fn fill_buf(&mut self) -> io::Result<&[u8]> {
         while self.used >= self.current.len() {
             let Ok(next) = self.pieces.recv() else { return Ok(&[]) };
-            self.hasher.update(&next);
+            if let Some(hasher) = &mut self.hasher {
+                hasher.update(&next);
+            }
             // No room: the buffer is freed instead.
             let _ = self.emptied.try_send(std::mem::replace(&mut self.current, next));
             self.used = 0;

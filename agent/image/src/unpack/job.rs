@@ -13,8 +13,8 @@ pub(super) const MAX_ANSWER: u64 = 16 << 20;
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct Job {
     pub(crate) compression: Compression,
-    /// Name of the algorithm of its diff id.
-    pub(crate) algorithm: String,
+    /// Name of the algorithm of its diff id; `None` if the sender computes that itself.
+    pub(crate) algorithm: Option<String>,
     pub(crate) limits: Limits,
 }
 
@@ -31,8 +31,8 @@ pub(super) struct Marks {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Answer {
     Done {
-        /// Of the whole archive.
-        diff_id: Digest,
+        /// Of the whole archive, if the job names an algorithm.
+        diff_id: Option<Digest>,
         unpacked: Unpacked,
         marks: Marks,
     },
@@ -47,8 +47,8 @@ pub(super) enum Answer {
 /// What a layer came to, once its directory is as overlayfs wants it.
 #[derive(Debug)]
 pub(crate) struct Done {
-    /// The digest of the archive, decompressed.
-    pub(crate) diff_id: Digest,
+    /// The digest of the archive, decompressed, if the job names an algorithm.
+    pub(crate) diff_id: Option<Digest>,
     /// What was in it.
     pub(crate) unpacked: Unpacked,
 }
