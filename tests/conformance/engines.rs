@@ -204,12 +204,18 @@ fn containerd_runs_containers_with_agent_oci() {
     let run = ["run", "--runc-binary", &runtime, "--snapshotter", "native"];
     let image = "docker.io/library/busy:1";
     let script = "echo out; id -u; cat /proc/self/cgroup";
-    let out = containerd.must(&[&run[..], &["--rm", image, "short", "sh", "-c", script]].concat());
-    assert!(out.starts_with("out\n0\n") && out.contains("/default/short"), "{out}");
+    // To a file: ctr may end before it has passed on what the program printed.
+    let log = containerd.dir.path().join("short.log");
+    let log_uri = format!("file://{}", log.display());
+    containerd
+        .must(&[&run[..], &["--rm", "--log-uri", &log_uri, image, "short", "sh", "-c", script]].concat());
+    wait::until("the output has arrived", wait::SOON, || {
+        let out = fs::read_to_string(&log).unwrap_or_default();
+        if out.starts_with("out\n0\n") && out.contains("/default/short") { Ok(()) } else { Err(out) }
+    });
     let output = containerd.call(&[&run[..], &["--rm", image, "code", "sh", "-c", "exit 7"]].concat());
     assert_eq!(output.status.code(), Some(7), "{}", programs::said(&output));
     containerd.must(&[&run[..], &["--detach", image, "one", "sleep", "1000"]].concat());
-    // By its exit code: ctr may end before it has passed on what the program printed.
     let test = "[ \"$(cat /proc/1/comm)\" = sleep ]";
     containerd.must(&["task", "exec", "--exec-id", "e", "one", "sh", "-c", test]);
     containerd.must(&["task", "pause", "one"]);

@@ -130,8 +130,9 @@ impl Pair {
     }
 
     fn ctrl_c_restores_an_agent_that_was_there(&self) {
-        let state = "cat /var/lib/roadstead/agent/identity/node.pem /etc/roadstead/agent.conf | sha256sum; \
-                     systemctl is-active roadstead-agent && test ! -e /run/roadstead-node-add && systemctl cat roadstead-agent";
+        // The rollback goes on after ctl has ended, and removes its directory last: nothing is read before that.
+        let state = "test ! -e /run/roadstead-node-add && systemctl is-active roadstead-agent && systemctl cat roadstead-agent && \
+                     sha256sum /var/lib/roadstead/agent/identity/node.pem /etc/roadstead/agent.conf";
         let before = self.second.run(state);
         // As a terminal does, to ssh as well.
         let interrupted = "set -m; ctl node add second --controller 192.0.2.1:22 & \

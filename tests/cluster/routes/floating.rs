@@ -272,6 +272,8 @@ fn the_hook_is_called_for_each_address_and_a_failure_hands_them_on(site: &mut Si
     site.kill_agent(holder);
     let others = || (0..3).filter(|other| *other != holder);
     others().for_each(|other| site.ctl(&format!("node drain n{other}")));
+    // An agent that came back during the takeover could fail its hook, and then leave the addresses to a drained node.
+    site.shows(site.holder(|next| next != holder), "holder", "the node is drained");
     site.agents[holder] = site.agent(holder, &["--floating-hook", &hook.display().to_string()]);
     site.shows(holder, "holder", &format!("cannot acquire {IPV4}"));
     others().for_each(|other| site.ctl(&format!("node activate n{other}")));
