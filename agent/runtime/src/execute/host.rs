@@ -100,7 +100,9 @@ impl<'a> Host<'a> {
             HostStep::OpenCgroupTrees { is_hosts } => self.open_cgroups(*is_hosts),
             // Resolved afresh: this directory shows the network namespace of whoever looks it up.
             HostStep::SetNetworkSysctl { name, value } => {
-                sysctl::write(directory(Path::new("/proc/sys"))?, name, value)
+                // In a container or a unit with ProtectKernelTunables, `net` is a mount of its own.
+                let name = name.strip_prefix("net.").ok_or(Errno::INVAL)?;
+                sysctl::write(directory(Path::new("/proc/sys/net"))?, name, value)
             }
             HostStep::OpenNamespace { slot, path } => self.open_namespace(*slot, path),
             HostStep::WriteIdMaps(maps) => self.write_id_maps(maps),
