@@ -20,6 +20,11 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .args(["-C", "opt-level=s", "-C", "panic=abort", "-C", "strip=symbols"])
         .arg("-o")
         .arg(&output);
+    // A cross build has its own linker, and perhaps its own standard library.
+    if env::var("TARGET")? != env::var("HOST")? {
+        rustc.args(env::var("RUSTC_LINKER").map(|linker| format!("-Clinker={linker}")));
+        rustc.args(env::var("CARGO_ENCODED_RUSTFLAGS")?.split('\x1f').filter(|flag| !flag.is_empty()));
+    }
     let status = rustc.status()?;
     if !status.success() {
         return Err(format!("compiling the hello server: {status}").into());

@@ -242,6 +242,15 @@ pub enum StartError {
         /// As asked for.
         program: String,
     },
+    /// There is one, but not the interpreter or the dynamic loader that it names.
+    #[error(
+        "the program {program:?} needs an interpreter that is not in the container; if it is a script, check its first line, \
+         and save it without Windows line endings (CRLF)"
+    )]
+    NoInterpreter {
+        /// As asked for.
+        program: String,
+    },
     /// There is one, but it cannot be executed.
     #[error("the program {program:?} cannot be executed: {source}")]
     NotExecutable {
@@ -262,7 +271,7 @@ impl StartError {
     /// The exit code shells and Docker give such a container: 127, 126, or 128 when it was lost.
     pub fn exit_code(&self) -> i32 {
         match self {
-            StartError::NotFound { .. } => 127,
+            StartError::NotFound { .. } | StartError::NoInterpreter { .. } => 127,
             StartError::NotExecutable { .. } => 126,
             StartError::Lost { .. } => 128,
         }

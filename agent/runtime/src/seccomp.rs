@@ -6,7 +6,7 @@
 //! load in microseconds. Filters are cached per capability set, because a host starts thousands of containers
 //! with the same one.
 //!
-//! 32-bit programs (i386) have a table of their own, with other numbers for the same names, and a tree of their own
+//! 32-bit programs (i386 on x86-64, arm on arm64) have a [`table`] of their own, with other numbers for the same names, and a tree of their own
 //! behind that of 64-bit calls, which take no step more for it. The x32 numbers do not exist. Profiles of users (`linux.seccomp`) take the same way, with conditions on whole arguments ([`custom`]).
 
 mod compile;
@@ -14,21 +14,29 @@ pub(crate) mod custom;
 #[cfg(test)]
 mod machine;
 mod profile;
+mod table;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use oci_spec::runtime::Arch;
+
 pub use compile::Instruction;
 pub use profile::ProfileError;
-use profile::Table;
+use table::Table;
 
 use crate::capabilities::CapSet;
+
+/// What profiles call this host's architecture.
+pub const NATIVE: Arch = Table::NATIVE.arch();
+/// What they call that of its 32-bit programs.
+pub const COMPAT: Arch = Table::COMPAT.arch();
 
 /// The default filter for a container with the bounding set `capabilities`.
 pub fn default_filter(capabilities: CapSet) -> Result<Vec<Instruction>, ProfileError> {
     let resolved = |table| profile::resolve(capabilities, table);
-    Ok(compile::compile(&resolved(Table::X86_64)?, Some(&resolved(Table::I386)?)))
+    Ok(compile::compile(&resolved(Table::NATIVE)?, Some(&resolved(Table::COMPAT)?)))
 }
 
 /// Whether a filter of the specification can be made.

@@ -61,7 +61,8 @@ pub(crate) async fn open_memory_files(
 
 /// A mount for each file, in their order.
 fn make(files: &[MemoryFile], ids: IdRange) -> io::Result<Vec<OwnedFd>> {
-    let bytes: usize = files.iter().map(|file| file.content.len().next_multiple_of(4096)).sum();
+    let page = crate::host::page_size();
+    let bytes: usize = files.iter().map(|file| file.content.len().next_multiple_of(page)).sum();
     let options = [format!("size={}", bytes + SPARE), "mode=0700".to_owned()];
     // Kernels before 6.4 may move it to swap space.
     let without_swap = [&options[..], &["noswap".to_owned()]].concat();

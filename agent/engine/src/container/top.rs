@@ -20,8 +20,7 @@ use crate::blocking::blocking;
 const COMMAND: u64 = 4096;
 /// Most processes that are looked at.
 const MAX_PROCESSES: usize = 32_768;
-/// Bytes of a page, and the ticks of a second that the kernel shows whatever its own clock does.
-const PAGE: u64 = 4096;
+/// The ticks of a second that the kernel shows whatever its own clock does.
 const TICKS: u64 = 100;
 
 /// One process of a container.
@@ -116,7 +115,7 @@ fn parse(pid: i32, boot_ms: u64, stat: &[u8], status: &[u8], cmdline: &[u8]) -> 
         state: fields.first()?.chars().next()?,
         started_at_ms: boot_ms.saturating_add(ms(number(22)?)),
         cpu_ms: ms(number(14)?.saturating_add(number(15)?)),
-        memory_bytes: number(24)?.saturating_mul(PAGE),
+        memory_bytes: number(24)?.saturating_mul(crate::host::page_size() as u64),
         threads: number(20).and_then(|count| u32::try_from(count).ok())?,
         command: command(name, cmdline),
     })
@@ -173,7 +172,10 @@ mod tests {
         let process = parse(4242, 5_000, &stat("sleep"), STATUS, b"sleep\x00100\x00").expect("it is whole");
         let ids = (process.pid, process.parent, process.container_pid, process.user);
         assert_eq!(ids, (4242, 4000, 7, 1_048_577));
-        assert_eq!((process.state, process.threads, process.memory_bytes), ('S', 3, 25 * 4096));
+        assert_eq!(
+            (process.state, process.threads, process.memory_bytes),
+            ('S', 3, 25 * crate::host::page_size() as u64)
+        );
         assert_eq!(process.command, "sleep 100");
         assert_eq!((process.cpu_ms, process.started_at_ms), (3_000, 15_000));
     }

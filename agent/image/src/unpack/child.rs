@@ -148,7 +148,6 @@ fn calls() -> serde_json::Result<LinuxSeccomp> {
     let thread = u64::from(nix::sched::CloneFlags::CLONE_THREAD.bits().unsigned_abs());
     serde_json::from_value(json!({
         "defaultAction": "SCMP_ACT_KILL_PROCESS",
-        "architectures": ["SCMP_ARCH_X86_64"],
         "syscalls": [
             allow(&CALLS),
             without_bits("mmap", 2, executable),

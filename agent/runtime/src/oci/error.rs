@@ -87,7 +87,9 @@ impl From<ProcessError> for OciError {
     fn from(error: ProcessError) -> Self {
         match error {
             ProcessError::Create(error) => OciError::Create(error),
-            ProcessError::Start(StartError::NotFound { program }) => OciError::NotFound(program),
+            ProcessError::Start(StartError::NotFound { program } | StartError::NoInterpreter { program }) => {
+                OciError::NotFound(program)
+            }
             ProcessError::Start(StartError::NotExecutable { program, source }) => {
                 OciError::NotExecutable { program, source }
             }

@@ -74,6 +74,9 @@ impl Executable {
                 other => return NotExecuted { found: true, errno: other as i32 },
             }
         }
+        // ENOENT is also the kernel's answer for a program whose interpreter is missing.
+        result.found |=
+            self.candidates.iter().any(|candidate| rustix::fs::stat(candidate.as_c_str()).is_ok());
         result
     }
 }

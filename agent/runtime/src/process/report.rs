@@ -71,6 +71,9 @@ pub(crate) fn hear(channel: &KeeperEnd, program: &str) -> Result<Report, Process
             Err(failed(&step, object, io::Error::from_raw_os_error(errno)).into())
         }
         FromInit::NotExecuted { found: false, .. } => Err(StartError::NotFound { program }.into()),
+        FromInit::NotExecuted { errno: libc::ENOENT, .. } => {
+            Err(StartError::NoInterpreter { program }.into())
+        }
         FromInit::NotExecuted { errno, .. } => {
             Err(StartError::NotExecutable { program, source: io::Error::from_raw_os_error(errno) }.into())
         }

@@ -35,8 +35,6 @@ pub(super) const MAX_INSTRUCTIONS: usize = 4096;
 
 pub(super) const LOAD_ZERO: u16 = 0x00; // BPF_LD | BPF_W | BPF_IMM
 
-const AUDIT_ARCH_X86_64: u32 = 0xc000_003e;
-const AUDIT_ARCH_I386: u32 = 0x4000_0003;
 /// Offsets in `struct seccomp_data`.
 pub(super) const NUMBER: u32 = 0;
 pub(super) const ARCH: u32 = 4;
@@ -54,13 +52,13 @@ pub(crate) fn compile(decisions: &Decisions, of_32_bit: Option<&Decisions>) -> V
     let wide = tree(&ranges(decisions));
     let mut program = vec![
         plain(LOAD, ARCH),
-        jump(JUMP_EQUAL, AUDIT_ARCH_X86_64, 1, 0),
+        jump(JUMP_EQUAL, decisions.table.audit_arch(), 1, 0),
         plain(JUMP, u32::try_from(wide.len() + 1).unwrap_or(u32::MAX)),
         plain(LOAD, NUMBER),
     ];
     program.extend(wide);
     if let Some(decisions) = of_32_bit {
-        program.push(jump(JUMP_EQUAL, AUDIT_ARCH_I386, 1, 0));
+        program.push(jump(JUMP_EQUAL, decisions.table.audit_arch(), 1, 0));
         program.extend([plain(RETURN, RET_KILL_PROCESS), plain(LOAD, NUMBER)]);
         program.extend(tree(&ranges(decisions)));
     } else {
@@ -72,18 +70,14 @@ pub(crate) fn compile(decisions: &Decisions, of_32_bit: Option<&Decisions>) -> V
 /// The whole number line as ranges; the x32 numbers (bit 30) lie beyond the end.
 fn ranges(decisions: &Decisions) -> Vec<Range> {
     let mut ranges: Vec<Range> = Vec::new();
-    for number in 0..decisions.end {
-        let decision = decisions.by_number.get(&number).cloned().unwrap_or_else(|| decisions.missing.clone());
-        push(&mut ranges, number, decision);
+    let private = decisions.by_number.range(decisions.end..).flat_map(|(number, _)| [*number, number + 1]);
+    for number in (0..=decisions.end).chain(private) {
+        let decision = decisions.of(number);
+        if ranges.last().is_none_or(|last| last.decision != *decision) {
+            ranges.push(Range { first: number, decision: decision.clone() });
+        }
     }
-    push(&mut ranges, decisions.end, decisions.beyond.clone());
     ranges
-}
-
-fn push(ranges: &mut Vec<Range>, first: u32, decision: Decision) {
-    if ranges.last().is_none_or(|last| last.decision != decision) {
-        ranges.push(Range { first, decision });
-    }
 }
 
 /// Every path through the result ends in a return. The number is in the accumulator at its start.
@@ -246,24 +240,21 @@ fn deny(errno: u16) -> Instruction {
 #[cfg(test)]
 mod tests {
     use super::super::machine::{low, run};
-    use super::super::profile::{Table, resolve};
+    use super::super::profile::resolve;
+    use super::super::table::{PAIRS, Table};
     use super::*;
     use crate::capabilities::CapSet;
     use proptest::prelude::*;
 
     /// The decisions about both tables, and their program.
-    fn built(capabilities: CapSet) -> ([Decisions; 2], Vec<Instruction>) {
-        let both = [Table::X86_64, Table::I386]
-            .map(|table| resolve(capabilities, table).expect("the built-in profile parses"));
+    fn built(tables: [Table; 2], capabilities: CapSet) -> ([Decisions; 2], Vec<Instruction>) {
+        let both = tables.map(|table| resolve(capabilities, table).expect("the built-in profile parses"));
         let program = compile(&both[0], Some(&both[1]));
         (both, program)
     }
 
     /// What the profile says, without the tree.
     fn says(decisions: &Decisions, number: u32, arguments: [u64; 6]) -> u32 {
-        if number >= decisions.end {
-            return RET_ERRNO | 38;
-        }
         match decisions.by_number.get(&number) {
             Some(Decision::Allow) => RET_ALLOW,
             Some(Decision::Errno(errno)) => RET_ERRNO | u32::from(*errno),
@@ -278,6 +269,7 @@ mod tests {
                 if held { RET_ALLOW } else { RET_ERRNO | u32::from(EPERM) }
             }
             Some(other) => unreachable!("{other:?} is not in the built-in profile"),
+            None if number >= decisions.end => RET_ERRNO | 38,
             None => RET_ERRNO | u32::from(EPERM),
         }
     }
@@ -285,12 +277,14 @@ mod tests {
     proptest! {
         #[test]
         fn the_tree_decides_as_the_profile_says(
+            tables in prop::sample::select(PAIRS.to_vec()),
             capabilities in 0_u64..1 << 41,
             argument in prop_oneof![0_u64..64, any::<u64>(), Just(0x2_0008), Just(0x1000_0011), Just(0x1_0000_0026)],
         ) {
-            let (both, program) = built(CapSet(capabilities));
-            for (arch, decisions) in [AUDIT_ARCH_X86_64, AUDIT_ARCH_I386].into_iter().zip(&both) {
-                for number in (0..600).chain([0x4000_0000, 0x4000_0020, u32::MAX]) {
+            let (both, program) = built(tables, CapSet(capabilities));
+            for decisions in &both {
+                let arch = decisions.table.audit_arch();
+                for number in (0..600).chain(0xf_0000..0xf_0010).chain([0x4000_0000, 0x4000_0020, u32::MAX]) {
                     let arguments = [argument; 6];
                     prop_assert_eq!(
                         run(&program, arch, number, arguments),
@@ -304,33 +298,45 @@ mod tests {
 
     #[test]
     fn a_call_through_a_table_without_decisions_kills_the_process() {
-        let (both, program) = built(CapSet::ALL);
-        const AUDIT_ARCH_ARM: u32 = 0x4000_0028;
-        assert_eq!(run(&program, AUDIT_ARCH_ARM, 1, [0; 6]), RET_KILL_PROCESS);
-        assert_eq!(run(&compile(&both[0], None), AUDIT_ARCH_I386, 1, [0; 6]), RET_KILL_PROCESS);
+        for (tables, foreign) in PAIRS.into_iter().zip([Table::Arm, Table::X86_64]) {
+            let (both, program) = built(tables, CapSet::ALL);
+            assert_eq!(run(&program, foreign.audit_arch(), 1, [0; 6]), RET_KILL_PROCESS);
+            assert_eq!(run(&compile(&both[0], None), tables[1].audit_arch(), 1, [0; 6]), RET_KILL_PROCESS);
+        }
     }
 
     #[test]
     fn garbage_in_the_upper_half_of_a_family_does_not_open_af_alg() {
-        let (_, program) = built(CapSet(0));
-        let socket = u32::try_from(libc::SYS_socket).expect("a number");
-        let arguments = [0xdead_0000_0000_0026, 0, 0, 0, 0, 0];
-        assert_eq!(run(&program, AUDIT_ARCH_X86_64, socket, arguments), RET_ERRNO | 1);
-        let of_32_bit = Table::I386.numbers().expect("a table")["socket"];
-        assert_eq!(run(&program, AUDIT_ARCH_I386, of_32_bit, arguments), RET_ERRNO | 1);
+        for tables in PAIRS {
+            let (_, program) = built(tables, CapSet(0));
+            for table in tables {
+                let socket = table.numbers().expect("a table")["socket"];
+                let arguments = [0xdead_0000_0000_0026, 0, 0, 0, 0, 0];
+                assert_eq!(run(&program, table.audit_arch(), socket, arguments), RET_ERRNO | 1);
+            }
+        }
+    }
+
+    #[test]
+    fn programs_of_32_bit_arm_may_set_their_thread_pointer() {
+        let (_, program) = built([Table::Aarch64, Table::Arm], CapSet(0));
+        let private = [4, 5, 6].map(|call| run(&program, Table::Arm.audit_arch(), 0xf_0000 + call, [0; 6]));
+        assert_eq!(private, [RET_ERRNO | 38, RET_ALLOW, RET_ERRNO | 38]);
     }
 
     #[test]
     fn the_default_filter_stays_small_and_64_bit_calls_never_meet_the_rest() {
-        let (both, program) = built(CapSet(0));
-        let alone = compile(&both[0], None);
-        assert!(
-            alone.len() < 260 && program.len() < 520,
-            "{} and {} instructions",
-            alone.len(),
-            program.len()
-        );
-        let last = alone.len() - 1;
-        assert_eq!(program[..last], alone[..last]);
+        for tables in PAIRS {
+            let (both, program) = built(tables, CapSet(0));
+            let alone = compile(&both[0], None);
+            assert!(
+                alone.len() < 260 && program.len() < 560,
+                "{} and {} instructions",
+                alone.len(),
+                program.len()
+            );
+            let last = alone.len() - 1;
+            assert_eq!(program[..last], alone[..last]);
+        }
     }
 }

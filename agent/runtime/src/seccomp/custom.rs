@@ -3,14 +3,15 @@
 //! For one call the rules with conditions are asked first, in their order, then one without: what a profile says
 //! about particular arguments is never lost behind what it says in general. Names that a table does not have are
 //! passed over, as profiles list those of all architectures. 32-bit programs run where the profile lists
-//! `SCMP_ARCH_X86`.
+//! `SCMP_ARCH_X86`, or on arm64 `SCMP_ARCH_ARM`.
 
 use std::collections::BTreeMap;
 
 use oci_spec::runtime::{Arch, LinuxSeccomp, LinuxSeccompAction, LinuxSeccompArg, LinuxSeccompOperator};
 
 use super::compile::{self, Instruction, MAX_INSTRUCTIONS};
-use super::profile::{Argument, Check, Compare, Decision, Decisions, Table};
+use super::profile::{Argument, Check, Compare, Decision, Decisions};
+use super::table::{self, Table};
 
 /// Most rules, and names in all of them.
 const MAX_NAMES: usize = 20_000;
@@ -29,13 +30,12 @@ pub(crate) fn filter(profile: &LinuxSeccomp) -> Result<Vec<Instruction>, String>
         return Err(format!("the flag {flag:?} is not supported"));
     }
     let listed = profile.architectures().as_deref().unwrap_or_default();
-    let here = |arch: &Arch| matches!(arch, Arch::ScmpArchX86_64 | Arch::ScmpArchNative);
+    let here = |arch: &Arch| [super::NATIVE, Arch::ScmpArchNative].contains(arch);
     if !listed.is_empty() && !listed.iter().any(here) {
-        return Err("it has no rules for SCMP_ARCH_X86_64".to_owned());
+        return Err(format!("it has no rules for {}", super::NATIVE));
     }
-    let of_32_bit =
-        listed.contains(&Arch::ScmpArchX86).then(|| decisions(profile, Table::I386)).transpose()?;
-    let program = compile::compile(&decisions(profile, Table::X86_64)?, of_32_bit.as_ref());
+    let of_32_bit = listed.contains(&super::COMPAT).then(|| decisions(profile, Table::COMPAT)).transpose()?;
+    let program = compile::compile(&decisions(profile, Table::NATIVE)?, of_32_bit.as_ref());
     match program.len() {
         0..=MAX_INSTRUCTIONS => Ok(program),
         length => {
@@ -70,13 +70,13 @@ fn decisions(profile: &LinuxSeccomp, table: Table) -> Result<Decisions, String> 
         }
     }
     let by_number = calls.into_iter().map(|(number, call)| (number, call.decision(default))).collect();
-    let end = known.values().max().map_or(0, |highest| highest + 1);
+    let end = table::end(&known);
     // A call newer than this table is one the profile could not mean: programs take ENOSYS for an answer.
     let beyond = match profile.default_action() {
         LinuxSeccompAction::ScmpActErrno => Decision::Return(compile::errno(ENOSYS)),
         _ => Decision::Return(default),
     };
-    Ok(Decisions { by_number, end, missing: Decision::Return(default), beyond })
+    Ok(Decisions { table, by_number, end, missing: Decision::Return(default), beyond })
 }
 
 /// What the rules say about one call.
@@ -128,7 +128,7 @@ fn argument(given: &LinuxSeccompArg, table: Table) -> Result<Argument, String> {
         // The first value is the mask, the second what must be left.
         Operator::ScmpCmpMaskedEq => (Compare::Masked(given.value()), given.value_two().unwrap_or(0)),
     };
-    Ok(Argument { index, narrow: table == Table::I386, compare, value })
+    Ok(Argument { index, narrow: table.is_32_bit(), compare, value })
 }
 
 #[cfg(test)]
@@ -136,6 +136,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::super::machine::run;
+    use super::super::{COMPAT, NATIVE};
     use super::*;
 
     const ALLOW: u32 = 0x7fff_0000;
@@ -146,19 +147,19 @@ mod tests {
     }
 
     fn call(program: &[Instruction], number: libc::c_long, arguments: [u64; 6]) -> u32 {
-        run(program, 0xc000_003e, u32::try_from(number).expect("a number"), arguments)
+        run(program, Table::NATIVE.audit_arch(), u32::try_from(number).expect("a number"), arguments)
     }
 
     #[test]
     fn general_and_particular_rules_decide_together() {
         let program = compiled(serde_json::json!({
-            "defaultAction": "SCMP_ACT_ERRNO", "architectures": ["SCMP_ARCH_X86_64"],
+            "defaultAction": "SCMP_ACT_ERRNO", "architectures": [NATIVE],
             "syscalls": [
                 { "names": ["read", "no_such_call"], "action": "SCMP_ACT_ALLOW" },
                 { "names": ["kill"], "action": "SCMP_ACT_ALLOW" },
                 { "names": ["kill"], "action": "SCMP_ACT_ERRNO", "errnoRet": 13,
                   "args": [{ "index": 1, "value": 9, "op": "SCMP_CMP_EQ" }, { "index": 0, "value": 1, "op": "SCMP_CMP_EQ" }] },
-                { "names": ["mkdir"], "action": "SCMP_ACT_KILL_PROCESS" }
+                { "names": ["mkdirat"], "action": "SCMP_ACT_KILL_PROCESS" }
             ]
         }))
         .expect("it compiles");
@@ -167,9 +168,13 @@ mod tests {
         assert_eq!(call(&program, libc::SYS_kill, [1, 15, 0, 0, 0, 0]), ALLOW);
         assert_eq!(call(&program, libc::SYS_kill, [2, 9, 0, 0, 0, 0]), ALLOW);
         assert_eq!(call(&program, libc::SYS_kill, [1, 9, 0, 0, 0, 0]), 0x0005_000d);
-        assert_eq!(call(&program, libc::SYS_mkdir, [0; 6]), 0x8000_0000);
+        assert_eq!(call(&program, libc::SYS_mkdirat, [0; 6]), 0x8000_0000);
         assert_eq!(call(&program, 100_000, [0; 6]), 0x0005_0026, "a call newer than the table");
-        assert_eq!(run(&program, 0x4000_0003, 0, [0; 6]), 0x8000_0000, "another architecture's table");
+        assert_eq!(
+            run(&program, Table::COMPAT.audit_arch(), 0, [0; 6]),
+            0x8000_0000,
+            "another architecture's table"
+        );
     }
 
     #[test]
@@ -177,8 +182,8 @@ mod tests {
         for (json, word) in [
             (serde_json::json!({ "defaultAction": "SCMP_ACT_NOTIFY" }), "tracer"),
             (
-                serde_json::json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_ARM"] }),
-                "X86_64",
+                serde_json::json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_PPC64"] }),
+                "no rules for SCMP_ARCH_",
             ),
             (serde_json::json!({ "defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": 5000 }), "5000"),
             (serde_json::json!({ "defaultAction": "SCMP_ACT_ALLOW", "listenerPath": "/x" }), "listener"),
@@ -191,12 +196,12 @@ mod tests {
     #[test]
     fn what_32_bit_calls_are_compared_by_is_what_the_kernel_sees() {
         let program = compiled(serde_json::json!({
-            "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_X86_64", "SCMP_ARCH_X86"],
+            "defaultAction": "SCMP_ACT_ALLOW", "architectures": [NATIVE, COMPAT],
             "syscalls": [{ "names": ["kill"], "action": "SCMP_ACT_ERRNO",
                            "args": [{ "index": 1, "value": 9, "op": "SCMP_CMP_EQ" }] }]
         }))
         .expect("it compiles");
-        let kill = |signal: u64| run(&program, 0x4000_0003, 37, [1, signal, 0, 0, 0, 0]);
+        let kill = |signal: u64| run(&program, Table::COMPAT.audit_arch(), 37, [1, signal, 0, 0, 0, 0]);
         assert_eq!((kill(9), kill(0xdead_0000_0000_0009), kill(15)), (EPERM, EPERM, ALLOW));
     }
 

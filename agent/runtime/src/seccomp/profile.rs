@@ -2,37 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::table::{self, Table};
 use crate::capabilities::CapSet;
 
 const DEFAULT: &str = include_str!("default.txt");
-
-/// A table of system calls. A program may use both, whatever it was compiled for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Table {
-    /// That of 64-bit programs.
-    X86_64,
-    /// That of 32-bit programs, with numbers of its own.
-    I386,
-}
-
-impl Table {
-    fn text(self) -> &'static str {
-        match self {
-            Table::X86_64 => include_str!("x86_64.txt"),
-            Table::I386 => include_str!("i386.txt"),
-        }
-    }
-
-    /// The numbers of its calls, by name.
-    pub(crate) fn numbers(self) -> Result<BTreeMap<&'static str, u32>, ProfileError> {
-        let mut numbers = BTreeMap::new();
-        for line in lines(self.text()) {
-            let (name, number) = line.split_once(' ').ok_or_else(|| wrong(line))?;
-            numbers.insert(name, number.parse::<u32>().map_err(|_| wrong(line))?);
-        }
-        Ok(numbers)
-    }
-}
 
 /// What happens to a system call.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -110,14 +83,23 @@ pub(crate) enum Test {
 /// Decisions by number.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Decisions {
+    /// Whose numbers these are.
+    pub table: Table,
     /// By system call number.
     pub by_number: BTreeMap<u32, Decision>,
-    /// One more than the highest number known.
+    /// The number that the next new system call will get.
     pub end: u32,
     /// Of calls that are known and not listed.
     pub missing: Decision,
-    /// Of numbers from `end` on.
+    /// Of numbers from `end` on that are not listed.
     pub beyond: Decision,
+}
+
+impl Decisions {
+    /// The decision about any number.
+    pub(super) fn of(&self, number: u32) -> &Decision {
+        self.by_number.get(&number).unwrap_or(if number < self.end { &self.missing } else { &self.beyond })
+    }
 }
 
 /// `errno` of calls that nobody knows.
@@ -142,8 +124,8 @@ pub(crate) fn resolve(capabilities: CapSet, table: Table) -> Result<Decisions, P
             merge(by_number.entry(*number), rule.decision.clone());
         }
     }
-    let end = numbers.values().max().map_or(0, |highest| highest + 1);
-    Ok(Decisions { by_number, end, missing: Decision::Errno(EPERM), beyond: Decision::Errno(ENOSYS) })
+    let end = table::end(&numbers);
+    Ok(Decisions { table, by_number, end, missing: Decision::Errno(EPERM), beyond: Decision::Errno(ENOSYS) })
 }
 
 fn merge(entry: std::collections::btree_map::Entry<'_, u32, Decision>, new: Decision) {
@@ -227,11 +209,11 @@ fn parse_u32(text: &str) -> Result<u32, ProfileError> {
     parsed.map_err(|_| wrong(text))
 }
 
-fn lines(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
     text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-fn wrong(at: &str) -> ProfileError {
+pub(super) fn wrong(at: &str) -> ProfileError {
     ProfileError(at.to_owned())
 }
 
@@ -241,17 +223,17 @@ mod tests {
 
     fn decision(capabilities: CapSet, number: libc::c_long) -> Option<Decision> {
         let number = u32::try_from(number).expect("a system call number");
-        let decisions = resolve(capabilities, Table::X86_64).expect("the built-in profile parses");
+        let decisions = resolve(capabilities, Table::NATIVE).expect("the built-in profile parses");
         decisions.by_number.get(&number).cloned()
     }
 
     #[test]
     fn every_name_of_the_list_is_in_a_table() {
-        let wide = Table::X86_64.numbers().expect("a table");
-        let narrow = Table::I386.numbers().expect("a table");
+        let tables: Vec<_> =
+            table::PAIRS.as_flattened().iter().map(|table| table.numbers().unwrap()).collect();
         for line in lines(DEFAULT) {
             for name in Rule::parse(line).expect("a rule").names {
-                assert!(wide.contains_key(name) || narrow.contains_key(name), "{name}");
+                assert!(tables.iter().any(|table| table.contains_key(name)), "{name}");
             }
         }
     }
@@ -265,11 +247,11 @@ mod tests {
                 numbers.into_iter().map(|(name, number)| (name, decisions.by_number.get(&number).cloned()));
             by_name.collect::<BTreeMap<_, _>>()
         };
-        let wide = of(Table::X86_64);
-        let narrow = of(Table::I386);
-        let shared: Vec<_> = wide.iter().filter(|(name, _)| narrow.contains_key(*name)).collect();
-        assert!(shared.len() > 300, "{}", shared.len());
-        assert!(shared.into_iter().all(|(name, decision)| narrow[name] == *decision));
+        for [wide, narrow] in table::PAIRS.map(|pair| pair.map(of)) {
+            let shared: Vec<_> = wide.iter().filter(|(name, _)| narrow.contains_key(*name)).collect();
+            assert!(shared.len() > 300, "{}", shared.len());
+            assert!(shared.into_iter().all(|(name, decision)| narrow[name] == *decision));
+        }
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use std::collections::HashSet;
 
+use agent_runtime::seccomp::{COMPAT, NATIVE};
 use oci_spec::runtime::{Capability, LinuxSeccomp};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -36,11 +37,6 @@ struct ArchMap {
     #[serde(default)]
     sub_architectures: Option<Vec<String>>,
 }
-
-/// The architecture of this host.
-const HERE: &str = "SCMP_ARCH_X86_64";
-/// That of 32-bit programs, which it runs as well.
-const OF_32_BIT: &str = "SCMP_ARCH_X86";
 
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -93,14 +89,16 @@ fn resolve_for(
     let maps = profile.arch_map.as_deref().unwrap_or_default();
     let listed: Vec<&String> = profile.architectures.iter().flatten().collect();
     let has = |wanted: &str| listed.iter().any(|arch| *arch == wanted);
-    let map = maps.iter().find(|map| map.architecture == HERE);
-    if !(listed.is_empty() && maps.is_empty() || has(HERE) || map.is_some()) {
-        return Err(format!("the profile has no rules for {HERE}"));
+    let native = NATIVE.to_string();
+    let compat = COMPAT.to_string();
+    let map = maps.iter().find(|map| map.architecture == native);
+    if !(listed.is_empty() && maps.is_empty() || has(&native) || map.is_some()) {
+        return Err(format!("the profile has no rules for {native}"));
     }
     let mut below = map.iter().filter_map(|map| map.sub_architectures.as_ref()).flatten();
-    let architectures = match has(OF_32_BIT) || below.any(|arch| arch == OF_32_BIT) {
-        true => vec![HERE, OF_32_BIT],
-        false => vec![HERE],
+    let architectures = match has(&compat) || below.any(|arch| *arch == compat) {
+        true => vec![NATIVE, COMPAT],
+        false => vec![NATIVE],
     };
     let mut rules = Vec::new();
     for rule in profile.syscalls.into_iter().flatten() {
@@ -183,7 +181,7 @@ mod tests {
     fn docker() -> Value {
         json!({
             "defaultAction": "SCMP_ACT_ERRNO", "defaultErrnoRet": 1,
-            "archMap": [{ "architecture": "SCMP_ARCH_X86_64", "subArchitectures": ["SCMP_ARCH_X86", "SCMP_ARCH_X32"] },
+            "archMap": [{ "architecture": NATIVE, "subArchitectures": [COMPAT, "SCMP_ARCH_X32"] },
                         { "architecture": "SCMP_ARCH_LOONGARCH64", "subArchitectures": null }],
             "syscalls": [
                 { "names": ["read"], "action": "SCMP_ACT_ALLOW", "args": null, "comment": "", "includes": {}, "excludes": {} },
@@ -191,7 +189,7 @@ mod tests {
                 { "names": ["mount"], "action": "SCMP_ACT_ALLOW", "includes": { "caps": ["CAP_SYS_ADMIN"] } },
                 { "names": ["clone3"], "action": "SCMP_ACT_ERRNO", "errnoRet": 38, "excludes": { "caps": ["CAP_SYS_ADMIN"] } },
                 { "names": ["arm_call"], "action": "SCMP_ACT_ALLOW", "includes": { "arches": ["arm"] } },
-                { "names": ["arch_prctl"], "action": "SCMP_ACT_ALLOW", "includes": { "arches": ["amd64", "x32"] } },
+                { "names": ["arch_prctl"], "action": "SCMP_ACT_ALLOW", "includes": { "arches": [container_spec::architecture::host(), "x32"] } },
                 { "name": "old_style", "action": "SCMP_ACT_ALLOW", "args": [{ "index": 0, "value": 8, "valueTwo": 0, "op": "SCMP_CMP_EQ" }] }
             ]
         })
@@ -215,7 +213,7 @@ mod tests {
         };
         let mut without = docker();
         without["archMap"][0]["subArchitectures"] = json!(["SCMP_ARCH_X32"]);
-        let plain = json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_X86", "SCMP_ARCH_X86_64"] });
+        let plain = json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": [COMPAT, NATIVE] });
         assert_eq!([listed(&docker()), listed(&without), listed(&plain)], [2, 1, 2]);
         assert_eq!(listed(&json!({ "defaultAction": "SCMP_ACT_ALLOW" })), 1);
     }
@@ -225,7 +223,7 @@ mod tests {
         for (profile, word) in [
             (json!({}), "defaultAction"),
             (json!({ "defaultAction": "SCMP_ACT_WHATEVER" }), "wrong"),
-            (json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_ARM"] }), "X86_64"),
+            (json!({ "defaultAction": "SCMP_ACT_ALLOW", "architectures": ["SCMP_ARCH_PPC64"] }), "no rules"),
             (json!({ "defaultAction": "SCMP_ACT_NOTIFY" }), "cannot be used"),
             (json!({ "defaultAction": "SCMP_ACT_ALLOW", "listenerPath": "/x" }), "listener"),
             (

@@ -297,7 +297,9 @@ impl Server {
 
 fn kind_of(error: &ProcessError) -> ErrorKind {
     match error {
-        ProcessError::Start(StartError::NotFound { .. }) => ErrorKind::NoProgram,
+        ProcessError::Start(StartError::NotFound { .. } | StartError::NoInterpreter { .. }) => {
+            ErrorKind::NoProgram
+        }
         ProcessError::Start(StartError::NotExecutable { .. }) => ErrorKind::NotExecutable,
         _ => ErrorKind::Failed,
     }

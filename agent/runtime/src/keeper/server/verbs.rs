@@ -125,7 +125,7 @@ impl Server {
                 }
                 self.journal.line(&format!("start {id} failed: {error}"), trace);
                 let kind = match error {
-                    StartError::NotFound { .. } => ErrorKind::NoProgram,
+                    StartError::NotFound { .. } | StartError::NoInterpreter { .. } => ErrorKind::NoProgram,
                     StartError::NotExecutable { .. } => ErrorKind::NotExecutable,
                     StartError::Lost { .. } => ErrorKind::Failed,
                 };

@@ -39,7 +39,9 @@ const CALLS: &[(&str, libc::c_long, [u32; 3])] = &[
     ("set the host's clock", libc::SYS_clock_settime, [0, 0, 0]),
     ("set the host's time of day", libc::SYS_settimeofday, [1, 0, 0]),
     ("read the kernel's log", libc::SYS_syslog, [10, 0, 0]),
+    #[cfg(target_arch = "x86_64")]
     ("talk to the hardware's ports", libc::SYS_ioperm, [0, 0, 0]),
+    #[cfg(target_arch = "x86_64")]
     ("raise the level of input and output", libc::SYS_iopl, [0, 0, 0]),
     ("load a program into the kernel", libc::SYS_bpf, [0, 0, 0]),
     ("measure other processes", libc::SYS_perf_event_open, [0, 0, 0]),
@@ -63,7 +65,7 @@ fn every_call_is_refused_by_the_filter_and_reaches_the_kernel_without_it() {
     let probe = lab.lower().join("bin/probe");
     let mut outcome = Outcome::default();
     for (name, number, arguments) in CALLS {
-        probe::write(&probe, Gate::X86_64, u32::try_from(*number).expect("a number"), *arguments);
+        probe::write(&probe, Gate::Native, u32::try_from(*number).expect("a number"), *arguments);
         let defended = ran(&lab, &["probe"], |_| ()).code;
         let loosened = ran(&lab, &["probe"], privileged).code;
         outcome.add(name, defended != EPERM, loosened != EPERM && loosened >= 0, &(defended, loosened));
@@ -84,7 +86,7 @@ fn the_user_namespace_refuses_what_the_filter_would_have_let_through() {
         ("enter another namespace", libc::SYS_unshare, [0x4000_0000, 0, 0]),
         ("account processes to a file", libc::SYS_acct, [1, 0, 0]),
     ] {
-        probe::write(&probe, Gate::X86_64, u32::try_from(number).expect("a number"), arguments);
+        probe::write(&probe, Gate::Native, u32::try_from(number).expect("a number"), arguments);
         let alone = ran(&lab, &["probe"], super::unfiltered).code;
         // The time's address is looked at before the right to set it.
         let refused = alone == EPERM || (number == libc::SYS_clock_settime && alone == libc::EFAULT);
@@ -98,7 +100,7 @@ fn a_file_of_roots_does_not_make_a_root() {
     use std::os::unix::fs::PermissionsExt;
     let lab = Lab::new();
     let path = lab.lower().join("bin/probe");
-    probe::write(&path, Gate::X86_64, u32::try_from(libc::SYS_setuid).expect("a number"), [0, 0, 0]);
+    probe::write(&path, Gate::Native, u32::try_from(libc::SYS_setuid).expect("a number"), [0, 0, 0]);
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o4755)).expect("a mode");
     let user = |no_new_privileges: bool| {
         ran(&lab, &["probe"], |spec| {

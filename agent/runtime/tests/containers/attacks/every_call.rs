@@ -1,4 +1,4 @@
-//! Every number of a system call, through each of the processor's three ways into the kernel, compared with the list as
+//! Every number of a system call, through each of the processor's ways into the kernel, compared with the list as
 //! it is written, not as it was compiled.
 
 use std::collections::BTreeMap;
@@ -11,15 +11,15 @@ use crate::lab::{Lab, Ran};
 use crate::probe::{self, Gate};
 
 const LIST: &str = include_str!("../../../src/seccomp/default.txt");
-const OF_64_BIT: &str = include_str!("../../../src/seccomp/x86_64.txt");
-const OF_32_BIT: &str = include_str!("../../../src/seccomp/i386.txt");
+const OF_64_BIT: &str = probe::TABLES[0];
+const OF_32_BIT: &str = probe::TABLES[1];
 
 const EPERM: i32 = 1;
 const ENOSYS: i32 = 38;
 /// Far beyond what any kernel knows.
 const LAST: u32 = 1023;
 /// `uretprobe` and `uprobe`: what the kernel's own breakpoints in user memory call.
-const KERNELS_OWN: [u32; 2] = [335, 336];
+const KERNELS_OWN: &[u32] = if cfg!(target_arch = "x86_64") { &[335, 336] } else { &[] };
 const X32: u32 = 0x4000_0000;
 
 fn lines(text: &str) -> impl Iterator<Item = &str> {
@@ -58,7 +58,7 @@ fn refused(table: &'static str) -> Vec<(u32, i32)> {
         .filter_map(|line| line.split_once(' '))
         .map(|(name, number)| (number.parse().expect("a number"), name))
         .collect();
-    let end = known.keys().max().expect("numbers") + 1;
+    let end = known.keys().rfind(|number| **number <= LAST).expect("numbers") + 1;
     let listed = listed();
     let verdict = |number: u32| match known.get(&number).and_then(|name| listed.get(name)) {
         Some(error) => *error,
@@ -87,8 +87,8 @@ fn every_number_that_is_not_listed_is_refused_as_written() {
     let lab = Lab::new();
     let table = refused(OF_64_BIT);
     assert!(table.len() > 500 && table.iter().any(|(_, error)| *error == -EPERM), "{}", table.len());
-    assert_eq!(differing(&lab, Gate::X86_64, &table, true), [""; 0]);
-    let without = differing(&lab, Gate::X86_64, &table, false);
+    assert_eq!(differing(&lab, Gate::Native, &table, true), [""; 0]);
+    let without = differing(&lab, Gate::Native, &table, false);
     assert!(without.len() > 20, "without a filter the kernel says nearly the same: {without:?}");
 }
 
@@ -96,7 +96,7 @@ fn every_number_that_is_not_listed_is_refused_as_written() {
 fn no_number_of_x32_exists() {
     let lab = Lab::new();
     let table: Vec<_> = (0..=LAST).map(|number| (X32 + number, -ENOSYS)).collect();
-    assert_eq!(differing(&lab, Gate::X86_64, &table, true), [""; 0]);
+    assert_eq!(differing(&lab, Gate::Native, &table, true), [""; 0]);
 }
 
 #[test]
@@ -104,7 +104,9 @@ fn every_number_of_32_bit_programs_that_is_not_listed_is_refused_as_written() {
     let lab = Lab::new();
     let table = refused(OF_32_BIT);
     assert!(table.len() > 500 && table.iter().any(|(_, error)| *error == -EPERM), "{}", table.len());
-    assert_eq!(differing(&lab, Gate::I386, &table, true), [""; 0]);
+    assert_eq!(differing(&lab, Gate::Compat, &table, true), [""; 0]);
     // unshare and keyctl, of which the kernel says something else: they are made where there is no filter.
-    assert_eq!(differing(&lab, Gate::I386, &[(310, -EPERM), (288, -EPERM)], false), ["00000136", "00000120"]);
+    let numbers = ["unshare", "keyctl"].map(probe::compat_number);
+    let made = differing(&lab, Gate::Compat, &numbers.map(|number| (number, -EPERM)), false);
+    assert_eq!(made, numbers.map(|number| format!("{number:08x}")));
 }
