@@ -38,10 +38,12 @@ impl Global {
 
 /// The option `--node`.
 pub(crate) fn node_option() -> Arg {
+    // clap takes the variable for the option, but it only says where the local agent is.
+    let conflict = std::env::var_os("ROADSTEAD_AGENT").is_none().then_some("agent_socket");
     Arg::new("node")
         .long("node")
         .value_name("NODE")
-        .conflicts_with("agent_socket")
+        .conflicts_with_all(conflict)
         .help("Run the command on this cluster node instead of the local host")
         .help_heading(HEADING)
         .display_order(100)
