@@ -87,6 +87,10 @@ pub struct Config {
         default_value_t = true
     )]
     pub no_new_privileges: bool,
+    /// Work as a laptop's virtual machine: containers that mount a shared folder get the host's users, and published
+    /// ports are visible to its port forwarder [default: true in Lima and WSL 2]
+    #[arg(long, value_name = "true|false")]
+    pub desktop: Option<bool>,
     /// Set a node label for placement constraints; may be repeated
     #[arg(long = "label", value_name = "KEY=VALUE")]
     pub labels: Vec<Label>,

@@ -184,6 +184,7 @@ pub(crate) fn engine_config(config: &Config) -> Result<EngineConfig, Failure> {
         publish_address: config.publish_address,
         services_follow: true,
         no_new_privileges: config.no_new_privileges,
+        is_desktop: config.desktop.unwrap_or_else(crate::session::host::is_desktop),
     })
 }
 

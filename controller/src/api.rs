@@ -201,8 +201,8 @@ impl Control for ControlApi {
 
     async fn list_nodes(
         &self,
-        _: Request<v1::ListNodesRequest>,
+        request: Request<v1::ListNodesRequest>,
     ) -> Result<Response<v1::ListNodesResponse>, Status> {
-        Ok(Response::new(node::list(&self.context)))
+        Ok(Response::new(node::list(&self.context, &request.get_ref().constraints)))
     }
 }

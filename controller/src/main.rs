@@ -262,6 +262,7 @@ async fn member_id(
 ) -> anyhow::Result<Option<MemberId>> {
     // With keys it has joined before, whatever became of the token since.
     if let Some((token, controllers)) = join.filter(|_| !config.ca_dir().join("root.pem").exists()) {
+        tracing::info!(through = controllers.join(", "), "joining the cluster");
         loop {
             let joined = join::join(&config.data_dir, &read_token(&token)?, &controllers, own).await;
             let (Err(error), Some(keys)) = (&joined, keys) else { return Ok(Some(joined?)) };

@@ -4,12 +4,14 @@
 //! container, which may be hostile: it never follows a link below the directory it was given.
 
 use std::io::{self, Read, Write};
+use std::path::{Path, PathBuf};
 
 use tokio::sync::mpsc;
 
 mod holes;
 mod pack;
 mod unpack;
+#[cfg_attr(windows, path = "archive/whole/windows.rs")]
 mod whole;
 
 pub use pack::pack;
@@ -36,6 +38,25 @@ impl Copied {
             self.notes.push(text);
         }
     }
+}
+
+/// A path of this machine as bytes, with `/` between its parts.
+pub fn bytes_of(path: &Path) -> Vec<u8> {
+    let bytes = path.as_os_str().as_encoded_bytes().iter();
+    bytes.map(|byte| if cfg!(windows) && *byte == b'\\' { b'/' } else { *byte }).collect()
+}
+
+/// The reverse of [`bytes_of`].
+#[cfg(unix)]
+pub fn path_of(bytes: &[u8]) -> PathBuf {
+    <std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(bytes).into()
+}
+
+/// The reverse of [`bytes_of`]. The directory of `C:/file` is `C:`, which alone would mean the current one of that drive.
+#[cfg(windows)]
+pub fn path_of(bytes: &[u8]) -> PathBuf {
+    let root = if bytes.ends_with(b":") { "\\" } else { "" };
+    (String::from_utf8_lossy(bytes).replace('/', "\\") + root).into()
 }
 
 /// A name for a message: without control characters that a terminal would obey.

@@ -9,6 +9,7 @@ pub mod container;
 pub mod context;
 pub mod controller;
 pub mod dashboard;
+#[cfg_attr(not(target_os = "linux"), path = "cmd/dev/elsewhere.rs")]
 pub mod dev;
 pub mod events;
 pub mod image;

@@ -23,6 +23,7 @@ mod dispatch;
 pub mod global;
 pub mod moment;
 pub mod output;
+mod signal;
 pub mod telemetry;
 pub mod terminal;
 
@@ -30,7 +31,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches};
-pub use ctl_client::{context, error, ssh};
+pub use ctl_client::{context, error, platform, ssh};
 use tracing::Instrument;
 
 /// Runs the command line of this process and returns its exit code.

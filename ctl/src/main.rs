@@ -10,5 +10,10 @@ fn main() -> ExitCode {
         let written = writeln!(std::io::stdout(), "ctl {}", version::with_commit!());
         return if written.is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     }
+    if cfg!(windows) {
+        // Its main thread has 1 MiB of stack, where that of Linux and macOS has 8.
+        let thread = std::thread::Builder::new().stack_size(8 << 20).spawn(ctl::run);
+        return thread.ok().and_then(|thread| thread.join().ok()).unwrap_or(ExitCode::FAILURE);
+    }
     ctl::run()
 }

@@ -1,10 +1,13 @@
 //! The user's terminal: raw mode for as long as a guard lives, its size, and
 //! whether there is one.
 
+#[cfg_attr(unix, path = "terminal/unix.rs")]
+#[cfg_attr(windows, path = "terminal/windows.rs")]
+mod mode;
+
 use std::io::{BufRead, IsTerminal, Write};
 
-use rustix::termios::{self, OptionalActions, Termios};
-
+pub use self::mode::{RawMode, size};
 use crate::error::{CommandError, Kind};
 
 /// Whether standard input is a terminal.
@@ -101,40 +104,6 @@ fn secret_line(input: impl BufRead) -> std::io::Result<Option<String>> {
     }
     let line = String::from_utf8(line);
     line.map(Some).map_err(|_| std::io::Error::from(std::io::ErrorKind::InvalidData))
-}
-
-/// Rows and columns of the terminal, if there is one.
-pub fn size() -> Option<(u16, u16)> {
-    let size =
-        termios::tcgetwinsize(std::io::stdin()).or_else(|_| termios::tcgetwinsize(std::io::stdout())).ok()?;
-    Some((size.ws_row, size.ws_col))
-}
-
-/// Raw mode of standard input; dropping it restores what was there.
-#[derive(Debug)]
-pub struct RawMode {
-    before: Termios,
-}
-
-impl RawMode {
-    /// Switches to raw mode.
-    ///
-    /// # Errors
-    /// When standard input is no terminal.
-    pub fn enter() -> std::io::Result<Self> {
-        let before = termios::tcgetattr(std::io::stdin())?;
-        let mut raw = before.clone();
-        raw.make_raw();
-        termios::tcsetattr(std::io::stdin(), OptionalActions::Now, &raw)?;
-        Ok(Self { before })
-    }
-}
-
-impl Drop for RawMode {
-    fn drop(&mut self) {
-        // Nothing is left to do when the terminal has gone away.
-        let _ = termios::tcsetattr(std::io::stdin(), OptionalActions::Now, &self.before);
-    }
 }
 
 #[cfg(test)]

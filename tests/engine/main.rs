@@ -7,6 +7,7 @@ mod completion;
 mod compressed_logs;
 mod crash;
 mod data_directories;
+mod desktop;
 mod docker_flags;
 mod events;
 mod exec;

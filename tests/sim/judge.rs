@@ -14,6 +14,7 @@ use controller_core::{
 
 use crate::world::Broken;
 
+mod architecture;
 pub(crate) mod history;
 mod messages;
 pub(crate) mod one_off;
@@ -98,6 +99,7 @@ impl Judge {
             if let Some(before) = self.states.last() {
                 history(before, state, command)?;
                 overload::check_task_limits(before, state)?;
+                architecture::check_placements(state, command)?;
                 command.map_or(Ok(()), |command| self.stacks.applied(before, state, command))?;
             }
             if let Some((before, command)) = self.states.last().zip(command) {

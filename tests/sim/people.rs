@@ -198,7 +198,10 @@ fn wish(rng: &mut Rng, state: &State) -> Call {
     let Some(service) = state.service_by_name(name) else {
         let memory_bytes = *rng.pick(&[0, 1 << 30, 3 << 30]);
         let reservations = Resources { memory_bytes, ..Resources::default() };
-        let container = ContainerSpec { image: image(rng), reservations, ..ContainerSpec::default() };
+        // The images of one service are built for amd64 only.
+        let architectures = (name == NAMES[0]).then(|| "amd64".to_owned()).into_iter().collect();
+        let container =
+            ContainerSpec { image: image(rng), architectures, reservations, ..ContainerSpec::default() };
         let failure_action = if rng.percent(50) { FailureAction::Rollback } else { FailureAction::Pause };
         let parallelism = u32::try_from(rng.between(0, 3)).unwrap_or(1);
         let update = UpdatePolicy { parallelism, failure_action, ..UpdatePolicy::default() };

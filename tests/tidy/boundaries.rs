@@ -224,7 +224,6 @@ const BOUNDARIES: &[Boundary] = &[
             "buildkit",
             "cli-reference",
             "compose",
-            "confined",
             "container-spec",
             "ctl-client",
             "ctl-top",

@@ -11,6 +11,7 @@ use buildkit::control::{
 };
 use buildkit::{Replies, gateway, rpc};
 use futures::FutureExt as _;
+use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tonic::Status;
 
@@ -20,6 +21,7 @@ use crate::export::provenance::Provenance;
 use crate::export::{Exports, Response};
 use crate::frontend::Bridge;
 use crate::history::{Entry, History};
+use crate::operator::Operator;
 use crate::options::Options;
 use crate::progress::{Progress, now};
 use crate::session::ARRIVAL_TIMEOUT;
@@ -96,7 +98,15 @@ impl Builder {
     }
 
     /// Runs a build, and returns its metadata. Dropping the future cancels it.
-    pub fn build(&self, mut request: SolveRequest) -> futures::future::BoxFuture<'_, Result<Response>> {
+    pub fn build(&self, request: SolveRequest) -> BoxFuture<'_, Result<Response>> {
+        self.build_for(None, request)
+    }
+
+    pub(crate) fn build_for(
+        &self,
+        operator: Option<Operator>,
+        mut request: SolveRequest,
+    ) -> BoxFuture<'_, Result<Response>> {
         if request.exporters.is_empty() && !request.exporter_deprecated.is_empty() {
             request.exporters.push(Exporter {
                 r#type: request.exporter_deprecated.clone(),
@@ -105,20 +115,25 @@ impl Builder {
         }
         Box::pin(async move {
             let mut running = Running::new(self, &request);
-            let outcome = self.run(request, &mut running).await;
+            let outcome = self.run(operator, request, &mut running).await;
             running.outcome = Some(outcome.clone());
             outcome
         })
     }
 
-    async fn run(&self, request: SolveRequest, running: &mut Running<'_>) -> Result<Response> {
+    async fn run(
+        &self,
+        operator: Option<Operator>,
+        request: SolveRequest,
+        running: &mut Running<'_>,
+    ) -> Result<Response> {
         crate::frontend::refuse_policies(request.source_policy.as_slice())?;
         let started = jiff::Timestamp::now();
         let client = match request.session.as_str() {
             "" => Client::Classic { context: None, logins: Default::default() },
             id => Client::Session(self.0.worker.sessions.wait_for(id).await?),
         };
-        let build = Build::new(&self.0.worker, request, client, running.progress.clone())?;
+        let build = Build::new(&self.0.worker, request, client, operator, running.progress.clone())?;
         let exports = Exports::of(&build)?;
         let bridge = Arc::new(Bridge::new(Arc::clone(&build)));
         let request = &build.request;

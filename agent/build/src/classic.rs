@@ -42,7 +42,8 @@ impl Classic {
         Box::pin(async move {
             let context = context.map(|(id, owner)| Arc::new(Files::new(id, owner)));
             let client = Client::Classic { context: context.clone(), logins };
-            let bridge = Bridge::new(Build::new(&builder.0.worker, request, client, Progress::default())?);
+            let bridge =
+                Bridge::new(Build::new(&builder.0.worker, request, client, None, Progress::default())?);
             let project = contexts(&bridge).project().await?;
             let file = &project.dockerfile;
             if file.text.is_empty() {

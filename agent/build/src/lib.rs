@@ -25,6 +25,7 @@ mod graph;
 mod history;
 mod language;
 mod location;
+mod operator;
 mod options;
 mod plan;
 mod progress;

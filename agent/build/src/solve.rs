@@ -31,6 +31,7 @@ use crate::client::Client;
 use crate::error::{Failure, Invalid, Result};
 use crate::frontend::epoch;
 use crate::graph::{Graph, Kind, Node, Selection, State};
+use crate::operator::{self, Operator};
 use crate::options::Options;
 use crate::progress::Progress;
 use crate::select;
@@ -52,6 +53,8 @@ pub(crate) struct Build {
     /// `SOURCE_DATE_EPOCH` in seconds: later file timestamps are clamped to it. The Dockerfile may set it.
     epoch: Mutex<Option<i64>>,
     pub(crate) client: Client,
+    /// The user, unless that is an administrator.
+    pub(crate) operator: Option<Operator>,
     pub(crate) cache: Cache,
     /// What came from outside, for the provenance: digests by URI.
     pub(crate) materials: Mutex<BTreeMap<String, String>>,
@@ -82,6 +85,7 @@ impl Build {
         worker: &Arc<Worker>,
         request: SolveRequest,
         client: Client,
+        operator: Option<Operator>,
         progress: Progress,
     ) -> Result<Arc<Self>> {
         let options = Options::new(&request.frontend_attrs);
@@ -95,6 +99,7 @@ impl Build {
             options,
             epoch,
             client,
+            operator,
             cache: Cache::default(),
             materials: Mutex::default(),
             solved: Memo::default(),
@@ -105,6 +110,11 @@ impl Build {
 
     pub(crate) fn engine(&self) -> &Engine {
         &self.worker.engine
+    }
+
+    /// The name under which this build's user caches something.
+    fn scoped(&self, name: &str) -> String {
+        operator::scoped(self.operator.as_ref(), name)
     }
 
     pub(crate) fn staging(&self) -> &Staging {

@@ -197,7 +197,7 @@ impl Cluster {
     }
 
     pub(crate) async fn nodes(&self) -> Result<Vec<v1::Node>, ApiError> {
-        Ok(call!(self, control.list_nodes(v1::ListNodesRequest {}))?.nodes)
+        Ok(call!(self, control.list_nodes(v1::ListNodesRequest::default()))?.nodes)
     }
 
     pub(crate) async fn services(&self) -> Result<Vec<v1::Service>, ApiError> {

@@ -45,6 +45,8 @@ pub struct EngineConfig {
     pub services_follow: bool,
     /// Whether programs of containers that do not say gain no privileges by executing others: setuid ones do not work.
     pub no_new_privileges: bool,
+    /// This host is a laptop's virtual machine: containers can write to shared folders, and published ports listen.
+    pub is_desktop: bool,
 }
 
 /// When images that can be pulled again go by themselves.
@@ -157,6 +159,7 @@ mod tests {
             publish_address: None,
             services_follow: false,
             no_new_privileges: true,
+            is_desktop: false,
         }
     }
 

@@ -144,6 +144,7 @@ async fn open_networks(
         bridge: config.bridge.clone(),
         subnet: config.subnet.parse()?,
         ipv6: config.ipv6()?,
+        ports_listen: config.is_desktop,
         run_dir: config.run_dir.clone(),
         pool: PoolConfig { size: config.network_pool, new_id: agent_base::new_id },
     });

@@ -26,6 +26,12 @@ pub fn pids_limit() -> i64 {
     agent_runtime::defaults::pids_limit(read("pid_max"), read("threads-max"))
 }
 
+/// Bytes of a page of memory: 4 KiB on x86-64, and 4, 16 or 64 KiB on arm64.
+pub(crate) fn page_size() -> usize {
+    let size = nix::unistd::sysconf(nix::unistd::SysconfVar::PAGE_SIZE).ok().flatten();
+    size.and_then(|size| usize::try_from(size).ok()).unwrap_or(4096)
+}
+
 use self::facts::Facts;
 
 /// What becomes of something that a kernel may have.

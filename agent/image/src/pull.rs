@@ -98,20 +98,51 @@ pub(super) async fn pull(
     let options = located.as_ref().unwrap_or(options);
     let tell = |reason: &str, wait| listener(PullProgress::Delayed { reason: reason.to_owned(), wait });
     let asked = Asked { name, options, listener, tell: &tell, since: Instant::now() };
-    let outcome = bring(inner, asked, &lease).await;
+    let compat = PullOptions { platform: Platform::compat(), ..options.clone() };
+    let (asked, found) = match find(inner, asked, &lease).await {
+        // As with Docker, an image that has only a 32-bit variant is taken in that.
+        Err(unusable @ PullError::Unusable { .. })
+            if options.platform.is_none() && compat.platform.is_some() =>
+        {
+            let narrow = Asked { options: &compat, ..asked };
+            find(inner, narrow, &lease).await.map_or((asked, Err(unusable)), |found| (narrow, Ok(found)))
+        }
+        found => (asked, found),
+    };
+    let outcome = async { bring(inner, asked, found?, &lease).await }.await;
     if !outcome.as_ref().is_err_and(PullError::may_pass) {
         inner.unfinished.end(&asked.key()).await?;
     }
     inner.store.load(name.clone(), outcome?).await
 }
 
-/// Everything but the words about it: answers the record, which is written.
-async fn bring(inner: &Arc<Inner>, asked: Asked<'_>, lease: &Lease) -> Result<ImageRecord, PullError> {
-    let name = asked.name;
-    let (manifest, mut blobs, manifest_size) = resolve(inner, asked, lease).await?;
+/// The documents of the variant that is pulled.
+struct Found {
+    manifest: Manifest,
+    manifest_size: u64,
+    /// The digests on the way to the manifest, its own last.
+    documents: Vec<Digest>,
+    config: ImageConfig,
+    diff_ids: Vec<DiffId>,
+}
+
+async fn find(inner: &Arc<Inner>, asked: Asked<'_>, lease: &Lease) -> Result<Found, PullError> {
+    let (manifest, documents, manifest_size) = resolve(inner, asked, lease).await?;
     lease.hold(&manifest.config.digest);
     lease.hold_all(manifest.layers.iter().map(|(layer, _)| &layer.digest));
     let (config, diff_ids) = configuration(inner, asked, &manifest.config).await?;
+    Ok(Found { manifest, manifest_size, documents, config, diff_ids })
+}
+
+/// Everything but the words about it: answers the record, which is written.
+async fn bring(
+    inner: &Arc<Inner>,
+    asked: Asked<'_>,
+    found: Found,
+    lease: &Lease,
+) -> Result<ImageRecord, PullError> {
+    let name = asked.name;
+    let Found { manifest, manifest_size, documents: mut blobs, config, diff_ids } = found;
     lease.hold_all(&diff_ids);
     let layers = manifest.layers.len();
     let named = diff_ids.len();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::registry::{Access, Credentials};
 use super::store::ImageRecord;
-use super::{Image, Images, Inner, PullError, Reference};
+use super::{Image, Images, Inner, Platform, PullError, Reference, VariantKind, variant};
 use crate::content::Digest;
 
 impl Images {
@@ -18,6 +18,29 @@ impl Images {
         }
         let tell = |_: &str, _| {};
         Box::pin(self.inner.registry.digest(Access { image: name, login, mirrors: true, tell: &tell })).await
+    }
+
+    /// The platforms that an image is built for, by a name with its digest. The registry is asked only if the image's
+    /// index is not here. Of a distributed image, only the variants that are here count.
+    ///
+    /// # Errors
+    /// What the registry says or does.
+    pub async fn platforms(
+        &self,
+        name: &Reference,
+        login: Option<&Credentials>,
+    ) -> Result<Vec<Platform>, PullError> {
+        let inner = Arc::clone(&self.inner);
+        let digest = name.digest().cloned();
+        let read = move || digest.map(|digest| variant::all(inner.content.as_ref(), &digest));
+        let variants = tokio::task::spawn_blocking(read).await?.transpose()?.unwrap_or_default();
+        let images = variants.into_iter().filter(|variant| variant.kind == VariantKind::Image);
+        let images = images.filter(|variant| variant.is_whole || !name.is_of_cluster());
+        let here: Vec<Platform> = images.filter_map(|variant| variant.platform).collect();
+        if !here.is_empty() || name.is_of_cluster() {
+            return Ok(here);
+        }
+        Ok(self.distribution(name, login).await?.platforms)
     }
 }
 

@@ -117,6 +117,8 @@ pub struct NetworkConfig {
     pub subnet: Subnet,
     /// Addresses of IPv6 for them as well, with a prefix of at most 96 bits; without it they have none.
     pub ipv6: Option<Ipv6Net>,
+    /// Published TCP ports have a listening socket, for the port forwarder of a virtual machine.
+    pub ports_listen: bool,
     /// What the packet filter has to know of other bridges that are there already.
     pub others: BTreeMap<String, BridgeRules>,
     /// Directory in which `netns/` is made; it need not survive a reboot.
@@ -167,6 +169,7 @@ impl Network {
         let bridge = links.ensure_bridge(&config.bridge, config.subnet).await?;
         // The rules are in place before anything is forwarded.
         let mut publisher = Publisher::open(&config.bridge)?;
+        publisher.listens = config.ports_listen;
         let mut bridges = config.others.clone();
         bridges.insert(config.bridge.clone(), rules(&config));
         publisher.set_bridges(bridges)?;

@@ -2,7 +2,7 @@
 //!
 //! A held port is a bound socket that does not listen: translation happens in the kernel before any socket sees a
 //! packet, so the socket carries no traffic; it only makes `bind` fail for everybody else, as a proxy would. The exception is
-//! `[::1]`, see `relay`.
+//! `[::1]`, see `relay`, and a laptop's virtual machine, see [`Held::listen`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -74,6 +74,23 @@ impl Drop for Held {
 }
 
 impl Held {
+    /// Makes the sockets of TCP ports listen, because the port forwarders of Lima and WSL look for listening sockets. A
+    /// connection gets this far only while the port has no target, and is reset.
+    pub(super) fn listen(&mut self) -> Result<(), NetworkError> {
+        let Some(ports) = self.ports.filter(|ports| ports.protocol == Protocol::Tcp) else { return Ok(()) };
+        for socket in self.sockets.drain(..) {
+            let listen = || {
+                sockopt::set_socket_reuseaddr(&socket, true)?;
+                rustix::io::ioctl_fionbio(&socket, true)?;
+                rustix::net::listen(&socket, BACKLOG)?;
+                SocketAddr::try_from(rustix::net::getsockname(&socket)?)
+            };
+            let address = listen().map_err(|errno| NetworkError::PortHold { ports, source: errno.into() })?;
+            self.relays.push(Relay::new(socket, address.port() - ports.first));
+        }
+        Ok(())
+    }
+
     /// Leads connections to `[::1]` to these from now on.
     pub(super) fn lead(&mut self, targets: &Targets) {
         self.relays.iter_mut().for_each(|relay| relay.lead(targets));

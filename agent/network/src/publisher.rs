@@ -32,6 +32,8 @@ pub struct Publisher {
     /// The table for bridges; there is none as long as nobody could send anything.
     watch: Option<Filter>,
     name: String,
+    /// Held ports listen.
+    pub(super) listens: bool,
 }
 
 impl Publisher {
@@ -42,7 +44,8 @@ impl Publisher {
         let held = BTreeMap::new();
         let bridges = BTreeMap::new();
         let overlays = Vec::new();
-        let mut publisher = Self { filter, held, published: None, bridges, overlays, watch: None, name };
+        let mut publisher =
+            Self { filter, held, published: None, bridges, overlays, watch: None, name, listens: false };
         publisher.restore()?;
         Ok(publisher)
     }
@@ -60,7 +63,9 @@ impl Publisher {
             if self.held.contains_key(ports) {
                 return true;
             }
-            match hold(*ports, &own) {
+            let held = hold(*ports, &own)
+                .and_then(|mut held| if self.listens { held.listen().map(|()| held) } else { Ok(held) });
+            match held {
                 Ok(held) => fresh.insert(*ports, held).is_none(),
                 Err(error) => {
                     refused.push(error);

@@ -126,6 +126,9 @@ fn shown(progress: PullProgress) -> Option<v1::PullImageResponse> {
     })
 }
 
+/// How long a registry may take to name an image's platforms. The controller must still get the digest.
+const PLATFORMS_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+
 /// What an image's name stands for in its registry. That no registry says so is an answer, not an error: the node may
 /// have the image, or another node.
 pub(super) async fn resolve(
@@ -142,7 +145,19 @@ pub(super) async fn resolve(
         return Ok(answer);
     }
     Ok(match images.resolve(&image, login.as_ref()).await {
-        Ok(digest) => v1::ResolveImageResponse { digest: digest.to_string(), ..answer },
+        Ok(digest) => {
+            let digest = digest.to_string();
+            let mut architectures = Vec::new();
+            if digest != request.known_digest {
+                let pinned = reference(&format!("{}@{digest}", image.repository()))?;
+                let platforms =
+                    tokio::time::timeout(PLATFORMS_TIMEOUT, images.platforms(&pinned, login.as_ref())).await;
+                let linux =
+                    platforms.into_iter().flatten().flatten().filter(|platform| platform.os == "linux");
+                architectures.extend(linux.map(|platform| platform.architecture));
+            }
+            v1::ResolveImageResponse { digest, architectures, ..answer }
+        }
         Err(PullError::NotFound { .. }) => answer,
         Err(fault) => v1::ResolveImageResponse { reason: error::of_service_image(&fault), ..answer },
     })

@@ -10,7 +10,7 @@ use proto::v1::{Register, Resources};
 use super::Node;
 
 /// The newest generation of specifications that this agent runs as they are meant.
-const GENERATION: u32 = 10;
+const GENERATION: u32 = 11;
 
 /// The host's name, reduced to what a node may be called.
 pub fn name() -> String {
@@ -35,6 +35,11 @@ pub fn kernel() -> String {
     fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default().trim().to_owned()
 }
 
+/// Whether this host is the virtual machine of WSL 2, by its kernel, or of Lima, by the disk with its settings.
+pub fn is_desktop() -> bool {
+    kernel().contains("-microsoft-") || std::path::Path::new("/mnt/lima-cidata").is_dir()
+}
+
 /// How this node introduces itself; `address` as others reach it, `data_address` as packets of containers do.
 pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> Register {
     Register {
@@ -53,6 +58,7 @@ pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> R
         clock_ms: crate::clock::now_ms(),
         generation: GENERATION,
         max_tasks: node.max_tasks,
+        runs_32_bit: agent_engine::image::Platform::compat().is_some(),
         ..Register::default()
     }
 }

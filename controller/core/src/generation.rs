@@ -14,7 +14,7 @@ use crate::{
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 10;
+pub const GENERATION: u32 = 11;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -84,6 +84,7 @@ impl NodeDescription {
     #[must_use]
     pub fn generation(&self) -> u32 {
         match (self.disk_percent, self.clock_ahead_minutes, self.generic.is_empty()) {
+            _ if self.runs_32_bit => 11,
             _ if self.max_tasks != 0 => 10,
             _ if self.agent_generation != 0 => 6,
             (0, 0, true) => 0,
@@ -95,6 +96,7 @@ impl NodeDescription {
     /// Without what a controller of an earlier generation would lose.
     #[must_use]
     pub fn kept_since(mut self, generation: u32) -> Self {
+        self.runs_32_bit &= generation >= 11;
         if generation < 10 {
             self.max_tasks = 0;
         }

@@ -49,8 +49,8 @@ pub fn cluster_images(state: &State) -> ClusterImages {
     if references.is_empty() {
         return ClusterImages::default();
     }
-    // `ctl` sends images to the active nodes that joined first, so these usually have them already.
-    let mut nodes: Vec<&Arc<Node>> = state.nodes().filter(|node| node.is_ready()).collect();
+    let mut nodes = holders_first(state);
+    let holders = nodes.iter().take(COPIES).map(|node| node.id).collect();
     nodes.sort_by_key(|node| (node.joined_at, node.id));
     let peer = |node: &&Arc<Node>| ImagePeer {
         node: node.id,
@@ -58,14 +58,19 @@ pub fn cluster_images(state: &State) -> ClusterImages {
         has_image: false,
     };
     let peers = nodes.iter().take(MAX_CLUSTER_PEERS).map(peer).collect();
+    ClusterImages { references: references.into_iter().cloned().collect(), holders, peers }
+}
+
+/// The ready nodes, beginning with those that hold the images. `ctl` sends images to the active nodes that joined
+/// first, so these usually have them already.
+#[must_use]
+pub fn holders_first(state: &State) -> Vec<&Arc<Node>> {
+    let mut nodes: Vec<&Arc<Node>> = state.nodes().filter(|node| node.is_ready()).collect();
     nodes.sort_by_key(|node| {
-        (node.availability != Availability::Active, node.description.disk_percent >= DISK_FULL)
+        let is_full = node.description.disk_percent >= DISK_FULL;
+        (node.availability != Availability::Active, is_full, node.joined_at, node.id)
     });
-    ClusterImages {
-        references: references.into_iter().cloned().collect(),
-        holders: nodes.iter().take(COPIES).map(|node| node.id).collect(),
-        peers,
-    }
+    nodes
 }
 
 /// What a service runs or can return to. One of a stack goes back as far as its stack does, and at least one revision.

@@ -17,7 +17,7 @@ const MAX_PEERS: usize = 32;
 /// Nodes that are named for an image of the cluster; an agent asks no more than these.
 pub(crate) const MAX_CLUSTER_PEERS: usize = 64;
 /// The registry in references to images that were distributed to the cluster.
-pub(crate) const CLUSTER: &str = "cluster.invalid";
+pub const CLUSTER: &str = "cluster.invalid";
 /// Tasks whose peers one message names again. Agents remember the others.
 const MAX_REPEATED: usize = 32;
 /// Tasks of one service that are looked at, history included.

@@ -1,5 +1,6 @@
 //! Nodes, as agents described them and as far as the cluster hears of them: read only.
 
+use controller_core::spec::Constraint;
 use controller_core::{Node, State};
 use proto::v1;
 
@@ -7,11 +8,14 @@ use crate::context::Context;
 use crate::convert;
 use crate::error::ApiError;
 
-pub(super) fn list(context: &Context) -> v1::ListNodesResponse {
+pub(super) fn list(context: &Context, constraints: &[String]) -> v1::ListNodesResponse {
     let state = context.store.state();
     let shown =
         |node: &Node| v1::Node { manager: manager(context, &state, node), ..convert::node(&state, node) };
-    let mut nodes: Vec<_> = state.nodes().map(|node| shown(node)).collect();
+    // One that cannot be read is refused where a service states it.
+    let constraints: Vec<_> = constraints.iter().filter_map(|text| Constraint::parse(text).ok()).collect();
+    let matching = state.nodes().filter(|node| constraints.iter().all(|constraint| constraint.allows(node)));
+    let mut nodes: Vec<_> = matching.map(|node| shown(node)).collect();
     nodes.sort_by(|a, b| a.name.cmp(&b.name));
     v1::ListNodesResponse { nodes }
 }

@@ -52,6 +52,7 @@ pub(super) async fn create(
         // Legacy constraints of the origin keep their meaning.
         spec.container.choose_role_rules(Some(&origin.spec.container));
     }
+    spec.container.architectures.clone_from(&origin.spec.container.architectures);
     data::check_agents(&state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let source = ImageSource { digest: origin.template.digest.clone(), login: login(context, origin, &id)? };

@@ -25,13 +25,13 @@ pub(super) async fn create(
     }
     access::check_spec(&context.store.state(), caller, request.spec.as_ref(), None)?;
     let state = context.store.state();
-    let spec = convert::service_spec(&state, request.spec, None)?;
+    let mut spec = convert::service_spec(&state, request.spec, None)?;
     data::check_agents(&state, &spec)?;
     route_check::check(&context.ca, &state, &state, &spec)?;
     data::locate(context, &state, &spec).await?;
     let id = context.ids.service();
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
-    let asked = image::Asked { service: id, wanted: &spec, before: None, auth: request.auth, lookup };
+    let asked = image::Asked { service: id, wanted: &mut spec, before: None, auth: request.auth, lookup };
     let (source, mut warnings) = image::source(context, asked).await?;
     warnings.extend(port_warning(&context.store.state(), &spec));
     warnings.extend(start_first_warning(&state, &spec));
@@ -52,7 +52,7 @@ pub(super) async fn update(
     // An image that is looked up again may be another one under the same name.
     let same = if request.resolve_image { None } else { convert::service(&state, &before, clock()).spec };
     access::check_spec(&state, caller, request.spec.as_ref(), same)?;
-    let spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
+    let mut spec = convert::service_spec(&state, request.spec, Some(&before.spec))?;
     one_off::check_update(&before.spec, &spec)?;
     // A stale request has the replicas of an earlier step, and is refused as stale.
     let ignored = if request.version == before.version { check_replicas(&before.spec, &spec)? } else { None };
@@ -64,7 +64,7 @@ pub(super) async fn update(
         (false, true) => (request.auth, Lookup::Again),
         (false, false) => (request.auth, Lookup::New),
     };
-    let asked = image::Asked { service: id, wanted: &spec, before: Some(&before), auth, lookup };
+    let asked = image::Asked { service: id, wanted: &mut spec, before: Some(&before), auth, lookup };
     let (source, mut warnings) = image::source(context, asked).await?;
     warnings.extend(port_warning(&state, &spec));
     warnings.extend(ignored);

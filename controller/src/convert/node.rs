@@ -52,6 +52,7 @@ pub(crate) fn description(register: v1::Register, now: Timestamp) -> Result<Node
         clock_ahead_minutes: minutes_ahead(register.clock_ms, now),
         agent_generation: register.generation,
         max_tasks: register.max_tasks,
+        runs_32_bit: register.runs_32_bit,
     })
 }
 

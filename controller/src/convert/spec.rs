@@ -33,6 +33,9 @@ pub(crate) fn service_spec(
         given.canary = given.canary.or_else(|| before.canary.as_ref().map(ToString::to_string));
     }
     let mut spec = from_wire(given)?;
+    if let Some(before) = before.filter(|before| before.container.image == spec.container.image) {
+        spec.container.architectures.clone_from(&before.container.architectures);
+    }
     let validate = |spec: &ServiceSpec| {
         spec.validate().map_err(|error| broken(format!("spec.{}", error.field), error.rule))
     };
@@ -99,6 +102,7 @@ pub(crate) fn container_from_wire(spec: v1::ContainerSpec) -> Result<ContainerSp
     let files = spec.files.into_iter().enumerate();
     Ok(ContainerSpec {
         image: spec.image,
+        architectures: Vec::new(),
         entrypoint: spec.entrypoint,
         command: spec.command,
         env: spec.env,
@@ -326,7 +330,7 @@ mod tests {
                 working_dir: texts[2].clone(), hostname: texts[3].clone(),
                 entrypoint: lists[0].clone(), command: lists[1].clone(),
                 env: lists[2].clone(), placement_constraints: lists[3].clone(),
-                labels, stop_grace_seconds, limits, reservations, generic, exact_roles: false,
+                labels, stop_grace_seconds, limits, reservations, generic, exact_roles: false, architectures: Vec::new(),
                 logging: Logging { driver: texts[4].clone(), options }, files,
             }
         }

@@ -3,12 +3,14 @@
 //! connection to that node. Who may send them is decided by [`access`](super::access),
 //! before; what they mean is the agent's business, except for the few in `restricted`.
 
+mod build;
 mod restricted;
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 
-use controller_core::{State, UserRole};
+use controller_core::{Node, State, UserRole};
 use http::header::{HeaderName, HeaderValue};
 use tonic::Status;
 use tonic::body::Body;
@@ -28,9 +30,12 @@ pub(super) const NODE: HeaderName = HeaderName::from_static("roadstead-node");
 /// Metadata that tells the node of a caller who may enter containers, but none from which there is a way to their host.
 const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-containers-only");
 
+/// The gRPC service of an agent's builder.
+pub(super) const BUILDS: &str = "moby.buildkit.v1.Control";
+
 /// The gRPC services of an agent that people may use from afar.
 const SERVICES: [&str; 12] = [
-    "moby.buildkit.v1.Control",
+    BUILDS,
     "roadstead.v1.NodeControl",
     "roadstead.v1.Registries",
     "roadstead.v1.Exec",
@@ -104,7 +109,11 @@ async fn pass_on(context: &Context, request: http::Request<Body>) -> Result<http
     let name = name.as_ref().and_then(|name| name.to_str().ok()).ok_or_else(|| {
         Status::invalid_argument(format!("this call needs a node: name it in the metadata {NODE}"))
     })?;
-    let node = destination(&context.store.state(), name)?;
+    let node = find(&context.store.state(), name)?;
+    if service(parts.uri.path()) == BUILDS {
+        build::restrict(caller.user(&context.store.state()), &node, &mut parts.headers)?;
+    }
+    let node = Destination::of(&node);
     let channel = context.nodes.channel(&node).map_err(ApiError::from)?;
     let restricted = Restricted::of(parts.uri.path(), &caller, &context.store.state());
     if let Some(call) = restricted {
@@ -136,11 +145,11 @@ fn is_kept_in_containers(caller: &Caller, state: &State) -> bool {
 }
 
 /// The one node that is called so.
-fn destination(state: &State, name: &str) -> Result<Destination, ApiError> {
+fn find(state: &State, name: &str) -> Result<Arc<Node>, ApiError> {
     let mut by_id = state.nodes().filter(|node| !name.is_empty() && node.id.to_string().starts_with(name));
     let unique = || by_id.next().filter(|_| by_id.next().is_none());
     let node = state.node_by_name(name).or_else(unique);
-    node.map(|node| Destination::of(node)).ok_or_else(|| ApiError::unknown(state, "node", name))
+    node.cloned().ok_or_else(|| ApiError::unknown(state, "node", name))
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 
 use controller_core::UserRole;
 
-use super::forward;
+use super::forward::{self, BUILDS};
 
 /// How the names of calls begin that only look.
 const LOOKS: [&str; 9] = ["Get", "List", "Watch", "Explain", "Plan", "Inspect", "Stat", "Follow", "Resolve"];
@@ -43,8 +43,12 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
         ) => UserRole::Operator,
         ("roadstead.v1.Alerts", "CreateSilence" | "RemoveSilence" | "TestReceivers") => UserRole::Operator,
         ("roadstead.v1.Dashboard", "CreateLoginLink") => UserRole::Viewer,
+        // No more than exporting a container of that image.
+        ("roadstead.v1.Images", "ReadImageBlob") => UserRole::Operator,
+        // The node restricts such a build to what a service may do.
+        (BUILDS, "Solve" | "Session" | "Status") => UserRole::Operator,
         // The history of builds has their arguments and logs.
-        ("moby.buildkit.v1.Control", _) => UserRole::Admin,
+        (BUILDS, _) => UserRole::Admin,
         _ if looks => UserRole::Viewer,
         ("roadstead.v1.Secrets" | "roadstead.v1.Exec" | "roadstead.v1.Stacks", _) => UserRole::Operator,
         ("roadstead.v1.NodeControl", "AttachContainer") => UserRole::Operator,

@@ -93,7 +93,8 @@ impl Agent {
 
 fn register(address: &str) -> v1::Register {
     let capacity = v1::Resources { nano_cpus: 4_000_000_000, memory_bytes: 8 << 30, pids: 0 };
-    v1::Register { address: address.to_owned(), capacity: Some(capacity), ..Default::default() }
+    let architecture = "x86_64".to_owned();
+    v1::Register { address: address.to_owned(), capacity: Some(capacity), architecture, ..Default::default() }
 }
 
 #[tokio::test]

@@ -65,7 +65,7 @@ async fn generic_resources_are_told_again_once_every_controller_knows_them() {
 
     let (_, card) = rig.node("n1").await;
     let known = async || {
-        let nodes = rig.admin().list_nodes(ListNodesRequest {}).await.unwrap().into_inner().nodes;
+        let nodes = rig.admin().list_nodes(ListNodesRequest::default()).await.unwrap().into_inner().nodes;
         nodes[0].generic_resources.iter().map(|resource| resource.count).sum::<u32>()
     };
     let mut agent = join(&rig, &card).await;

@@ -43,7 +43,7 @@ async fn join(rig: &Rig, name: &str) -> (NodeApi, Agent) {
 fn says(node: &NodeApi, digest: &str, reason: &str) {
     let digest = digest.to_owned();
     let reason = reason.to_owned();
-    *node.image.lock() = Some(v1::ResolveImageResponse { digest, reason, here: false });
+    *node.image.lock() = Some(v1::ResolveImageResponse { digest, reason, ..Default::default() });
 }
 
 async fn update(
@@ -173,5 +173,41 @@ async fn credentials_for_another_registry_are_refused() {
             "{status}"
         );
     }
+    rig.stop().await;
+}
+
+#[tokio::test]
+async fn a_task_waits_for_a_node_that_runs_its_image_and_an_unchanged_image_replaces_no_task() {
+    let rig = Rig::start().await;
+    let (node, mut agent) = join(&rig, "n1").await;
+    let mut admin = rig.admin();
+    let built_for = |letter: &str, architecture: &str| {
+        let architectures = architecture.split_terminator(' ').map(str::to_owned).collect();
+        *node.image.lock() =
+            Some(v1::ResolveImageResponse { digest: digest(letter), architectures, ..Default::default() });
+    };
+    let template = || rig.store.state().service_by_name("web").unwrap().template.clone();
+    // As from an older agent.
+    built_for("a", "");
+    let request = v1::CreateServiceRequest { spec: Some(wanted("web", 1, "n1")), ..Default::default() };
+    admin.create_service(request).await.unwrap();
+    agent.assignments().await;
+    let before = template();
+    built_for("a", "amd64");
+    update(&mut admin, wanted("web", 1, "n1"), |request| request.resolve_image = true).await;
+    assert_eq!(template(), before);
+
+    built_for("b", "arm64 s390x");
+    update(&mut admin, wanted("web", 1, "n1"), |request| request.resolve_image = true).await;
+    update(&mut admin, wanted("web", 2, "n1"), |_| {}).await;
+    assert_eq!(template().container.architectures, ["arm64"]);
+    let state = rig.store.state();
+    let service = state.service_by_name("web").unwrap();
+    let refusal = controller_core::schedule::refusal_of_one_more(
+        &state,
+        service,
+        &state.node_by_name("n1").unwrap().id,
+    );
+    assert_eq!(refusal.unwrap().to_string(), "does not match the image's architecture (arm64)");
     rig.stop().await;
 }

@@ -75,7 +75,7 @@ pub async fn run(client: &Client, request: &Request) -> Result<Outcome, CommandE
     let offers = Arc::new(offers);
     let mut target = client.target.clone();
     if request.in_cluster {
-        let nodes = target.control().await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+        let nodes = target.control().await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
         let chosen = choose(&nodes, &offers.shared_key).ok_or_else(|| {
             CommandError::new(Kind::Unavailable, "no node is ready to build").hint("see why:  ctl node ls")
         })?;

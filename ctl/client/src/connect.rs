@@ -151,7 +151,11 @@ pub async fn agent(socket: &Path) -> Result<Host, CommandError> {
             Kind::Unavailable,
             format!("cannot reach the agent at {}: {}", socket.display(), root_cause(&error)),
         )
-        .hint("is it running?  `agent` starts it, `ctl dev` a whole cluster; the socket is for root only")
+        .hint(if cfg!(target_os = "linux") {
+            "is it running?  `agent` starts it, `ctl dev` a whole cluster; the socket is for root only"
+        } else {
+            "agents run on Linux: name a node with --node, or create a context with ssh://HOST"
+        })
         .because(is_absent_or_refused(&error).then_some(Reason::NoAgent))
     })?;
     Ok(InterceptedService::new(channel, Propagate::default()))

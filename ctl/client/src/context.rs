@@ -144,9 +144,10 @@ impl Config {
                 std::fs::create_dir_all(parent)?;
             }
             let temporary = path.with_extension("tmp");
-            let file = platform::create_private(&temporary)?;
+            let file = platform::private_file().create(true).truncate(true).open(&temporary)?;
             serde_json::to_writer_pretty(&file, self)?;
             file.sync_all()?;
+            drop(file);
             std::fs::rename(&temporary, path)
         };
         write().map_err(|error| {

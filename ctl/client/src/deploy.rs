@@ -152,8 +152,8 @@ impl Plan {
     /// # Errors
     /// When no node takes an image, or somebody has changed the stack since it was planned.
     pub async fn apply(mut self, client: &Client) -> Result<Rollout, CommandError> {
-        if let Some(images) = &self.images {
-            Box::pin(images.send()).await?;
+        if let Some(images) = &mut self.images {
+            Box::pin(images.send(client)).await?;
         }
         let request = ChangeStackRequest { change: Some(self.change), version: Some(self.version) };
         let revision = self.stacks.change_stack(request).await?.into_inner().revision;

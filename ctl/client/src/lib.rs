@@ -28,7 +28,7 @@ pub mod error;
 mod event;
 pub mod events;
 pub mod follow;
-mod platform;
+pub mod platform;
 mod project;
 pub mod service;
 pub mod ship;

@@ -1,5 +1,6 @@
 //! Images for services without a registry: sends them to the cluster's nodes, and removes them from there.
 
+mod source;
 mod transfer;
 
 use std::time::{Duration, Instant};
@@ -7,8 +8,9 @@ use std::time::{Duration, Instant};
 use proto::v1::{ListImageBlobsRequest, ListImagesRequest, RemoveImageRequest};
 use tonic::Code;
 
+pub(crate) use self::source::{Part, Source};
 pub use self::transfer::{Distributed, distribute};
-pub(crate) use self::transfer::{no_node, ready_nodes, refusal};
+pub(crate) use self::transfer::{no_node, ready_nodes, ready_nodes_matching, refusal, send};
 use crate::client::Client;
 use crate::error::CommandError;
 use crate::target::Target;

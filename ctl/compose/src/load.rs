@@ -17,7 +17,8 @@ use crate::{Options, Project};
 pub fn load(options: &Options) -> Result<Project, Error> {
     let working_dir = std::path::absolute(clean(&options.working_dir))
         .map_err(|error| Error::new(format!("cannot find the current directory: {error}")))?;
-    let session = Session::new(clean(&working_dir), options.environment.get("HOME").map(Into::into));
+    let home = options.environment.get(if cfg!(windows) { "USERPROFILE" } else { "HOME" });
+    let session = Session::new(clean(&working_dir), home.map(Into::into));
     let discover::Found { files, directory, mut variables } = discover::find(options, &session)?;
     let documents = files::read(&files, None, &session)?;
     let name = discover::name(options, &documents, &directory, &variables, &session)?;

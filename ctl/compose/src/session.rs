@@ -88,17 +88,23 @@ impl Session {
     /// Makes a path from a file absolute; `~` is the home directory.
     pub(crate) fn resolve(&self, directory: &Path, path: &str) -> PathBuf {
         match (path.strip_prefix('~'), &self.home) {
-            (Some(rest), Some(home)) => clean(&home.join(rest.trim_start_matches('/'))),
+            (Some(rest), Some(home)) => clean(&home.join(rest.trim_start_matches(std::path::is_separator))),
             _ if path.starts_with('/') => path.into(),
             _ => clean(&directory.join(path)),
         }
     }
 }
 
+/// What `-` stands for among the files.
+pub(crate) const STDIN: &str = "/dev/stdin";
+
 /// Reads a file of bounded size.
 pub(crate) fn bytes(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    // Windows has no file for standard input.
+    let source: Box<dyn Read> =
+        if path == Path::new(STDIN) { Box::new(io::stdin()) } else { Box::new(File::open(path)?) };
+    source.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
     if bytes.len() as u64 > MAX_FILE_BYTES {
         return Err(io::Error::other(format!("it is larger than {} MiB", MAX_FILE_BYTES >> 20)));
     }

@@ -1,18 +1,25 @@
 //! From files of this machine to an archive. Files with several links stay so, user attributes and fractions of a
 //! second are kept in PAX records, large holes are left out, and so are sockets.
 
+#[cfg_attr(unix, path = "pack/unix.rs")]
+#[cfg_attr(windows, path = "pack/windows.rs")]
+mod system;
+
 use std::collections::HashMap;
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io::{self, Write};
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::Path;
 
+use buildkit::mode;
 use pax::{Entry, EntryType, Writer};
-use rustix::fs::{Timespec, getxattr, listxattr, major, minor};
 
-use super::{Copied, printable};
+use self::system::xattrs;
+use super::{Copied, bytes_of, printable};
+use crate::platform::{self, Attributes};
+
+const CHARACTER_DEVICE: u32 = 0o020_000;
+const BLOCK_DEVICE: u32 = 0o060_000;
 
 struct Packer<W: Write> {
     writer: Writer<W>,
@@ -44,7 +51,7 @@ impl<W: Write> Packer<W> {
         }
         for entry in std::fs::read_dir(path).map_err(|error| named(path, &error))? {
             let inside = entry.map_err(|error| named(path, &error))?.path();
-            let last = inside.file_name().unwrap_or(OsStr::new("")).as_bytes();
+            let last = inside.file_name().unwrap_or(OsStr::new("")).as_encoded_bytes();
             let name = if name.is_empty() { last.to_vec() } else { [name, b"/", last].concat() };
             match inside.symlink_metadata() {
                 Ok(metadata) => self.tree(&inside, &name, &metadata)?,
@@ -63,32 +70,31 @@ impl<W: Write> Packer<W> {
         }
         let mut name = name.to_vec();
         let mut link = Vec::new();
-        let letter = if kind.is_dir() {
-            name.push(b'/');
-            EntryType::Directory
-        } else if kind.is_symlink() {
-            let text = std::fs::read_link(path).map_err(|error| named(path, &error))?;
-            link = text.as_os_str().as_bytes().to_vec();
-            EntryType::Symlink
-        } else if kind.is_fifo() {
-            EntryType::Fifo
-        } else if kind.is_char_device() {
-            EntryType::Char
-        } else if kind.is_block_device() {
-            EntryType::Block
-        } else {
-            self.copied.note(format!("{} is a socket: skipped", printable(&name)));
-            return Ok(());
+        let letter = match platform::attributes(path, metadata).mode & mode::TYPE {
+            mode::DIRECTORY => {
+                name.push(b'/');
+                EntryType::Directory
+            }
+            mode::SYMLINK => {
+                link = bytes_of(&std::fs::read_link(path).map_err(|error| named(path, &error))?);
+                EntryType::Symlink
+            }
+            mode::FIFO => EntryType::Fifo,
+            CHARACTER_DEVICE => EntryType::Char,
+            BLOCK_DEVICE => EntryType::Block,
+            _ => {
+                self.copied.note(format!("{} is a socket: skipped", printable(&name)));
+                return Ok(());
+            }
         };
         let xattrs = if kind.is_dir() { xattrs(path) } else { Vec::new() };
-        self.write(letter, &Entry { link: &link, xattrs: &xattrs, ..entry(&name, metadata) })
+        self.write(letter, &Entry { link: &link, xattrs: &xattrs, ..entry(path, &name, metadata) })
     }
 
     fn file(&mut self, path: &Path, name: &[u8], metadata: &Metadata) -> io::Result<()> {
-        if metadata.nlink() > 1 {
-            let key = (metadata.dev(), metadata.ino());
+        if let Some(key) = system::shared_inode(metadata) {
             if let Some(first) = self.links.get(&key).cloned() {
-                return self.write(EntryType::Link, &Entry { link: &first, ..entry(name, metadata) });
+                return self.write(EntryType::Link, &Entry { link: &first, ..entry(path, name, metadata) });
             }
             self.links.insert(key, name.to_vec());
         }
@@ -96,8 +102,8 @@ impl<W: Write> Packer<W> {
         // The size of the file that was opened, which may have changed since it was listed.
         let opened = file.metadata().map_err(|error| named(path, &error))?;
         let xattrs = xattrs(path);
-        let entry = Entry { size: opened.len(), xattrs: &xattrs, ..entry(name, metadata) };
-        if !self.writer.file(&entry, &file, opened.blocks())? {
+        let entry = Entry { size: opened.len(), xattrs: &xattrs, ..entry(path, name, metadata) };
+        if !self.writer.file(&entry, &file, system::blocks(&opened))? {
             self.copied.note(format!("{} became shorter while it was copied", printable(name)));
         }
         self.copied.entries += 1;
@@ -113,38 +119,12 @@ impl<W: Write> Packer<W> {
     }
 }
 
-fn entry<'a>(name: &'a [u8], metadata: &Metadata) -> Entry<'a> {
-    Entry {
-        path: name,
-        mode: metadata.mode(),
-        uid: metadata.uid(),
-        gid: metadata.gid(),
-        mtime: Timespec { tv_sec: metadata.mtime(), tv_nsec: metadata.mtime_nsec() },
-        device: (major(metadata.rdev()), minor(metadata.rdev())),
-        ..Entry::default()
-    }
-}
-
-/// The user's own attributes of a file; one that cannot be read is as good as none.
-fn xattrs(path: &Path) -> Vec<(Vec<u8>, Vec<u8>)> {
-    let mut names = vec![0; 65_536];
-    let length = listxattr(path, &mut names).unwrap_or(0);
-    let names = names.get(..length).unwrap_or_default();
-    let mut found = Vec::new();
-    for name in names.split(|byte| *byte == 0).filter_map(|name| std::str::from_utf8(name).ok()) {
-        let is_kept =
-            matches!(name, "security.capability" | "system.posix_acl_access" | "system.posix_acl_default")
-                || name.starts_with("user.");
-        if !is_kept {
-            continue;
-        }
-        let mut value = vec![0; 65_536];
-        if let Ok(length) = getxattr(path, name, &mut value) {
-            value.truncate(length);
-            found.push((name.as_bytes().to_vec(), value));
-        }
-    }
-    found
+fn entry<'a>(path: &Path, name: &'a [u8], metadata: &Metadata) -> Entry<'a> {
+    const SECOND: i64 = 1_000_000_000;
+    let Attributes { mode, uid, gid, modified_ns } = platform::attributes(path, metadata);
+    let fraction = i32::try_from(modified_ns.rem_euclid(SECOND)).unwrap_or_default();
+    let mtime = pax::time(modified_ns.div_euclid(SECOND), fraction);
+    Entry { path: name, mode, uid, gid, mtime, device: system::device(metadata), ..Entry::default() }
 }
 
 pub(super) fn named(path: &Path, error: &io::Error) -> io::Error {

@@ -33,15 +33,18 @@ impl Whole {
     ///
     /// # Errors
     /// When a directory is there, or nothing can be written.
-    pub fn begin(directory: BorrowedFd<'_>, name: &[u8], mode: u32) -> io::Result<Self> {
+    pub fn begin(directory: BorrowedFd<'_>, name: &[u8], mode: Mode) -> io::Result<Self> {
         let found = statat(directory, name, AtFlags::SYMLINK_NOFOLLOW);
         if found.is_ok_and(|found| FileType::from_raw_mode(found.st_mode) == FileType::Directory) {
             let reason = "cannot overwrite a directory with a non-directory";
             return Err(io::Error::other(reason));
         }
         let flags = OFlags::WRONLY | OFlags::CLOEXEC;
-        let mode = Mode::from_raw_mode(mode);
-        let (file, called) = match openat(directory, ".", flags | OFlags::TMPFILE, mode) {
+        #[cfg(target_os = "linux")]
+        let unnamed = openat(directory, ".", flags | OFlags::TMPFILE, mode);
+        #[cfg(not(target_os = "linux"))]
+        let unnamed = Err::<OwnedFd, _>(Errno::NOTSUP);
+        let (file, called) = match unnamed {
             Ok(file) => (file, Called::Nothing),
             Err(_) => {
                 let part = part_name();
@@ -66,7 +69,7 @@ impl Whole {
             let file = File::create(path)?;
             return Ok(Self { directory: directory.into(), name, file, called: Called::Already });
         }
-        Self::begin(directory.as_fd(), name.as_bytes(), 0o666)
+        Self::begin(directory.as_fd(), name.as_bytes(), Mode::from_raw_mode(0o666))
     }
 
     /// The file itself.

@@ -1,6 +1,6 @@
 //! `ctl context`: the clusters that this user knows, in the context file. Nothing here talks to any of them.
 
-mod archive;
+pub(super) mod archive;
 
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -105,7 +105,7 @@ struct Settings {
     /// Send all commands through ssh to this host, ssh://[USER@]HOST[:PORT], and use that user's credentials there
     #[arg(value_name = "URL", value_parser = url, conflicts_with_all = ["bundle", "controllers", "agent"])]
     host: Option<Destination>,
-    /// Directory with the certificates: a controller's admin/ directory, or the output of `ctl user create`
+    /// Directory with the certificates: a controller's admin/ directory, or the output of `ctl user create`; - reads that from standard input
     #[arg(long, value_name = "DIRECTORY")]
     bundle: Option<PathBuf>,
     /// Controller address, HOST:PORT; repeat for each controller to allow failover
@@ -138,7 +138,11 @@ impl Settings {
         }
         let mut context = base;
         if let Some(bundle) = &self.bundle {
-            let new = read_bundle(bundle)?;
+            let new = if bundle.as_os_str() == "-" {
+                archive::import(bundle, &store()?)?
+            } else {
+                read_bundle(bundle)?
+            };
             let controllers = if new.controllers.is_empty() { context.controllers } else { new.controllers };
             context = Context { controllers, agent: context.agent, ..new };
         }
@@ -159,6 +163,11 @@ impl Settings {
         }
         Ok(context)
     }
+}
+
+/// Where the certificates of imported contexts are kept.
+fn store() -> Result<PathBuf, CommandError> {
+    Ok(path()?.with_file_name("contexts"))
 }
 
 /// The certificate files in a bundle directory, and the controllers that its context file names.
@@ -277,7 +286,7 @@ pub fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> 
             config.save(&path)?;
         }
         Command::Import { name, file } => {
-            add(&mut config, name, || archive::import(&file, &path.with_file_name("contexts")))?;
+            add(&mut config, name, || archive::import(&file, &store()?))?;
             config.save(&path)?;
         }
         Command::Update(UpdateArgs { name, settings }) => {

@@ -4,10 +4,13 @@ use std::process::ExitCode;
 
 use proto::v1::{Controller, ListControllersRequest, RemoveControllerRequest, SetControllerStandingRequest};
 use serde::Serialize;
+use tokio::time::{Duration, Instant, sleep};
 
-use crate::error::CommandError;
+use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Row, time};
+
+const POLL: Duration = Duration::from_millis(500);
 
 /// Manage controllers, which store the cluster state (like Swarm managers)
 #[derive(Debug, clap::Subcommand)]
@@ -22,6 +25,15 @@ pub enum Command {
     /// Permanently remove a controller from the cluster
     #[command(visible_alias = "remove")]
     Rm(Which),
+    /// Wait until the cluster has this many voters and all of them are reachable
+    Wait {
+        /// Number of voting controllers, including the leader
+        #[arg(long, value_name = "COUNT")]
+        voters: usize,
+        /// Seconds to wait before failing
+        #[arg(long, default_value_t = 60, value_name = "SECONDS")]
+        timeout: u32,
+    },
 }
 
 /// One controller.
@@ -103,6 +115,33 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Rm(Which { controller }) => {
             controllers.remove_controller(RemoveControllerRequest { controller }).await?;
         }
+        Command::Wait { voters, timeout } => {
+            let deadline = Instant::now() + Duration::from_secs(timeout.into());
+            loop {
+                let listed =
+                    controllers.list_controllers(ListControllersRequest {}).await.map_err(CommandError::from);
+                match listed.and_then(|listed| check_voters(&listed.get_ref().controllers, voters)) {
+                    Err(error) if error.kind == Kind::Unavailable && Instant::now() < deadline => {
+                        sleep(POLL).await;
+                    }
+                    outcome => break outcome?,
+                }
+            }
+        }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn check_voters(controllers: &[Controller], wanted: usize) -> Result<(), CommandError> {
+    let voters: Vec<_> =
+        controllers.iter().filter(|one| matches!(one.status.as_str(), "leader" | "voter")).collect();
+    let reachable = voters.iter().filter(|one| one.status == "leader" || one.reachable == Some(true)).count();
+    if voters.len() == wanted && reachable == wanted {
+        return Ok(());
+    }
+    let text = format!(
+        "expected {wanted} voting controllers, but the cluster has {}, of which {reachable} can be reached",
+        voters.len()
+    );
+    Err(CommandError::new(Kind::Unavailable, text).hint("see them:  ctl controller ls"))
 }

@@ -243,7 +243,7 @@ async fn wait_for_node(
         if let Some(error) = agent.failure() {
             return Err(error);
         }
-        let nodes = control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+        let nodes = control.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
         let is_ready = nodes.iter().any(|node| node.status == node::Status::Ready as i32);
         // The controller may remember the node of an earlier run, so the agent is asked too.
         if is_ready && in_session(context).await {

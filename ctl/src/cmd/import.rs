@@ -7,7 +7,6 @@ mod stack;
 mod yaml;
 
 use std::ffi::OsString;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -122,8 +121,7 @@ fn write(directory: &Path, stacks: &[Stack]) -> Result<(), CommandError> {
     }
     let one = |stack: &Stack| -> std::io::Result<PathBuf> {
         std::fs::create_dir_all(directory)?;
-        let private = std::fs::Permissions::from_mode(0o700);
-        let scratch = tempfile::Builder::new().permissions(private).tempdir_in(directory)?;
+        let scratch = crate::platform::private_temporary(directory, ".tmp")?;
         std::fs::write(scratch.path().join("compose.yaml"), yaml::document(&stack.file))?;
         for (name, content) in &stack.configs {
             std::fs::create_dir_all(scratch.path().join("configs"))?;

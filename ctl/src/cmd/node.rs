@@ -84,5 +84,5 @@ fn find<'a>(nodes: &'a [Node], name: &str) -> Option<&'a Node> {
 
 async fn list(global: &Global, listing: &Listing) -> Result<ExitCode, CommandError> {
     let mut control = super::control(global).await?;
-    listing.print(global, control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes)
+    listing.print(global, control.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes)
 }

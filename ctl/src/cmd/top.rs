@@ -3,13 +3,12 @@
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
-use tokio::signal::unix::{SignalKind, signal};
-
 use super::container;
 use crate::context::Config;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, Format};
+use crate::signal::Signal;
 
 /// Watch and manage the cluster in the terminal, or list a container's processes
 #[derive(Debug, clap::Args)]
@@ -59,11 +58,11 @@ pub async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> 
         ctl: std::env::current_exe().map_err(failed)?,
     };
     let mut signals = Vec::new();
-    for kind in [SignalKind::hangup(), SignalKind::interrupt(), SignalKind::quit(), SignalKind::terminate()] {
-        let mut signal = signal(kind).map_err(failed)?;
+    for signal in [Signal::Hangup, Signal::Interrupt, Signal::Quit, Signal::Terminate] {
+        let mut listener = signal.listen()?;
         signals.push(Box::pin(async move {
-            signal.recv().await;
-            u8::try_from(128 + kind.as_raw_value()).map_or(ExitCode::FAILURE, ExitCode::from)
+            listener.recv().await;
+            ExitCode::from(signal.exit_code())
         }));
     }
     tokio::select! {

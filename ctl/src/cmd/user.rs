@@ -44,7 +44,7 @@ pub enum Command {
         /// Days until the certificate expires, at most 365
         #[arg(long, default_value_t = 90, value_name = "DAYS")]
         days: u32,
-        /// Directory to write the credentials to; must not exist yet. Optional with --docker-socket
+        /// Directory to write the credentials to, which must not exist yet, or - for standard output. Optional with --docker-socket
         #[arg(long, value_name = "DIR", required_unless_present = "nodes")]
         out: Option<PathBuf>,
         /// User name; may contain a-z, 0-9, "-", "_", "." and "@"
@@ -93,7 +93,7 @@ pub enum Command {
         /// Days until the certificate expires, at most 365
         #[arg(long, default_value_t = 90, value_name = "DAYS")]
         days: u32,
-        /// Directory to write the credentials to; must not exist yet
+        /// Directory to write the credentials to, which must not exist yet, or - for standard output
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
         /// User name
@@ -247,7 +247,7 @@ async fn find(client: &mut UsersClient<Cluster>, name: &str) -> Result<User, Com
 /// Writes the files, and says how they are used.
 fn hand_over(global: &Global, bundle: &Bundle, chain: &[Vec<u8>]) -> Result<(), CommandError> {
     let config = Config::known()?;
-    let file = bundle.write(config.select(global.context.as_deref())?, chain)?;
+    let Some(file) = bundle.write(config.select(global.context.as_deref())?, chain)? else { return Ok(()) };
     output::line(&file.display().to_string());
     output::note("give the whole directory to the user, who can then run, for example:");
     output::note(&format!("  ROADSTEAD_CONFIG={} ctl service ls", file.display()));

@@ -81,7 +81,7 @@ impl Reader {
             status: in_time(status.get_status(v1::GetStatusRequest {})).await?.into_inner(),
             services: in_time(control.list_services(v1::ListServicesRequest {})).await?.into_inner().services,
             tasks: in_time(control.list_tasks(v1::ListTasksRequest::default())).await?.into_inner().tasks,
-            nodes: in_time(control.list_nodes(v1::ListNodesRequest {})).await?.into_inner().nodes,
+            nodes: in_time(control.list_nodes(v1::ListNodesRequest::default())).await?.into_inner().nodes,
             stacks: in_time(stacks.list_stacks(v1::ListStacksRequest {})).await?.into_inner().stacks,
         })
     }

@@ -112,3 +112,11 @@ pub fn is_ssh_address(text: &str) -> bool {
 /// Roadstead's own. As an option it asks for a digest of everything that went into the image, which is the same on every
 /// machine; the build's metadata then has that digest under this key.
 pub const SOURCES_DIGEST: &str = "roadstead.sources-digest";
+
+/// Metadata with which a controller names a user who is no administrator.
+pub const OPERATOR: &str = "roadstead-operator";
+/// Metadata that allows this user the node's own network.
+pub const OPERATOR_HOST_NETWORK: &str = "roadstead-operator-host-network";
+
+/// Roadstead's own option: the client finds the image by its ID, so a user who may not tag images can build without the tags.
+pub const OPTIONAL_TAGS: &str = "roadstead.optional-tags";

@@ -138,7 +138,7 @@ impl View {
     }
 
     pub(crate) async fn nodes(&self) -> Result<Vec<v1::Node>> {
-        let mut nodes = self.control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
+        let mut nodes = self.control().list_nodes(v1::ListNodesRequest::default()).await?.into_inner().nodes;
         nodes.sort_by(|a, b| a.name.cmp(&b.name));
         Ok(nodes)
     }

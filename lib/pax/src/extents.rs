@@ -2,17 +2,22 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+#[cfg(unix)]
 use std::os::unix::fs::FileExt;
 
+#[cfg(unix)]
 use rustix::fs::{SeekFrom, seek};
 
 /// Data is taken in blocks of this size, whatever the file system counts in.
+#[cfg(unix)]
 const BLOCK: u64 = 4096;
 
 /// After this many extents, the rest of a file counts as one.
+#[cfg(unix)]
 const MAX_EXTENTS: usize = 100_000;
 
 /// The extents of a file of `size` bytes that takes `blocks` blocks of 512 bytes on its disk, in order.
+#[cfg(unix)]
 pub(crate) fn of(file: &File, size: u64, blocks: u64) -> Vec<(u64, u64)> {
     let is_full = blocks.saturating_mul(512) >= size;
     let whole = vec![(0, size)];
@@ -40,6 +45,12 @@ pub(crate) fn of(file: &File, size: u64, blocks: u64) -> Vec<(u64, u64)> {
         at = end;
     }
     extents
+}
+
+/// Holes are not looked for on Windows.
+#[cfg(windows)]
+pub(crate) fn of(_file: &File, size: u64, _blocks: u64) -> Vec<(u64, u64)> {
+    vec![(0, size)]
 }
 
 /// Reads extents of a file, and zeros for the holes if those are wanted.
@@ -82,7 +93,11 @@ impl Read for Reader<'_> {
         let most = usize::try_from(*length).unwrap_or(usize::MAX).min(buffer.len());
         let room = buffer.get_mut(..most).unwrap_or_default();
         let count = if *has_data {
-            self.file.read_at(room, *offset)?
+            #[cfg(unix)]
+            let read = self.file.read_at(room, *offset);
+            #[cfg(windows)]
+            let read = std::os::windows::fs::FileExt::seek_read(self.file, room, *offset);
+            read?
         } else {
             room.fill(0);
             room.len()

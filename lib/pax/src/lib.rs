@@ -12,7 +12,7 @@ mod extents;
 use std::fs::File;
 use std::io::{self, Read, Write};
 
-use rustix::fs::Timespec;
+pub use rustix::event::Timespec;
 pub use tar::EntryType;
 use tar::{Builder, Header};
 
@@ -46,6 +46,12 @@ pub struct Entry<'a> {
     pub device: (u32, u32),
     /// Full names and values of extended attributes.
     pub xattrs: &'a [(Vec<u8>, Vec<u8>)],
+}
+
+/// A time for an [`Entry`]. The type of its fraction differs between systems.
+#[cfg_attr(windows, expect(clippy::useless_conversion, reason = "it has 32 bits here"))]
+pub fn time(seconds: i64, nanoseconds: i32) -> Timespec {
+    Timespec { tv_sec: seconds, tv_nsec: nanoseconds.into() }
 }
 
 /// An archive that is being written.

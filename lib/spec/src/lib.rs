@@ -38,5 +38,6 @@ pub mod route;
 pub mod settings;
 pub mod signal;
 pub mod task;
+pub mod windows;
 
 pub use error::Invalid;

@@ -182,6 +182,13 @@ impl Mount {
             return of(format!("{target}: a NUL byte cannot be part of a path"));
         }
         match self.kind {
+            Kind::Bind if crate::windows::is_absolute(&self.source) => {
+                return of(format!(
+                    "{target}: {} is a path of Windows, and containers run on a Linux host; give a path of that host \
+                     (in WSL, C: is /mnt/c), or mount a volume and fill it with `ctl cp`",
+                    self.source
+                ));
+            }
             Kind::Bind if !self.source.starts_with('/') => {
                 return of(format!(
                     "{target}: the source {:?} of a bind must be an absolute path",

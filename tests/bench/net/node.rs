@@ -51,6 +51,7 @@ impl<'h> Node<'h> {
             bridge: "roadstead0".to_owned(),
             subnet: "10.213.0.0/16".parse().expect("a range"),
             ipv6: None,
+            ports_listen: false,
             others: BTreeMap::new(),
             run_dir: dir.join(number.to_string()),
             pool: PoolConfig { size: 0, new_id: || Ok("0".repeat(64)) },

@@ -96,3 +96,47 @@ fn a_base_is_built_first_and_the_same_sources_deploy_as_unchanged() {
     shop.ctl("build --no-cache --file base.txt .");
     shop.refused("stack diff", 10, "1 service changes");
 }
+
+#[test]
+fn an_operator_without_an_engine_deploys_and_changes_nothing_else_on_the_node() {
+    let host = Host::new("deploy");
+    let dir = crate::scratch();
+    let dev = Dev::start(&host, dir.path(), &[]);
+    stand_ins::provide(&dev, &[], "busybox");
+    let mut shop = Project::new(&dev, &host, "shop");
+    let bundle = shop.attempt("user create dora --role operator --out -").stdout;
+    shop.contexts = dev.root().join("laptop");
+    let made =
+        programs::output_of(&mut shop.command("context create shop --bundle - --agent /none"), &bundle);
+    assert!(made.status.success(), "{}", programs::said(&made));
+
+    let job = "command: [cat, /seen], deploy: {mode: replicated-job}}";
+    shop.write("compose.yaml", &ON_A_BASE.replacen("scale: 0}", job, 1));
+    shop.write("app.txt", "FROM localhost/base\nRUN cp /version /seen\n");
+    let base = "FROM busybox\nRUN --mount=type=cache,target=/cache echo run >> /cache/runs && cp /cache/runs /version\n";
+    shop.write("base.txt", base);
+    shop.ctl("deploy -y");
+    assert_eq!(shop.ctl("service logs --raw shop_app"), "run\n");
+    shop.ctl("stack diff");
+    assert!(!dev.ctl(&["image", "ls"]).contains("localhost/base "), "no image on the node has a new name");
+
+    // The same step is neither cached for an administrator, nor has it the same cache mount.
+    let context = shop.folder.display().to_string();
+    let file = format!("{context}/base.txt");
+    let built = programs::said(&programs::output(&mut itest::dev::ctl(
+        &host,
+        dev.root(),
+        &["build", "-t", "own", "-f", &file, &context],
+    )));
+    assert!(!built.contains("CACHED"), "{built}");
+    assert_eq!(dev.ctl(&["run", "--rm", "own", "cat", "/version"]), "run\n");
+
+    shop.refused(
+        "build --cluster --tag busybox --file base.txt .",
+        8,
+        "tagging an image on a node needs the role admin",
+    );
+    shop.refused("build --cluster --allow security.insecure --file base.txt .", 8, "needs the role admin");
+    shop.write("base.txt", "FROM busybox\nADD http://127.0.0.1:9/file /version\n");
+    shop.refused("deploy -y", 8, "ctl user allow NAME network=host");
+}

@@ -12,7 +12,19 @@ fn the_program_finds_what_was_said() {
         files_and_platforms(bench);
         ports(bench);
         an_init_process(bench);
+        a_script_saved_on_windows(bench);
     });
+}
+
+fn a_script_saved_on_windows(bench: &Bench<'_>) {
+    use std::os::unix::fs::PermissionsExt as _;
+    let file = bench.solo.root().join("start.sh");
+    std::fs::write(&file, "#!/bin/sh\r\necho started\r\n").expect("a file");
+    std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o755)).expect("it is ours");
+    let mount = format!("{}:/start.sh", file.display());
+    let (code, said) =
+        bench.solo.refused(&["run", "--rm", "-v", &mount, "--entrypoint", "/start.sh", "roadstead/hello"]);
+    assert!(code == 127 && said.contains("Windows line endings"), "{code}: {said}");
 }
 
 fn variables_and_labels(bench: &Bench<'_>) {

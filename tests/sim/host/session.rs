@@ -144,9 +144,10 @@ impl World {
     }
 }
 
-/// What every host has; the address tells them apart.
+/// What every host has; the address tells them apart, and every third one is an arm64 host.
 pub(crate) fn description(host: usize) -> NodeDescription {
     let capacity = Resources { nano_cpus: 4_000_000_000, memory_bytes: 8 << 30, pids: 0 };
     let address = format!("10.0.0.{host}:7444");
-    NodeDescription { address, capacity, os: "linux".into(), ..NodeDescription::default() }
+    let architecture = if host % 3 == 2 { "aarch64" } else { "x86_64" }.to_owned();
+    NodeDescription { address, capacity, architecture, os: "linux".into(), ..NodeDescription::default() }
 }

@@ -16,6 +16,7 @@ use super::capabilities::{version, worker};
 use super::records;
 use crate::builder::Builder;
 use crate::error::Error;
+use crate::operator::{self, Operator};
 
 #[tonic::async_trait]
 impl Control for Builder {
@@ -31,7 +32,12 @@ impl Control for Builder {
     }
 
     async fn solve(&self, request: Request<SolveRequest>) -> Result<Response<SolveResponse>, Status> {
-        Ok(SolveResponse { exporter_response: self.build(request.into_inner()).await? }.into())
+        let operator = Operator::of(request.metadata());
+        let mut request = request.into_inner();
+        if let Some(operator) = &operator {
+            operator.restrict(&mut request)?;
+        }
+        Ok(SolveResponse { exporter_response: self.build_for(operator, request).await? }.into())
     }
 
     type StatusStream = Replies<StatusResponse>;
@@ -71,6 +77,9 @@ impl Control for Builder {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let [id, shared_key] = [header::SESSION, header::SHARED_KEY]
             .map(|name| buildkit::text(request.metadata(), name).to_owned());
+        // It names the copy of the client's directory that is kept for the next build.
+        let operator = Operator::of(request.metadata()).filter(|_| !shared_key.is_empty());
+        let shared_key = operator::scoped(operator.as_ref(), &shared_key);
         let mut replies = stream::empty().boxed();
         self.0.worker.sessions.open(id, shared_key, |ours| {
             let (reader, writer) = tokio::io::split(ours);

@@ -32,6 +32,10 @@ impl Build {
         }
         let vertex = self.progress.task(&format!("importing cache manifest from {name}"));
         let importing = async {
+            // Its steps would come under the keys of other users.
+            if self.operator.is_some() {
+                return Err(crate::operator::needs_admin("importing a build cache on a node").into());
+            }
             let store = cache::store(kind, options, "src")?;
             for platform in self.options.platforms()? {
                 let here = source::image::find(self, name, &platform).await.ok().flatten();
@@ -59,7 +63,7 @@ impl Build {
 
     /// The key that a recipe came to last time.
     pub(crate) async fn key_of(&self, recipe: &str) -> Result<Option<String>> {
-        Ok(self.staging().alias(recipe).await?.or_else(|| self.cache.key_of(recipe)))
+        Ok(self.staging().alias(&self.scoped(recipe)).await?.or_else(|| self.cache.key_of(recipe)))
     }
 
     /// The result of a step, with its layer on this host. `name` is what `builder du` shows for it.
@@ -90,7 +94,7 @@ impl Build {
     /// Records that the build has used a result, for `--cache-to` and for the next lookup of its recipe.
     pub(crate) async fn note_use(&self, entry: Entry) -> Result<()> {
         if let Some(recipe) = &entry.recipe {
-            self.staging().set_alias(recipe, &entry.key).await?;
+            self.staging().set_alias(&self.scoped(recipe), &entry.key).await?;
         }
         self.cache.note_use(entry);
         Ok(())

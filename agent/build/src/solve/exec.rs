@@ -17,6 +17,9 @@ use crate::snapshot::{Layer, Snapshot};
 
 /// Fails if a command asks for devices, privileges or the host's network without the matching `--allow`.
 pub(super) fn check_entitlements(build: &Build, exec: &ExecOp) -> Result<()> {
+    if build.operator.is_some() && exec.meta.as_ref().is_some_and(|meta| !meta.cgroup_parent.is_empty()) {
+        return Err(crate::operator::needs_admin("--cgroup-parent").into());
+    }
     let granted = &build.request.entitlements;
     match config::missing_entitlement(exec, &build.options, &devices(build, exec), granted) {
         Some(name) => Err(Invalid::MissingEntitlement(name).into()),

@@ -102,7 +102,7 @@ pub(super) async fn solve(build: &Arc<Build>, node: &Arc<Node>, step: &Step) -> 
         digests.push(build.digest(snapshot, &read.selection).await?);
     }
     let operation = key::of_operation(&step.work, &node.platform, build.epoch());
-    let key = key::of_step(&attempt.prefix, operation, digests);
+    let key = key::of_step(&attempt.prefix, build.scoped(&operation), digests);
     if node.ignores_cache {
         return attempt.run(&key, &reads).await;
     }

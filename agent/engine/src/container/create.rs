@@ -97,6 +97,9 @@ impl Creator {
         check(&config)?;
         self.host.fit(&mut config);
         propagation::settle(&mut config);
+        if self.config.is_desktop {
+            super::shared_folder::settle(&mut config);
+        }
         config.isolation.settle(self.config.no_new_privileges);
         config.isolation.check(&config)?;
         self.host.check(&config)?;

@@ -90,6 +90,7 @@ pub(crate) fn config_in(dir: &Path) -> EngineConfig {
         publish_address: None,
         services_follow: false,
         no_new_privileges: true,
+        is_desktop: false,
         network_pool: 0,
     }
 }

@@ -1,4 +1,9 @@
-//! Which platforms a host can run beside its own: those for whose programs an emulator is registered with `binfmt_misc`.
+//! Which platforms a host can run beside its own: the 32-bit one of its processor, and those for whose programs an
+//! emulator is registered with `binfmt_misc`.
+
+use std::sync::LazyLock;
+
+use nix::sys::personality::{self, Persona};
 
 use super::Platform;
 
@@ -18,7 +23,27 @@ const HEADERS: [(&str, &[u8; 20]); 9] = [
     ("loong64", b"\x7fELF\x02\x01\x01\0\0\0\0\0\0\0\0\0\x02\0\x02\x01"),
 ];
 
+/// The personality of 32-bit programs, which arm64 refuses on a processor that cannot run them.
+const PER_LINUX32: i32 = 8;
+
+/// Whether the processor and the kernel run 32-bit programs. Apple's processors and many servers' do not.
+static RUNS_32_BIT: LazyLock<bool> = LazyLock::new(|| {
+    let has_kernel_support = || std::path::Path::new("/proc/sys/vm/mmap_rnd_compat_bits").exists();
+    // A personality belongs to one thread, and ends with it.
+    let try_personality = || personality::set(Persona::from_bits_retain(PER_LINUX32)).is_ok();
+    let has_processor_support = || {
+        std::thread::Builder::new().spawn(try_personality).is_ok_and(|thread| thread.join().unwrap_or(false))
+    };
+    cfg!(target_arch = "x86_64") || has_kernel_support() && has_processor_support()
+});
+
 impl Platform {
+    /// The 32-bit platform that this host runs without an emulator, if it does.
+    pub fn compat() -> Option<Self> {
+        let architecture = container_spec::architecture::compat(std::env::consts::ARCH)?.to_owned();
+        RUNS_32_BIT.then(|| Self { architecture, ..Self::host() })
+    }
+
     /// The platforms whose programs this host runs at the moment, its own first.
     pub fn runnable() -> Vec<Self> {
         let host = Self::host();
@@ -27,7 +52,7 @@ impl Platform {
             files.filter_map(|file| std::fs::read_to_string(file.path()).ok()).collect();
         let mut all = vec![host.clone()];
         for (architecture, header) in HEADERS.into_iter().filter(|(name, _)| *name != host.architecture) {
-            let is_native = (host.architecture.as_str(), architecture) == ("amd64", "386");
+            let is_native = Self::compat().is_some_and(|compat| compat.architecture == architecture);
             if is_native || entries.iter().any(|entry| takes(entry, header)) {
                 all.push(Self { architecture: architecture.to_owned(), ..host.clone() });
             }

@@ -118,6 +118,7 @@ impl Lab {
             pool: pool(0),
             others: Default::default(),
             ipv6: None,
+            ports_listen: false,
         }
     }
 

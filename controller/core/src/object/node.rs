@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use container_spec::architecture;
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -76,6 +77,19 @@ pub struct NodeDescription {
     /// How many tasks it may be given; 0: its agent is too old to say.
     #[serde(skip_serializing_if = "is_zero")]
     pub max_tasks: u32,
+    /// It also runs programs for i386 or 32-bit arm, without an emulator.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub runs_32_bit: bool,
+}
+
+impl NodeDescription {
+    /// Whether it runs images for an architecture such as `arm64`. A node that has not named its own may run any.
+    #[must_use]
+    pub fn runs(&self, wanted: &str) -> bool {
+        self.architecture.is_empty()
+            || architecture::image_name(&self.architecture) == wanted
+            || self.runs_32_bit && architecture::compat(&self.architecture) == Some(wanted)
+    }
 }
 
 /// The task limit of a node whose agent is too old to state one.

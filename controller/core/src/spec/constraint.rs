@@ -119,6 +119,8 @@ pub struct Constraint {
     equal: bool,
     value: String,
     is_legacy: bool,
+    /// Nobody wrote it: the value lists the architectures of the image, of which a node must run one.
+    is_of_image: bool,
 }
 
 impl Constraint {
@@ -132,12 +134,32 @@ impl Constraint {
         let subject = text[..at].trim();
         let value = text[at + 2..].trim();
         let subject = Subject::parse(subject).filter(|_| !value.is_empty()).ok_or_else(wrong)?;
-        Ok(Self { subject, equal: text[at..].starts_with("=="), value: value.to_owned(), is_legacy: false })
+        Ok(Self {
+            subject,
+            equal: text[at..].starts_with("=="),
+            value: value.to_owned(),
+            is_legacy: false,
+            is_of_image: false,
+        })
+    }
+
+    /// What an image for these architectures asks of a node; nothing if they are unknown.
+    pub(super) fn of_image(architectures: &[String]) -> Option<Self> {
+        (!architectures.is_empty()).then(|| Self {
+            subject: Subject::Architecture,
+            equal: true,
+            value: architectures.join(", "),
+            is_legacy: false,
+            is_of_image: true,
+        })
     }
 
     /// Whether `node` may run what this constrains.
     #[must_use]
     pub fn allows(&self, node: &Node) -> bool {
+        if self.is_of_image {
+            return self.value.split(", ").any(|architecture| node.description.runs(architecture));
+        }
         let allows_all = self.is_legacy && self.equal && self.value.eq_ignore_ascii_case("worker");
         allows_all || self.subject.is_equal(self.subject.of(node), &self.value) == self.equal
     }
@@ -161,6 +183,9 @@ impl Constraint {
 
 impl fmt::Display for Constraint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_of_image {
+            return write!(f, "the image's architecture ({})", self.value);
+        }
         write!(f, "{}{}{}", self.subject, if self.equal { "==" } else { "!=" }, self.value)
     }
 }

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use container_spec::architecture::SUPPORTED;
 use serde::{Deserialize, Serialize};
 
 use crate::resources::Resources;
@@ -14,6 +15,9 @@ use crate::spec::{Constraint, Logging, ServiceFile};
 pub struct ContainerSpec {
     /// Image reference: `roadstead/hello`, `localhost:5000/web:1`, or with `@sha256:...`.
     pub image: String,
+    /// The architectures that the image is built for, if that excludes some nodes; empty if it does not, or is unknown.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub architectures: Vec<String>,
     /// Replaces the image's entrypoint.
     pub entrypoint: Vec<String>,
     /// Arguments; replaces the image's command.
@@ -50,10 +54,22 @@ pub struct ContainerSpec {
 }
 
 impl ContainerSpec {
-    /// Its placement constraints. They were checked when the service was stated.
+    /// Its placement constraints, which were checked when the service was stated, and that of its image.
     pub fn constraints(&self) -> impl Iterator<Item = Constraint> {
         let parsed = self.placement_constraints.iter().filter_map(|text| Constraint::parse(text).ok());
-        parsed.map(|constraint| if self.exact_roles { constraint } else { constraint.into_legacy() })
+        let stated =
+            parsed.map(|constraint| if self.exact_roles { constraint } else { constraint.into_legacy() });
+        stated.chain(Constraint::of_image(&self.architectures))
+    }
+
+    /// Sets [`Self::architectures`] from all that its image has variants for.
+    pub fn set_architectures(&mut self, built_for: &[String]) {
+        let has = |name: &str| built_for.iter().any(|built| built == name);
+        let runs_everywhere = SUPPORTED.iter().all(|(wide, _)| has(wide));
+        let best =
+            |(wide, narrow): (&'static str, &'static str)| [wide, narrow].into_iter().find(|name| has(name));
+        let names = SUPPORTED.into_iter().filter_map(best).filter(|_| !runs_everywhere);
+        self.architectures = names.map(str::to_owned).collect();
     }
 
     /// Sets [`Self::exact_roles`], unless the constraints on `node.role` are the legacy ones that it had `before`.
@@ -62,5 +78,21 @@ impl ContainerSpec {
         self.exact_roles = false;
         let legacy = roles(self);
         self.exact_roles = !legacy.is_empty() && before.is_none_or(|before| roles(before) != legacy);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_image_that_excludes_some_nodes_has_architectures() {
+        let kept = |built_for: &str| {
+            let mut container = ContainerSpec::default();
+            container.set_architectures(&built_for.split(' ').map(str::to_owned).collect::<Vec<_>>());
+            container.architectures.join(" ")
+        };
+        let images = ["arm64 s390x amd64", "386 amd64", "arm arm amd64", "arm64", "riscv64"];
+        assert_eq!(images.map(kept), ["", "amd64", "amd64 arm", "arm64", ""]);
     }
 }

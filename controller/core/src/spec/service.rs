@@ -220,6 +220,9 @@ impl ServiceSpec {
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        if !self.container.architectures.is_empty() {
+            return 11;
+        }
         if self.autoscale.is_some() || self.canary.is_some() {
             return crate::steering::GENERATION;
         }

@@ -213,14 +213,14 @@ async fn look_up(
     wanted: v1::StackService,
 ) -> Result<(StackService, Vec<String>), Status> {
     let state = context.store.state();
-    let name = &service.spec.name;
-    let image = &service.spec.container.image;
+    let name = &service.spec.name.clone();
+    let image = &service.spec.container.image.clone();
     let before = state.service_by_name(name).map(AsRef::as_ref);
     let before =
         before.filter(|live| live.spec.labels.get(STACK_LABEL) == service.spec.labels.get(STACK_LABEL));
     let id = before.map_or_else(|| context.ids.service(), |live| live.id);
     let lookup = if wanted.no_resolve_image { Lookup::Never } else { Lookup::Again };
-    let asked = image::Asked { service: id, wanted: &service.spec, before, auth: wanted.auth, lookup };
+    let asked = image::Asked { service: id, wanted: &mut service.spec, before, auth: wanted.auth, lookup };
     let (source, warnings) = image::source(&context, asked).await.map_err(about("service", name))?;
     let same = before.filter(|live| live.template.container.image == *image);
     service.digest = source.digest.or_else(|| same?.template.digest.clone());

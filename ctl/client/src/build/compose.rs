@@ -70,6 +70,7 @@ pub(crate) fn request(
         extra_hosts: build.extra_hosts.clone(),
         shm_size_bytes: shm_size.map_err(|why| about("shm_size", invalid(why)))?,
         ulimits: ulimits.collect(),
+        are_tags_optional: true,
         wants_sources_digest: true,
         ..Request::default()
     })

@@ -1,10 +1,11 @@
 //! The list of a directory's files that the builder asks for.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use buildkit::fsutil::Stat;
 use buildkit::transfer::{CHANGE_STAMP, Filter};
+use container_spec::windows::slashed;
 use dockerignore::{Patterns, fits};
 
 use crate::platform;
@@ -35,6 +36,11 @@ pub(super) fn list(root: &Path, filter: &Filter) -> io::Result<Vec<Stat>> {
     Ok(walk.files)
 }
 
+/// The file of a listed path. A canonical path of Windows takes no `/` as a separator.
+pub(super) fn below(root: &Path, path: &str) -> PathBuf {
+    root.components().chain(Path::new(path).components()).collect()
+}
+
 fn parts(path: &str) -> Vec<String> {
     let cleaned = dockerignore::lines(&format!("/{path}")).concat();
     cleaned.split_terminator('/').map(str::to_owned).collect()
@@ -55,7 +61,7 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     fn enter(&mut self, prefix: &str) -> io::Result<()> {
-        let directory = self.root.join(prefix);
+        let directory = below(self.root, prefix);
         let named =
             |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", directory.display()));
         let mut entries =
@@ -71,14 +77,15 @@ impl Walk<'_> {
             }
             let is_wanted = !is_excluded && (self.include.is_empty() || self.include.exclude(&path));
             let found = entry.metadata().map_err(named)?;
-            let attributes = platform::attributes(&found);
+            let attributes = platform::attributes(&entry.path(), &found);
+            let version = platform::version(&found);
             let link = found.is_symlink().then(|| entry.path().read_link()).transpose()?.unwrap_or_default();
             if is_wanted && (entry.file_name().to_str().is_none() || link.to_str().is_none()) {
                 return Err(io::Error::other(format!(
                     "the name or link target of {path} is not valid UTF-8; rename it, or exclude it in .dockerignore"
                 )));
             }
-            let stamp = [attributes.changed_ns.to_le_bytes(), attributes.inode.to_le_bytes()].concat();
+            let stamp = [version.changed_ns.to_le_bytes(), version.inode.to_le_bytes()].concat();
             let place = self.files.len();
             let inside = found.is_dir().then(|| format!("{path}/"));
             self.files.push(Stat {
@@ -86,7 +93,7 @@ impl Walk<'_> {
                 mode: buildkit::mode::to_wire(attributes.mode),
                 size: if found.is_file() { found.len().cast_signed() } else { 0 },
                 mod_time: attributes.modified_ns,
-                linkname: link.display().to_string(),
+                linkname: slashed(&link),
                 xattrs: found.is_file().then(|| (CHANGE_STAMP.to_owned(), stamp)).into_iter().collect(),
                 ..Stat::default()
             });

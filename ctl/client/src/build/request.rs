@@ -16,6 +16,8 @@ pub struct Request {
     pub target: Option<String>,
     /// Names for the image.
     pub tags: Vec<String>,
+    /// Builds without the tags if the user may not tag images on the node.
+    pub are_tags_optional: bool,
     /// Values of `ARG`s.
     pub build_args: BTreeMap<String, String>,
     /// Further contexts by name: directories, URLs, `docker-image://IMAGE` or `oci-layout://DIRECTORY[:TAG]`.

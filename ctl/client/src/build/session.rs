@@ -87,7 +87,7 @@ impl FileSync for Offers {
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         let (packets, stream) = tokio::sync::mpsc::channel(256);
         tokio::spawn(async move {
-            let open = Box::new(move |path: &str| std::fs::File::open(root.join(path)));
+            let open = Box::new(move |path: &str| std::fs::File::open(directory::below(&root, path)));
             let error = transfer::send(files, open, packets.clone(), async { Ok(request.into_inner()) })
                 .await
                 .err()?;
@@ -228,7 +228,7 @@ impl Ssh for Offers {
         request: Request<Streaming<ssh::BytesMessage>>,
     ) -> Reply<Self::ForwardAgentStream> {
         let socket = offered(&self.agents, buildkit::text(request.metadata(), header::SSH))?;
-        let (reader, writer) = platform::connect(socket).await?.into_split();
+        let (reader, writer) = tokio::io::split(platform::connect(socket).await?);
         tokio::spawn(buildkit::incoming(request.into_inner(), |message| message.data, writer));
         Ok(Response::new(Box::pin(buildkit::outgoing(reader).map(|data| Ok(ssh::BytesMessage { data })))))
     }

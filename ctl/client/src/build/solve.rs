@@ -101,6 +101,7 @@ fn options(request: &Request) -> Result<Fields> {
         ("shm-size", request.shm_size_bytes.map(|bytes| bytes.to_string())),
         ("nano-cpus", request.nano_cpus.map(|cpus| cpus.to_string())),
         (buildkit::SOURCES_DIGEST, request.wants_sources_digest.then(String::new)),
+        (buildkit::OPTIONAL_TAGS, request.are_tags_optional.then(String::new)),
         ("requestid", query.map(str::to_owned)),
         ("attest:provenance", attest(&request.provenance)),
         ("attest:sbom", attest(&request.sbom)),
@@ -181,7 +182,10 @@ fn sources(request: &Request, offers: &mut Offers, options: &mut Fields) -> Resu
 
 fn write_dockerfile(text: &str) -> std::io::Result<tempfile::TempDir> {
     let directory = tempfile::tempdir()?;
-    platform::create_private(&directory.path().join("Dockerfile"))?.write_all(text.as_bytes())?;
+    platform::private_file()
+        .create(true)
+        .open(directory.path().join("Dockerfile"))?
+        .write_all(text.as_bytes())?;
     Ok(directory)
 }
 

@@ -30,11 +30,7 @@ impl Drop for OwnAgent {
 pub(super) fn agent(text: &str, own: &mut Vec<OwnAgent>) -> Result<(String, PathBuf), CommandError> {
     let refused = |why: &str| CommandError::new(Kind::Usage, format!("--ssh {text}: {why}"));
     let (id, paths) = text.split_once('=').unwrap_or((text, ""));
-    let path: PathBuf = if paths.is_empty() {
-        std::env::var_os("SSH_AUTH_SOCK").unwrap_or_default().into()
-    } else {
-        paths.into()
-    };
+    let path: PathBuf = if paths.is_empty() { platform::ssh_agent() } else { paths.into() };
     if platform::is_socket(&path) {
         return Ok((id.to_owned(), path));
     }
@@ -45,6 +41,10 @@ pub(super) fn agent(text: &str, own: &mut Vec<OwnAgent>) -> Result<(String, Path
     }
     if let Some(missing) = paths.split(',').find(|key| !Path::new(key).is_file()) {
         return Err(refused(&format!("{missing} is neither the socket of an SSH agent nor a key file")));
+    }
+    if cfg!(windows) {
+        return Err(refused("key files cannot be used on Windows")
+            .hint(format!("load the key with ssh-add, and give:  --ssh {id}")));
     }
     let directory = tempfile::tempdir().map_err(|error| CommandError::file(&std::env::temp_dir(), &error))?;
     let socket = directory.path().join("agent");

@@ -4,32 +4,48 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use compose::Translated;
-use proto::v1::ServiceSpec;
+use container_spec::architecture::image_name;
+use container_spec::image::familiar;
+use proto::v1::{Node, ServiceSpec, node::Availability};
 
-use super::builder::Builder;
+use super::builder::{Builder, Share};
 use super::{image_of, sources};
-use crate::build::Outcome;
 use crate::build::compose::ImageIds;
+use crate::build::{Outcome, Request};
 use crate::client::Client;
 use crate::error::{CommandError, Kind};
 use crate::project::Project;
-use crate::project::model::{Model, Service};
+use crate::project::model::{Build, Model, Service};
+use crate::ship::Source;
 use crate::{build, ship};
 
-/// Images that the cluster needs before a deploy starts, and the agent that has them.
+/// A service that may have a local image: its key in the file, what the file says, and what the cluster will get.
+type Candidate<'a> = (&'a str, &'a Service, &'a mut ServiceSpec);
+
+/// Images that the cluster needs before a deploy starts, by their names.
 #[derive(Debug)]
 pub(super) struct LocalImages {
     builder: Builder,
-    names: BTreeSet<String>,
+    sources: BTreeMap<String, Source>,
 }
 
 impl LocalImages {
-    pub(super) async fn send(&self) -> Result<(), CommandError> {
-        for name in &self.names {
-            self.builder.send(name).await?;
+    /// Blobs that the cluster has already are not sent again.
+    pub(super) async fn send(&mut self, client: &Client) -> Result<(), CommandError> {
+        for (name, source) in &self.sources {
+            self.builder.identify().await?;
+            ship::send(client, name, source, &self.builder.node_id, ship::DEFAULT_COPIES.into()).await?;
         }
         Ok(())
     }
+}
+
+/// An image that the project builds.
+#[derive(Debug)]
+struct Made {
+    source: Option<Source>,
+    /// Of everything that went into it, if all its builders say.
+    sources_digest: Option<String>,
 }
 
 /// Builds if `builds` is set, and gives services the references that their images will have in the cluster. A deployed
@@ -46,7 +62,7 @@ pub(super) async fn prepare(
 ) -> Result<Option<LocalImages>, CommandError> {
     let model = &project.model;
     let specs = stack.spec.services.iter_mut().filter_map(|service| service.spec.as_mut());
-    let mut services: Vec<_> = specs
+    let mut services: Vec<Candidate<'_>> = specs
         .filter_map(|spec| {
             let (key, _) = stack.names.iter().find(|(_, name)| **name == spec.name)?;
             Some((key.as_str(), model.services.get(key)?, spec))
@@ -58,54 +74,173 @@ pub(super) async fn prepare(
     }
     let order = build_order(model);
     services.sort_by_cached_key(|(key, ..)| order.iter().position(|other| other == key));
-    let builder = Builder::find(client).await?;
+    let Some(mut builder) = Builder::find(client).await? else {
+        let built = services
+            .iter()
+            .find(|(_, service, _)| service.build.is_some() && (builds || service.image.is_none()));
+        return built.map_or(Ok(None), |(key, ..)| Err(project.locate(key, "build", ship::no_node())));
+    };
     // All builds first: a service may use the image that another one builds.
-    let mut ids = ImageIds::new();
-    let mut digests = BTreeMap::new();
-    for (key, service, spec) in services.iter().filter(|_| builds) {
-        let Some(build) = &service.build else { continue };
-        let image = image_of(spec);
-        let located = |error| project.locate(key, "build", error);
-        let request = build::compose::request(image, build, model, &ids).map_err(located)?;
-        let builder = builder.as_ref().ok_or_else(ship::no_node).map_err(located)?;
-        if let Outcome::Built(built) = builder.build(image, &request).await.map_err(located)? {
-            ids.extend(built.image_id.map(|id| (*key, id)));
-            digests.insert(image.to_owned(), built.sources_digest);
-        }
-    }
-    let mut names = BTreeSet::new();
-    let mut references = BTreeMap::new();
+    let mut made = make_all(client, project, &mut builder, &services, builds).await?;
+    let mut sources = BTreeMap::new();
     for (key, service, spec) in services {
         let image = image_of(spec).to_owned();
-        let is_built = service.build.is_some();
-        let lookup = (image.clone(), is_built);
-        if let Some(builder) = builder.as_ref().filter(|_| !references.contains_key(&lookup)) {
-            references.insert(lookup.clone(), builder.reference(&image, is_built).await?);
+        if !made.contains_key(&image) {
+            let source = builder.image(&image, false).await?.map(Source::from);
+            made.insert(image.clone(), Made { source, sources_digest: None });
         }
-        let Some(reference) = references.get(&lookup).cloned().flatten() else {
-            if is_built && service.image.is_none() {
+        let Some(Made { source: Some(source), sources_digest }) = made.get(&image) else {
+            if service.build.is_some() && service.image.is_none() {
                 let error = CommandError::new(Kind::NotFound, format!("image {image} has not been built"));
                 return Err(project.locate(key, "build", error.hint("deploy without --no-build")));
             }
             continue;
         };
-        let digest = digests.get(&image).and_then(Option::as_deref);
+        let reference = &source.reference;
+        let digest = sources_digest.as_deref();
         let before = deployed.iter().find(|old| old.name == spec.name);
         // A new service takes the image of the deployed ones that it shares it with.
         let equivalent =
-            before.into_iter().chain(deployed).find_map(|old| sources::equivalent(old, digest?, &reference));
+            before.into_iter().chain(deployed).find_map(|old| sources::equivalent(old, digest?, reference));
         spec.container.get_or_insert_default().image = match equivalent {
             Some(old) if old != reference && ship::is_in_cluster(&client.target, old).await? => {
                 old.to_owned()
             }
             _ => {
-                names.insert(image);
-                reference
+                sources.insert(image, source.clone());
+                reference.clone()
             }
         };
         sources::record(spec, before, digest);
     }
-    Ok(builder.map(|builder| LocalImages { builder, names }))
+    Ok(Some(LocalImages { builder, sources }))
+}
+
+/// Builds the images of the services that have `build`; without `builds`, finds those that were built before.
+async fn make_all(
+    client: &Client,
+    project: &Project,
+    builder: &mut Builder,
+    services: &[Candidate<'_>],
+    builds: bool,
+) -> Result<BTreeMap<String, Made>, CommandError> {
+    let mut made = BTreeMap::new();
+    if services.iter().all(|(_, service, _)| service.build.is_none()) {
+        return Ok(made);
+    }
+    builder.identify().await?;
+    let nodes = ship::ready_nodes(&client.target).await?;
+    let platforms = platforms(client, services).await?;
+    // By the builder's architecture.
+    let mut built_before: BTreeMap<String, Built<'_>> = BTreeMap::new();
+    for (key, service, spec) in services {
+        let Some(build) = &service.build else { continue };
+        let image = image_of(spec);
+        let shares = builder.share_out(&platforms[key], &nodes);
+        let is_mixed = shares.len() > 1;
+        let mut parts = Vec::new();
+        let mut digests = Vec::new();
+        for share in &shares {
+            let mut name = image.to_owned();
+            if builds {
+                let before = built_before.entry(share.builder.architecture.clone()).or_default();
+                let request = request(image, build, &project.model, share, before);
+                let outcome = async { share.builder.build(image, &request?).await }.await;
+                let outcome =
+                    outcome.map_err(|error| if is_mixed { for_architecture(error, share) } else { error });
+                if let Outcome::Built(built) = outcome.map_err(|error| project.locate(key, "build", error))? {
+                    name = built.image_id.unwrap_or(name);
+                    before.add(
+                        key,
+                        image,
+                        &name,
+                        built.metadata["image.name"].as_str().is_some_and(|names| !names.is_empty()),
+                    );
+                    digests.push(built.sources_digest);
+                }
+            }
+            parts.extend(share.builder.image(&name, true).await?);
+        }
+        let digests: Option<Vec<String>> = digests.into_iter().collect();
+        let sources_digest = digests.filter(|all| !all.is_empty()).map(|all| all.join("+"));
+        made.insert(image.to_owned(), Made { source: Source::join(image, parts).await?, sources_digest });
+    }
+    Ok(made)
+}
+
+/// What one builder has built in this deploy.
+#[derive(Debug, Default)]
+struct Built<'a> {
+    ids: ImageIds<'a>,
+    /// Named contexts that stand in for the tags that the user may not set, for `FROM` in later builds.
+    untagged: BTreeMap<String, String>,
+}
+
+impl<'a> Built<'a> {
+    fn add(&mut self, key: &'a str, image: &str, id: &str, is_tagged: bool) {
+        self.ids.insert(key, id.to_owned());
+        if !is_tagged {
+            let name = familiar(image).trim_end_matches(":latest");
+            self.untagged.insert(name.to_owned(), format!("docker-image://{image}@{id}"));
+        }
+    }
+}
+
+fn request(
+    image: &str,
+    build: &Build,
+    model: &Model,
+    share: &Share,
+    before: &Built<'_>,
+) -> Result<Request, CommandError> {
+    let mut request = build::compose::request(image, build, model, &before.ids)?;
+    request.named_contexts = before.untagged.clone().into_iter().chain(request.named_contexts).collect();
+    let is_native = share.platforms == [format!("linux/{}", share.builder.architecture)];
+    request.platforms =
+        if is_native && build.platforms.is_empty() { Vec::new() } else { share.platforms.clone() };
+    Ok(request)
+}
+
+fn for_architecture(error: CommandError, share: &Share) -> CommandError {
+    let message = format!("cannot build for {}: {error}", share.platforms.join(", "));
+    CommandError { message, ..error }
+        .hint("to leave out an architecture, set build.platforms, or a constraint on node.platform.arch")
+}
+
+/// What each image is built for, by service: what the file says, or else the architectures of the nodes that may run
+/// it, or an image that is built on it.
+async fn platforms<'a>(
+    client: &Client,
+    services: &[Candidate<'a>],
+) -> Result<BTreeMap<&'a str, BTreeSet<String>>, CommandError> {
+    let mut all: BTreeMap<&str, BTreeSet<String>> = BTreeMap::new();
+    // In reverse order of building: those that use an image come before it.
+    for (key, service, spec) in services.iter().rev() {
+        let Some(build) = &service.build else { continue };
+        let mut wanted: BTreeSet<String> = build.platforms.iter().cloned().collect();
+        if wanted.is_empty() {
+            wanted = all.remove(key).unwrap_or_default();
+            for (.., user) in services.iter().filter(|(.., other)| image_of(other) == image_of(spec)) {
+                let constraints =
+                    user.container.iter().flat_map(|container| container.placement_constraints.clone());
+                let nodes = ship::ready_nodes_matching(&client.target, constraints.collect()).await?;
+                let takes_tasks = |node: &&Node| node.availability() != Availability::Drain;
+                wanted.extend(
+                    nodes
+                        .iter()
+                        .filter(takes_tasks)
+                        .map(|node| format!("linux/{}", image_name(&node.architecture))),
+                );
+            }
+        }
+        for base in build.additional_contexts.values().filter_map(|source| source.strip_prefix("service:")) {
+            if let Some((base, ..)) = services.iter().find(|(other, ..)| *other == base) {
+                all.entry(base).or_default().extend(wanted.clone());
+            }
+        }
+        all.insert(key, wanted);
+    }
+    Ok(all)
 }
 
 /// All services, each after those whose images it may build on: those in its `additional_contexts`, and, unless that

@@ -118,7 +118,7 @@ async fn local(target: &Target, directory: &Path, mounts: &[ProjectMount]) -> Re
         return Ok(Local::default());
     }
     let node_id = connect::Node::new(agent).get_info(GetInfoRequest::default()).await?.into_inner().node_id;
-    let nodes = target.control().await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes = target.control().await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let written = found
         .into_iter()
         .flatten()

@@ -1,20 +1,45 @@
 //! Sockets, permissions and file attributes on Unix.
 
-use std::fs::{File, Metadata, Permissions};
+use std::fs::{DirBuilder, File, Metadata, OpenOptions, Permissions};
 use std::io;
-use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
-use std::path::Path;
+use std::os::unix::fs::{
+    DirBuilderExt as _, FileTypeExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _,
+};
+use std::path::{Path, PathBuf};
 
 use tokio::net::UnixStream;
 
+use super::{Attributes, Version};
+
 /// Connects to a local socket.
-pub(crate) async fn connect(socket: &Path) -> io::Result<UnixStream> {
+///
+/// # Errors
+/// When nobody listens there.
+pub async fn connect(socket: &Path) -> io::Result<UnixStream> {
     UnixStream::connect(socket).await
 }
 
-/// Creates or truncates a file. Only its owner can read a new one.
-pub(crate) fn create_private(path: &Path) -> io::Result<File> {
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+/// Options for writing a file. Only its owner can read a new one.
+pub fn private_file() -> OpenOptions {
+    let mut options = File::options();
+    options.write(true).mode(0o600);
+    options
+}
+
+/// Creates a directory that only its owner can enter.
+///
+/// # Errors
+/// When it exists, or cannot be created.
+pub fn create_private_directory(path: &Path) -> io::Result<()> {
+    DirBuilder::new().mode(0o700).create(path)
+}
+
+/// Creates a temporary directory that only its owner can enter.
+///
+/// # Errors
+/// When it cannot be created.
+pub fn private_temporary(directory: &Path, prefix: &str) -> io::Result<tempfile::TempDir> {
+    tempfile::Builder::new().prefix(prefix).permissions(Permissions::from_mode(0o700)).tempdir_in(directory)
 }
 
 /// Creates a temporary file with the permissions of an ordinary new file, so that it can replace one.
@@ -31,29 +56,27 @@ pub(crate) fn user_identity() -> impl std::hash::Hash {
     (rustix::system::uname().nodename().to_owned(), rustix::process::getuid().as_raw())
 }
 
-/// What archives and change detection need to know about a file.
-pub(crate) struct Attributes {
-    /// The type and the permissions, as in `st_mode`.
-    pub(crate) mode: u32,
-    pub(crate) uid: u32,
-    pub(crate) gid: u32,
-    pub(crate) inode: u64,
-    /// When the content last changed, in nanoseconds since 1970.
-    pub(crate) modified_ns: i64,
-    /// When the content or an attribute last changed, in nanoseconds since 1970.
-    pub(crate) changed_ns: i64,
+/// The socket of the user's SSH agent.
+pub(crate) fn ssh_agent() -> PathBuf {
+    std::env::var_os("SSH_AUTH_SOCK").unwrap_or_default().into()
 }
 
-pub(crate) fn attributes(file: &Metadata) -> Attributes {
-    let nanoseconds = |seconds: i64, rest: i64| seconds.saturating_mul(1_000_000_000).saturating_add(rest);
+fn nanoseconds(seconds: i64, rest: i64) -> i64 {
+    seconds.saturating_mul(1_000_000_000).saturating_add(rest)
+}
+
+/// The attributes of the file at `path`, which has this metadata.
+pub fn attributes(_path: &Path, file: &Metadata) -> Attributes {
     Attributes {
         mode: file.mode(),
         uid: file.uid(),
         gid: file.gid(),
-        inode: file.ino(),
         modified_ns: nanoseconds(file.mtime(), file.mtime_nsec()),
-        changed_ns: nanoseconds(file.ctime(), file.ctime_nsec()),
     }
+}
+
+pub(crate) fn version(file: &Metadata) -> Version {
+    Version { inode: file.ino(), changed_ns: nanoseconds(file.ctime(), file.ctime_nsec()) }
 }
 
 /// Makes the kinds of files and the modes that tests need.

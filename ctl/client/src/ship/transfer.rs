@@ -1,20 +1,19 @@
 //! Stores an image on a few nodes, one after the other. Each takes what it lacks from those before it, and only the rest
 //! passes through this program.
 
-use proto::v1::images_client::ImagesClient;
 use proto::v1::receive_image_request::Message;
 use proto::v1::receive_image_response::Message as Answer;
 use proto::v1::{
-    GetNodeRequest, ImageBlob, ImageHolder, ListImageBlobsRequest, ListImageBlobsResponse, ListNodesRequest,
-    Node, ReadImageBlobRequest, ReceiveImageOpen, ReceiveImageRequest, ReceiveImageResponse, StoredImage,
-    node,
+    GetNodeRequest, ImageBlob, ImageHolder, ListNodesRequest, Node, ReceiveImageOpen, ReceiveImageRequest,
+    ReceiveImageResponse, StoredImage, node,
 };
 use tokio::sync::mpsc;
+use tokio_stream::StreamExt as _;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Status, Streaming};
 
+use super::source::{Part, Source};
 use crate::client::Client;
-use crate::connect::Host;
 use crate::error::{CommandError, Kind};
 use crate::event::{Event, StoredCopy};
 use crate::target::Target;
@@ -33,21 +32,24 @@ pub struct Distributed {
     pub nodes: Vec<StoredCopy>,
 }
 
-/// The image, and the agent that has it.
-struct Source {
-    images: ImagesClient<Host>,
-    image: ListImageBlobsResponse,
-}
-
 /// Has `copies` nodes keep an image of the client's host. Fewer than that, but not none, is a warning.
 ///
 /// # Errors
 /// When there is no such image, or no node takes it.
 pub async fn distribute(client: &Client, name: &str, copies: usize) -> Result<Distributed, CommandError> {
-    let mut images = client.target.images().await?;
-    let image = images.list_image_blobs(ListImageBlobsRequest { image: name.to_owned() }).await;
-    let source = Source { image: image.map_err(refusal)?.into_inner(), images };
+    let part = Part::find(client.target.images().await?, name).await.map_err(refusal)?;
     let own = client.target.agent().await?.get_node(GetNodeRequest {}).await?.into_inner().node_id;
+    send(client, name, &part.into(), &own, copies).await
+}
+
+/// Stores an image on `copies` nodes. `own` is the ID of a node that has it already, or empty.
+pub(crate) async fn send(
+    client: &Client,
+    name: &str,
+    source: &Source,
+    own: &str,
+    copies: usize,
+) -> Result<Distributed, CommandError> {
     let mut nodes = ready_nodes(&client.target).await?;
     // A node that has it already goes first: then nothing needs to pass through here.
     nodes.sort_by_key(|node| node.id != own);
@@ -58,8 +60,15 @@ pub async fn distribute(client: &Client, name: &str, copies: usize) -> Result<Di
         if stored.len() >= copies || failures.len() >= MAX_FAILURES {
             break;
         }
-        match Box::pin(store(client, &source, node, &holders)).await {
-            Ok(done) => {
+        match Box::pin(store(client, source, node, &holders)).await {
+            Ok((done, is_runnable)) => {
+                // In a cluster of several architectures, a node keeps images that only others run.
+                if !is_runnable && nodes.iter().all(|other| other.architecture == node.architecture) {
+                    let Node { name, architecture, .. } = node;
+                    client.warn(&format!(
+                        "the image is not built for node {name} ({architecture}); build it for that platform"
+                    ));
+                }
                 client.report(Event::ImageStored { image: name, copy: &done });
                 holders.push(ImageHolder { node_id: node.id.clone(), address: node.address.clone() });
                 stored.push(done);
@@ -83,13 +92,22 @@ pub async fn distribute(client: &Client, name: &str, copies: usize) -> Result<Di
             stored.len()
         ));
     }
-    Ok(Distributed { reference: source.image.reference, nodes: stored })
+    Ok(Distributed { reference: source.reference.clone(), nodes: stored })
 }
 
 /// The nodes that are ready: active ones before the others, then in the order in which they joined. Controllers name
 /// the earliest ones to every node that looks for an image.
 pub(crate) async fn ready_nodes(target: &Target) -> Result<Vec<Node>, CommandError> {
-    let mut nodes = target.control().await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    ready_nodes_matching(target, Vec::new()).await
+}
+
+/// Those of the [`ready_nodes`] that match these placement constraints.
+pub(crate) async fn ready_nodes_matching(
+    target: &Target,
+    constraints: Vec<String>,
+) -> Result<Vec<Node>, CommandError> {
+    let mut nodes =
+        target.control().await?.list_nodes(ListNodesRequest { constraints }).await?.into_inner().nodes;
     nodes.retain(|node| node.status() == node::Status::Ready);
     nodes.sort_by_key(|node| {
         (node.availability() != node::Availability::Active, node.joined_at_ms, node.id.clone())
@@ -112,15 +130,16 @@ pub(crate) fn refusal(status: Status) -> CommandError {
     }
 }
 
+/// Also says whether the node can run the image.
 async fn store(
     client: &Client,
     source: &Source,
     node: &Node,
     peers: &[ImageHolder],
-) -> Result<StoredCopy, CommandError> {
+) -> Result<(StoredCopy, bool), CommandError> {
     let (requests, stream) = mpsc::channel(QUEUE);
-    let reference = source.image.reference.clone();
-    let blobs = source.image.blobs.clone();
+    let reference = source.reference.clone();
+    let blobs = source.blobs.clone();
     let open = Message::Open(ReceiveImageOpen { reference, blobs, peers: peers.to_vec() });
     // There is room, and its reader is right here.
     let _ = requests.try_send(ReceiveImageRequest { message: Some(open) });
@@ -135,15 +154,8 @@ async fn store(
     }
     let ((), last) = ended?;
     let Answer::Stored(StoredImage { runnable, peer_bytes }) = last else { return Err(unexpected()) };
-    if !runnable {
-        let name = &node.name;
-        let architecture = &node.architecture;
-        client.warn(&format!(
-            "the image is not built for node {name} ({architecture}); build it for that platform"
-        ));
-    }
     let sent_bytes = missing.blobs.iter().fold(0, |sum: u64, blob| sum.saturating_add(blob.size_bytes));
-    Ok(StoredCopy { node: node.name.clone(), sent_bytes, peer_bytes })
+    Ok((StoredCopy { node: node.name.clone(), sent_bytes, peer_bytes }, runnable))
 }
 
 async fn next(answers: &mut Streaming<ReceiveImageResponse>) -> Result<Answer, CommandError> {
@@ -165,27 +177,19 @@ async fn upload(
         return Ok(());
     }
     // A node gets nothing but this image, whatever it asks for.
-    if let Some(other) = blobs.iter().find(|blob| !source.image.blobs.contains(blob)) {
+    if let Some(other) = blobs.iter().find(|blob| !source.blobs.contains(blob)) {
         return Err(CommandError::internal(format!(
             "the node asks for {:?}, which is not in the image",
             other.digest
         )));
     }
-    client.report(Event::UploadStarted {
-        node: &node.name,
-        missing: blobs.len(),
-        total: source.image.blobs.len(),
-    });
-    let mut images = source.images.clone();
+    client.report(Event::UploadStarted { node: &node.name, missing: blobs.len(), total: source.blobs.len() });
     for blob in blobs {
-        // By id: the name may move to another image meanwhile.
-        let request = ReadImageBlobRequest { image: source.image.id.clone(), digest: blob.digest.clone() };
-        let mut pieces = images.read_image_blob(request).await?.into_inner();
+        let mut pieces = source.read(blob).await?;
         let mut bytes = 0;
-        while let Some(piece) = pieces.message().await? {
-            bytes += piece.data.len() as u64;
-            if requests.send(ReceiveImageRequest { message: Some(Message::Data(piece.data)) }).await.is_err()
-            {
+        while let Some(piece) = pieces.next().await.transpose()? {
+            bytes += piece.len() as u64;
+            if requests.send(ReceiveImageRequest { message: Some(Message::Data(piece)) }).await.is_err() {
                 // The node takes no more, and says why.
                 return Ok(());
             }

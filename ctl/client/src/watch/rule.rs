@@ -5,6 +5,7 @@ pub(super) mod tests;
 
 use std::path::{Path, PathBuf};
 
+use container_spec::windows::slashed;
 use dockerignore::Patterns;
 use proto::v1::ExecSpec;
 
@@ -89,9 +90,9 @@ impl Rule {
     pub(super) fn ignores(&self, relative: &Path) -> bool {
         let of_build = self.context.as_ref().is_some_and(|(context, patterns)| {
             let whole = self.path.join(relative);
-            whole.strip_prefix(context).is_ok_and(|inside| patterns.exclude(&inside.to_string_lossy()))
+            whole.strip_prefix(context).is_ok_and(|inside| patterns.exclude(&slashed(inside)))
         });
-        of_build || self.ignore.exclude(&relative.to_string_lossy())
+        of_build || self.ignore.exclude(&slashed(relative))
     }
 
     /// Whether something in an ignored directory may be watched all the same.
@@ -101,7 +102,7 @@ impl Rule {
     }
 
     pub(super) fn includes(&self, relative: &Path) -> bool {
-        self.include.is_empty() || self.include.exclude(&relative.to_string_lossy())
+        self.include.is_empty() || self.include.exclude(&slashed(relative))
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::rule::Rule;
 use crate::error::{CommandError, Kind};
-use crate::platform::{self, Attributes};
+use crate::platform::{self, Version};
 
 /// Directory entries that are looked at for one rule.
 const MAX_ENTRIES: usize = 100_000;
@@ -29,7 +29,7 @@ pub(super) struct Changes {
 }
 
 fn stamp(found: &Metadata) -> Option<Stamp> {
-    let Attributes { inode, changed_ns, .. } = platform::attributes(found);
+    let Version { inode, changed_ns } = platform::version(found);
     let file = Stamp::File { inode, size: found.len(), changed_ns };
     if found.is_dir() {
         Some(Stamp::Directory)

@@ -3,6 +3,7 @@
 use std::io::Seek as _;
 use std::path::{Path, PathBuf};
 
+use container_spec::windows::slashed;
 use proto::v1::container_files_client::ContainerFilesClient;
 use proto::v1::exec_client::ExecClient;
 use proto::v1::exec_session_response::Message as Answer;
@@ -36,7 +37,7 @@ pub(super) async fn update(
 ) -> Result<(), CommandError> {
     let host = client.target.on_node(&task.node_id).host().await?;
     for paths in changes.delete.chunks(MAX_PATHS) {
-        let paths = paths.iter().map(|path| below(target, path).to_string_lossy().into_owned());
+        let paths = paths.iter().map(|path| slashed(&below(target, path)));
         let command = ["rm", "-rf", "--"].map(str::to_owned).into_iter().chain(paths).collect();
         run(client, &host, task, ExecSpec { command, user: "0".to_owned(), ..ExecSpec::default() }).await?;
     }
@@ -94,6 +95,20 @@ fn below(base: &Path, path: &Path) -> PathBuf {
     base.components().chain(path.components()).collect()
 }
 
+/// On Windows, `tar` would make a script of the project a file that cannot be run.
+fn append(builder: &mut tar::Builder<std::fs::File>, from: &Path, to: &Path) -> std::io::Result<()> {
+    let metadata = from.symlink_metadata()?;
+    if !cfg!(windows) || !metadata.is_file() {
+        return builder.append_path_with_name(from, to);
+    }
+    let data = std::fs::read(from)?;
+    let mut header = tar::Header::new_gnu();
+    header.set_metadata(&metadata);
+    header.set_mode(crate::platform::attributes(from, &metadata).mode & 0o777);
+    header.set_size(data.len() as u64);
+    builder.append_data(&mut header, to, data.as_slice())
+}
+
 /// An archive for the container's root directory, in a file without a name.
 fn pack(source: &Path, target: &Path, paths: &[PathBuf]) -> std::io::Result<std::fs::File> {
     let mut builder = tar::Builder::new(tempfile::tempfile()?);
@@ -102,7 +117,7 @@ fn pack(source: &Path, target: &Path, paths: &[PathBuf]) -> std::io::Result<std:
         builder.follow_symlinks(path.as_os_str().is_empty());
         let from = below(source, path);
         let to = below(target.strip_prefix("/").unwrap_or(target), path);
-        match builder.append_path_with_name(&from, to) {
+        match append(&mut builder, &from, &to) {
             // The next scan finds it deleted.
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
             Err(error) => {

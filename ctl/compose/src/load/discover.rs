@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use crate::error::Error;
 use crate::node::Node;
-use crate::session::{Session, clean};
+use crate::session::{STDIN, Session, clean};
 use crate::variables::{Scope, Variables};
 use crate::{Options, dotenv};
 
@@ -15,7 +15,6 @@ const OVERRIDES: [&str; 4] = [
     "docker-compose.override.yml",
     "docker-compose.override.yaml",
 ];
-const STDIN: &str = "/dev/stdin";
 
 pub(super) struct Found {
     pub(super) files: Vec<PathBuf>,
@@ -48,7 +47,8 @@ pub(super) fn find(options: &Options, session: &Session) -> Result<Found, Error>
     }
     add_variables(&env_files, None, &mut variables, session)?;
     if files.is_empty() {
-        let separator = set(&variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(":");
+        let separator =
+            set(&variables, "COMPOSE_PATH_SEPARATOR").unwrap_or(if cfg!(windows) { ";" } else { ":" });
         files = match set(&variables, "COMPOSE_FILE") {
             Some(list) => list.split(separator).map(|path| absolute(path.as_ref())).collect(),
             None => search(&first)?,

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use container_spec::windows::{has_drive, slashed};
+
 use super::Long;
 use crate::load::RELATIVE;
 use crate::node::Node;
@@ -14,24 +16,17 @@ pub(crate) fn mount(node: Node, context: &Context<'_>) -> Long {
         None => node,
     };
     let source = mount.text_of("source");
-    if mount.text_of("type") == "bind"
-        && !source.is_empty()
-        && !has_drive(source)
-        && !source.starts_with(r"\\")
-    {
-        let is_relative = !source.starts_with(['/', '~']);
+    let is_of_windows = has_drive(source) || source.starts_with(r"\\");
+    if mount.text_of("type") == "bind" && !source.is_empty() && (cfg!(windows) || !is_of_windows) {
+        // No node has a drive or the home directory of Windows: such a path is this machine's, as a relative one is.
+        let is_relative = !source.starts_with('/') && (cfg!(windows) || !source.starts_with('~'));
         mount.set("source", context.absolute(source));
         mount.set(RELATIVE, is_relative);
     }
     if !mount.text_of("target").is_empty() {
-        mount.set("target", clean(Path::new(mount.text_of("target"))).to_string_lossy().as_ref());
+        mount.set("target", slashed(&clean(Path::new(mount.text_of("target")))));
     }
     Ok(mount)
-}
-
-/// A path of Windows, such as `C:\data`.
-fn has_drive(text: &str) -> bool {
-    matches!(text.as_bytes(), [letter, b':', ..] if letter.is_ascii_alphabetic())
 }
 
 fn parse(text: &str, node: &Node, context: &Context<'_>) -> Long {

@@ -1,6 +1,6 @@
 //! Volumes, bind mounts, images and tmpfs of a service, and the devices that it lists among them.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use container_spec::isolation::{Device, Isolation};
 use container_spec::mount::{Kind, Mount, Spread, Storage};
@@ -27,6 +27,8 @@ pub(super) struct Volume {
     pub(super) mount: Mount,
     /// Of a bind: its source was written as a relative path.
     is_relative: bool,
+    /// Of a bind that shows files of the project: their path on this machine.
+    project_path: Option<PathBuf>,
     /// Of a bind: Compose would create a missing source.
     may_create: bool,
     position: Position,
@@ -98,25 +100,29 @@ fn is_device(mount: &Mount, privileged: bool) -> bool {
 
 /// The binds among a service's volumes that show files of the project.
 pub(super) fn of_project(name: &str, volumes: &[Volume], stack: &Stack<'_>) -> Vec<ProjectMount> {
-    let directory = &stack.project.directory;
-    let is_of_project = |Volume { mount, is_relative, .. }: &&Volume| {
-        let is_inside = directory.parent().is_some() && Path::new(&mount.source).starts_with(directory);
-        // Propagation and placeholders have a meaning only on a node.
-        mount.kind == Kind::Bind
-            && mount.bind.propagation.is_none()
-            && !mount.source.contains("{{")
-            && (*is_relative || (is_inside && mount.storage() != Storage::None))
+    let project_mount = |volume: &Volume| {
+        Some(ProjectMount {
+            service: stack.names.get(name).cloned().unwrap_or_default(),
+            target: volume.mount.target.clone(),
+            source: volume.project_path.clone()?,
+            read_only: volume.mount.read_only,
+            is_relative: volume.is_relative,
+            may_create: volume.may_create,
+            position: volume.position.clone(),
+        })
     };
-    let project_mount = |volume: &Volume| ProjectMount {
-        service: stack.names.get(name).cloned().unwrap_or_default(),
-        target: volume.mount.target.clone(),
-        source: crate::session::clean(Path::new(&volume.mount.source)),
-        read_only: volume.mount.read_only,
-        is_relative: volume.is_relative,
-        may_create: volume.may_create,
-        position: volume.position.clone(),
-    };
-    volumes.iter().filter(is_of_project).map(project_mount).collect()
+    volumes.iter().filter_map(project_mount).collect()
+}
+
+/// The path on this machine of a bind that shows files of the project.
+fn project_path(mount: &Mount, is_relative: bool, directory: &Path) -> Option<PathBuf> {
+    let is_inside = directory.parent().is_some() && Path::new(&mount.source).starts_with(directory);
+    // Propagation and placeholders have a meaning only on a node.
+    let is_of_project = mount.kind == Kind::Bind
+        && mount.bind.propagation.is_none()
+        && !mount.source.contains("{{")
+        && (is_relative || (is_inside && mount.storage() != Storage::None));
+    is_of_project.then(|| crate::session::clean(Path::new(&mount.source)))
 }
 
 fn item(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<Volume> {
@@ -144,7 +150,13 @@ fn item(keys: &Keys<'_>, stack: &Stack<'_>) -> Option<Volume> {
             mount.tmpfs.mode = tmpfs.nonzero("mode");
         }
     }
-    Some(Volume { mount, is_relative: keys.has(RELATIVE), may_create, position: keys.position() })
+    let is_relative = keys.has(RELATIVE);
+    let project_path = project_path(&mount, is_relative, &stack.project.directory);
+    // The deploy replaces this source. Until then it has to pass as a path of Linux.
+    if project_path.is_some() && !mount.source.starts_with('/') {
+        mount.source.insert(0, '/');
+    }
+    Some(Volume { mount, project_path, is_relative, may_create, position: keys.position() })
 }
 
 /// Returns whether Compose would create a missing source. A node does so only if the file asks for it.

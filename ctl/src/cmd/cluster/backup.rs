@@ -1,9 +1,8 @@
 //! `ctl cluster backup`: the state and the keys of the cluster in one encrypted file. The controller encrypts it, so
 //! that the keys never leave it in the clear.
 
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use proto::v1::BackupRequest;
@@ -45,7 +44,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<(), CommandError>
     let mut pieces = controllers.backup(BackupRequest { passphrase }).await?.into_inner();
     // Beside the old one, which stays until this one is whole.
     let beside = target.with_extension("part");
-    let opened = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&beside);
+    let opened = crate::platform::private_file().create(true).truncate(true).open(&beside);
     let mut file = opened.map_err(failed(&beside))?;
     let mut bytes = 0;
     while let Some(piece) = pieces.message().await? {

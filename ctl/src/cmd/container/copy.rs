@@ -8,14 +8,13 @@ mod rules;
 
 use std::ffi::OsString;
 use std::io::IsTerminal;
-use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
 use indicatif::{ProgressBar, ProgressStyle};
 use proto::v1::container_files_client::ContainerFilesClient;
 
-use crate::archive::Copied;
+use crate::archive::{Copied, bytes_of, path_of};
 use crate::client::Host;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
@@ -61,12 +60,13 @@ struct Options {
 impl End {
     /// `CONTAINER:PATH`; a path with a colon is written with `./` or `/` before it.
     fn parse(text: &OsString) -> Result<End, CommandError> {
-        let bytes = text.as_bytes();
+        let bytes = text.as_encoded_bytes();
         if bytes == b"-" {
             return Ok(End::Stream);
         }
         let colon = bytes.iter().position(|byte| *byte == b':');
-        let is_path = bytes.starts_with(b"/") || bytes.starts_with(b".");
+        let is_on_drive = cfg!(windows) && container_spec::windows::is_absolute(&text.to_string_lossy());
+        let is_path = is_on_drive || bytes.starts_with(b"/") || bytes.starts_with(b".");
         let Some(colon) = colon.filter(|_| !is_path) else { return Ok(End::Local(PathBuf::from(text))) };
         let (container, path) = bytes.split_at(colon);
         let usage = |reason: &str| CommandError::new(Kind::Usage, format!("{}: {reason}", text.display()));
@@ -156,16 +156,6 @@ impl Meter {
 fn counted(copied: Option<proto::v1::Copied>) -> Copied {
     let copied = copied.unwrap_or_default();
     Copied { entries: copied.entries, bytes: copied.bytes, notes: copied.notes }
-}
-
-/// A path of this machine as bytes.
-fn bytes_of(path: &std::path::Path) -> Vec<u8> {
-    path.as_os_str().as_bytes().to_vec()
-}
-
-/// Bytes as a path of this machine.
-fn path_of(bytes: Vec<u8>) -> PathBuf {
-    PathBuf::from(OsString::from_vec(bytes))
 }
 
 #[cfg(test)]

@@ -28,7 +28,8 @@ pub struct Args {
 /// When it cannot move; it stays where it was then.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let here = crate::cmd::agent(global).await?.get_node(GetNodeRequest {}).await?.into_inner().node_id;
-    let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes =
+        crate::cmd::control(global).await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let missing = |name: &str| {
         CommandError::new(Kind::NotFound, format!("no node {name} in the cluster")).hint("see  ctl node ls")
     };

@@ -6,7 +6,6 @@ use std::pin::Pin;
 
 use proto::v1::WindowSize;
 use tokio::io::AsyncReadExt;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::{Duration, Instant};
 use tokio_stream::{Stream, StreamExt};
@@ -14,6 +13,7 @@ use tonic::{Code, Status};
 
 use super::detach::{Keys, Typed, Watcher};
 use crate::error::CommandError;
+use crate::signal::Signal;
 use crate::{output, terminal};
 
 /// So long is waited for the word that all input has arrived.
@@ -133,13 +133,9 @@ pub(crate) async fn relay(
     options: Options,
     kill: impl AsyncFn(i32),
 ) -> Result<End, CommandError> {
-    let signals = |kind| {
-        signal(kind)
-            .map_err(|error| CommandError::internal(format!("cannot install signal handlers: {error}")))
-    };
-    let mut resized = signals(SignalKind::window_change())?;
-    let mut interrupted = signals(SignalKind::interrupt())?;
-    let mut ended = signals(SignalKind::terminate())?;
+    let mut resized = Signal::Resize.listen()?;
+    let mut interrupted = Signal::Interrupt.listen()?;
+    let mut ended = Signal::Terminate.listen()?;
     if options.terminal {
         send_size(&line.up).await;
     }
@@ -177,12 +173,12 @@ pub(crate) async fn relay(
                 }
             },
             () = until(leaves_at) => return Ok(End::Left),
-            _ = resized.recv(), if options.terminal => send_size(&line.up).await,
-            _ = interrupted.recv(), if !options.is_typed_to() => {
+            () = resized.recv(), if options.terminal => send_size(&line.up).await,
+            () = interrupted.recv(), if !options.is_typed_to() => {
                 if options.keep_signals { return Ok(End::Left) }
                 kill(2).await;
             }
-            _ = ended.recv() => {
+            () = ended.recv() => {
                 if options.keep_signals { return Ok(End::Left) }
                 kill(15).await;
             }

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, IsTerminal, Read, Write};
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::{read_bundle, unreadable};
@@ -13,9 +12,9 @@ use crate::error::{CommandError, Kind};
 use crate::output;
 
 /// The context file of a bundle.
-pub(super) const CONFIG: &str = "config.json";
+pub(in crate::cmd) const CONFIG: &str = "config.json";
 /// The root certificate, client certificate and key of a bundle.
-pub(super) const CERTIFICATES: [&str; 3] = ["root.pem", "cert.pem", "key.pem"];
+pub(in crate::cmd) const CERTIFICATES: [&str; 3] = ["root.pem", "cert.pem", "key.pem"];
 
 /// How much of an archive is read. A real one has a few kilobytes.
 const MAX_ARCHIVE_BYTES: u64 = 1 << 20;
@@ -29,10 +28,7 @@ pub(super) fn export(context: &Context, file: &Path) -> Result<(), CommandError>
         CommandError::new(kind, format!("cannot write {}: {error}", file.display()))
     };
     if file.as_os_str() == "-" {
-        if io::stdout().is_terminal() {
-            return Err(CommandError::new(Kind::Usage, "refusing to write an archive to a terminal")
-                .hint("give a file name, or redirect the output"));
-        }
+        refuse_terminal()?;
         return output::bytes(&archive, false).map_err(failed);
     }
     // A temporary file is readable by its owner only.
@@ -43,19 +39,46 @@ pub(super) fn export(context: &Context, file: &Path) -> Result<(), CommandError>
     Ok(())
 }
 
+/// A key must not end up in a terminal's history.
+pub(in crate::cmd) fn refuse_terminal() -> Result<(), CommandError> {
+    if io::stdout().is_terminal() {
+        return Err(CommandError::new(Kind::Usage, "refusing to write an archive to a terminal")
+            .hint("give a file name, or redirect the output; with kubectl exec or ssh, leave out -t"));
+    }
+    Ok(())
+}
+
 /// The agent socket is left out: it belongs to this host.
 fn pack(context: &Context) -> Result<Vec<u8>, CommandError> {
     let mut files = Vec::new();
-    let mut portable = Context { controllers: context.controllers.clone(), ..Context::default() };
     if context.ssh()?.is_none() {
         for (name, path) in CERTIFICATES.into_iter().zip([&context.root, &context.cert, &context.key]) {
             files.push((name, std::fs::read(path).map_err(|error| unreadable(path, &error))?));
         }
+    }
+    pack_files(&context.controllers, files)
+}
+
+/// The context file of a bundle, which names the certificates relative to itself.
+pub(in crate::cmd) fn config(controllers: &[String], has_certificates: bool) -> Config {
+    let mut portable = Context { controllers: controllers.to_vec(), ..Context::default() };
+    if has_certificates {
         [portable.root, portable.cert, portable.key] = CERTIFICATES.map(Into::into);
     }
-    let contexts = [("cluster".to_owned(), portable)].into();
-    let config = Config { current: "cluster".to_owned(), contexts, ..Config::default() };
-    let write = || -> io::Result<Vec<u8>> {
+    Config {
+        current: "cluster".to_owned(),
+        contexts: [("cluster".to_owned(), portable)].into(),
+        ..Config::default()
+    }
+}
+
+/// An archive of these [`CERTIFICATES`], and of a context file.
+pub(in crate::cmd) fn pack_files(
+    controllers: &[String],
+    mut files: Vec<(&str, Vec<u8>)>,
+) -> Result<Vec<u8>, CommandError> {
+    let config = config(controllers, !files.is_empty());
+    let write = move || -> io::Result<Vec<u8>> {
         files.push((CONFIG, serde_json::to_vec_pretty(&config)?));
         let mut archive = tar::Builder::new(Vec::new());
         for (name, content) in files {
@@ -73,7 +96,7 @@ fn pack(context: &Context) -> Result<Vec<u8>, CommandError> {
 pub(super) fn import(file: &Path, store: &Path) -> Result<Context, CommandError> {
     let invalid = |reason: &dyn std::fmt::Display| {
         CommandError::new(Kind::Invalid, format!("{} is not an exported context: {reason}", file.display()))
-            .hint("write one with `ctl context export`; contexts of Docker cannot be imported")
+            .hint("write one with `ctl context export` or `ctl user create --out -`; contexts of Docker cannot be imported")
     };
     let files = match file.as_os_str() == "-" {
         true => unpack(io::stdin()),
@@ -94,9 +117,7 @@ pub(super) fn import(file: &Path, store: &Path) -> Result<Context, CommandError>
     let certificates = CERTIFICATES.into_iter().map(content).collect::<Result<Vec<_>, _>>()?;
     let write = || -> io::Result<_> {
         std::fs::create_dir_all(store)?;
-        let private = std::fs::Permissions::from_mode(0o700);
-        let directory =
-            tempfile::Builder::new().prefix("imported-").permissions(private).tempdir_in(store)?;
+        let directory = crate::platform::private_temporary(store, "imported-")?;
         for (name, content) in CERTIFICATES.into_iter().zip(certificates) {
             let mut file = tempfile::NamedTempFile::new_in(&directory)?;
             file.write_all(content)?;
@@ -128,6 +149,8 @@ fn unpack(source: impl Read) -> io::Result<BTreeMap<&'static str, Vec<u8>>> {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::PermissionsExt as _;
+
     use super::*;
 
     fn mode(path: &Path) -> u32 {

@@ -87,6 +87,7 @@ async fn launch(link: &str) -> std::io::Result<()> {
     let program = match variable("BROWSER") {
         Some(program) => program,
         None if cfg!(target_os = "macos") => "open".into(),
+        None if cfg!(windows) => "rundll32".into(),
         None if variable("DISPLAY").or(variable("WAYLAND_DISPLAY")).is_some() => "xdg-open".into(),
         None => return Err(std::io::Error::other("there is no display")),
     };
@@ -96,9 +97,11 @@ async fn launch(link: &str) -> std::io::Result<()> {
     writeln!(file, "<!DOCTYPE html><meta http-equiv=\"refresh\" content=\"0; url={link}\">")?;
     let mut command = tokio::process::Command::new(&program);
     // In a group of its own, Ctrl-C does not end the browser.
+    #[cfg(unix)]
+    command.process_group(0);
     command
+        .args((program == "rundll32").then_some("url.dll,FileProtocolHandler"))
         .arg(file.path())
-        .process_group(0)
         .stdin(Stdio::null())
         .stdout(Stdio::null())
         .stderr(Stdio::null());

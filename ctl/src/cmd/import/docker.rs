@@ -8,7 +8,7 @@ use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 
 use super::fields::{items, text};
 use crate::error::{CommandError, Kind};
@@ -35,7 +35,7 @@ pub(super) struct Swarm {
 pub(super) async fn read(host: &str) -> Result<Swarm, CommandError> {
     let usage = |text: String| CommandError::new(Kind::Usage, text);
     let read = if let Some(path) = host.strip_prefix("unix://") {
-        within(async { objects(UnixStream::connect(path).await?).await }).await
+        within(async { objects(crate::platform::connect(path.as_ref()).await?).await }).await
     } else if let Some(address) = host.strip_prefix("tcp://") {
         if ["DOCKER_TLS_VERIFY", "DOCKER_TLS"]
             .iter()

@@ -12,7 +12,6 @@ use proto::v1::{
     RemoveNodeRequest, UpdateNodeRequest, node::Status,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{Instant, sleep, timeout};
 
 use self::plan::{Known, Plan};
@@ -22,6 +21,7 @@ use crate::cmd::service::spec;
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
+use crate::signal::Signal;
 use crate::ssh::{Destination, Session};
 
 /// Between two looks at the nodes.
@@ -70,7 +70,7 @@ fn is_ready(node: &Node) -> bool {
 }
 
 async fn nodes(control: &mut Control) -> Result<Vec<Node>, CommandError> {
-    Ok(control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes)
+    Ok(control.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes)
 }
 
 async fn token(control: &mut Control, ttl_seconds: u64) -> Result<String, CommandError> {
@@ -184,11 +184,8 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     async fn run(mut self) -> Result<String, CommandError> {
-        let listen = |kind| {
-            signal(kind).map_err(|error| CommandError::internal(format!("cannot handle signals: {error}")))
-        };
-        let mut interrupt = listen(SignalKind::interrupt())?;
-        let mut terminate = listen(SignalKind::terminate())?;
+        let mut interrupt = Signal::Interrupt.listen()?;
+        let mut terminate = Signal::Terminate.listen()?;
         let sizes: Vec<String> = self.plan.packages.iter().map(|package| package.size.to_string()).collect();
         let variables = [
             ("sizes", &*sizes.join(" ")),
@@ -199,8 +196,8 @@ impl Attempt<'_> {
         let mut session = host::start(&self.args.host, Script::Install, &variables).await?;
         let interrupted = || Err(CommandError::internal("interrupted"));
         let outcome = tokio::select! {
-            _ = interrupt.recv() => interrupted(),
-            _ = terminate.recv() => interrupted(),
+            () = interrupt.recv() => interrupted(),
+            () = terminate.recv() => interrupted(),
             outcome = self.steps(&mut session) => outcome,
         };
         if !matches!(outcome, Ok(Some(_))) {

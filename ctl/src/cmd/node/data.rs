@@ -30,7 +30,7 @@ pub(super) async fn left_behind(
     let mut control = crate::cmd::control(global).await?;
     let request = ListTasksRequest { node: node.to_owned(), ..ListTasksRequest::default() };
     let tasks = control.list_tasks(request).await?.into_inner().tasks;
-    let nodes = control.list_nodes(proto::v1::ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes = control.list_nodes(proto::v1::ListNodesRequest::default()).await?.into_inner().nodes;
     let name = super::find(&nodes, node).map_or(node, |known| &known.name);
     let mut pinned = match leaving {
         Leaving::Drain => records::of_drain(global, node).await?,

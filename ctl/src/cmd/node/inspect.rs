@@ -70,7 +70,7 @@ struct Inspection {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.refused.check()?;
     let mut control = crate::cmd::control(global).await?;
-    let nodes = control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes = control.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let mut found = Vec::new();
     for name in &args.nodes {
         // Refused when there is none, with what may have been meant.

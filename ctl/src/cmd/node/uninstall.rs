@@ -60,7 +60,7 @@ pub(super) async fn run(
     force: bool,
 ) -> Result<bool, CommandError> {
     let mut control = crate::cmd::control(global).await?;
-    let nodes = control.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes = control.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     // The controller refuses an ID prefix that is too short to be sure of.
     control.list_tasks(ListTasksRequest { node: name.to_owned(), ..ListTasksRequest::default() }).await?;
     let node = super::find(&nodes, name).cloned().ok_or_else(|| {

@@ -9,7 +9,6 @@ use proto::v1::{
     ContainerLogsRequest, ContainerSpec, Logging, ServiceSpec, Task, TaskOptions, TaskState,
     WaitContainerRequest,
 };
-use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::job::Job;
 use crate::client::Node;
@@ -19,6 +18,7 @@ use crate::cmd::container::session::{End, Input, Options, relay};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output::{self, rows::state_name};
+use crate::signal::{Listener, Signal};
 use crate::terminal::{self, RawMode};
 
 /// After this time without a container, the user is told what the task is waiting for.
@@ -270,23 +270,20 @@ async fn exit_code(node: &mut Node, task: &Task) -> Result<u8, CommandError> {
 
 /// The signals that stop the command. SIGHUP is not one, so that a closed terminal does not stop a migration halfway.
 struct Signals {
-    interrupt: Signal,
-    terminate: Signal,
+    interrupt: Listener,
+    terminate: Listener,
 }
 
 impl Signals {
     fn install() -> Result<Self, CommandError> {
-        let listen = |kind| {
-            signal(kind).map_err(|error| CommandError::internal(format!("cannot handle signals: {error}")))
-        };
-        Ok(Self { interrupt: listen(SignalKind::interrupt())?, terminate: listen(SignalKind::terminate())? })
+        Ok(Self { interrupt: Signal::Interrupt.listen()?, terminate: Signal::Terminate.listen()? })
     }
 
     /// Waits for one, and returns the exit code of a process that it has killed.
     async fn next(&mut self) -> u8 {
         tokio::select! {
-            _ = self.interrupt.recv() => 130,
-            _ = self.terminate.recv() => 143,
+            () = self.interrupt.recv() => Signal::Interrupt.exit_code(),
+            () = self.terminate.recv() => Signal::Terminate.exit_code(),
         }
     }
 }

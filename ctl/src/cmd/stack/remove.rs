@@ -83,7 +83,8 @@ async fn images(global: &Global) -> Result<BTreeSet<(String, String)>, CommandEr
 
 /// Goes on when a node cannot be reached, and names all that were left. Answers how many were removed.
 async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandError> {
-    let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes =
+        crate::cmd::control(global).await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let records = records::list(global).await?;
     let mut removed = 0;
     for volume in cluster::list(global).await? {

@@ -64,7 +64,7 @@ pub(super) async fn cluster(target: &Target) -> Parts {
             Ok(answer.get_ref().controllers.iter().map(fields::controller).collect())
         }),
         part("cluster/nodes", async {
-            nodes = control().list_nodes(v1::ListNodesRequest {}).await?.into_inner().nodes;
+            nodes = control().list_nodes(v1::ListNodesRequest::default()).await?.into_inner().nodes;
             Ok(nodes.iter().map(fields::node).collect())
         }),
         part("cluster/services", async {

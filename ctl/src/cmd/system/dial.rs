@@ -7,7 +7,6 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::io::{AsyncWriteExt, copy, stdin, stdout};
-use tokio::net::UnixStream;
 use tonic::body::Body;
 use tower::ServiceExt as _;
 
@@ -53,7 +52,7 @@ async fn to_socket(path: &Path, greeting: Option<&str>) -> Result<ExitCode, Comm
     let failed = |error: std::io::Error| {
         CommandError::new(Kind::Environment, format!("cannot reach {}: {error}", path.display()))
     };
-    let (mut answers, mut requests) = UnixStream::connect(path).await.map_err(failed)?.into_split();
+    let (mut answers, mut requests) = tokio::io::split(crate::platform::connect(path).await.map_err(failed)?);
     greeting.into_iter().for_each(output::line);
     let sent = async {
         copy(&mut stdin(), &mut requests).await?;

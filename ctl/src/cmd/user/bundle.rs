@@ -1,43 +1,45 @@
 //! What a user needs to use the cluster, as a directory: key, certificate, the cluster's root, and a context file that
-//! names them relative to itself, so that the directory can be moved.
+//! names them relative to itself, so that the directory can be moved. Or the same as an archive, for a pipe.
 
-use std::fs::{DirBuilder, OpenOptions};
 use std::io::Write as _;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::context::{Config, Context};
+use crate::cmd::context::archive::{self, CERTIFICATES, CONFIG};
+use crate::context::Context;
 use crate::error::{CommandError, Kind};
-
-const CONFIG: &str = "config.json";
-const KEY: &str = "key.pem";
-const CERTIFICATE: &str = "cert.pem";
-const ROOT: &str = "root.pem";
+use crate::{output, platform};
 
 /// A bundle in the making.
 pub(super) struct Bundle {
-    directory: PathBuf,
+    /// `None`: it goes to standard output, as an archive.
+    directory: Option<PathBuf>,
     key: KeyPair,
 }
 
 /// What was not written leaves no empty directory behind, which would be in the way of the next try.
 impl Drop for Bundle {
     fn drop(&mut self) {
-        let _ = std::fs::remove_dir(&self.directory);
+        let _ = self.directory.as_ref().map(std::fs::remove_dir);
     }
 }
 
 impl Bundle {
-    /// Makes the directory, which only its owner may enter, and a key.
-    pub(super) fn new(directory: &Path) -> Result<Self, CommandError> {
-        let mut builder = DirBuilder::new();
-        builder.mode(0o700).create(directory).map_err(|error| broken("make", directory, &error))?;
+    /// Makes a key, and the directory, which only its owner may enter; `-` is standard output.
+    pub(super) fn new(out: &Path) -> Result<Self, CommandError> {
+        let directory = (out.as_os_str() != "-").then(|| out.to_owned());
+        match &directory {
+            Some(directory) => platform::create_private_directory(directory).map_err(|error| {
+                broken("make", directory, &error)
+                    .hint("to write the credentials to standard output, give:  --out -")
+            })?,
+            None => archive::refuse_terminal()?,
+        }
         let key = KeyPair::generate().map_err(|error| CommandError::internal(error.to_string()))?;
-        Ok(Self { directory: directory.to_owned(), key })
+        Ok(Self { directory, key })
     }
 
     /// The request for a certificate.
@@ -45,24 +47,26 @@ impl Bundle {
         request(&self.key)
     }
 
-    /// Writes everything, for the cluster of `context`. Answers the context file.
-    pub(super) fn write(&self, context: &Context, chain: &[Vec<u8>]) -> Result<PathBuf, CommandError> {
-        let at = |name: &str| self.directory.join(name);
+    /// Writes everything, for the cluster of `context`. Answers the context file, if there is a directory.
+    pub(super) fn write(
+        &self,
+        context: &Context,
+        chain: &[Vec<u8>],
+    ) -> Result<Option<PathBuf>, CommandError> {
         let (leaf, root) = parts(chain)?;
-        write(&at(KEY), self.key.serialize_pem().as_bytes())?;
-        write(&at(CERTIFICATE), leaf.as_bytes())?;
-        write(&at(ROOT), root.as_bytes())?;
-        let own = Context {
-            controllers: context.controllers.clone(),
-            root: ROOT.into(),
-            cert: CERTIFICATE.into(),
-            key: KEY.into(),
-            ..Context::default()
+        let files =
+            CERTIFICATES.into_iter().zip([root, leaf, self.key.serialize_pem()].map(String::into_bytes));
+        let Some(directory) = &self.directory else {
+            let archive = archive::pack_files(&context.controllers, files.collect())?;
+            output::bytes(&archive, false)
+                .map_err(|error| broken("write", Path::new("standard output"), &error))?;
+            return Ok(None);
         };
-        let contexts = [("cluster".to_owned(), own)].into();
-        let config = Config { current: "cluster".into(), contexts, ..Config::default() };
-        config.save(&at(CONFIG))?;
-        Ok(at(CONFIG))
+        for (name, content) in files {
+            write(&directory.join(name), &content)?;
+        }
+        archive::config(&context.controllers, true).save(&directory.join(CONFIG))?;
+        Ok(Some(directory.join(CONFIG)))
     }
 }
 
@@ -107,7 +111,7 @@ fn pem(der: &[u8]) -> String {
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<(), CommandError> {
-    let file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let file = platform::private_file().create_new(true).open(path);
     file.and_then(|mut file| file.write_all(content)).map_err(|error| broken("write", path, &error))
 }
 
@@ -118,6 +122,7 @@ fn broken(action: &str, path: &Path, error: &dyn std::fmt::Display) -> CommandEr
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::context::Config;
 
     #[test]
     fn a_bundle_can_be_moved_and_is_never_written_over_another() {

@@ -127,7 +127,8 @@ async fn of_host(global: &Global, filters: &[Filter]) -> Result<Vec<Volume>, Com
 }
 
 async fn of_cluster(global: &Global, args: &Args, shape: &Shape) -> Result<ExitCode, CommandError> {
-    let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes =
+        crate::cmd::control(global).await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let records = records::list(global).await?;
     let ask = async |node: &Node| match node.status() {
         Status::Ready => of_host(&global.on_node(&node.id), &args.filter).await,

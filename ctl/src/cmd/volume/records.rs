@@ -46,7 +46,8 @@ pub(crate) async fn forget_removed(global: &Global, records: &[StackVolume]) -> 
     if records.is_empty() {
         return Ok(0);
     }
-    let nodes = crate::cmd::control(global).await?.list_nodes(ListNodesRequest {}).await?.into_inner().nodes;
+    let nodes =
+        crate::cmd::control(global).await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let mut stacks = client(global).await?;
     let mut forgotten = 0;
     for record in records {

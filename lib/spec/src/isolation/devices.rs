@@ -91,7 +91,7 @@ impl Device {
         let host = Path::new(&self.host);
         let inside = if self.container.is_empty() { host } else { Path::new(&self.container) };
         for path in [host, inside] {
-            if !path.is_absolute() || path.components().any(|part| part.as_os_str() == "..") {
+            if !path.has_root() || path.components().any(|part| part.as_os_str() == "..") {
                 return Err(refuse(format!("{} is not an absolute path without '..'", path.display())));
             }
         }

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use super::{Bind, Kind, Mount, Spread, Tmpfs, absolute};
+use crate::windows;
 
 /// What was understood.
 #[derive(Debug, Clone, PartialEq)]
@@ -16,7 +17,15 @@ pub struct Parsed {
 
 /// Reads one mount. A relative path is below `directory`; without one, only an absolute source is a path.
 pub fn parse(text: &str, directory: Option<&Path>) -> Result<Parsed, String> {
-    let parts: Vec<&str> = text.split(':').collect();
+    let mut parts: Vec<&str> = text.split(':').collect();
+    // `c:/data` is the volume c, and `c:/data:ro` too.
+    let is_on_drive = windows::is_absolute(text)
+        && windows::has_drive(text)
+        && parts.get(2).is_some_and(|next| next.starts_with('/'));
+    if is_on_drive {
+        let source = &text[..parts[0].len() + 1 + parts[1].len()];
+        parts.splice(..2, [source]);
+    }
     if parts.iter().any(|part| part.is_empty()) {
         return Err(format!("invalid spec: {text}: empty section between colons"));
     }
@@ -32,7 +41,7 @@ pub fn parse(text: &str, directory: Option<&Path>) -> Result<Parsed, String> {
             "invalid volume specification: '{text}': invalid mount path: '{target}' mount path must be absolute"
         ));
     }
-    let is_path = source.starts_with('/') || source.starts_with('.') && directory.is_some();
+    let is_path = is_on_drive || source.starts_with('/') || source.starts_with('.') && directory.is_some();
     let kind = if is_path { Kind::Bind } else { Kind::Volume };
     let mut mount = Mount {
         kind,
@@ -87,6 +96,17 @@ mod tests {
 
     fn parsed(text: &str) -> Result<Mount, String> {
         parse(text, Some(Path::new("/here"))).map(|parsed| parsed.mount)
+    }
+
+    #[test]
+    fn a_path_of_windows_is_refused_as_that() {
+        for text in [r"C:\src:/app", "c:/src:/app:ro"] {
+            assert!(
+                parsed(text).unwrap().check().unwrap_err().to_string().contains("a path of Windows"),
+                "{text}"
+            );
+        }
+        assert_eq!(parsed("c:/data:ro").unwrap().kind, Kind::Volume);
     }
 
     #[test]

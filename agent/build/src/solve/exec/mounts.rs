@@ -100,7 +100,7 @@ impl Mounts {
         let name =
             format!("{} {:.19}", options.id, build.digest(source, &Selection::of(&wanted.selector)).await?);
         let seed = if wanted.input < 0 { None } else { Some(selected(build, wanted, source).await?) };
-        let volume = build.building.cache(name.trim_end(), seed).await?;
+        let volume = build.building.cache(&build.scoped(name.trim_end()), seed).await?;
         self.exclusive.extend((options.sharing() != CacheSharingOpt::Shared).then(|| volume.clone()));
         let mut mount = Mount { source: volume, read_only: wanted.readonly, ..Mount::default() };
         mount.volume.no_copy = true;

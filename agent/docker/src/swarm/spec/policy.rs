@@ -205,13 +205,16 @@ pub(in crate::swarm) fn placement_warnings(asked: &model::Service, nodes: &[v1::
         let text = &ignored.spread.spread_descriptor;
         warnings.push(format!("the placement preference {text:?} has no effect; write node.labels.KEY"));
     }
-    // The client fills these in from the image's manifest, so they are only worth a word when they exclude a node.
+    // The controller learns them from the manifest of an image with a digest, as the client did.
+    let is_pinned = asked.task_template.container_spec.image.contains('@');
     let fits = |node: &v1::Node, platform: &model::Platform| {
         let wanted = container_spec::architecture::kernel_name(&platform.architecture);
         wanted.is_empty() || node.architecture.is_empty() || wanted == node.architecture
     };
     let is_excluded = |node: &&v1::Node| !placement.platforms.iter().any(|platform| fits(node, platform));
-    if let Some(node) = nodes.iter().find(is_excluded).filter(|_| !placement.platforms.is_empty()) {
+    if let Some(node) =
+        nodes.iter().find(is_excluded).filter(|_| !placement.platforms.is_empty() && !is_pinned)
+    {
         warnings.push(format!(
             "the image is not built for node {} ({}), and Placement.Platforms is ignored; add a constraint on \
              node.platform.arch",

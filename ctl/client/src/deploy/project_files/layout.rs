@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use compose::{Project, ProjectMount, STACK_LABEL, Translated, short_list};
 use container_spec::task::MAX_ARCHIVE_BYTES;
+use container_spec::windows::slashed;
 use proto::v1::{FileKind, FileValue, Mount, MountKind, ServiceFile, ServiceSpec, StackFile};
 
 use super::Local;
@@ -176,6 +177,12 @@ impl<'a> Layout<'a> {
     /// A missing path is an error, unless it is a folder for data.
     fn check_exists(&mut self, mount: &ProjectMount) -> Result<(), CommandError> {
         let path = &mount.source;
+        // It would be another volume than that of the other spelling, and an empty one when deployed from Linux.
+        let is_checked = !cfg!(target_os = "linux") && path.starts_with(self.project.directory());
+        if let Some(name) = is_checked.then(|| place::other_case(self.project.directory(), path)).flatten() {
+            let error = self.error(mount, &format!("is spelled {name:?} on disk"));
+            return Err(error.hint("write it in the same upper and lower case: nodes tell them apart"));
+        }
         let data = place::locate(&self.data, path).map(|(data, _)| data);
         let is_real = self.place_of(path) == Some(Place::Host(path.clone()));
         let is_here = is_real && self.local.is_only_node;
@@ -323,10 +330,7 @@ impl<'a> Layout<'a> {
                     target.starts_with(&other.target) && other.target.len() > own.target.len()
                 };
                 if !is_shown && !options.mounts.iter().any(is_covered) {
-                    options.mounts.push(add(
-                        &Mount { target: target.display().to_string(), ..bind.clone() },
-                        &data.path,
-                    ));
+                    options.mounts.push(add(&Mount { target: slashed(&target), ..bind.clone() }, &data.path));
                 }
             }
         }
@@ -337,7 +341,7 @@ impl<'a> Layout<'a> {
         let (name, subpath) = match self.place_of(path) {
             Some(Place::Volume { name, subpath }) => (name, subpath),
             Some(Place::Host(real)) => {
-                return (Mount { source: real.display().to_string(), ..bind.clone() }, None);
+                return (Mount { source: slashed(&real), ..bind.clone() }, None);
             }
             None => return (bind.clone(), None),
         };
@@ -353,7 +357,7 @@ impl<'a> Layout<'a> {
             source: name,
             target: bind.target.clone(),
             read_only: bind.read_only,
-            subpath: subpath.display().to_string(),
+            subpath: slashed(&subpath),
             no_copy: true,
             ..Mount::default()
         };

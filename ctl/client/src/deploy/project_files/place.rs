@@ -2,6 +2,8 @@
 
 use std::path::{Component, Path, PathBuf};
 
+use container_spec::windows::slashed;
+
 /// The label of a mount of a project's volume: the mounted path, relative to the project.
 pub(super) const PATH_LABEL: &str = "roadstead.project-path";
 
@@ -75,13 +77,13 @@ pub(super) fn relative(directory: &Path, path: &Path) -> String {
     let common = directory.components().zip(path.components()).take_while(|(a, b)| a == b).count();
     let up = directory.components().skip(common).map(|_| Component::ParentDir);
     let start = path.starts_with(directory).then_some(Component::CurDir);
-    start
-        .into_iter()
-        .chain(up)
-        .chain(path.components().skip(common))
-        .collect::<PathBuf>()
-        .display()
-        .to_string()
+    slashed(
+        &start
+            .into_iter()
+            .chain(up.filter(|_| common > 0))
+            .chain(path.components().skip(common))
+            .collect::<PathBuf>(),
+    )
 }
 
 /// The reverse of [`relative`].
@@ -91,6 +93,8 @@ pub(super) fn absolute(directory: &Path, relative: &str) -> PathBuf {
         match part {
             Component::ParentDir => _ = path.pop(),
             Component::Normal(name) => path.push(name),
+            // Another drive of Windows.
+            Component::Prefix(_) => return relative.into(),
             _ => {}
         }
     }
@@ -108,6 +112,19 @@ pub(super) fn name(stack: &str, relative: &str) -> String {
     let fnv1a = |hash: u32, byte: u8| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193);
     let digest = format!("{stack}:{relative}").bytes().fold(0x811c_9dc5, fnv1a);
     format!("{prefix:.MAX_PREFIX$}-{digest:08x}")
+}
+
+/// The name on disk of a part of `path` below `directory` that is written in another case. Windows and macOS find such a
+/// path, and Linux would not.
+pub(super) fn other_case(directory: &Path, path: &Path) -> Option<String> {
+    path.ancestors().take_while(|part| *part != directory).find_map(|part| {
+        let written = part.file_name()?.to_str()?;
+        let entries = part.parent()?.read_dir().ok()?.flatten();
+        let mut names: Vec<String> =
+            entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        names.retain(|name| name.to_lowercase() == written.to_lowercase());
+        names.iter().all(|name| name != written).then(|| names.pop()).flatten()
+    })
 }
 
 pub(super) fn is_missing(path: &Path) -> bool {

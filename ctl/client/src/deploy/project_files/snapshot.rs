@@ -94,7 +94,7 @@ impl Snapshot {
         let mut builder = Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
         for (name, found) in &self.entries {
             let name = if name.as_os_str().is_empty() { Path::new("./") } else { name };
-            let mut header = header(found.as_ref().map(|(_, metadata)| metadata));
+            let mut header = header(found.as_ref());
             let added = match found {
                 Some((path, metadata)) if metadata.is_symlink() => {
                     header.set_entry_type(EntryType::Symlink);
@@ -117,8 +117,8 @@ impl Snapshot {
 }
 
 /// The header of a directory with these attributes.
-fn header(metadata: Option<&Metadata>) -> Header {
-    let attributes = metadata.map(platform::attributes);
+fn header(found: Option<&(PathBuf, Metadata)>) -> Header {
+    let attributes = found.map(|(path, metadata)| platform::attributes(path, metadata));
     let attributes = attributes.as_ref();
     let id = |id: Option<u32>| id.filter(|id| *id <= MAX_ID).unwrap_or(0).into();
     let mut header = Header::new_gnu();

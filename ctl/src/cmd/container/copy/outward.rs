@@ -89,7 +89,7 @@ pub(super) async fn to_path(
     };
     let target = choose(&file, path, to)?;
     let keep = if options.keep_owners { Keep::Owners } else { Keep::Modes };
-    let directory = path_of(target.directory);
+    let directory = path_of(&target.directory);
     let mut unpacker = Unpacker::new(&directory, &target.name, keep)
         .map_err(|error| CommandError::new(Kind::NotFound, error.to_string()))?;
     let (pieces, archive) = mpsc::channel(QUEUE);

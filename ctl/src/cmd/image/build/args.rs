@@ -182,6 +182,7 @@ impl Args {
         let period = self.cpu_period.filter(|period| *period > 0).unwrap_or(DEFAULT_CPU_PERIOD);
         let quota = self.cpu_quota.filter(|quota| *quota > 0);
         Ok(Request {
+            are_tags_optional: false,
             context: self.path.clone(),
             dockerfile: self.file.clone().map(Dockerfile::Path),
             target: self.target.clone(),

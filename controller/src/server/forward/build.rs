@@ -1,0 +1,39 @@
+//! Builds of users who are no administrators. The node restricts them, and is told here whose they are.
+
+use controller_core::{Node, User, UserRole};
+use http::{HeaderMap, HeaderValue};
+use tonic::Status;
+
+use crate::host_access;
+
+/// The agent's builder knows these names too.
+const OPERATOR: &str = "roadstead-operator";
+const HOST_NETWORK: &str = "roadstead-operator-host-network";
+/// The first generation of agents that restricts a build. An older one would run it as an administrator's.
+const GENERATION: u32 = 11;
+
+/// Refuses a node that the user may not build on, or names the user in the call's headers.
+pub(super) fn restrict(user: Option<&User>, node: &Node, headers: &mut HeaderMap) -> Result<(), Status> {
+    headers.remove(HOST_NETWORK);
+    let Some(user) = user.filter(|user| user.role < UserRole::Admin) else { return Ok(()) };
+    let name = &node.name;
+    if node.description.agent_generation < GENERATION {
+        return Err(Status::permission_denied(format!(
+            "building on node {name} needs the role admin until its agent is upgraded"
+        )));
+    }
+    let mut labels = host_access::node_labels(user).peekable();
+    if labels.peek().is_some() && !labels.any(|(key, value)| node.label(key).eq_ignore_ascii_case(value)) {
+        return Err(Status::permission_denied(format!(
+            "user {} may not use node {name}; choose another one with --node",
+            user.name
+        )));
+    }
+    let id =
+        HeaderValue::try_from(user.id.to_string()).map_err(|error| Status::internal(error.to_string()))?;
+    headers.insert(OPERATOR, id);
+    if user.allowed.iter().any(|rule| rule == "network=host") {
+        headers.insert(HOST_NETWORK, HeaderValue::from_static("1"));
+    }
+    Ok(())
+}
