@@ -3,7 +3,7 @@ name: roadstead
 description: The controllers of a Roadstead cluster and, optionally, an agent on every node
 type: application
 # The chart version; increase it with every change to the chart.
-version: 0.2.0
+version: 0.2.1
 # The Roadstead version, and the default image tag.
 appVersion: "0.2.0"
 kubeVersion: ">=1.27.0-0"

@@ -43,8 +43,9 @@ controllers:
       memory: 128Mi
     limits:
       memory: 1Gi
-  # Pod anti-affinity: `required` never puts two controllers on one node; `preferred` does if there is no other node.
-  spread: required
+  # `even`: controllers share a node only if there are fewer nodes than controllers. `required`: never; without a node of its
+  # own, a pod stays Pending. `preferred`: also if the other nodes have no room.
+  spread: even
   priorityClassName: ""
   nodeSelector: {}
   tolerations: []
@@ -56,6 +57,11 @@ service:
   # How agents and clients outside Kubernetes reach the controllers: ClusterIP, NodePort or LoadBalancer.
   type: ClusterIP
   port: 7443
+  # A fixed port and fixed addresses, so that agents find the controllers after a restore on another Kubernetes cluster.
+  # Default: Kubernetes chooses.
+  nodePort: 0
+  clusterIP: ""
+  loadBalancerIP: ""
   annotations: {}
 
 keys:

@@ -15,7 +15,7 @@ use crate::root;
 const VERSIONS: [&str; 2] = ["1.27", "1.37"];
 const SETS: [&str; 4] = ["one", "three", "all", "patched"];
 
-fn tool(name: &str) -> PathBuf {
+pub(crate) fn tool(name: &str) -> PathBuf {
     let home = std::env::var_os("HOME").unwrap_or_else(|| "/root".into());
     let path = Path::new(&home).join(".cache/roadstead/tools").join(name);
     assert!(path.exists(), "{} is missing: `tests/deploy/install chart` installs it", path.display());
@@ -41,7 +41,7 @@ fn manifests(set: &str) -> String {
 
 /// What the chart makes of these arguments of Helm.
 #[track_caller]
-pub(crate) fn objects(arguments: &[&str]) -> Vec<Value> {
+fn objects(arguments: &[&str]) -> Vec<Value> {
     let text = programs::succeed(&mut template(arguments));
     let documents = serde_norway::Deserializer::from_str(&text);
     documents.map(|document| Value::deserialize(document).expect("Helm prints YAML")).collect()
@@ -115,6 +115,7 @@ fn values_that_cannot_be_meant_are_refused() {
         ("agents.dataDir=data", "dataDir"),
         ("metrics.podMonitor=true", "metrics.enabled"),
         ("service.port=0", "port"),
+        ("service.clusterIP=None", "clusterIP"),
         ("keys.controllersSecret=mine", "name both Secrets"),
         ("patches.Statefulset.spec.replicas=2", "Statefulset"),
         ("backup.enabled=true", "passphraseSecret"),

@@ -7,7 +7,12 @@ use itest::programs;
 use serde_json::Value;
 
 use crate::chart;
-use crate::pods::words;
+
+/// Program and arguments of a container.
+fn words(container: &Value) -> Vec<String> {
+    let lists = ["command", "args"].into_iter().filter_map(|name| container[name].as_array());
+    lists.flatten().map(|word| word.as_str().expect("it is text").to_owned()).collect()
+}
 
 /// The containers of a manifest, however deep its pods are.
 fn containers(manifest: &Value) -> Vec<&Value> {

@@ -85,6 +85,12 @@ spec:
               containerPort: {{ $metricsPort }}
               hostPort: {{ $metricsPort }}
             {{- end }}
+          startupProbe:
+            exec:
+              command: [/usr/bin/ctl, info]
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 300
           # Ready when containers can be started. There is no liveness probe, because a restart would stop them.
           readinessProbe:
             exec:

@@ -86,5 +86,20 @@ spec:
 {{- include "roadstead.patched" (list . "roadstead.backupClaimOfOurs") }}
 {{- end }}
 {{- if .Values.backup.enabled }}
-{{- include "roadstead.patched" (list . "roadstead.backup") }}
+{{- $nightly := include "roadstead.patched" (list . "roadstead.backup") }}
+{{- $nightly }}
+{{- /* Only for a claim that is not bound yet: in one with backups, that of a new, empty cluster must not become the newest. */}}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (include "roadstead.backupClaim" .) }}
+{{- if and (ne (dig "status" "phase" "" $claim) "Bound") (not .Values.backup.restore) }}
+{{- $job := set (trimPrefix "\n---" $nightly | fromYaml).spec.jobTemplate.spec "backoffLimit" 8 }}
+---
+# The first backup, at once. Most storage classes bind a claim only when a pod uses it, and `helm --wait` waits for that. The
+# name changes with the Job, which cannot be updated.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "roadstead.name" . }}-backup-{{ toJson $job | sha256sum | trunc 8 }}
+  labels: {{- include "roadstead.labels" (dict "root" . "part" "backup") | nindent 4 }}
+spec: {{- toYaml $job | nindent 2 }}
+{{- end }}
 {{- end }}

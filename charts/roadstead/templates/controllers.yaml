@@ -63,6 +63,14 @@ spec:
                   matchLabels: {{- include "roadstead.selector" $part | nindent 20 }}
           {{- end }}
       topologySpreadConstraints:
+        {{- if eq .Values.controllers.spread "even" }}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {{- include "roadstead.selector" $part | nindent 14 }}
+        {{- end }}
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway

@@ -66,6 +66,8 @@ metadata:
 spec:
   backoffLimit: 5
   activeDeadlineSeconds: 300
+  # Helm does not remove a hook that has failed. Its logs stay for this long.
+  ttlSecondsAfterFinished: 3600
   template:
     metadata:
       labels: {{- include "roadstead.podLabels" $part | nindent 8 }}

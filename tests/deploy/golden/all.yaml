@@ -13,7 +13,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   podSelector:
     matchLabels:
@@ -52,7 +52,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   maxUnavailable: 1
   selector:
@@ -76,7 +76,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 data:
   config.json: |
     {
@@ -103,7 +103,8 @@ data:
 
 ---
 # Source: roadstead/templates/services.yaml
-# For agents and clients. Any ready controller can serve any request.
+# For agents and clients. Any ready controller can serve any request. It survives `helm uninstall`: a new Service would
+# have another address than the one that agents know.
 apiVersion: v1
 kind: Service
 metadata:
@@ -115,9 +116,10 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     example.com/internal: "true"
+    helm.sh/resource-policy: keep
 spec:
   type: LoadBalancer
   selector:
@@ -145,7 +147,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -172,7 +174,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   # An agent's containers stop with its pod and are rescheduled, so update one node at a time.
   updateStrategy:
@@ -245,6 +247,12 @@ spec:
             - name: metrics
               containerPort: 7556
               hostPort: 7556
+          startupProbe:
+            exec:
+              command: [/usr/bin/ctl, info]
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 300
           # Ready when containers can be started. There is no liveness probe, because a restart would stop them.
           readinessProbe:
             exec:
@@ -305,7 +313,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   replicas: 5
   serviceName: fleet-peers
@@ -476,6 +484,144 @@ spec:
 
 ---
 # Source: roadstead/templates/backup.yaml
+# The first backup, at once. Most storage classes bind a claim only when a pod uses it, and `helm --wait` waits for that. The
+# name changes with the Job, which cannot be updated.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: fleet-backup-772b944e
+  labels:
+    app.kubernetes.io/name: roadstead
+    app.kubernetes.io/instance: fleet
+    app.kubernetes.io/component: backup
+    team: platform
+    app.kubernetes.io/version: "0.2.0"
+    app.kubernetes.io/managed-by: Helm
+    helm.sh/chart: roadstead-0.2.1
+spec:
+  activeDeadlineSeconds: 1800
+  backoffLimit: 8
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/component: backup
+        app.kubernetes.io/instance: fleet
+        app.kubernetes.io/name: roadstead
+        team: platform
+    spec:
+      automountServiceAccountToken: false
+      containers:
+      - command:
+        - /usr/bin/ctl
+        - cluster
+        - backup
+        - --passphrase-file=/etc/roadstead/passphrase/passphrase
+        - --keep=48
+        - /backup
+        env:
+        - name: ROADSTEAD_CONFIG
+          value: /etc/roadstead/ctl/config.json
+        - name: ROADSTEAD_CONTEXT
+          value: release
+        image: registry.example/roadstead@sha256:2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae
+        imagePullPolicy: Always
+        name: backup
+        resources:
+          limits:
+            memory: 256Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /tmp
+          name: tmp
+        - mountPath: /etc/roadstead/keys
+          name: keys
+          readOnly: true
+        - mountPath: /etc/roadstead/ctl
+          name: ctl
+          readOnly: true
+        - mountPath: /backup
+          name: backup
+        - mountPath: /etc/roadstead/passphrase
+          name: passphrase
+          readOnly: true
+      enableServiceLinks: false
+      imagePullSecrets:
+      - name: registry
+      initContainers:
+      - command:
+        - /usr/bin/controller
+        - keys
+        - admin
+        - --keys=/etc/roadstead/keys/keys.json
+        - --out=/tmp/admin
+        env:
+        - name: ROADSTEAD_CONFIG
+          value: /etc/roadstead/ctl/config.json
+        - name: ROADSTEAD_CONTEXT
+          value: release
+        image: registry.example/roadstead@sha256:2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae
+        imagePullPolicy: Always
+        name: identity
+        resources:
+          limits:
+            memory: 256Mi
+          requests:
+            cpu: 10m
+            memory: 32Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        volumeMounts:
+        - mountPath: /tmp
+          name: tmp
+        - mountPath: /etc/roadstead/keys
+          name: keys
+          readOnly: true
+        - mountPath: /etc/roadstead/ctl
+          name: ctl
+          readOnly: true
+      restartPolicy: Never
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      volumes:
+      - emptyDir:
+          medium: Memory
+          sizeLimit: 1Mi
+        name: tmp
+      - name: keys
+        secret:
+          defaultMode: 288
+          secretName: fleet-root
+      - configMap:
+          name: fleet-ctl
+        name: ctl
+      - name: backup
+        persistentVolumeClaim:
+          claimName: backups
+      - name: passphrase
+        secret:
+          defaultMode: 288
+          secretName: fleet-backup
+
+---
+# Source: roadstead/templates/backup.yaml
 # Backs up the cluster's state and keys, encrypted by a controller.
 apiVersion: batch/v1
 kind: CronJob
@@ -488,7 +634,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   schedule: "@hourly"
   concurrencyPolicy: Forbid
@@ -618,7 +764,7 @@ spec:
                 defaultMode: 0440
 ---
 # Source: roadstead/templates/tests/service.yaml
-# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
+# `helm test`: checks that every controller votes and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -630,7 +776,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -658,6 +804,40 @@ spec:
         - admin
         - --keys=/etc/roadstead/keys/keys.json
         - --out=/tmp/admin
+      env:
+        - name: ROADSTEAD_CONFIG
+          value: /etc/roadstead/ctl/config.json
+        - name: ROADSTEAD_CONTEXT
+          value: release
+      resources:
+        requests:
+          cpu: 10m
+          memory: 32Mi
+        limits:
+          memory: 256Mi
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities:
+          drop: [ALL]
+      volumeMounts:
+        - name: tmp
+          mountPath: /tmp
+        - name: keys
+          mountPath: /etc/roadstead/keys
+          readOnly: true
+        - name: ctl
+          mountPath: /etc/roadstead/ctl
+          readOnly: true
+    - name: voters
+      image: registry.example/roadstead@sha256:2c26b46b68ffc68ff99b453c1d30413413422d706483bfa0f98a5e886266e7ae
+      imagePullPolicy: Always
+      command:
+        - /usr/bin/ctl
+        - controller
+        - wait
+        - --voters=5
+        - --timeout=30
       env:
         - name: ROADSTEAD_CONFIG
           value: /etc/roadstead/ctl/config.json

@@ -13,7 +13,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   podSelector:
     matchLabels:
@@ -39,7 +39,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   maxUnavailable: 0
   selector:
@@ -63,7 +63,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 data:
   config.json: |
     {
@@ -111,7 +111,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/resource-policy: keep
 spec:
@@ -125,13 +125,15 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  annotations:
+    helm.sh/resource-policy: keep
   labels:
     app.kubernetes.io/component: controller
     app.kubernetes.io/instance: fleet
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
     team: platform
   name: fleet-roadstead
 spec:
@@ -158,7 +160,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
     team: platform
   name: fleet-roadstead-peers
 spec:
@@ -188,7 +190,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
     team: platform
   name: fleet-roadstead
 spec:
@@ -224,13 +226,15 @@ spec:
                 values:
                 - nvme
         podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-          - labelSelector:
-              matchLabels:
-                app.kubernetes.io/component: controller
-                app.kubernetes.io/instance: fleet
-                app.kubernetes.io/name: roadstead
-            topologyKey: kubernetes.io/hostname
+          preferredDuringSchedulingIgnoredDuringExecution:
+          - podAffinityTerm:
+              labelSelector:
+                matchLabels:
+                  app.kubernetes.io/component: controller
+                  app.kubernetes.io/instance: fleet
+                  app.kubernetes.io/name: roadstead
+              topologyKey: kubernetes.io/hostname
+            weight: 100
       automountServiceAccountToken: false
       containers:
       - args:
@@ -397,7 +401,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
     team: platform
   name: fleet-roadstead-backup
 spec:
@@ -544,7 +548,7 @@ metadata:
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: roadstead
     app.kubernetes.io/version: 0.2.0
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
     team: platform
   name: fleet-roadstead-keys
 
@@ -561,7 +565,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -588,7 +592,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
@@ -604,7 +608,7 @@ subjects:
 
 ---
 # Source: roadstead/templates/tests/service.yaml
-# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
+# `helm test`: checks that every controller votes and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -616,7 +620,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -642,6 +646,40 @@ spec:
         - admin
         - --keys=/etc/roadstead/keys/keys.json
         - --out=/tmp/admin
+      env:
+        - name: ROADSTEAD_CONFIG
+          value: /etc/roadstead/ctl/config.json
+        - name: ROADSTEAD_CONTEXT
+          value: release
+      resources:
+        requests:
+          cpu: 10m
+          memory: 32Mi
+        limits:
+          memory: 256Mi
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities:
+          drop: [ALL]
+      volumeMounts:
+        - name: tmp
+          mountPath: /tmp
+        - name: keys
+          mountPath: /etc/roadstead/keys
+          readOnly: true
+        - name: ctl
+          mountPath: /etc/roadstead/ctl
+          readOnly: true
+    - name: voters
+      image: roadstead:0.2.0
+      imagePullPolicy: IfNotPresent
+      command:
+        - /usr/bin/ctl
+        - controller
+        - wait
+        - --voters=1
+        - --timeout=30
       env:
         - name: ROADSTEAD_CONFIG
           value: /etc/roadstead/ctl/config.json
@@ -726,7 +764,7 @@ metadata:
     team: platform
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "0"
@@ -734,6 +772,8 @@ metadata:
 spec:
   backoffLimit: 5
   activeDeadlineSeconds: 300
+  # Helm does not remove a hook that has failed. Its logs stay for this long.
+  ttlSecondsAfterFinished: 3600
   template:
     metadata:
       labels:

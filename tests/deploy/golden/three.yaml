@@ -12,7 +12,7 @@ metadata:
     app.kubernetes.io/component: controller
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   podSelector:
     matchLabels:
@@ -37,7 +37,7 @@ metadata:
     app.kubernetes.io/component: controller
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   maxUnavailable: 1
   selector:
@@ -60,7 +60,7 @@ metadata:
     app.kubernetes.io/component: controller
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 data:
   config.json: |
     {
@@ -87,7 +87,8 @@ data:
 
 ---
 # Source: roadstead/templates/services.yaml
-# For agents and clients. Any ready controller can serve any request.
+# For agents and clients. Any ready controller can serve any request. It survives `helm uninstall`: a new Service would
+# have another address than the one that agents know.
 apiVersion: v1
 kind: Service
 metadata:
@@ -98,7 +99,9 @@ metadata:
     app.kubernetes.io/component: controller
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
+  annotations:
+    helm.sh/resource-policy: keep
 spec:
   type: ClusterIP
   selector:
@@ -125,7 +128,7 @@ metadata:
     app.kubernetes.io/component: controller
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -151,7 +154,7 @@ metadata:
     app.kubernetes.io/component: controller
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
 spec:
   replicas: 3
   serviceName: fleet-roadstead-peers
@@ -193,14 +196,25 @@ spec:
           type: RuntimeDefault
       affinity:
         podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: roadstead
-                  app.kubernetes.io/instance: fleet
-                  app.kubernetes.io/component: controller
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels:
+                    app.kubernetes.io/name: roadstead
+                    app.kubernetes.io/instance: fleet
+                    app.kubernetes.io/component: controller
       topologySpreadConstraints:
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: DoNotSchedule
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels:
+              app.kubernetes.io/name: roadstead
+              app.kubernetes.io/instance: fleet
+              app.kubernetes.io/component: controller
         - topologyKey: topology.kubernetes.io/zone
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
@@ -314,7 +328,7 @@ metadata:
     app.kubernetes.io/component: keys
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -333,7 +347,7 @@ metadata:
     app.kubernetes.io/component: keys
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-2"
@@ -359,7 +373,7 @@ metadata:
     app.kubernetes.io/component: keys
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "-1"
@@ -375,7 +389,7 @@ subjects:
 
 ---
 # Source: roadstead/templates/tests/service.yaml
-# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
+# `helm test`: checks that every controller votes and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -386,7 +400,7 @@ metadata:
     app.kubernetes.io/component: test
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: test
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
@@ -412,6 +426,40 @@ spec:
         - admin
         - --keys=/etc/roadstead/keys/keys.json
         - --out=/tmp/admin
+      env:
+        - name: ROADSTEAD_CONFIG
+          value: /etc/roadstead/ctl/config.json
+        - name: ROADSTEAD_CONTEXT
+          value: release
+      resources:
+        requests:
+          cpu: 10m
+          memory: 32Mi
+        limits:
+          memory: 256Mi
+      securityContext:
+        allowPrivilegeEscalation: false
+        readOnlyRootFilesystem: true
+        capabilities:
+          drop: [ALL]
+      volumeMounts:
+        - name: tmp
+          mountPath: /tmp
+        - name: keys
+          mountPath: /etc/roadstead/keys
+          readOnly: true
+        - name: ctl
+          mountPath: /etc/roadstead/ctl
+          readOnly: true
+    - name: voters
+      image: roadstead:0.2.0
+      imagePullPolicy: IfNotPresent
+      command:
+        - /usr/bin/ctl
+        - controller
+        - wait
+        - --voters=3
+        - --timeout=30
       env:
         - name: ROADSTEAD_CONFIG
           value: /etc/roadstead/ctl/config.json
@@ -495,7 +543,7 @@ metadata:
     app.kubernetes.io/component: keys
     app.kubernetes.io/version: "0.2.0"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: roadstead-0.2.0
+    helm.sh/chart: roadstead-0.2.1
   annotations:
     helm.sh/hook: pre-install,pre-upgrade
     helm.sh/hook-weight: "0"
@@ -503,6 +551,8 @@ metadata:
 spec:
   backoffLimit: 5
   activeDeadlineSeconds: 300
+  # Helm does not remove a hook that has failed. Its logs stay for this long.
+  ttlSecondsAfterFinished: 3600
   template:
     metadata:
       labels:

@@ -1,7 +1,7 @@
 {{- define "roadstead.test" }}
 {{- $name := include "roadstead.name" . }}
 {{- $part := dict "root" . "part" "test" }}
-# `helm test`: queries the cluster as administrator and, if agents are enabled, creates and removes a service.
+# `helm test`: checks that every controller votes and, if agents are enabled, creates and removes a service.
 apiVersion: v1
 kind: Pod
 metadata:
@@ -21,6 +21,8 @@ spec:
   initContainers:
     - name: identity
       {{- include "roadstead.adminIdentity" . | nindent 6 }}
+    - name: voters
+      {{- include "roadstead.adminStep" (dict "root" . "command" (list "/usr/bin/ctl" "controller" "wait" (printf "--voters=%v" .Values.controllers.replicas) "--timeout=30")) | nindent 6 }}
     {{- if .Values.agents.enabled }}
     {{- $service := printf "helm-test-%d" .Release.Revision }}
     {{- range list (list "create" "--name" $service "--replicas" "1" "roadstead/hello") (list "ps" $service) (list "rm" $service) }}
