@@ -3,6 +3,13 @@
 
 CARGO ?= cargo
 RELEASE := target/release
+BUILD := $(CARGO) build --locked
+# ARCH=arm64 builds programs, packages and image for arm64 on an x86-64 machine.
+ifeq ($(ARCH)-$(shell uname -m),arm64-x86_64)
+TARGET := aarch64-unknown-linux-gnu
+RELEASE := target/$(TARGET)/release
+BUILD := tests/platforms/cargo $(TARGET) build
+endif
 LINTERS := $(or $(HOME),/root)/.cache/roadstead/lint/bin
 
 .PHONY: help
@@ -17,7 +24,7 @@ dev: ## Start a one-node cluster with a demo service, until Ctrl-C
 build: ## Build the three programs as they are released, which takes about 25 minutes on two cores
 	@tests/install release
 	@lib/dashboard/fetch
-	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin controller --bin agent --bin ctl
+	@$(BUILD) --release --workspace --features controller/jemalloc --bin controller --bin agent --bin ctl
 
 .PHONY: check
 check: ## Run lints and the quick tests, before each commit; needs no root
@@ -115,6 +122,10 @@ guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12
 		ROADSTEAD_ZOO=$(or $(ZOO),all) ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture'
 	@GUEST_KERNEL=5.10 GUEST_CPUS=1 ROADSTEAD_ZOO=scratch,redis,nginx,postgres ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture
 
+.PHONY: platforms
+platforms: ## Test arm64 in QEMU and ctl.exe under Wine, and link ctl for macOS (PLATFORMS selects); needs root
+	@tests/platforms/run $(PLATFORMS)
+
 .PHONY: upgrade
 upgrade: ## Upgrade a working cluster from the programs of an earlier commit (FROM); needs root
 	@tests/install test
@@ -143,12 +154,12 @@ pictures: ## Make the pictures of the dashboard and of `ctl top` in docs/images;
 deb: build ## Build Debian packages, in target/debian
 	@tests/deploy/install deb
 	@debian/man $(RELEASE)/man
-	@for crate in controller agent ctl; do $(CARGO) deb --no-build --compress-system --locked --package $$crate || exit 1; done
+	@for crate in controller agent ctl; do $(CARGO) deb --no-build --compress-system --locked $(TARGET:%=--target %) --package $$crate || exit 1; done
 
 .PHONY: image
 image: build ## Pack the programs for `ctl image import`, into target/roadstead-image.tar
 	@tests/install image
-	@charts/image/pack $(RELEASE) target/roadstead-image.tar
+	@charts/image/pack $(RELEASE) target/roadstead-image$(TARGET:%=-arm64).tar $(if $(TARGET),"$$(tests/platforms/debian)")
 
 .PHONY: install
 install: build ## Install the programs to /usr/local/bin
