@@ -3,7 +3,7 @@
 //! While one batch is on its way to the log, everything that arrives waits and becomes the next: the busier
 //! the cluster, the larger the batches.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::{
     command::{Command, NodeReport, TaskStatus},
@@ -32,7 +32,10 @@ impl Reports {
             if !state.records_route_ports() {
                 status.route_ports = crate::RoutePorts::default();
             }
-            if !is_news(state, node, &status) {
+            // A port that closes and opens again is as in the State, but the status that says "closed" is under way.
+            let pending = self.waiting.get(&status.task).or_else(|| self.proposed.get(&status.task));
+            let corrects = pending.is_some_and(|(from, known)| *from == node && known.state == status.state);
+            if !corrects && !is_news(state, node, &status) {
                 continue;
             }
             let newer = |known: &(NodeId, TaskStatus)| known.1.state > status.state;
@@ -51,18 +54,22 @@ impl Reports {
         {
             self.proposed.pop_first();
         }
-        if !self.proposed.is_empty() {
-            if now < self.again_at {
-                return None;
-            }
-            for (task, status) in std::mem::take(&mut self.proposed) {
-                self.waiting.entry(task).or_insert(status);
+        if !self.proposed.is_empty() && now < self.again_at {
+            return None;
+        }
+        // A batch that timed out may still be committed, so what replaces one of its statuses has to follow it.
+        let mut replaced = BTreeSet::new();
+        for (task, status) in std::mem::take(&mut self.proposed) {
+            if *self.waiting.entry(task).or_insert_with(|| status.clone()) != status {
+                replaced.insert(task);
             }
         }
         // A larger entry would hold up the log, and with it the leader's heartbeats to the other controllers.
         let waiting = std::iter::from_fn(|| self.waiting.pop_first());
-        self.proposed =
-            waiting.filter(|(_, (node, status))| is_news(state, *node, status)).take(BUDGET).collect();
+        self.proposed = waiting
+            .filter(|(task, (node, status))| replaced.contains(task) || is_news(state, *node, status))
+            .take(BUDGET)
+            .collect();
         if self.proposed.is_empty() {
             return None;
         }
