@@ -1,6 +1,6 @@
 //! Rules against spreading an overload: no node gets too many tasks, and the tasks of many silent nodes are not replaced at once.
 
-use controller_core::{Availability, Change, Command, Desired, NodeId, NodeStatus, State};
+use controller_core::{Availability, Change, Command, Desired, GENERATION, NodeId, NodeStatus, State};
 
 use super::Judge;
 use crate::member::Process;
@@ -57,7 +57,9 @@ impl Judge {
                 let heard = active.filter(|other| leader.heard.get(&other.id) > Some(&leader.leads_since));
                 let together =
                     heard.filter(|other| silence(&other.id).abs_diff(silence(node)) <= SECOND).count();
-                if together >= 2 && 2 * together >= state.nodes().count() {
+                // Outages are recorded only once every controller, a new one too, has said that it can read them.
+                let is_recorded = state.behind(GENERATION).is_none();
+                if is_recorded && together >= 2 && 2 * together >= state.nodes().count() {
                     let what = format!("{node} is one of {together}");
                     return Err(Broken::new("nodes that fall silent together keep their tasks", what));
                 }
