@@ -18,7 +18,11 @@ fn packages_install_run_and_leave_nothing() {
     let beside = programs_are.parent().expect("a program is in a folder");
     let scratch = tempfile::tempdir_in(beside).expect("the folder of programs is writable");
     let packages = packages::build(scratch.path());
-    programs::succeed(Command::new("lintian").args(["--allow-root", "--fail-on", "error"]).args(&packages));
+    for package in &packages {
+        // Spelling in programs is never an error, and checking it takes half of the time.
+        let options = ["--allow-root", "--fail-on", "error", "--dont-check-part", "binaries/spelling"];
+        programs::succeed(Command::new("lintian").args(options).arg(package));
+    }
     let host = Host::new("deb");
     let mut command = host.command("unshare");
     command

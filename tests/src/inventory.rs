@@ -90,6 +90,14 @@ pub fn hurry(root: &Path) {
     }
 }
 
+/// Resumes the paused containers of the agent below `root`: with cgroup version 1, SIGKILL waits for that.
+pub fn thaw(root: &Path) {
+    for line in cgroups(root).iter().filter(|line| line.contains("/freezer/")) {
+        // It may have been removed meanwhile.
+        let _ = std::fs::write(Path::new(line.trim_start_matches("cgroup ")).join("freezer.state"), "THAWED");
+    }
+}
+
 /// Removes the cgroups of the agent below `root`, which are empty, as a reboot does.
 ///
 /// # Panics

@@ -137,6 +137,8 @@ impl<'h> Node<'h> {
         wait::until("nothing runs", TIMEOUT, || {
             let left = [dev::processes_of(&self.root), inventory::processes_in_cgroups(&self.root)].concat();
             left.iter().for_each(|(pid, _)| dev::kill(*pid, "KILL"));
+            // A snapshot may have paused a container.
+            inventory::thaw(&self.root);
             if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
         });
         inventory::remove_cgroups(&self.root);
