@@ -109,6 +109,6 @@ fn a_stack_gives_a_user_no_more_than_services_do() {
     assert!(viewer.ctl("stack revisions app").contains("operator"));
     assert!(app.ctl("audit ls").contains("stack app"));
     app.write("compose.yaml", "services: {web: {build: {dockerfile_inline: FROM scratch}}}");
-    operator.refused("deploy -y", 8, "services.web.build: building on node");
+    narrow.refused("deploy -y", 8, "services.web.build: user narrow may only change services app_*");
     operator.ctl("stack rm app");
 }
