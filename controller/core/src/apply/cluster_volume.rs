@@ -296,8 +296,12 @@ fn fail_over(state: &mut State, name: &str, fence: u64, to: NodeId) -> Result<()
     }
     let copy = volume.copies.get(&to).filter(|copy| is_fenced && !copy.snapshot.is_empty()).cloned();
     let Some(copy) = copy else { return refuse(format!("the failover of volume {name} was called off")) };
-    // What a newer copy has beyond this one is no part of the volume's history any more.
-    for newer in volume.copies.values_mut().filter(|other| other.snapshot > copy.snapshot) {
+    // What a newer copy has beyond this one is no part of the volume's history any more. A newer snapshot can have a
+    // lower name, if the volume has left a group with a higher epoch.
+    let is_newer = |other: &VolumeCopy| {
+        other.snapshot > copy.snapshot || other.snapshot != copy.snapshot && other.as_of > copy.as_of
+    };
+    for newer in volume.copies.values_mut().filter(|other| is_newer(other)) {
         newer.snapshot.clear();
     }
     volume.pending = Some(Pending::Promote { snapshot: copy.snapshot, handed_over: copy.handed_over });
