@@ -1,10 +1,11 @@
 //! Routes lead to tasks whose ports accept connections, and updates, moves and deploys wait for that.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use controller_core::{
-    Command, Convergence, FailureAction, NodeDescription, Order, STACK_LABEL, ServiceSpec, StackContent,
-    StackRevision, StackService, StackStep, Timestamp, UpdateState, convergence,
+    Command, Convergence, FailureAction, Input, NodeDescription, Order, RoutePorts, STACK_LABEL, ServiceSpec,
+    StackContent, StackRevision, StackService, StackStep, TaskState, TaskStatus, Timestamp, UpdateState,
+    convergence,
     fabric::fabric,
     rollout::{self, Next},
     routes,
@@ -65,6 +66,30 @@ fn an_update_goes_on_only_when_the_new_task_accepts_connections() {
         let outcome = change(&mut cluster, |spec| spec.container.image = "better".into());
         assert_eq!(outcome, (Convergence::Converged, fewest));
     }
+}
+
+#[test]
+fn a_port_that_reopens_before_its_closing_is_committed_gets_requests() {
+    let mut cluster = running(1, Order::StopFirst);
+    cluster.run(Duration::from_secs(10));
+    let node = cluster.node("n1").id;
+    let task = cluster.state.tasks().next().unwrap().clone();
+    let report = |route_ports| {
+        let running = TaskStatus::plain(task.id, TaskState::Running);
+        Input::Report {
+            node,
+            statuses: vec![TaskStatus { route_ports, message: task.message.clone(), ..running }],
+        }
+    };
+    cluster.deaf = true;
+    cluster.input(report(RoutePorts { closed: vec![80], ..RoutePorts::default() }));
+    let closing = cluster.log.pop().unwrap();
+    cluster.input(report(task.route_ports.clone()));
+    cluster.deaf = false;
+    cluster.must(&closing);
+    assert_eq!(targets(&cluster), 0);
+    cluster.input(Input::Changed);
+    assert_eq!(targets(&cluster), 1);
 }
 
 #[test]
