@@ -22,6 +22,7 @@ mod networks;
 mod oci;
 mod raw;
 mod read_only;
+mod rebuild;
 mod references;
 mod registry;
 mod remote;

@@ -18,6 +18,7 @@ mod cache;
 mod classic;
 mod client;
 mod contexts;
+mod digests;
 mod error;
 mod export;
 mod frontend;

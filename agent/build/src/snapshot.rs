@@ -1,17 +1,15 @@
 //! Solved file systems: a stack of layers, or a plain directory.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use agent_engine::content::Digest;
 use agent_engine::image::DraftLayer;
 use agent_engine::{Building, Engine};
 use bytes::Bytes;
-use parking_lot::Mutex;
 use tokio::sync::mpsc;
 
+use crate::digests::Digests;
 use crate::error::Result;
-use crate::graph::Selection;
 
 /// The result of solving one output of a graph.
 #[derive(Debug, Clone)]
@@ -37,8 +35,7 @@ pub(crate) struct Files {
     pub(crate) id: Digest,
     /// Removes the directory when it is dropped.
     pub(crate) owner: Building,
-    /// Content digests computed so far, so that the next build does not read an unchanged context again.
-    pub(crate) digests: Mutex<HashMap<Selection, String>>,
+    pub(crate) digests: Digests,
     /// The time of a commit, or a download's `Last-Modified`, in seconds since 1970.
     pub(crate) modified: Option<i64>,
 }
@@ -51,7 +48,7 @@ impl Layer {
 
 impl Files {
     pub(crate) fn new(id: Digest, owner: Building) -> Self {
-        Self { id, owner, digests: Mutex::default(), modified: None }
+        Self { id, owner, digests: Digests::default(), modified: None }
     }
 
     /// Unpacks a tar archive, compressed or not.

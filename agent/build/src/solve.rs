@@ -193,22 +193,20 @@ impl Build {
     /// The content digest of the selected files, for a cache key.
     async fn digest(&self, snapshot: &Snapshot, selection: &Selection) -> Result<String> {
         let known = match snapshot {
-            Snapshot::Layers(none) if none.is_empty() => return Ok(String::new()),
-            Snapshot::Layers(_) => None,
-            Snapshot::Files(files) => Some(&files.digests),
+            Snapshot::Layers(layers) => layers.is_empty().then(String::new),
+            Snapshot::Files(files) => files.digests.get(selection),
         };
-        if let Some(digest) = known.and_then(|known| known.lock().get(selection).cloned()) {
+        if let Some(digest) = known {
             return Ok(digest);
         }
         let tree = self.tree(snapshot).await?;
-        let wanted = selection.clone();
-        // Files of a context are copied as root's, so their owner on the client's machine does not count.
-        let owner = known.map(|_| (0, 0));
-        let digest = tokio::task::spawn_blocking(move || select::digest(&tree, &wanted, owner)).await??;
-        if let Some(known) = known {
-            known.lock().insert(selection.clone(), digest.clone());
-        }
-        Ok(digest)
+        let snapshot = snapshot.clone();
+        let selection = selection.clone();
+        let reading = tokio::task::spawn_blocking(move || match snapshot {
+            Snapshot::Layers(_) => select::digest(&tree, &selection, None),
+            Snapshot::Files(files) => files.digests.compute(&tree, selection),
+        });
+        reading.await?
     }
 
     /// Packs whole trees into one layer, each at its path.

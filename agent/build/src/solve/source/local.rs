@@ -53,9 +53,15 @@ pub(super) async fn sync(
         match copy {
             None => Files::unpack(build.engine(), archive).await,
             Some(same) if changed.is_empty() && gone.is_empty() => Ok(same),
-            Some(Files { id, owner, .. }) => {
-                owner.amend(&id, gone, Some(archive)).await?;
-                Ok::<_, Error>(Files::new(id, owner))
+            Some(Files { id, owner, digests, .. }) => {
+                owner
+                    .amend(&id, gone.iter().cloned().map(String::into_bytes).collect(), Some(archive))
+                    .await?;
+                let modified: Vec<String> =
+                    changed.iter().map(|(_, stat)| stat.path.clone()).chain(gone).collect();
+                let tree = build.mount(std::slice::from_ref(&id)).await?;
+                let digests = tokio::task::spawn_blocking(move || digests.update(&tree, &modified)).await?;
+                Ok::<_, Error>(Files { digests, ..Files::new(id, owner) })
             }
         }
     };
@@ -73,7 +79,7 @@ pub(super) async fn sync(
 }
 
 /// The entries to transfer, with their positions, and the paths to remove. A hard link changes with its target.
-fn compare<'a>(before: &[Stat], now: &'a [Stat]) -> (Vec<(u32, &'a Stat)>, Vec<Vec<u8>>) {
+fn compare<'a>(before: &[Stat], now: &'a [Stat]) -> (Vec<(u32, &'a Stat)>, Vec<String>) {
     let mut known: HashMap<&str, &Stat> = before.iter().map(|stat| (stat.path.as_str(), stat)).collect();
     let mut paths = HashSet::new();
     for stat in now.iter().filter(|stat| known.remove(stat.path.as_str()) != Some(stat) || is_doubted(stat)) {
@@ -109,7 +115,10 @@ mod tests {
         let now =
             [stat("a", 1, ""), stat("b", 2, ""), stat("c", 1, "a"), stat("d", 1, "b"), stat("f", 1, "")];
         let (changed, gone) = compare(&before, &now);
-        assert_eq!((changed.iter().map(|(id, _)| *id).collect(), gone), (vec![1, 3, 4], vec![b"e".to_vec()]));
+        assert_eq!(
+            (changed.iter().map(|(id, _)| *id).collect(), gone),
+            (vec![1, 3, 4], vec!["e".to_owned()])
+        );
     }
 
     #[test]
