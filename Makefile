@@ -123,7 +123,7 @@ guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12
 	@GUEST_KERNEL=5.10 GUEST_CPUS=1 ROADSTEAD_ZOO=scratch,redis,nginx,postgres ROADSTEAD_ZOO_CLIENT=ctl tests/guest/run itest:zoo --nocapture
 
 .PHONY: platforms
-platforms: ## Test arm64 in QEMU and ctl.exe under Wine, and link ctl for macOS (PLATFORMS selects); needs root
+platforms: ## Test arm64 and rootless limits in QEMU, the static agent, ctl.exe under Wine, and link ctl for macOS (PLATFORMS selects); needs root
 	@tests/platforms/run $(PLATFORMS)
 
 .PHONY: upgrade
@@ -155,6 +155,10 @@ deb: build ## Build Debian packages, in target/debian
 	@tests/deploy/install deb
 	@debian/man $(RELEASE)/man
 	@for crate in controller agent ctl; do $(CARGO) deb --no-build --compress-system --locked $(TARGET:%=--target %) --package $$crate || exit 1; done
+
+.PHONY: dist
+dist: ## Build a release in target/dist: archives, Debian and RPM packages, checksums (TARGETS selects); takes two hours on two cores
+	@packaging/dist $(TARGETS)
 
 .PHONY: image
 image: build ## Pack the programs for `ctl image import`, into target/roadstead-image.tar

@@ -107,10 +107,38 @@ impl Machine {
 
     /// Installs OpenSSH's client and server, and sudo.
     pub(crate) fn install_ssh(&self) {
-        let packages = programs::succeed(&mut Command::new(root().join("tests/host/ssh")));
-        let inside = format!("/proc/{}/root/srv", self.first_process().expect("it runs"));
-        programs::succeed(Command::new("cp").args(["-r", packages.trim(), &inside]));
-        self.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i /srv/ssh/*.deb");
+        self.install(&["openssh-server", "sudo"]);
+    }
+
+    /// Installs packages of Debian.
+    pub(crate) fn install(&self, names: &[&str]) {
+        let packages = programs::succeed(Command::new(root().join("tests/host/packages")).args(names));
+        self.copy(Path::new(packages.trim()), "/srv/packages");
+        self.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i /srv/packages/*.deb && rm -r /srv/packages");
+    }
+
+    /// Copies a folder to a new one in the machine.
+    pub(crate) fn copy(&self, folder: &Path, to: &str) {
+        let inside = format!("/proc/{}/root{to}", self.first_process().expect("it runs"));
+        programs::succeed(Command::new("cp").arg("-r").arg(folder).arg(inside));
+    }
+
+    /// Puts these formats of a release into /srv/dist. `ROADSTEAD_DIST` names one that is built already.
+    pub(crate) fn bring_release(&self, formats: &str) {
+        if let Some(built) = std::env::var_os("ROADSTEAD_DIST") {
+            return self.copy(Path::new(&built), "/srv/dist");
+        }
+        let stripped = tempfile::tempdir().expect("a directory");
+        for name in itest::packages::CRATES {
+            programs::succeed(
+                Command::new("strip").arg(programs::ours(name)).arg("-o").arg(stripped.path().join(name)),
+            );
+        }
+        let dist = stripped.path().join("dist");
+        let mut pack = Command::new(root().join("packaging/pack"));
+        pack.arg(format!("{}-unknown-linux-gnu", std::env::consts::ARCH)).arg(stripped.path()).arg(&dist);
+        programs::succeed(pack.env("FORMATS", formats).env("PROFILE", "dev"));
+        self.copy(&dist, "/srv/dist");
     }
 
     /// Installs this machine's `docker`, without an engine.

@@ -20,7 +20,7 @@ done > Packages && echo 'deb [trusted=yes] file:/srv/mirror ./' > /etc/apt/sourc
 
 /// What is on a host of ours.
 const TRACES: &str = "dpkg-query -W | grep roadstead; ip -o link | cut -d : -f 2; nft list tables; pgrep -x agent; \
-                      find /etc /run /var/tmp /var/lib/roadstead/ /usr/bin -maxdepth 4 -path '*roadstead?*' | sort";
+                      find /etc /run /var/tmp /var/lib/roadstead/ /usr/bin /usr/local -maxdepth 4 -path '*roadstead?*' | sort";
 
 struct Pair {
     /// Has the controller, and is where `ctl` runs.
@@ -159,6 +159,24 @@ impl Pair {
         assert_eq!(self.first.run("ctl node rm --uninstall --yes n3"), "n3");
         self.assert_unchanged(traces);
     }
+
+    fn a_host_without_dpkg_gets_the_archive(&self, traces: &str) {
+        self.first.bring_release("archive");
+        self.second.run("rm /usr/bin/dpkg /usr/bin/apt* && echo 'Defaults secure_path=/usr/sbin:/usr/bin' > /etc/sudoers.d/path");
+        self.refused("ctl node add second", 9, &["it has no apt", "make dist"]);
+        self.refused("ctl node add second --packages .", 9, &["cannot install Debian packages"]);
+        let add = "ctl node add deploy@second --packages /srv/dist --name n4";
+        self.refused(&format!("{add} --controller 192.0.2.1:22 --timeout 5"), 9, &["the agent did not"]);
+        self.assert_unchanged(traces);
+
+        assert_eq!(self.first.run(add), "n4");
+        self.first.run("ctl --context n2 run -d -v orders:/data roadstead/hello && ctl node rm --uninstall --keep-data n4");
+        self.second.run("test ! -e /usr/local/bin/agent && ! pgrep -x hello");
+        assert_eq!(self.first.run(add), "n4");
+        assert_eq!(self.second.run("ctl volume ls --quiet"), "orders");
+        self.first.run("ctl node rm --uninstall --yes n4");
+        self.assert_unchanged(traces);
+    }
 }
 
 /// One story, because booting the machines takes longer than any of its parts.
@@ -170,4 +188,5 @@ fn a_host_is_added_used_and_uninstalled_over_ssh() {
     pair.a_host_is_added_through_sudo();
     pair.contexts_go_through_ssh();
     pair.a_node_is_uninstalled(&traces);
+    pair.a_host_without_dpkg_gets_the_archive(&traces);
 }

@@ -73,7 +73,10 @@ impl fmt::Display for Destination {
 
 /// The command line that runs `words`, which must need no quoting, as root: directly, or through `sudo`.
 pub fn as_root(words: &str) -> String {
-    format!(r#"sh -c '[ "$(id -u)" = 0 ] && exec {words}; exec sudo -n {words}'"#)
+    let (program, arguments) = words.split_once(' ').unwrap_or((words, ""));
+    // On RHEL, sudo does not look in /usr/local/bin.
+    let found = format!(r#""$(command -v {program} || echo {program})""#);
+    format!(r#"sh -c '[ "$(id -u)" = 0 ] && exec {words}; exec sudo -n {found} {arguments}'"#)
 }
 
 impl Destination {

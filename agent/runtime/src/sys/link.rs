@@ -17,9 +17,11 @@ pub(crate) fn up(name: &str) -> io::Result<()> {
     let socket = socket_with(AddressFamily::INET, SocketType::DGRAM, SocketFlags::CLOEXEC, None)?;
     let mut request = request(name)?;
     request.ifr_ifru.ifru_flags = i16::try_from(libc::IFF_UP | libc::IFF_RUNNING).unwrap_or(0);
+    // glibc and musl take it as different types.
+    let set_flags = libc::Ioctl::from(u16::try_from(libc::SIOCSIFFLAGS).unwrap_or(0));
     // SAFETY: `request` is a whole `struct ifreq` with a NUL-terminated name and its flags set, which lives
     // through the call; SIOCSIFFLAGS only reads it. The descriptor is open for as long as `socket` lives.
-    let result = unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS, std::ptr::from_ref(&request)) };
+    let result = unsafe { libc::ioctl(socket.as_raw_fd(), set_flags, std::ptr::from_ref(&request)) };
     checked(result.into()).map(drop)
 }
 

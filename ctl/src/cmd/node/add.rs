@@ -41,7 +41,7 @@ pub struct Args {
     /// Set a node label: KEY=VALUE
     #[arg(long, value_name = "LABEL", value_parser = spec::label)]
     label: Vec<(String, String)>,
-    /// Install the packages in this directory, as built by `make deb` (default: from the host's apt sources)
+    /// Install from this directory, as built by `make dist` or `make deb` (default: from the host's apt sources)
     #[arg(long, value_name = "DIRECTORY")]
     packages: Option<PathBuf>,
     /// Address at which the host reaches a controller (default: the addresses that the controllers advertise)
@@ -187,7 +187,9 @@ impl Attempt<'_> {
         let mut interrupt = Signal::Interrupt.listen()?;
         let mut terminate = Signal::Terminate.listen()?;
         let sizes: Vec<String> = self.plan.packages.iter().map(|package| package.size.to_string()).collect();
+        let is_archive = self.plan.packages.iter().any(packages::Package::is_archive);
         let variables = [
+            ("format", if is_archive { "archive" } else { "deb" }),
             ("sizes", &*sizes.join(" ")),
             ("controller", &self.plan.controller),
             ("name", &self.plan.name),
@@ -237,9 +239,8 @@ impl Attempt<'_> {
                 return Ok(None);
             }
         }
-        if Facts::until(session, "installed").await.is_none() {
-            return Ok(None);
-        }
+        let Some(installed) = Facts::until(session, "installed").await else { return Ok(None) };
+        output::warnings(installed.all("warning"));
         let mut line = String::new();
         if self.plan.node.is_none() {
             line = token(&mut self.control, self.args.timeout).await?;

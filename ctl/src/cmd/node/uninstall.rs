@@ -100,9 +100,12 @@ pub(super) async fn run(
     let left = host::run(&host, Script::Uninstall, &[("removal", removal)], "uninstall the agent")
         .await
         .map_err(|error| {
-            error.hint(format!(
-                "the node has left the cluster; finish on its host with:  apt {removal} roadstead-agent"
-            ))
+            let command = match facts.text("installed") {
+                "archive" => format!("/usr/local/share/roadstead/setup {removal}"),
+                "rpm" => "rpm --erase roadstead-agent".to_owned(),
+                _ => format!("apt {removal} roadstead-agent"),
+            };
+            error.hint(format!("the node has left the cluster; finish on its host with:  {command}"))
         })?;
     if left.has("kept") {
         output::note(&format!("images and volumes remain in {} on {}", left.text("kept"), host.host()));

@@ -79,7 +79,7 @@ fn system(facts: &Facts) -> Vec<String> {
     let checks = [
         (facts.has("root"), format!("user {user} cannot use sudo without a password; allow that, or log in as root")),
         (facts.has("systemd"), "systemd is not running; the agent is installed as a systemd service".to_owned()),
-        (missing.is_empty(), format!("it has no {missing}; the packages are for Debian, Ubuntu and their derivatives")),
+        (missing.is_empty(), format!("it has no {missing}; install that first")),
         (release >= OLDEST_KERNEL, format!("its kernel is {kernel}; the agent needs Linux 5.10 or later")),
         (
             facts.has("cgroups"),
@@ -120,7 +120,7 @@ impl Plan {
         if facts.has("installed") || facts.text("architecture").is_empty() {
             return;
         }
-        match known.packages.map(|all| packages::choose(all, facts.text("architecture"))) {
+        match known.packages.map(|all| packages::choose(all, facts.text("architecture"), facts.text("dpkg"))) {
             Some(Ok(chosen)) => {
                 let files = chosen.iter().filter_map(|package| package.path.file_name()?.to_str());
                 self.steps.push(format!("install {}", files.collect::<Vec<_>>().join(" and ")));
@@ -130,8 +130,11 @@ impl Plan {
             None if facts.has("candidate") => {
                 self.steps.push(format!("install roadstead-agent {} with apt", facts.text("candidate")));
             }
+            None if facts.text("dpkg").is_empty() => {
+                self.problems.push("it has no apt; use --packages with the output of `make dist`".to_owned());
+            }
             None => self.problems.push(format!(
-                "its apt sources have no roadstead-agent for {}; use --packages with the output of `make deb`",
+                "its apt sources have no roadstead-agent for {}; use --packages with the output of `make dist`",
                 facts.text("architecture")
             )),
         }
@@ -207,7 +210,7 @@ mod tests {
             ("@systemd", "", "systemd"),
             ("@cgroups", "", "cgroup"),
             ("@overlayfs", "", "overlayfs"),
-            ("@root", "@root|@missing apt-get", "no apt-get"),
+            ("@root", "@root|@missing tar", "no tar"),
             ("@root", "@root|@port", "7444"),
             ("@root", r#"@root|@identity {"node_id":"n","cluster_id":"c2"}"#, "another cluster (c2)"),
             ("6.1.0", "5.4.0", "5.10 or later"),

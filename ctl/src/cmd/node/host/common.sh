@@ -1,6 +1,8 @@
 # What the scripts beside this one share. POSIX shell.
 export LC_ALL=C DEBIAN_FRONTEND=noninteractive PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin
 unit=roadstead-agent.service
+# What an archive installs itself with, and leaves on the host.
+setup=share/roadstead/setup
 sudo=
 # A login shell may have left an unfinished line.
 echo
@@ -8,6 +10,14 @@ echo
 say() { printf '@%s\n' "$*"; }
 is_installed() { [ "$(dpkg-query -W -f '${db:Status-Status}' "$1" 2>/dev/null)" = installed ]; }
 apt_get() { apt-get -qq -y -o DPkg::Lock::Timeout=120 -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confold "$@" </dev/null; }
+
+# How the agent was installed; fails if it was not.
+installed_as() {
+    if is_installed roadstead-agent; then echo deb
+    elif [ -e /usr/local/$setup ]; then echo archive
+    else [ -e /usr/lib/systemd/system/$unit ] && rpm --quiet --query roadstead-agent 2>/dev/null && echo rpm
+    fi
+}
 
 # Sets $options to the agent's configured options, and $data to its data directory.
 read_options() {

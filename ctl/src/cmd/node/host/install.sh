@@ -1,12 +1,13 @@
 # Installs, starts and joins the agent. Bash, as root. Unless the last line of its input is "commit", it puts the host
 # back as it was: a failure, an interrupted ctl and a lost connection all end the input.
 # $sizes: of the packages that follow on standard input; without any they come from apt's sources.
+# $format: "archive" if what follows is one archive instead.
 # $controller, $name: where to join and as what; empty for a host that is a node already. $timeout: in seconds.
 # After the packages comes a line with the token, once "installed" has been reported.
 
 work=/run/roadstead-node-add
 dropin=/run/systemd/system/$unit.d/node-add.conf
-added=() packages='' touched='' committed=''
+added=() packages='' unpacked='' touched='' committed=''
 
 fail() { echo "$*" >&2; exit 1; }
 # Shows the output of a command only if it fails.
@@ -21,17 +22,28 @@ remember() {
     [ ! -d "$data/identity" ] || cp -a "$data/identity" "$work/identity" || exit
 }
 
+# receive SIZE FILE
+receive() { head -c "$1" >"$2" && [ "$(stat -c %s "$2")" = "$1" ] || fail "a package did not arrive completely"; }
+
+install_archive() {
+    receive "$sizes" "$packages/archive"
+    ! installed_as >/dev/null || return 0
+    quietly tar -xzf "$packages/archive" -C "$packages" || fail "the archive cannot be unpacked"
+    unpacked=yes
+    quietly sh "$packages/roadstead/$setup" install </dev/null || fail "the archive could not be installed"
+    sed -n 's/^warning: /@warning /p' "$work/log"
+}
+
 install_packages() {
     local wanted=() count=0 size
-    packages=$(mktemp -d /var/tmp/roadstead-packages.XXXXXX) && chmod 755 "$packages" || exit
     for size in $sizes; do
         local file=$packages/$((++count)).deb
-        head -c "$size" >"$file" && [ "$(stat -c %s "$file")" = "$size" ] || fail "a package did not arrive completely"
+        receive "$size" "$file"
         local package
         package=$(dpkg-deb --field "$file" Package) || exit
         is_installed "$package" || wanted+=("$file")
     done
-    ! is_installed roadstead-agent || return 0
+    ! installed_as >/dev/null || return 0
     added=(roadstead-agent)
     is_installed roadstead-ctl || added+=(roadstead-ctl)
     # One unreachable source need not matter; the installation says if it does.
@@ -85,6 +97,7 @@ undo() {
         systemctl reset-failed $unit
         [ "$was_active" != active ] || systemctl start $unit || return
     fi
+    if [ -n "$unpacked" ] && [ -e /usr/local/$setup ]; then sh /usr/local/$setup $removal || return; fi
     # apt refuses names that it does not know; dpkg ignores them.
     [ ${#added[@]} = 0 ] || dpkg "--$removal" "${added[@]}"
 }
@@ -111,7 +124,8 @@ main() {
     rm -rf "$work" && mkdir -m 700 "$work" || exit
     trap finish EXIT
     remember
-    install_packages
+    packages=$(mktemp -d /var/tmp/roadstead-packages.XXXXXX) && chmod 755 "$packages" || exit
+    if [ "$format" = archive ]; then install_archive; else install_packages; fi
     say installed
     start_agent
     say identity "$(identity)"

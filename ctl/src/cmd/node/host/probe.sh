@@ -30,9 +30,10 @@ main() {
     say hostname "$(uname -n)"
     say kernel "$(uname -r)"
     say system "$(sed -n 's/^PRETTY_NAME=//p' /etc/os-release 2>/dev/null | tr -d '"')"
-    say architecture "$(dpkg --print-architecture 2>/dev/null)"
+    say architecture "$(uname -m | sed 's/^x86_64$/amd64/; s/^aarch64$/arm64/')"
+    if command -v apt-get >/dev/null; then say dpkg "$(dpkg --print-architecture 2>/dev/null)"; fi
     [ ! -d /run/systemd/system ] || say systemd
-    for program in dpkg apt-get bash; do command -v $program >/dev/null || say missing $program; done
+    for program in bash flock gzip tar; do command -v $program >/dev/null || say missing $program; done
     ! has_cgroups || say cgroups
     if grep -qw overlay /proc/filesystems || grep -qs /overlay.ko "/lib/modules/$(uname -r)/modules.dep"; then say overlayfs; fi
 
@@ -45,7 +46,7 @@ main() {
     if joined=$(identity); then say identity "$joined"; fi
     $sudo ls "$data/volumes/all" 2>/dev/null | head -n 1000 | while read -r volume; do say volume "$volume"; done
 
-    if is_installed roadstead-agent; then say installed; elif [ -n "$from_apt" ]; then offer; fi
+    if format=$(installed_as); then say installed "$format"; elif [ -n "$from_apt" ]; then offer; fi
     ! systemctl -q is-active $unit 2>/dev/null || say active
     # A listener on the agent's default port, 7444.
     case $options in *--listen*) ;; *)
