@@ -32,10 +32,11 @@ pub struct Config {
     /// What to do instead of running containers.
     #[command(subcommand)]
     pub command: Option<Command>,
-    /// Directory for persistent data: images, containers, logs and the node's certificate
+    /// Directory for persistent data: images, containers, logs and the node's certificate; without root,
+    /// ~/.local/share/roadstead/agent
     #[arg(long, value_name = "DIR", default_value = "/var/lib/roadstead/agent")]
     pub data_dir: PathBuf,
-    /// Directory for sockets and network namespaces; empty after a reboot
+    /// Directory for sockets and network namespaces; empty after a reboot; without root, $XDG_RUNTIME_DIR/roadstead
     #[arg(long, value_name = "DIR", default_value = "/run/roadstead")]
     pub run_dir: PathBuf,
     /// Address on which the node's API listens for controllers, once the node has joined a cluster
@@ -265,11 +266,19 @@ impl Config {
 }
 
 /// What the program does instead, with the options of the agent that is meant.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::Subcommand)]
+#[derive(Debug, Clone, PartialEq, Eq, clap::Subcommand)]
 pub enum Command {
     /// Stop all containers on this host, then the agent, and wait until they have exited; containers with a
     /// restart policy start again when the agent next starts
     Shutdown,
+    /// Run a program with the user IDs of your rootless containers, to read or delete their files
+    Unshare {
+        /// Program to run
+        program: std::ffi::OsString,
+        /// Its arguments
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<std::ffi::OsString>,
+    },
 }
 
 /// How much of layers goes to other nodes.

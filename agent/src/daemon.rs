@@ -12,6 +12,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use agent_engine::image::SettingsError;
+use agent_engine::network::host_network;
 use agent_engine::{Engine, EngineConfig, EngineError};
 use proto::v1::local_cluster_server::LocalClusterServer;
 use tokio::net::TcpListener;
@@ -123,12 +124,12 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
         preflight::check(&files.with_saved_listen(&config), in_cluster)?;
     let identity = known_identity(&config, &store)?;
     Controller::new(&config).check_options().await.map_err(Failure::ControllerOptions)?;
-    let metrics = match config.prometheus.metrics {
-        Some(address) => {
-            Some(TcpListener::bind(address).await.map_err(|error| Failure::Metrics(address, error))?)
-        }
-        None => None,
+    let listen = |address| {
+        let listener = host_network::listen(address).and_then(TcpListener::from_std);
+        listener.map_err(|error| Failure::Metrics(address, error))
     };
+    let metrics = config.prometheus.metrics.map(listen).transpose()?;
+    host_network::mirror_loopback().await;
     // Before a keeper runs, which nobody would expect of an agent that could not start.
     docker::make_way(&config)?;
     let shutdown = Shutdown::new(config.stop_containers_on_exit);

@@ -81,6 +81,11 @@ impl FromStr for DockerSocket {
 }
 
 impl DockerSocket {
+    /// As `PATH,optional`.
+    pub(crate) fn optional(path: PathBuf) -> Self {
+        Self { place: Place::File(path), scope: Scope::All, optional: true }
+    }
+
     fn file(&self) -> Option<&Path> {
         match &self.place {
             Place::File(path) => Some(path),
@@ -150,7 +155,7 @@ impl DockerSockets {
     /// # Errors
     /// When one cannot be opened that must be.
     pub fn open(config: &Config, node: Swarm) -> Result<Self, ServerError> {
-        let group = group(&config.docker_group);
+        let group = group(&config.docker_group).filter(|_| !agent_engine::is_rootless());
         let mut open = Vec::new();
         let mut paths = Vec::new();
         for socket in wanted(config) {

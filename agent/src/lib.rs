@@ -45,6 +45,7 @@ pub mod preflight;
 pub mod prometheus;
 pub mod publish;
 pub mod report;
+pub mod rootless;
 pub mod router;
 pub mod server;
 pub mod session;

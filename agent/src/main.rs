@@ -4,7 +4,7 @@
 //! ends, with `unpack` the one that unpacks a
 //! layer and ends, with `trial` the one that tries what the data directory can
 //! and ends, with `oci` (or by the name `agent-oci`) the command line of an OCI
-//! runtime.
+//! runtime, with `holder` the one that owns a rootless agent's namespaces.
 //!
 //! Exit codes of the daemon, each with one line on standard error:
 //!
@@ -13,7 +13,7 @@
 //! | 0 | ended as told |
 //! | 1 | something that nobody foresaw |
 //! | 2 | the command line or the file of registries makes no sense |
-//! | 10 | not root |
+//! | 10 | not root, and something is missing to run without |
 //! | 11 | no overlayfs, or not in the data directory |
 //! | 12 | no cgroups |
 //! | 13 | data or run directory not writable |
@@ -31,9 +31,14 @@ use std::time::Duration;
 
 use agent::config::{Command, Config};
 use agent::daemon::{self, Failure};
-use agent::{halt, telemetry};
+use agent::preflight::Obstacle;
+use agent::{halt, rootless, telemetry};
 use anyhow::Context;
-use clap::{CommandFactory, FromArgMatches};
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
+
+#[cfg(target_env = "musl")]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     // Before any thread exists: the keeper forks.
@@ -53,6 +58,9 @@ fn main() -> ExitCode {
         agent_engine::oom::protect_agent();
         return agent::router::main();
     }
+    if std::env::args_os().nth(1).is_some_and(|argument| argument == "holder") {
+        return rootless::holder::main();
+    }
     let arguments: Vec<_> = std::env::args_os().collect();
     if agent::oci::is_meant(&arguments) {
         return agent::oci::main(arguments);
@@ -60,8 +68,7 @@ fn main() -> ExitCode {
     let matches = Config::command().long_version(version::with_commit!()).get_matches();
     let config = Config::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     agent_engine::share_arenas();
-    agent_engine::oom::protect_agent();
-    match run(config) {
+    match run(config, &matches) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             // Standard error may be closed; the exit code says it too.
@@ -71,7 +78,18 @@ fn main() -> ExitCode {
     }
 }
 
-fn run(config: Config) -> anyhow::Result<()> {
+fn run(mut config: Config, matches: &ArgMatches) -> anyhow::Result<()> {
+    let refused = |error| Failure::from(Obstacle::Rootless(error));
+    if let Some(Command::Unshare { program, arguments }) = &config.command {
+        return Err(refused(rootless::unshare(program, arguments)).into());
+    }
+    let _namespaces = if rustix::process::geteuid().is_root() {
+        None
+    } else {
+        rootless::set_defaults(&mut config, matches).map_err(refused)?;
+        Some(rootless::enter(&config).map_err(refused)?)
+    };
+    agent_engine::oom::protect_agent();
     // One provider for everybody in the process. It is set only here, so it cannot be set yet.
     let _ = rustls::crypto::ring::default_provider().install_default();
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -87,7 +105,7 @@ fn run(config: Config) -> anyhow::Result<()> {
                 agent::swarm::controller::Controller::new(&config).stop().await;
                 halted
             }
-            None => daemon::run(config).await,
+            _ => daemon::run(config).await,
         };
         telemetry.finish();
         result.map_err(anyhow::Error::from)

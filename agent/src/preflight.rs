@@ -11,13 +11,17 @@ use std::path::{Path, PathBuf};
 use agent_engine::CgroupLayout;
 
 use crate::config::Config;
+use crate::rootless;
 
 /// What keeps the agent from running here.
 #[derive(Debug, thiserror::Error)]
 pub enum Obstacle {
-    /// Namespaces, mounts and cgroups need it.
-    #[error("the agent must run as root; start it with sudo")]
-    NotRoot,
+    /// An ordinary user lacks something.
+    #[error(transparent)]
+    Rootless(#[from] rootless::Error),
+    /// Its layers and its files' owners mean something else to root.
+    #[error("{} holds the data of a rootless agent; run as its owner, or choose another --data-dir", .0.display())]
+    RootlessData(PathBuf),
     /// Images are stacked with it.
     #[error("this kernel has no overlayfs; load it with `modprobe overlay`, or use a kernel that has it")]
     NoOverlay,
@@ -60,10 +64,10 @@ impl Obstacle {
     /// The process's exit code.
     pub fn exit_code(&self) -> u8 {
         match self {
-            Self::NotRoot => 10,
+            Self::Rootless(_) => 10,
             Self::NoOverlay => 11,
             Self::NoCgroups(_) => 12,
-            Self::NotWritable { .. } => 13,
+            Self::NotWritable { .. } | Self::RootlessData(_) => 13,
             Self::InUse { .. } => 14,
             Self::Listen { .. } => 15,
         }
@@ -85,11 +89,13 @@ pub struct Held {
 /// # Errors
 /// The first obstacle.
 pub fn check(config: &Config, listen: bool) -> Result<Held, Obstacle> {
-    if !is_root(&read("/proc/self/status")) {
-        return Err(Obstacle::NotRoot);
-    }
     check_overlay()?;
-    check_cgroups()?;
+    if !agent_engine::is_rootless() {
+        check_cgroups()?;
+        if config.data_dir.join(rootless::MARKER).exists() {
+            return Err(Obstacle::RootlessData(config.data_dir.clone()));
+        }
+    }
     let listener = listen.then(|| bind(config.listen)).transpose()?;
     let locks = [
         take(&config.data_dir, "data directory", "--data-dir")?,
@@ -100,12 +106,6 @@ pub fn check(config: &Config, listen: bool) -> Result<Held, Obstacle> {
 
 fn read(path: &str) -> String {
     fs::read_to_string(path).unwrap_or_default()
-}
-
-/// Whether the effective user in /proc/PID/status is 0.
-fn is_root(status: &str) -> bool {
-    let uids = status.lines().find_map(|line| line.strip_prefix("Uid:")).unwrap_or_default();
-    uids.split_whitespace().nth(1) == Some("0")
 }
 
 fn check_overlay() -> Result<(), Obstacle> {
@@ -142,10 +142,8 @@ pub fn cgroup_version() -> Option<&'static str> {
 }
 
 pub(crate) fn bind(address: SocketAddr) -> Result<TcpListener, Obstacle> {
-    let failed = |source| Obstacle::Listen { address, source };
-    let listener = TcpListener::bind(address).map_err(failed)?;
-    listener.set_nonblocking(true).map_err(failed)?;
-    Ok(listener)
+    agent_engine::network::host_network::listen(address)
+        .map_err(|source| Obstacle::Listen { address, source })
 }
 
 /// Makes the directory if it is missing and locks it against other agents.
@@ -170,13 +168,6 @@ fn take(directory: &Path, what: &'static str, flag: &'static str) -> Result<File
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_effective_user_decides_who_is_root() {
-        assert!(is_root("Name:\tx\nUid:\t1000\t0\t0\t0\n"));
-        assert!(!is_root("Name:\tx\nUid:\t0\t1000\t1000\t1000\n"));
-        assert!(!is_root(""));
-    }
 
     #[test]
     fn a_directory_belongs_to_one_agent_until_that_ends() {

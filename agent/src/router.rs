@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::process::{ExitCode, Stdio};
 use std::time::Duration;
 
+use agent_engine::network::host_network;
 use agent_router::Client;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use tokio::net::unix::pipe;
@@ -25,7 +26,7 @@ use crate::session::Link;
 use crate::shutdown::Shutdown;
 
 /// The control socket, in the agent's run directory.
-const SOCKET: &str = "router.sock";
+pub(crate) const SOCKET: &str = "router.sock";
 /// The standard error of the last router that was started, in the agent's run directory.
 const LOG: &str = "router.log";
 /// How often a router is checked for, and what it could not apply is tried again.
@@ -41,13 +42,21 @@ pub fn main() -> ExitCode {
         .with_max_level(tracing::Level::WARN)
         .init();
     let ran = match std::env::args_os().nth(2) {
-        Some(socket) => agent_router::run(Path::new(&socket)).map_err(|error| describe(&error)),
+        Some(socket) => run(Path::new(&socket)).map_err(|error| describe(&error)),
         None => Err("the agent starts this process itself".to_owned()),
     };
     let Err(error) = ran else { return ExitCode::SUCCESS };
     // Standard error may be closed; the exit code says it too.
     let _ = writeln!(std::io::stderr(), "agent router: {error}");
     ExitCode::FAILURE
+}
+
+/// It is started in the host's network, where it listens. The tasks of a rootless agent are in another.
+fn run(socket: &Path) -> Result<(), Error> {
+    if let Some(run_dir) = socket.parent().filter(|_| agent_engine::is_rootless()) {
+        crate::rootless::enter_network(run_dir)?;
+    }
+    Ok(agent_router::run_with(socket, host_network::socket)?)
 }
 
 /// A client for the router of the agent with this configuration.
@@ -213,8 +222,12 @@ impl Supervisor<'_> {
         let mut command = tokio::process::Command::new(&self.program);
         command.arg("router").arg(std::path::absolute(self.config.run_dir.join(SOCKET))?).current_dir("/");
         // In a group of its own, Ctrl-C for the agent does not reach it. While the agent lives, tokio reaps it.
-        let mut child =
-            command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr).spawn()?;
+        command.process_group(0).stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
+        let runtime = tokio::runtime::Handle::current();
+        let mut child = host_network::run(move || {
+            let _entered = runtime.enter();
+            command.spawn()
+        })?;
         let pid = child.id();
         let begun = Instant::now();
         while child.try_wait()?.is_none() && begun.elapsed() < START_TIMEOUT {

@@ -70,7 +70,9 @@ pub fn bind_unix(path: &Path) -> Result<UnixListener, ServerError> {
     let failed = |source| ServerError::Socket { path: path.to_owned(), source };
     make_way(path)?;
     let listener = UnixListener::bind(path).map_err(failed)?;
-    fs::set_permissions(path, fs::Permissions::from_mode(0o660)).map_err(failed)?;
+    // A user's group may be that of all users.
+    let mode = if agent_engine::is_rootless() { 0o600 } else { 0o660 };
+    fs::set_permissions(path, fs::Permissions::from_mode(mode)).map_err(failed)?;
     Ok(listener)
 }
 

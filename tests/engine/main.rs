@@ -22,6 +22,7 @@ mod life;
 mod logs;
 mod networks;
 mod restart;
+mod rootless;
 mod shutdown;
 mod soak;
 mod speed;

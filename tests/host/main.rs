@@ -6,7 +6,9 @@
 mod guide;
 mod machine;
 mod node;
+mod release;
 mod remote;
+mod rootless;
 mod swarm;
 mod swarm_tutorial;
 mod units;

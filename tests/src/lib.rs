@@ -27,4 +27,5 @@ pub mod solo;
 pub mod stand_ins;
 pub mod trace;
 pub mod trap;
+pub mod user;
 pub mod wait;

@@ -26,7 +26,7 @@ pub fn take(name: &str, folder: Option<&Path>) {
     }
 }
 
-/// The path of a program of this workspace, built beside the running test.
+/// The path of a program of this workspace, built beside the running test or in the folder `ROADSTEAD_PROGRAMS`.
 ///
 /// # Panics
 /// When it was not built.
@@ -36,7 +36,8 @@ pub fn ours(name: &str) -> PathBuf {
         return path.clone();
     }
     let own = std::env::current_exe().expect("a running test has a path");
-    let folder = own.ancestors().find(|path| path.join(name).is_file());
+    let given = std::env::var_os("ROADSTEAD_PROGRAMS").map(PathBuf::from);
+    let folder = given.as_deref().into_iter().chain(own.ancestors()).find(|path| path.join(name).is_file());
     folder.map_or_else(
         || panic!("{name} is not built: run `cargo build --workspace --bins` first"),
         |path| path.join(name),

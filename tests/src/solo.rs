@@ -53,6 +53,18 @@ impl<'h> Solo<'h> {
         solo
     }
 
+    /// As [`Solo::start`], as an ordinary user who gets `root`. It cannot be started again.
+    ///
+    /// # Panics
+    /// When it does not answer in time.
+    pub fn start_rootless(host: &'h Host, root: &Path) -> Self {
+        let agent = run(crate::user::command(host, root, "agent"), root, &[], &[]);
+        let solo =
+            Self { host, root: root.to_owned(), agent, boot: None, flags: Vec::new(), variables: Vec::new() };
+        solo.wait_until_it_answers();
+        solo
+    }
+
     /// As [`Solo::start`], on a host whose boot has this name. The agent has a
     /// mount namespace of its own then, which goes with it as with a reboot.
     ///
@@ -276,14 +288,11 @@ fn spawn(
     flags: &[String],
     variables: &[(String, String)],
 ) -> Child {
-    let data = root.join("data");
-    std::fs::create_dir_all(&data).expect("the test's directory is writable");
-    let log = std::fs::OpenOptions::new().create(true).append(true).open(data.join("agent.log"));
-    let log = log.expect("the test's directory is writable");
-    let mut command = match boot {
+    let command = match boot {
         None => host.command(programs::ours("agent")),
         Some(boot) => {
-            let id = data.join("boot-id");
+            let id = root.join("boot-id");
+            std::fs::create_dir_all(root).expect("the test's directory is writable");
             std::fs::write(&id, boot).expect("the test's directory is writable");
             let mut command = host.command("unshare");
             let script = "mount --bind \"$0\" /proc/sys/kernel/random/boot_id && exec \"$@\"";
@@ -292,6 +301,14 @@ fn spawn(
             command
         }
     };
+    run(command, root, flags, variables)
+}
+
+fn run(mut command: Command, root: &Path, flags: &[String], variables: &[(String, String)]) -> Child {
+    let data = root.join("data");
+    std::fs::create_dir_all(&data).expect("the test's directory is writable");
+    let log = std::fs::OpenOptions::new().create(true).append(true).open(data.join("agent.log"));
+    let log = log.expect("the test's directory is writable");
     command.arg("--data-dir").arg(data.join("agent")).arg("--run-dir").arg(data.join("run"));
     command.args(["--exit-with-stdin", "--stop-containers-on-exit"]).args(flags);
     command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(log);

@@ -40,6 +40,7 @@ const OURS: &[&str] = &[
     "registry-credentials",
     "telemetry",
     "template",
+    "user-dirs",
     "version",
 ];
 
@@ -180,6 +181,7 @@ const BOUNDARIES: &[Boundary] = &[
             "proto",
             "telemetry",
             "template",
+            "user-dirs",
             "version",
         ],
         others: Others::Never(&["raft", "sled", "nix", "libc"]),
@@ -216,6 +218,7 @@ const BOUNDARIES: &[Boundary] = &[
         ours: &["container-spec", "ctl-client", "proto"],
         others: Others::Never(&["clap", "nix", "libc"]),
     },
+    Boundary { manifest: "lib/user-dirs", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "lib/version", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "lib/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {
@@ -234,6 +237,7 @@ const BOUNDARIES: &[Boundary] = &[
             "registry-credentials",
             "telemetry",
             "template",
+            "user-dirs",
             "version",
         ],
         others: Others::Never(&["sled", "raft", "nix", "libc"]),
@@ -251,6 +255,7 @@ const BOUNDARIES: &[Boundary] = &[
             "registry-credentials",
             "telemetry",
             "template",
+            "user-dirs",
         ],
         others: Others::Never(&["clap", "comfy-table", "indicatif", "sled", "raft", "nix", "libc"]),
     },

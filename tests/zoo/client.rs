@@ -13,6 +13,8 @@ pub(crate) struct Client<'a> {
     pub(crate) name: &'static str,
     /// A network of its own, on which containers reach each other by name.
     pub(crate) network: String,
+    /// Its engine is an ordinary user's, who has no cgroups.
+    pub(crate) is_rootless: bool,
     command: Box<dyn Fn() -> Command + Sync + 'a>,
 }
 
@@ -28,7 +30,7 @@ impl<'a> Client<'a> {
     }
 
     fn new(name: &'static str, command: Box<dyn Fn() -> Command + Sync + 'a>) -> Self {
-        let client = Self { name, network: format!("harbor-{name}"), command };
+        let client = Self { name, network: format!("harbor-{name}"), is_rootless: false, command };
         client.run(&["network", "create", &client.network]).expect("a network");
         client
     }

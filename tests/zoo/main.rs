@@ -30,9 +30,9 @@ use crate::table::Row;
 const PER_CORE: usize = 2;
 
 /// The pieces of software that were asked for.
-fn chosen() -> Vec<Software> {
+fn chosen(scratch: &Path) -> Vec<Software> {
     let wanted = std::env::var("ROADSTEAD_ZOO").unwrap_or_default();
-    let mut all = software::all();
+    let mut all = software::all(scratch);
     match wanted.as_str() {
         "all" => {}
         "" => all.retain(|one| one.sample),
@@ -61,13 +61,23 @@ fn rows(clients: &[Client<'_>], software: &Software, scratch: &Path) -> Vec<Row>
 
 #[test]
 fn software_works_as_its_users_use_it() {
+    visit(false);
+}
+
+#[test]
+fn software_works_without_root() {
+    visit(true);
+}
+
+fn visit(is_rootless: bool) {
     programs::need("docker", "docker.io");
-    let mut all = chosen();
-    build(&mut all);
     let host = Host::new("zoo");
     let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
     let dir = dir.expect("/tmp is writable");
-    let solo = Solo::start(&host, dir.path());
+    let mut all = chosen(dir.path());
+    build(&mut all);
+    let solo =
+        if is_rootless { Solo::start_rootless(&host, dir.path()) } else { Solo::start(&host, dir.path()) };
     let socket = solo.root().join("data/run/docker.sock");
     let mut clients = vec![Client::ctl(&solo), Client::docker("docker", &host, socket)];
     if let Some(socket) = std::env::var_os("ROADSTEAD_ZOO_DOCKERD") {
@@ -75,6 +85,10 @@ fn software_works_as_its_users_use_it() {
     }
     if let Ok(name) = std::env::var("ROADSTEAD_ZOO_CLIENT") {
         clients.retain(|client| client.name == name);
+    }
+    if is_rootless {
+        clients.truncate(1);
+        clients[0].is_rootless = true;
     }
     let queue = Mutex::new(all.iter());
     let done = Mutex::new(Vec::new());

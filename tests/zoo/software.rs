@@ -104,9 +104,12 @@ pub(crate) fn folder() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("zoo")
 }
 
-/// Everything that says how it is used, by name.
-pub(crate) fn all() -> Vec<Software> {
-    let recipes = std::fs::read_dir(folder().join("images")).expect("the recipes are there");
+/// Everything that says how it is used, by name. Its files are mounted from a copy in `scratch`, which any user can reach.
+pub(crate) fn all(scratch: &Path) -> Vec<Software> {
+    itest::programs::succeed(
+        std::process::Command::new("cp").arg("-a").arg(folder().join("images")).arg(scratch),
+    );
+    let recipes = std::fs::read_dir(scratch.join("images")).expect("the recipes are there");
     let mut all: Vec<_> = recipes.filter_map(|entry| read(&entry.expect("it can be read").path())).collect();
     all.sort_by(|one, other| one.name.cmp(&other.name));
     all

@@ -167,7 +167,8 @@ fn abilities(engine: &Engine, socket: &Settings) -> Value {
     let insecure = settings.insecure().map(|name| registry(name, false));
     let registries: Map<String, Value> =
         std::iter::once(registry("docker.io", true)).chain(insecure).collect();
-    let mut security = vec!["name=seccomp,profile=builtin", "name=userns", "name=cgroupns"];
+    let users = if agent_engine::is_rootless() { "name=rootless" } else { "name=userns" };
+    let mut security = vec!["name=seccomp,profile=builtin", users, "name=cgroupns"];
     if socket.no_new_privileges {
         security.push("name=no-new-privileges");
     }

@@ -45,6 +45,7 @@ pub(crate) mod registry;
 pub(crate) mod remove;
 pub(crate) mod rename;
 pub mod restart;
+mod rootless;
 mod secret_env;
 mod senders;
 pub(crate) mod shared_folder;

@@ -12,10 +12,11 @@ use agent_runtime::trial::Trial;
 
 use crate::EngineError;
 use crate::container::ContainerConfig;
-use crate::container::isolation::Seccomp;
+use crate::container::isolation::{NetworkMode, Seccomp};
 
 mod facts;
 pub(crate) mod kernel;
+mod rootless;
 pub(crate) mod trial;
 
 /// Processes and threads a container may have on this host where nobody says otherwise.
@@ -71,6 +72,9 @@ impl Host {
         let hierarchies = layout.as_ref().map(Layout::mounted).unwrap_or_default();
         let mut host = Host::of(&Facts::read(layout.as_ref(), &hierarchies, trial), data_dir, hierarchies);
         host.features.push(packet_filter(crate::network::has_legacy_rules()));
+        if crate::is_rootless() {
+            rootless::amend(&mut host.features, !host.hierarchies.is_empty());
+        }
         host
     }
 
@@ -115,6 +119,11 @@ impl Host {
         [USERS, MAPPED].iter().all(|needed| self.missing(needed).is_none())
     }
 
+    /// Whether the processes of a container can be limited here.
+    pub fn limits_processes(&self) -> bool {
+        self.missing(PIDS).is_none()
+    }
+
     /// Gives what is asked of nobody as this host can: users of its own where they can be had, else the host's, as Docker
     /// does it everywhere.
     pub(crate) fn fit(&self, config: &mut ContainerConfig) {
@@ -131,6 +140,8 @@ impl Host {
     /// A warning if something is asked for that this kernel takes and ignores.
     pub(crate) fn warning(&self, config: &ContainerConfig) -> Option<String> {
         let missing = config.isolation.resources.memory_reservation.and(self.missing(RESERVATIONS));
+        let is_on_host = config.isolation.namespaces.network == NetworkMode::Host;
+        let missing = missing.or(self.missing(rootless::HOST_NETWORK).filter(|_| is_on_host));
         missing.map(|feature| feature.detail.clone())
     }
 
@@ -150,6 +161,9 @@ impl Host {
     }
 }
 
+const VERSION_2: &str = "cgroup version 2";
+const MEMORY: &str = "cgroup controller memory";
+const PIDS: &str = "cgroup controller pids";
 const CPU: &str = "cgroup controller cpu";
 const CPUSET: &str = "cgroup controller cpuset";
 const DISKS: &str = "cgroup controller io";
@@ -170,6 +184,11 @@ fn needs(config: &ContainerConfig) -> Vec<(&'static str, bool, &'static str)> {
     let own_users = isolation.own_users();
     let filtered = !isolation.confinement.privileged && isolation.confinement.seccomp != Seccomp::Unconfined;
     vec![
+        ("memory", limits.memory_bytes.is_some(), MEMORY),
+        ("memory-reservation", resources.memory_reservation.is_some(), MEMORY),
+        ("pids-limit", limits.pids.is_some(), PIDS),
+        ("pid", isolation.namespaces.pid_host, rootless::HOST_NAMESPACES),
+        ("cgroupns", isolation.namespaces.cgroup_host, rootless::HOST_NAMESPACES),
         ("cpus", limits.nano_cpus.is_some(), CPU),
         ("cpu-period", resources.cpu_period.is_some(), CPU),
         ("cpu-quota", resources.cpu_quota.is_some(), CPU),
@@ -207,7 +226,7 @@ fn cgroups(facts: &Facts) -> Vec<Feature> {
     let version_2 = facts.cgroups == Some("v2");
     vec![
         feature(
-            "cgroup version 2",
+            VERSION_2,
             version_2,
             "limits are written to it",
             "limits are written to version 1 hierarchies; each container has a private cgroup namespace there too",
@@ -215,8 +234,8 @@ fn cgroups(facts: &Facts) -> Vec<Feature> {
         feature(CPU, has("cpu"), "", "--cpus, --cpu-shares, --cpu-quota and --cpu-period are refused"),
         feature(CPUSET, has("cpuset"), "", "--cpuset-cpus and --cpuset-mems are refused"),
         feature(DISKS, disks, "", "--device-read-bps and the other disk rate limits are refused"),
-        feature("cgroup controller memory", has("memory"), "", "the agent does not start"),
-        feature("cgroup controller pids", has("pids"), "", "the agent does not start"),
+        feature(MEMORY, has("memory"), "", "--memory and --memory-reservation are refused"),
+        feature(PIDS, has("pids"), "", "--pids-limit is refused, and containers have no limit of processes"),
         feature(
             SWAP,
             facts.swap.unwrap_or(true),

@@ -49,7 +49,10 @@ pub use agent_base::events::{Event, Events, Listening, Subject};
 pub use agent_image::{self as image, content, snapshot};
 pub use agent_network::{self as network, dns};
 pub use agent_records as records;
-pub use agent_runtime::cgroup::{BlockIo, CgroupError, Layout as CgroupLayout};
+pub use agent_runtime::cgroup::{
+    BlockIo, CgroupError, Layout as CgroupLayout, kill_tracked, track_processes,
+};
 pub use agent_runtime::keeper::{Exit, boot_ms};
+pub use agent_runtime::rootless::is_rootless;
 pub use agent_runtime::{oci, oom, share_arenas};
 pub use agent_volume as storage;

@@ -56,6 +56,7 @@ use self::{
 mod addresses;
 mod bridge;
 mod bridge_port;
+mod buffer;
 mod connection;
 mod disposal;
 pub mod dns;
@@ -65,6 +66,7 @@ mod error;
 pub mod floating;
 mod home;
 pub mod host_address;
+pub mod host_network;
 pub mod interface;
 mod join;
 pub mod known;
@@ -169,7 +171,7 @@ impl Network {
         let bridge = links.ensure_bridge(&config.bridge, config.subnet).await?;
         // The rules are in place before anything is forwarded.
         let mut publisher = Publisher::open(&config.bridge)?;
-        publisher.listens = config.ports_listen;
+        publisher.listens = config.ports_listen || host_network::has_left();
         let mut bridges = config.others.clone();
         bridges.insert(config.bridge.clone(), rules(&config));
         publisher.set_bridges(bridges)?;
@@ -356,7 +358,7 @@ impl Network {
                 "on this host the kernel drops replies to ::1 (net.bridge.bridge-nf-call-ip6tables is 1); publish on 127.0.0.1"
             }
             Some(address) => {
-                let bound = std::net::UdpSocket::bind((address, 0));
+                let bound = host_network::run(move || std::net::UdpSocket::bind((address, 0)));
                 return bound.map(drop).map_err(|source| NetworkError::PortHold { ports, source });
             }
             None => return Ok(()),

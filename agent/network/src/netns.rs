@@ -26,6 +26,8 @@ use rustix::{
     thread::{LinkNameSpaceType, move_into_link_name_space},
 };
 
+use agent_runtime::rootless::{PING_GROUP_RANGE, is_rootless};
+
 use super::{
     error::NetworkError,
     route_socket::{RouteSocket, address, up, way_out},
@@ -176,7 +178,7 @@ fn make(path: &Path, given: Option<OwnedFd>, ipv6: bool) -> Result<Netns, Networ
     }
     let sysctls = sysctl::Private::open()?;
     for (name, value) in SETTINGS {
-        sysctls.set(name, value)?;
+        sysctls.set(name, if name == PING_GROUPS && is_rootless() { PING_GROUP_RANGE } else { value })?;
     }
     // Containers' larger groups, too. Linux before 6.4 counts to half of that only.
     let _ = sysctls.set(PING_GROUPS, "0 4294967294");

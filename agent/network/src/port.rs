@@ -2,7 +2,7 @@
 //!
 //! A held port is a bound socket that does not listen: translation happens in the kernel before any socket sees a
 //! packet, so the socket carries no traffic; it only makes `bind` fail for everybody else, as a proxy would. The exception is
-//! `[::1]`, see `relay`, and a laptop's virtual machine, see [`Held::listen`].
+//! `[::1]`, see `relay`, a laptop's virtual machine and a rootless agent, see [`Held::listen`].
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -18,10 +18,14 @@ use rustix::{
 };
 
 use self::sockets::{Socket, sockets};
-use super::{error::NetworkError, relay::Relay};
+use super::{
+    error::NetworkError,
+    host_network,
+    relay::{Relay, Side},
+};
 
 mod released;
-mod sockets;
+pub(crate) mod sockets;
 
 /// Ports of the host in a row and the container addresses that answer them, in turn.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -75,18 +79,24 @@ impl Drop for Held {
 
 impl Held {
     /// Makes the sockets of TCP ports listen, because the port forwarders of Lima and WSL look for listening sockets. A
-    /// connection gets this far only while the port has no target, and is reset.
+    /// connection gets this far only while the port has no target, and is reset. With a rootless agent everything
+    /// does, also of UDP: the host's packet filter is not its own.
     pub(super) fn listen(&mut self) -> Result<(), NetworkError> {
-        let Some(ports) = self.ports.filter(|ports| ports.protocol == Protocol::Tcp) else { return Ok(()) };
+        let Some(ports) =
+            self.ports.filter(|ports| ports.protocol == Protocol::Tcp || host_network::has_left())
+        else {
+            return Ok(());
+        };
         for socket in self.sockets.drain(..) {
             let listen = || {
-                sockopt::set_socket_reuseaddr(&socket, true)?;
-                rustix::io::ioctl_fionbio(&socket, true)?;
-                rustix::net::listen(&socket, BACKLOG)?;
+                if ports.protocol == Protocol::Tcp {
+                    sockopt::set_socket_reuseaddr(&socket, true)?;
+                    rustix::net::listen(&socket, BACKLOG)?;
+                }
                 SocketAddr::try_from(rustix::net::getsockname(&socket)?)
             };
             let address = listen().map_err(|errno| NetworkError::PortHold { ports, source: errno.into() })?;
-            self.relays.push(Relay::new(socket, address.port() - ports.first));
+            self.relays.push(Relay::new(socket, address.port() - ports.first, Side::Agent));
         }
         Ok(())
     }
@@ -112,6 +122,29 @@ pub(super) const NAMES: u16 = 53;
 /// # Errors
 /// [`NetworkError::PortInUse`] when any other socket has one of them, [`NetworkError::PortHold`] for anything else.
 pub(super) fn hold(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError> {
+    if !host_network::has_left() {
+        return hold_here(ports, own);
+    }
+    let needs_root = |what| Err(NetworkError::PortHold { ports, source: std::io::Error::other(what) });
+    if ports.count > MAX_HELD_PORTS || ports.protocol == Protocol::Sctp {
+        return needs_root("SCTP and ranges of more than 256 ports need an agent that runs as root");
+    }
+    match host_network::run(move || Ok(hold_here(ports, &[])))
+        .map_err(|source| NetworkError::PortHold { ports, source })?
+    {
+        Err(NetworkError::PortHold { source, .. })
+            if source.kind() == std::io::ErrorKind::PermissionDenied =>
+        {
+            needs_root(
+                "it needs root; publish a port from 1024 on, or lower the sysctl net.ipv4.ip_unprivileged_port_start",
+            )
+        }
+        held => held,
+    }
+}
+
+/// In the network namespace of the calling thread.
+fn hold_here(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError> {
     if ports.count > MAX_HELD_PORTS && ports.first > 0 && ports.protocol != Protocol::Sctp {
         let taken = sockets(ports.protocol).into_iter().find(|socket| socket.conflicts(ports));
         return taken.map_or(Ok(Held::default()), |socket| {
@@ -130,7 +163,7 @@ pub(super) fn hold(ports: HostPorts, own: &[IpNet]) -> Result<Held, NetworkError
             errno => NetworkError::PortHold { ports: one, source: errno.into() },
         })?;
         all.sockets.extend(socket);
-        all.relays.extend(loopback.map(|listener| Relay::new(listener, port - ports.first)));
+        all.relays.extend(loopback.map(|listener| Relay::new(listener, port - ports.first, Side::Agent)));
     }
     released::forget(ports);
     all.ports = Some(ports);
@@ -199,7 +232,9 @@ fn hold_one(port: HostPorts) -> Result<(Option<OwnedFd>, Option<OwnedFd>), Errno
         bound => bound?,
     }
     // Datagrams can arrive here while there are no targets; nobody reads them, so keep next to none.
-    sockopt::set_socket_recv_buffer_size(&socket, 1)?;
+    if !host_network::has_left() {
+        sockopt::set_socket_recv_buffer_size(&socket, 1)?;
+    }
     Ok((Some(socket), loopback))
 }
 

@@ -1,6 +1,9 @@
 //! Published ports on `[::1]`, where many programs look first for `localhost`. The kernel does not translate one version of IP to
 //! the other, and on hosts whose bridges give packets to the packet filter it drops answers to `::1`; so connections of this host to this
-//! address are carried on here, by tasks of the agent. Everything else goes by the packet filter and never comes here.
+//! address are carried on here, by tasks of the agent. Everything else goes by the packet filter and never comes here,
+//! unless the agent is rootless: then all published ports do, and what it asks of the host's loopback.
+
+mod datagrams;
 
 use std::{
     net::{IpAddr, SocketAddr},
@@ -10,21 +13,57 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use rustix::net::{Shutdown, shutdown};
+use rustix::net::{AddressFamily, Shutdown, SocketFlags, SocketType, shutdown, socket_with, sockopt};
 use tokio::{
     io::copy_bidirectional,
-    net::{TcpListener, TcpStream},
+    net::{TcpListener, TcpSocket, TcpStream, UdpSocket},
     sync::Semaphore,
     task::{AbortHandle, JoinSet},
     time::{sleep, timeout},
 };
 
-use super::{guard, port::Targets};
+use super::{guard, host_network, port::Targets};
 
-/// Connections at once, of all ports; others wait.
-static PLACES: Semaphore = Semaphore::const_new(1024);
+/// Connections at once, of all ports; others wait. For each [`Side`], so that clients cannot cut the agent off.
+static PLACES: [Semaphore; 2] = [const { Semaphore::const_new(1024) }; 2];
 /// A container that does not answer is on this host, or on a node near by.
 const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Whose network the targets of a relay are in. With root both are the same.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Side {
+    Agent,
+    Host,
+}
+
+/// Where one port leads.
+#[derive(Debug)]
+struct Destinations {
+    side: Side,
+    targets: Mutex<Vec<SocketAddr>>,
+}
+
+impl Destinations {
+    /// Each in turn.
+    fn next(&self) -> Option<SocketAddr> {
+        let mut targets = guard(&self.targets);
+        let next = *targets.first()?;
+        targets.rotate_left(1);
+        Some(next)
+    }
+
+    fn contains(&self, target: SocketAddr) -> bool {
+        guard(&self.targets).contains(&target)
+    }
+
+    fn socket(&self, target: SocketAddr, kind: SocketType) -> std::io::Result<OwnedFd> {
+        let family = if target.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
+        match self.side {
+            Side::Agent => Ok(socket_with(family, kind, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?),
+            Side::Host => host_network::socket(family, kind),
+        }
+    }
+}
 
 /// One port.
 #[derive(Debug)]
@@ -35,7 +74,7 @@ pub(super) struct Relay {
     listener: Option<Arc<TcpListener>>,
     /// Which of the ports in a row it is.
     offset: u16,
-    targets: Arc<Mutex<Vec<SocketAddr>>>,
+    destinations: Arc<Destinations>,
     task: Option<AbortHandle>,
 }
 
@@ -44,69 +83,73 @@ impl Drop for Relay {
         self.task.iter().for_each(AbortHandle::abort);
         // The task lets go of it a moment later, and the port may be wanted again at once.
         if let Some(Err(error)) = self.listener.as_ref().map(|listener| shutdown(listener, Shutdown::Both)) {
-            tracing::debug!(%error, "cannot shut down a listener on [::1]; its port is released shortly");
+            tracing::debug!(%error, "cannot shut down a listener; its port is released shortly");
         }
     }
 }
 
 impl Relay {
-    pub(super) fn new(listener: OwnedFd, offset: u16) -> Self {
-        Self { waiting: Some(listener), listener: None, offset, targets: Arc::default(), task: None }
+    pub(super) fn new(listener: OwnedFd, offset: u16, side: Side) -> Self {
+        let destinations = Arc::new(Destinations { side, targets: Mutex::default() });
+        Self { waiting: Some(listener), listener: None, offset, destinations, task: None }
     }
 
     /// Leads new connections to these from now on.
     pub(super) fn lead(&mut self, targets: &Targets) {
         let at =
             |(address, port): &(IpAddr, u16)| SocketAddr::new(*address, port.saturating_add(self.offset));
-        *guard(&self.targets) = targets.iter().map(at).collect();
-        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
-        let Some(waiting) = self.waiting.take() else { return };
-        match TcpListener::from_std(waiting.into()) {
-            Ok(listener) => {
-                let listener = Arc::new(listener);
-                let work = serve(Arc::clone(&listener), Arc::clone(&self.targets));
-                (self.listener, self.task) = (Some(listener), Some(runtime.spawn(work).abort_handle()));
-            }
-            Err(error) => tracing::warn!(%error, "cannot serve a published port on [::1]"),
+        *guard(&self.destinations.targets) = targets.iter().map(at).collect();
+        if tokio::runtime::Handle::try_current().is_ok()
+            && let Some(waiting) = self.waiting.take()
+            && let Err(error) = self.start(waiting)
+        {
+            tracing::warn!(%error, "cannot relay a port");
         }
+    }
+
+    fn start(&mut self, socket: OwnedFd) -> std::io::Result<()> {
+        rustix::io::ioctl_fionbio(&socket, true)?;
+        let destinations = Arc::clone(&self.destinations);
+        let task = if sockopt::socket_type(&socket)? == SocketType::DGRAM {
+            tokio::spawn(datagrams::serve(UdpSocket::from_std(socket.into())?, destinations))
+        } else {
+            let listener = self.listener.insert(Arc::new(TcpListener::from_std(socket.into())?));
+            tokio::spawn(serve(Arc::clone(listener), destinations))
+        };
+        self.task = Some(task.abort_handle());
+        Ok(())
     }
 }
 
 /// Until it is ended, and all its connections with it.
-async fn serve(listener: Arc<TcpListener>, targets: Arc<Mutex<Vec<SocketAddr>>>) {
+async fn serve(listener: Arc<TcpListener>, destinations: Arc<Destinations>) {
     let mut connections = JoinSet::new();
     loop {
         let client = match listener.accept().await {
             Ok((client, _)) => client,
             Err(error) => {
                 // No descriptors left, for example: they come back as others end.
-                tracing::debug!(%error, "cannot accept a client on [::1]");
+                tracing::debug!(%error, "cannot accept a client of a relayed port");
                 sleep(Duration::from_millis(100)).await;
                 continue;
             }
         };
-        let Ok(place) = PLACES.acquire().await else { return };
+        let Ok(place) = PLACES[destinations.side as usize].acquire().await else { return };
         while connections.try_join_next().is_some() {}
-        let next = {
-            let mut targets = guard(&targets);
-            let next = targets.first().copied();
-            if !targets.is_empty() {
-                targets.rotate_left(1);
-            }
-            next
-        };
+        let destinations = Arc::clone(&destinations);
         connections.spawn(async move {
             // However it ends, both sides see it by themselves.
-            let _ = carry(client, next).await;
+            let _ = carry(client, &destinations).await;
             drop(place);
         });
     }
 }
 
-async fn carry(mut client: TcpStream, target: Option<SocketAddr>) -> std::io::Result<()> {
+async fn carry(mut client: TcpStream, destinations: &Destinations) -> std::io::Result<()> {
     // Without an answer it is as if nobody had listened.
-    let Some(target) = target else { return client.set_zero_linger() };
-    let Ok(Ok(mut target)) = timeout(TIMEOUT, TcpStream::connect(target)).await else {
+    let Some(target) = destinations.next() else { return client.set_zero_linger() };
+    let socket = TcpSocket::from_std_stream(destinations.socket(target, SocketType::STREAM)?.into());
+    let Ok(Ok(mut target)) = timeout(TIMEOUT, socket.connect(target)).await else {
         return client.set_zero_linger();
     };
     client.set_nodelay(true)?;

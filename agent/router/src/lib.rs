@@ -32,6 +32,7 @@ pub use config::{
     Redirect, Route, RouteTimeouts, Timeouts,
 };
 pub use error::Error;
+pub use listener::OpenSocket;
 pub use load::Load;
-pub use process::run;
+pub use process::{run, run_with};
 pub use traffic::{LATENCY_BOUNDS, Requests};

@@ -3,7 +3,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -90,12 +90,19 @@ async fn accept(socket: &Socket, tls: bool, workers: &Arc<Workers>, drain: &Canc
     }
 }
 
-pub(crate) fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+/// Makes a socket that does not block.
+pub type OpenSocket = fn(AddressFamily, SocketType) -> io::Result<OwnedFd>;
+
+pub(crate) fn open_here(family: AddressFamily, kind: SocketType) -> io::Result<OwnedFd> {
+    Ok(rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC | SocketFlags::NONBLOCK, None)?)
+}
+
+pub(crate) fn bind(address: SocketAddr, open: OpenSocket) -> io::Result<TcpListener> {
     let family = if address.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
-    let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
-    let socket = match rustix::net::socket_with(family, SocketType::STREAM, flags, None) {
-        Err(Errno::AFNOSUPPORT) if address.is_ipv6() && address.ip().is_unspecified() => {
-            return bind((Ipv4Addr::UNSPECIFIED, address.port()).into());
+    let is_all = address.is_ipv6() && address.ip().is_unspecified();
+    let socket = match open(family, SocketType::STREAM) {
+        Err(error) if is_all && Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT) => {
+            return bind((Ipv4Addr::UNSPECIFIED, address.port()).into(), open);
         }
         socket => socket?,
     };

@@ -19,7 +19,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::task::JoinSet;
 
 use crate::control::{self, MAX_LISTENERS, Reply, Request};
-use crate::listener::{self, Listener, Port};
+use crate::listener::{self, Listener, OpenSocket, Port};
 use crate::stale::Check;
 use crate::table::Table;
 use crate::workers::Workers;
@@ -37,11 +37,20 @@ const PASS_TRAFFIC_EVERY: Duration = Duration::from_secs(1);
 /// # Errors
 /// If the control socket cannot be created, or a running router does not hand over. That one then keeps serving.
 pub fn run(control_socket: &Path) -> Result<(), Error> {
+    run_with(control_socket, listener::open_here)
+}
+
+/// As [`run`], with listening sockets from `open_socket`: they may be of another network namespace than the backends.
+///
+/// # Errors
+/// As [`run`].
+pub fn run_with(control_socket: &Path, open_socket: OpenSocket) -> Result<(), Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(Error::io("start the router"))?;
     let (workers, _threads) = Workers::start().map_err(Error::io("start the router's threads"))?;
     let mut router = Router {
         workers,
+        open_socket,
         config: None,
         listeners: BTreeMap::new(),
         passed_traffic: None,
@@ -76,6 +85,7 @@ async fn terminate_or<T>(terminate: &mut Signal, work: impl Future<Output = T>) 
 
 struct Router {
     workers: Arc<Workers>,
+    open_socket: OpenSocket,
     config: Option<Box<Config>>,
     listeners: BTreeMap<Port, Listener>,
     /// Once this router is replaced: the counts that the new one has.
@@ -248,7 +258,8 @@ impl Router {
             if self.listeners.contains_key(&port) {
                 continue;
             }
-            let socket = inherited.remove(&port).map_or_else(|| listener::bind(port.address), Ok);
+            let socket =
+                inherited.remove(&port).map_or_else(|| listener::bind(port.address, self.open_socket), Ok);
             match socket.and_then(|socket| Listener::start(socket, port.tls, &self.workers)) {
                 Ok(listener) => drop(self.listeners.insert(port, listener)),
                 Err(error) => problems.push(format!("cannot listen on {}: {error}", port.address)),

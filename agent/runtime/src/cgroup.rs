@@ -16,6 +16,7 @@ mod freeze;
 mod layout;
 mod real_time;
 mod sample;
+mod tracked;
 mod usage;
 
 use std::collections::BTreeSet;
@@ -35,6 +36,8 @@ pub(crate) use files::read_all as read_text;
 use layout::Hierarchy;
 pub use layout::Layout;
 pub use sample::Sample;
+use tracked::Tracked;
+pub use tracked::{kill_tracked, track_processes};
 pub use usage::{BlockIo, Usage};
 
 use crate::plan::step::DeviceRule;
@@ -156,6 +159,10 @@ impl Cgroup {
 
     /// Restricts which devices its processes may open.
     pub(crate) fn limit_devices(&self, rules: &[DeviceRule]) -> io::Result<()> {
+        // Such a container opens only the nodes that are mounted in it, with the user's own permissions.
+        if crate::rootless::is_rootless() {
+            return Ok(());
+        }
         if let Some(hierarchy) = self.layout.of_v1("devices") {
             return files::write_rules(hierarchy, &self.path, rules);
         }
@@ -169,6 +176,9 @@ impl Cgroup {
 
     /// Moves the process `pid` into it; hierarchies it was cloned into already are passed over.
     pub(crate) fn enter(&self, pid: i32, cloned_into_v2: bool) -> Result<(), CgroupError> {
+        if let Some(tracked) = Tracked::of(&self.path) {
+            tracked.add(pid).map_err(self.cannot("enter"))?;
+        }
         let text = pid.to_string();
         for hierarchy in self.layout.hierarchies() {
             if hierarchy.is_v2() && cloned_into_v2 {
@@ -188,6 +198,8 @@ impl Cgroup {
                 rustix::fs::open(format!("/proc/{first}/cgroup"), OFlags::CLOEXEC, Mode::empty()).ok()?;
             let text = read_text(&file).ok()?;
             let path = text.lines().find_map(|line| line.strip_prefix("0::"))?;
+            // A rootless agent's hierarchy begins further down than the host's.
+            let path = path.get(path.find(&format!("/{}", self.path))?..)?;
             Cgroup::open_in(Arc::clone(&self.layout), path)
                 .ok()
                 .filter(|found| Path::new(&found.path).starts_with(&self.path))
@@ -292,7 +304,7 @@ impl Cgroup {
                 }
             }
         }
-        Ok(())
+        Tracked::of(&self.path).map_or(Ok(()), |tracked| tracked.remove().map_err(self.cannot("remove")))
     }
 
     /// Removes it where nothing is below it: neither waits for processes nor touches children, which may be
@@ -319,6 +331,9 @@ impl Cgroup {
 
     /// The ids of the processes in it, as this process sees them; empty when it does not exist.
     pub fn processes(&self) -> Vec<i32> {
+        if let Some(tracked) = self.stand_in() {
+            return tracked.pids();
+        }
         // When systemd is executed anew, it takes processes that are not its own out of the hierarchies of version 1 that it
         // steers; these are none of them.
         let hierarchy = self.layout.v2().or(self.layout.of("freezer")).or(self.layout.of("pids"));
@@ -346,6 +361,9 @@ impl Cgroup {
 
     /// Names of the cgroups directly below it, in whichever hierarchy, each once.
     pub fn children(&self) -> BTreeSet<String> {
+        if let Some(tracked) = self.stand_in() {
+            return tracked.children().collect();
+        }
         let below = |hierarchy: &Hierarchy| files::children(hierarchy, &self.path).unwrap_or_default();
         self.layout.hierarchies().iter().flat_map(below).collect()
     }
@@ -358,10 +376,30 @@ impl Cgroup {
         self.layout.hierarchies().iter().any(exists)
     }
 
+    /// What takes its place for a user who has no cgroups.
+    fn stand_in(&self) -> Option<Tracked> {
+        Tracked::of(&self.path).filter(|_| self.layout.hierarchies().is_empty())
+    }
+
+    /// What its processes use, for a user whose cgroups do not count that.
+    fn estimate(&self) -> Option<Sample> {
+        Tracked::of(&self.path).filter(|_| !self.layout.provides("memory")).map(|tracked| tracked.sample())
+    }
+
+    fn cannot(&self, action: &'static str) -> impl FnOnce(io::Error) -> CgroupError {
+        move |source| CgroupError::Io { action, object: self.path.clone(), source }
+    }
+
     fn failed(&self, action: &'static str, hierarchy: &Hierarchy, source: io::Error) -> CgroupError {
         let object = Path::new(hierarchy.mount_point()).join(&self.path).display().to_string();
         CgroupError::Io { action, object, source }
     }
+}
+
+/// Whether `pid` is still the process that was started in the container with this ID, and not another one by now.
+pub fn is_of_container(pid: i32, id: &str) -> bool {
+    let file = rustix::fs::open(format!("/proc/{pid}/cgroup"), OFlags::CLOEXEC, Mode::empty());
+    file.is_ok_and(|file| read_text(&file).is_ok_and(|text| text.contains(id))) || tracked::is_noted(pid, id)
 }
 
 /// Makes directories with the mode they are to have: programs in a container read their limits there, whoever they

@@ -29,6 +29,7 @@ pub mod plan;
 pub mod process;
 pub mod quota;
 mod rootfs;
+pub mod rootless;
 pub mod sandbox;
 pub mod seccomp;
 mod sys;

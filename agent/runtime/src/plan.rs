@@ -32,6 +32,7 @@ use std::fmt;
 use oci_spec::runtime::Linux;
 
 use crate::container::{ContainerSpec, Rootfs};
+pub use device::default_devices;
 pub use namespace::{Joined, Namespaces, Network};
 pub use process::{Filter, ProcessPlan, Program, Reaper};
 use request::{Launcher, Request};

@@ -16,6 +16,7 @@ use crate::detached;
 use crate::plan::step::{IdMap, IdMaps};
 use crate::process::users;
 use crate::rootfs::overlay::{self, Layers, Writable};
+use crate::rootless::opaque_attribute;
 
 /// An id of the host that no user has, for the trial of mapped ids.
 const FIRST_ID: u32 = 1 << 20;
@@ -79,9 +80,8 @@ impl Stack {
         mknodat(CWD, top.join("deleted"), FileType::CharacterDevice, Mode::empty(), 0).map_err(|error| {
             cannot("mark a file as deleted (a whiteout: character device 0:0)", &error.into())
         })?;
-        setxattr(top.join("emptied"), "trusted.overlay.opaque", b"y", XattrFlags::empty()).map_err(
-            |error| cannot("mark a directory as opaque (an attribute `trusted.*`)", &error.into()),
-        )?;
+        setxattr(top.join("emptied"), opaque_attribute(), b"y", XattrFlags::empty())
+            .map_err(|error| cannot("mark a directory as opaque (an extended attribute)", &error.into()))?;
         Ok(Stack { lower: [top, base], upper, work })
     }
 

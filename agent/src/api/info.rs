@@ -23,6 +23,9 @@ const CONFINEMENT: [&str; 4] = [
 fn confinement(host: &Host, no_new_privileges: bool) -> Vec<String> {
     let users = match host.has_own_users() {
         true => "private user namespace with 65,536 exclusive ids",
+        false if agent_engine::is_rootless() => {
+            "rootless: root in a container is the agent's user on the host"
+        }
         false => "the host's user namespace, because this kernel has no idmapped mounts for layers",
     };
     let privileges = match no_new_privileges {
@@ -30,8 +33,12 @@ fn confinement(host: &Host, no_new_privileges: bool) -> Vec<String> {
         false => "programs such as sudo may gain privileges (--no-new-privileges=false)",
     };
     let processes = format!("at most {} processes and threads", agent_engine::host::pids_limit());
-    let more = [privileges.to_owned(), processes, "every start is attested".to_owned()];
-    std::iter::once(users).chain(CONFINEMENT).map(str::to_owned).chain(more).collect()
+    let more = [
+        Some(privileges.to_owned()),
+        host.limits_processes().then_some(processes),
+        Some("every start is attested".to_owned()),
+    ];
+    std::iter::once(users).chain(CONFINEMENT).map(str::to_owned).chain(more.into_iter().flatten()).collect()
 }
 
 pub(super) async fn get(api: &Api) -> Result<v1::GetInfoResponse, Status> {

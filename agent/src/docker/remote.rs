@@ -22,8 +22,7 @@ use crate::server::ServerError;
 pub(super) fn open(address: SocketAddr, keys: &Path) -> Result<Door, ServerError> {
     let config = config(keys)?;
     let failed = |source| ServerError::Socket { path: format!("tcp://{address}").into(), source };
-    let listener = std::net::TcpListener::bind(address).map_err(failed)?;
-    listener.set_nonblocking(true).map_err(failed)?;
+    let listener = agent_engine::network::host_network::listen(address).map_err(failed)?;
     TcpListener::from_std(listener).map(|listener| Door::Network(listener, config)).map_err(failed)
 }
 

@@ -67,6 +67,12 @@ fn milliseconds(text: &str) -> Result<u32, String> {
 }
 
 impl Options {
+    /// For a user who may not listen on 80 and 443.
+    pub(crate) fn use_unprivileged_ports(&mut self) {
+        self.http.iter_mut().for_each(|address| address.set_port(9080));
+        self.https.iter_mut().for_each(|address| address.set_port(9443));
+    }
+
     /// The configuration that serves `routing`.
     pub(super) fn config(&self, routing: v1::Routing) -> Config {
         let files = Files { secrets: routing.secrets, configs: routing.configs, ..Files::default() };

@@ -91,6 +91,9 @@ impl Shared {
                 "this node is already in a cluster; leave that first: ctl cluster leave",
             ));
         }
+        if agent_engine::is_rootless() {
+            return Err(Status::failed_precondition(crate::rootless::NO_CLUSTER));
+        }
         Ok(())
     }
 

@@ -44,10 +44,12 @@ pub struct Image {
 /// What it lacks.
 pub fn check_host() -> Result<(), Error> {
     [BTRFS, MKFS, LOSETUP, SETPRIV].iter().try_for_each(|tool| tool.find().map(drop))?;
-    match Path::new("/dev/loop-control").exists() {
-        true => Ok(()),
-        false => Err(Error::Refused("this node has no loop devices: run `modprobe loop`".to_owned())),
-    }
+    let why = match rustix::fs::access("/dev/loop-control", rustix::fs::Access::WRITE_OK) {
+        Err(rustix::io::Errno::NOENT) => "this node has no loop devices: run `modprobe loop`",
+        Err(rustix::io::Errno::ACCESS) => "a volume with a size needs an agent that runs as root",
+        _ => return Ok(()),
+    };
+    Err(Error::Refused(why.to_owned()))
 }
 
 impl Image {

@@ -193,13 +193,15 @@ impl Config {
     }
 
     /// The socket of this host's agent: the one of the context `name` or of the current context; without any
-    /// context that of an agent which runs by itself.
+    /// context that of an agent which runs by itself, the user's rootless one first.
     ///
     /// # Errors
     /// When the context is not there, or is that of a cluster without an agent on this host.
     pub fn agent(&self, name: Option<&str>) -> Result<PathBuf, CommandError> {
         if name.is_none() && self.current.is_empty() {
-            return Ok(PathBuf::from(AGENT_SOCKET));
+            // By its lock file, which stays: while the user's own agent is down, commands must not reach the host's.
+            let rootless = user_dirs::run().filter(|directory| directory.join("agent.lock").exists());
+            return Ok(rootless.map_or_else(|| AGENT_SOCKET.into(), |directory| directory.join("agent.sock")));
         }
         self.select(name)?.agent.clone().ok_or_else(|| {
             CommandError::new(Kind::Environment, "the context has no agent socket for this host")

@@ -27,9 +27,9 @@ const POLL: Duration = Duration::from_millis(25);
 /// Run a single-node development cluster on this machine until Ctrl-C
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Directory for the cluster's data
-    #[arg(long, value_name = "DIR", default_value = "/var/lib/roadstead/dev")]
-    data_dir: std::path::PathBuf,
+    /// Directory for the cluster's data [default: /var/lib/roadstead/dev; without root, ~/.local/share/roadstead/dev]
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<std::path::PathBuf>,
     /// Start with an empty data directory
     #[arg(long)]
     reset: bool,
@@ -59,7 +59,7 @@ pub struct Args {
 /// With what is wrong and what to do.
 pub async fn run(args: Args) -> Result<ExitCode, CommandError> {
     let started = Instant::now();
-    let layout = Layout::new(&args.data_dir)?;
+    let layout = Layout::new(&args.data_dir.clone().unwrap_or_else(layout::default_root))?;
     preflight::check(&args, &layout)?;
     if args.reset {
         reset::reset(&layout)?;

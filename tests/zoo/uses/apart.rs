@@ -58,6 +58,8 @@ pub(super) fn once(trial: &Trial<'_>) -> Done {
 pub(super) fn user(trial: &Trial<'_>) -> Done {
     let user = given(trial.software.user.as_ref())?;
     let id = user.split(':').next().and_then(|id| id.parse::<u32>().ok());
+    let id =
+        id.map(|id| if trial.client.is_rootless { itest::user::FIRST_SUBORDINATE_ID + id - 1 } else { id });
     on_host(trial, "user", &["--user", user], id, |name, folder| {
         keeps(trial, name)?;
         let strangers = |entry: &DirEntry| entry.metadata().is_ok_and(|file| Some(file.uid()) != id);
@@ -80,6 +82,9 @@ pub(super) fn read_only(trial: &Trial<'_>) -> Done {
 
 /// It works within them, and can see how much memory it has: databases and JVMs size themselves by that.
 pub(super) fn limits(trial: &Trial<'_>) -> Done {
+    if trial.client.is_rootless {
+        return Err(Not::There);
+    }
     let memory = &trial.software.memory;
     run(trial, "limits", &["--memory", memory, "--cpus", "1"], |name| {
         let files =
@@ -118,7 +123,8 @@ fn on_host(
     let name = format!("{}-{suffix}", trial.name);
     let folder = trial.folder.join(suffix);
     std::fs::create_dir_all(&folder)?;
-    std::os::unix::fs::chown(&folder, owner, owner)?;
+    let id = owner.or(trial.client.is_rootless.then_some(itest::user::ID));
+    std::os::unix::fs::chown(&folder, id, id)?;
     std::fs::set_permissions(&folder, Permissions::from_mode(if owner.is_some() { 0o755 } else { 0o777 }))?;
     let mount = trial.software.data.as_ref().map(|data| format!("{}:{data}", folder.display()));
     let done = trial.run_on(&name, 1, options, mount.as_deref()).and_then(|()| then(&name, &folder));

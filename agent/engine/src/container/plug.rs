@@ -157,8 +157,7 @@ impl Networking {
                 (NetworkMode::None, Some(pid)) => {
                     let netns = open(format!("/proc/{pid}/ns/net").as_ref())?;
                     // Read after the namespace was opened: a number that is another process's by now is not taken.
-                    let cgroup = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
-                    if !cgroup.contains(&other.id) {
+                    if !agent_runtime::cgroup::is_of_container(pid, &other.id) {
                         return Err(other.wrong_state("it has just exited; start it first"));
                     }
                     return Ok(Plug { netns: Some(netns), ..Plug::default() });

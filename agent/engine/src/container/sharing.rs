@@ -157,8 +157,7 @@ impl Process {
 
     /// Refuses what was opened if the process has ended meanwhile: its number may be another's.
     fn check(&self) -> Result<(), EngineError> {
-        let cgroup = std::fs::read_to_string(format!("/proc/{}/cgroup", self.pid)).unwrap_or_default();
-        match cgroup.contains(&self.entry.id) {
+        match agent_runtime::cgroup::is_of_container(self.pid, &self.entry.id) {
             true => Ok(()),
             false => Err(self.entry.wrong_state("it has just exited; start it first")),
         }

@@ -62,6 +62,9 @@ pub(crate) fn build(
     if record.config.isolation.namespaces.network == NetworkMode::Bridge {
         leave_out_settings(&mut oci);
     }
+    if crate::is_rootless() {
+        super::rootless::fit(&mut oci);
+    }
     let Mounts { lower, upper, work } = place.mounts;
     let config = &record.config;
     Ok(ContainerSpec {

@@ -77,10 +77,9 @@ pub(crate) async fn usage_now(config: &EngineConfig, entry: &Arc<Entry>) -> Resu
 
 /// What `/proc/PID/net/dev` says of the container `id`'s first process.
 pub(super) fn devices_of(pid: i32, id: &str) -> Option<String> {
-    let read = |file: &str| std::fs::read_to_string(format!("/proc/{pid}/{file}")).ok();
-    let devices = read("net/dev")?;
+    let devices = std::fs::read_to_string(format!("/proc/{pid}/net/dev")).ok()?;
     // Read last: a number that is another process's by now is not the container's.
-    read("cgroup")?.contains(id).then_some(devices)
+    agent_runtime::cgroup::is_of_container(pid, id).then_some(devices)
 }
 
 /// The sum of `/proc/PID/net/dev`: after two lines of headings, a line for each interface with eight numbers of what

@@ -233,7 +233,9 @@ fn hides_lower(root: &OwnedFd) -> bool {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
     let mut value = [0_u8; 1];
     confined::openat2(root, "etc", flags, Mode::empty(), resolve)
-        .and_then(|etc| rustix::fs::fgetxattr(&etc, "trusted.overlay.opaque", &mut value[..]))
+        .and_then(|etc| {
+            rustix::fs::fgetxattr(&etc, agent_runtime::rootless::opaque_attribute(), &mut value[..])
+        })
         .is_ok_and(|length| length == 1 && value[0] == b'y')
 }
 

@@ -26,7 +26,6 @@ const DEPTH: usize = 900;
 /// Bytes of a directory's path in the image, below a renamed one. With a name in it, it must fit the kernel's 4096.
 const MAX_MOVED_PATH: usize = 3800;
 
-const OPAQUE: &str = "trusted.overlay.opaque";
 /// On a directory that has another name in the layers.
 const REDIRECT: &str = "trusted.overlay.redirect";
 /// On a file whose data is in the layers.
@@ -204,7 +203,7 @@ pub(super) fn check_data(marked: BorrowedFd<'_>, path: &[u8]) -> Result<(), File
 fn is_opaque(directory: BorrowedFd<'_>) -> bool {
     let mut value = [0; 8];
     // "x" says that whiteouts inside are written as attributes, which we do not ask overlayfs for.
-    matches!(fgetxattr(directory, OPAQUE, &mut value), Ok(1) if value[0] == b'y')
+    matches!(fgetxattr(directory, agent_runtime::rootless::opaque_attribute(), &mut value), Ok(1) if value[0] == b'y')
 }
 
 /// The layers of a container, topmost first.

@@ -54,13 +54,13 @@ impl Target {
         let process = pidfd_open(number, PidfdFlags::empty()).map_err(|_| gone())?;
         let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let root = openat(CWD, format!("/proc/{pid}/root"), flags, Mode::empty()).map_err(|_| gone())?;
-        let cgroup = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).map_err(|_| gone())?;
+        let is_inside = agent_runtime::cgroup::is_of_container(pid, id);
         let users = std::fs::metadata(format!("/proc/{pid}/ns/user")).map_err(|_| gone())?;
         let ours = std::fs::metadata("/proc/self/ns/user").map_err(failed("look at /proc/self/ns/user"))?;
         // As long as the process lives nobody else has its number, so all of the above was about that very one.
         let mut ended = [PollFd::new(&process, PollFlags::IN)];
         let now = Timespec { tv_sec: 0, tv_nsec: 0 };
-        if poll(&mut ended, Some(&now)).is_ok_and(|count| count > 0) || !cgroup.contains(id) {
+        if poll(&mut ended, Some(&now)).is_ok_and(|count| count > 0) || !is_inside {
             return Err(gone());
         }
         let own_users = (users.dev(), users.ino()) != (ours.dev(), ours.ino());

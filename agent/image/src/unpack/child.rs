@@ -133,6 +133,8 @@ fn locked_up() -> Result<(Job, OwnedFd, OwnedFd), String> {
         file_bytes: job.limits.file_bytes,
         descriptors: DESCRIPTORS,
     };
+    // While it can still be read.
+    agent_runtime::rootless::is_rootless();
     let root = sandbox::enter(&sandbox).map_err(|fault| fault.to_string())?;
     Ok((job, input, root))
 }

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::BufRead;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 
+use agent_runtime::rootless::{is_rootless, opaque_attribute, origin_attribute};
 use confined::openat2;
 use rustix::fs::{
     AtFlags, Dir, FileType, Mode, OFlags, ResolveFlags, XattrFlags, fchmod, fchown, fsetxattr, ftruncate,
@@ -19,7 +20,7 @@ use rustix::io::Errno;
 use super::archive::{Archive, Entry, Kind};
 use super::job::{MAX_ANSWER, Marks};
 use super::name::Name;
-use super::whiteout::{self, LINKED, Meaning, OPAQUE, ORIGIN};
+use super::whiteout::{self, LINKED, Meaning};
 use super::{Limits, UnpackError, holes, metadata};
 
 const DIRECTORY: OFlags =
@@ -211,6 +212,8 @@ impl<'a> Extractor<'a> {
                     "device 0:0 is reserved for overlayfs whiteouts",
                 ));
             }
+            // Only root makes devices, and every container gets a `/dev` of its own anyway.
+            Kind::Character { .. } | Kind::Block { .. } if is_rootless() => return Ok(()),
             Kind::Character { major, minor } => (FileType::CharacterDevice, makedev(major, minor)),
             Kind::Block { major, minor } => (FileType::BlockDevice, makedev(major, minor)),
             _ => (FileType::Fifo, 0),
@@ -436,10 +439,13 @@ fn look(parent: BorrowedFd<'_>, name: &[u8]) -> rustix::io::Result<Found> {
 /// Marks directories of a layer as overlayfs wants them marked. One that is not there any more is passed over: what stands in
 /// its place hides what is below by itself.
 pub(super) fn mark(root: BorrowedFd<'_>, marks: &Marks) -> Result<(), UnpackError> {
-    let opaque = marks.opaque.iter().map(|path| (path, OPAQUE));
-    for (path, (name, value)) in opaque.chain(marks.whiteouts.iter().map(|path| (path, ORIGIN))) {
+    let opaque = marks.opaque.iter().map(|path| (path, opaque_attribute(), "y"));
+    // "Copied up, from nobody knows where": only then does overlayfs look for whiteouts in a directory that just one layer
+    // has. Otherwise it lists names there that cannot be opened or removed.
+    let copied = marks.whiteouts.iter().map(|path| (path, origin_attribute(), ""));
+    for (path, name, value) in opaque.chain(copied) {
         let marked = match open_beneath(root, path) {
-            Ok(dir) => fsetxattr(dir, name, value, XattrFlags::empty()),
+            Ok(dir) => fsetxattr(dir, name, value.as_bytes(), XattrFlags::empty()),
             Err(Errno::NOENT | Errno::NOTDIR | Errno::LOOP) => Ok(()),
             Err(fault) => Err(fault),
         };

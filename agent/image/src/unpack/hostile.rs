@@ -451,7 +451,7 @@ fn whiteouts_take_overlays_form_whatever_their_order() {
     assert!(gone.file_type().is_char_device() && gone.rdev() == 0);
     for name in ["opaque", "dir-then", "then-dir", "implied"] {
         let mut value = [0; 10];
-        let length = rustix::fs::getxattr(yard.layer().join(name), super::whiteout::OPAQUE.0, &mut value[..]);
+        let length = rustix::fs::getxattr(yard.layer().join(name), "trusted.overlay.opaque", &mut value[..]);
         assert_eq!(length.map(|length| value[..length].to_vec()), Ok(b"y".to_vec()), "{name}");
     }
     assert!(metadata("file-then").is_file());

@@ -15,7 +15,7 @@ use super::{UnpackError, attribute};
 pub(super) fn apply(fd: BorrowedFd<'_>, entry: &Entry) -> Result<(), UnpackError> {
     // The owner first: changing it drops setuid bits and file capabilities.
     fchown(fd, Some(Uid::from_raw(entry.uid)), Some(Gid::from_raw(entry.gid)))
-        .map_err(|fault| UnpackError::write("set the owner of", &entry.path, fault))?;
+        .map_err(|fault| cannot_own(entry, fault))?;
     fchmod(fd, Mode::from_raw_mode(entry.mode))
         .map_err(|fault| UnpackError::write("set the mode of", &entry.path, fault))?;
     for (name, value) in entry.xattrs.iter().filter(|(name, _)| attribute::is_kept(name)) {
@@ -49,9 +49,17 @@ pub(super) fn apply_to_link(parent: BorrowedFd<'_>, name: &[u8], entry: &Entry) 
     let uid = Uid::from_raw(entry.uid);
     let gid = Gid::from_raw(entry.gid);
     chownat(parent, name, Some(uid), Some(gid), AtFlags::SYMLINK_NOFOLLOW)
-        .map_err(|fault| UnpackError::write("set the owner of", &entry.path, fault))?;
+        .map_err(|fault| cannot_own(entry, fault))?;
     utimensat(parent, name, &entry.timestamps(), AtFlags::SYMLINK_NOFOLLOW)
         .map_err(|fault| UnpackError::write("set the time of", &entry.path, fault))
+}
+
+fn cannot_own(entry: &Entry, fault: Errno) -> UnpackError {
+    if fault == Errno::INVAL && agent_runtime::rootless::is_rootless() {
+        let reason = "its owner is beyond your subordinate IDs; add a range to /etc/subuid and /etc/subgid";
+        return UnpackError::refused(&entry.path, reason);
+    }
+    UnpackError::write("set the owner of", &entry.path, fault)
 }
 
 /// Sets the times of something that is open.

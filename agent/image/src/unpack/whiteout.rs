@@ -3,11 +3,6 @@
 //! In an archive `.wh.<name>` hides `<name>` and `.wh..wh..opq` hides everything below in its directory. On disk overlay
 //! wants a character device 0:0 under the name, and an extended attribute on the directory.
 
-/// The attribute that makes a directory hide what is below it, and its value.
-pub(super) const OPAQUE: (&str, &[u8]) = ("trusted.overlay.opaque", b"y");
-/// The attribute that makes overlayfs look for whiteouts in a directory that only one layer has: "copied up, from nobody
-/// knows where". Without it names are listed there that cannot be opened or removed.
-pub(super) const ORIGIN: (&str, &[u8]) = ("trusted.overlay.origin", b"");
 /// Where aufs kept files with several names: other entries are hard links to those in it.
 pub(super) const LINKED: &[u8] = b".wh..wh.plnk";
 

@@ -9,7 +9,7 @@ use rustix::io::Errno;
 use rustix::net::{
     AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, bind, getsockname,
     netlink::{NETFILTER, SocketAddrNetlink},
-    recv, send, socket_with, sockopt,
+    recv, send, socket_with,
 };
 
 use super::batch::{Batch, Sees};
@@ -105,7 +105,7 @@ impl Socket {
     fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
         // The kernel counts its own bookkeeping against the buffer too, hence twice the bytes.
         if bytes.len().saturating_mul(2) > self.send_buffer {
-            sockopt::set_socket_send_buffer_size_force(&self.descriptor, bytes.len() * 2)?;
+            crate::buffer::set_send(&self.descriptor, bytes.len() * 2)?;
             self.send_buffer = bytes.len() * 2;
         }
         let sent = send(&self.descriptor, bytes, SendFlags::empty())?;
@@ -181,7 +181,7 @@ mod tests {
             batch.add_table();
             batch
         };
-        sockopt::set_socket_recv_buffer_size(&socket.descriptor, 0).unwrap();
+        rustix::net::sockopt::set_socket_recv_buffer_size(&socket.descriptor, 0).unwrap();
         let (unread, ..) = add_table(&socket).finish();
         (0..100).for_each(|_| socket.send(&unread).unwrap());
         assert!(was_lost(&socket.commit(add_table(&socket)).unwrap_err()));

@@ -19,7 +19,7 @@ use rustix::{
     io::Errno,
     net::{
         AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, ipproto, netlink, recv, send, sendto,
-        socket_with, sockopt,
+        socket_with,
     },
 };
 
@@ -92,7 +92,7 @@ fn run(requests: &mpsc::Receiver<Vec<IpAddr>>) {
 fn reset(lost: IpAddr, orphans: &[Orphan], is_retry: bool) -> io::Result<()> {
     let family = if lost.is_ipv4() { AddressFamily::INET } else { AddressFamily::INET6 };
     let raw = socket_with(family, SocketType::RAW, FLAGS, Some(ipproto::RAW))?;
-    sockopt::set_socket_send_buffer_size_force(&raw, SEND_BUFFER)?;
+    crate::buffer::set_send(&raw, SEND_BUFFER)?;
     let send_syn = |tuple: Tuple, from_server| {
         let peer = SocketAddr::new(tuple.destination.ip(), 0);
         // It fails if the peer is gone too.

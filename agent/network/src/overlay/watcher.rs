@@ -62,7 +62,7 @@ fn listen() -> io::Result<TokioSocket> {
         socket.socket_ref().add_membership(group as u32)?;
     }
     // With less room, notifications are lost sooner, and everything is read back then.
-    let _ = rustix::net::sockopt::set_socket_recv_buffer_size_force(socket.socket_ref(), RECEIVE_BUFFER);
+    let _ = crate::buffer::set_receive(socket.socket_ref(), RECEIVE_BUFFER);
     Ok(socket)
 }
 

@@ -6,13 +6,13 @@ use super::{HostPorts, Protocol};
 
 /// A socket of this host that takes what comes.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Socket {
-    pub(super) address: IpAddr,
-    pub(super) port: u16,
+pub(crate) struct Socket {
+    pub(crate) address: IpAddr,
+    pub(crate) port: u16,
 }
 
 impl Socket {
-    pub(super) fn conflicts(&self, ports: HostPorts) -> bool {
+    pub(crate) fn conflicts(&self, ports: HostPorts) -> bool {
         let is_same = |wanted: IpAddr| {
             let is_all = wanted.is_unspecified() && wanted.is_ipv4() == self.address.is_ipv4();
             wanted == self.address || is_all || self.address.is_unspecified()
@@ -22,7 +22,7 @@ impl Socket {
 }
 
 /// All such sockets of a protocol, TCP or UDP.
-pub(super) fn sockets(protocol: Protocol) -> Vec<Socket> {
+pub(crate) fn sockets(protocol: Protocol) -> Vec<Socket> {
     // Listening, and connected to nobody.
     let (files, state) = match protocol {
         Protocol::Tcp => (["tcp", "tcp6"], "0A"),

@@ -12,6 +12,7 @@ use super::mounts::Mounts;
 use super::observed::{self, Found, Observed, Status};
 use crate::cgroup::Cgroup;
 use crate::container::ContainerSpec;
+use crate::rootless::is_rootless;
 
 /// What was read, and why it could not be.
 type Failure = (String, io::Error);
@@ -36,7 +37,7 @@ impl HostView {
     /// # Errors
     /// When `/proc` does not show them.
     pub fn observe(keeper: Option<i32>) -> io::Result<HostView> {
-        let mut view = HostView { keeper, ..HostView::default() };
+        let mut view = HostView { keeper, version_2: is_rootless(), ..HostView::default() };
         let processes =
             std::iter::once("/proc/self".to_owned()).chain(keeper.map(|pid| format!("/proc/{pid}")));
         for path in processes {
@@ -137,6 +138,10 @@ pub(super) fn observe(pid: i32, expected: &Expected) -> Result<Observed, Failure
     }
     if expected.oom_score.is_some() {
         observed.oom_score = file("oom_score_adj")?.trim().parse().ok();
+    }
+    // `/proc` names a rootless container's cgroup from the host's root, if it has one at all.
+    if is_rootless() && Cgroup::open(&expected.cgroup).is_ok_and(|own| own.all_processes().contains(&pid)) {
+        observed.cgroups = vec![(String::new(), expected.cgroup.clone())];
     }
     observed.resources = resources(expected).map_err(of("the limits of the cgroup"))?;
     let paths = expected.to_look_up(&observed.mounts);

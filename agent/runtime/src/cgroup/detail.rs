@@ -38,6 +38,9 @@ pub struct Transfer {
 impl Cgroup {
     /// What is counted at this moment. The caller sees to it that nobody removes it meanwhile.
     pub fn detail(&self) -> Result<Detail, CgroupError> {
+        if let Some(sample) = self.estimate() {
+            return Ok(Detail { memory_bytes: sample.memory_bytes, ..Detail::default() });
+        }
         let memory = self.layout.of("memory").ok_or(CgroupError::None)?;
         let (usage, peak) = match memory.is_v2() {
             true => ("memory.current", "memory.peak"),

@@ -17,6 +17,9 @@ impl Cgroup {
     /// # Errors
     /// When it does not exist, or a process does not stop in time; all of them go on then.
     pub fn freeze(&self) -> Result<(), CgroupError> {
+        if let Some(tracked) = self.stand_in() {
+            return tracked.freeze().map_err(self.cannot("freeze"));
+        }
         let hierarchy = self.layout.of("freezer").ok_or(CgroupError::None)?;
         let frozen = self.freeze_in(hierarchy);
         if frozen.is_err() {
@@ -31,12 +34,18 @@ impl Cgroup {
     /// # Errors
     /// When it does not exist.
     pub fn thaw(&self) -> Result<(), CgroupError> {
+        if let Some(tracked) = self.stand_in() {
+            return tracked.thaw().map_err(self.cannot("thaw"));
+        }
         let hierarchy = self.layout.of("freezer").ok_or(CgroupError::None)?;
         self.order(hierarchy, false).map_err(|source| self.failed("thaw", hierarchy, source))
     }
 
     /// Whether its processes were told to stop and not to go on.
     pub fn is_frozen(&self) -> bool {
+        if let Some(tracked) = self.stand_in() {
+            return tracked.is_frozen();
+        }
         let Some(hierarchy) = self.layout.of("freezer") else { return false };
         let (file, running) =
             if hierarchy.is_v2() { ("cgroup.freeze", "0") } else { ("freezer.state", "THAWED") };

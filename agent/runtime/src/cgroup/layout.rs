@@ -8,6 +8,7 @@ use rustix::fs::{CWD, Mode, OFlags, StatVfsMountFlags};
 
 use super::CgroupError;
 use crate::rootfs::mount;
+use crate::rootless::is_rootless;
 use crate::sys::mount::MountAttr;
 
 /// One hierarchy, mounted somewhere.
@@ -50,7 +51,7 @@ impl Hierarchy {
     }
 }
 
-/// All hierarchies of the host.
+/// All hierarchies of the host. A rootless agent has at most one, of version 2.
 #[derive(Debug)]
 pub struct Layout {
     hierarchies: Vec<Hierarchy>,
@@ -69,13 +70,15 @@ impl Layout {
             .map_err(|source| failed(path, source.into()))?;
         let text = super::files::read_all(&file).map_err(|source| failed(path, source))?;
         let mut hierarchies = Vec::new();
-        for mount in parse(&text) {
+        // The others are covered, or not this user's.
+        let topmost = || text.lines().rfind(|line| line.split(' ').nth(4) == Some("/sys/fs/cgroup"));
+        for mount in parse(if is_rootless() { topmost().unwrap_or_default() } else { &text }) {
             let flags = OFlags::PATH | OFlags::DIRECTORY | OFlags::CLOEXEC;
             let root = rustix::fs::openat(CWD, mount.point.as_str(), flags, Mode::empty())
                 .map_err(|source| failed(&mount.point, source.into()))?;
             hierarchies.push(Hierarchy { mount, root });
         }
-        if hierarchies.is_empty() {
+        if hierarchies.is_empty() && !is_rootless() {
             return Err(CgroupError::None);
         }
         Ok(Layout { hierarchies })
@@ -112,9 +115,10 @@ impl Layout {
         self.of_v1("memory").is_some() || self.of_v1("pids").is_some() || self.v2().is_none()
     }
 
-    /// What people call it: "v1", "v2" or "hybrid".
+    /// What people call it: "v1", "v2", "hybrid" or "none".
     pub fn version(&self) -> &'static str {
         match (self.is_v1(), self.v2()) {
+            _ if self.hierarchies.is_empty() => "none",
             (true, Some(_)) => "hybrid",
             (true, None) => "v1",
             (false, _) => "v2",

@@ -25,6 +25,9 @@ pub struct Sample {
 impl Cgroup {
     /// What is used in it. It may be removed meanwhile, which is an error.
     pub fn sample(&self) -> io::Result<Sample> {
+        if let Some(sample) = self.estimate() {
+            return Ok(sample);
+        }
         let is_v2 = |controller: &str| self.layout.of(controller).is_some_and(Hierarchy::is_v2);
         let mut buffer = [0; 8192];
         sample(is_v2, |controller, file| {

@@ -49,6 +49,9 @@ pub struct BlockIo {
 impl Cgroup {
     /// What is used in it. The caller sees to it that nobody removes it meanwhile.
     pub fn usage(&self) -> Result<Usage, CgroupError> {
+        if let Some(super::Sample { cpu_ns, memory_bytes, pids, .. }) = self.estimate() {
+            return Ok(Usage { cpu_ns, memory_bytes, pids, ..Usage::default() });
+        }
         let (memory_bytes, memory_limit_bytes) = self.counted("memory", memory)?;
         let (pids, pids_limit) = self.counted("pids", pids)?;
         Ok(Usage {

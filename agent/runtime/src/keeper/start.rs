@@ -55,6 +55,9 @@ pub(crate) fn run(options: &Options) -> Result<(), KeeperError> {
     let mut keep = vec![options.data.as_path(), options.socket.as_path()];
     keep.extend(options.keep_mounts.iter().map(std::path::PathBuf::as_path));
     let pruned = mounts::enter_private(&keep).map_err(step("create a mount namespace (are you root?)"))?;
+    if let Some(run_dir) = options.socket.parent().filter(|_| crate::rootless::is_rootless()) {
+        crate::cgroup::track_processes(run_dir);
+    }
     let staging = Staging::open(&options.data.join("staging"))?;
     let listener = listen(&options.socket)?;
     let mut journal = Journal::open(data).map_err(step("open keeper.log"))?;

@@ -44,6 +44,16 @@ const FIELD: &str = "linux.devices";
 
 const ROOT: Owner = Owner { uid: 0, gid: 0 };
 
+/// The devices that every container has, as a specification would list them.
+pub fn default_devices() -> [LinuxDevice; 6] {
+    NODES.map(|node| {
+        let mut device = LinuxDevice::default();
+        device.set_path(Path::new("/dev").join(node.name)).set_typ(LinuxDeviceType::C);
+        device.set_major(node.major.into()).set_minor(node.minor.into());
+        device
+    })
+}
+
 /// What is still to be made.
 pub(super) struct Devices<'a> {
     maps: Option<&'a IdMaps>,

@@ -1,11 +1,12 @@
 //! `clone3(2)`, as a fork into new namespaces.
 
-use std::io;
+use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
-use rustix::process::{Signal, WaitId, WaitIdOptions};
+use rustix::process::{Pid, PidfdFlags, Signal, WaitId, WaitIdOptions};
 
 use crate::cgroup::Cgroup;
+use crate::sys::task::{flag, set_namespace};
 
 /// `struct clone_args`, up to and including `cgroup`.
 #[repr(C, align(8))]
@@ -55,6 +56,10 @@ pub(crate) unsafe fn clone3(namespaces: u64, cgroup: Option<BorrowedFd<'_>>) -> 
         exit_signal: u64::from(libc::SIGCHLD.unsigned_abs()),
         ..CloneArgs::default()
     };
+    if namespaces & flag(libc::CLONE_PARENT) != 0 {
+        // A sibling inherits it.
+        args.exit_signal = 0;
+    }
     if let Some(cgroup) = cgroup {
         args.flags |= INTO_CGROUP;
         args.cgroup = u64::from(cgroup.as_raw_fd().unsigned_abs());
@@ -88,6 +93,33 @@ pub(super) fn clone_into(flags: u64, cgroup: Option<&Cgroup>) -> io::Result<(Clo
     }
     // SAFETY: as above.
     Ok((unsafe { clone3(flags, None) }?, false))
+}
+
+/// As [`clone_into`], in this namespace of process ids. A short-lived child enters it and clones a sibling, so that the
+/// caller never leaves its own.
+pub(super) fn clone_among(
+    pids: BorrowedFd<'_>,
+    flags: u64,
+    cgroup: Option<&Cgroup>,
+) -> io::Result<(Cloned, bool)> {
+    let (mut answer, mut answering) = io::pipe()?;
+    let (Cloned::Parent { pidfd, .. }, _) = clone_into(0, None)? else {
+        let entered = set_namespace(pids, flag(libc::CLONE_NEWPID));
+        let number = match entered.and_then(|()| clone_into(flags | flag(libc::CLONE_PARENT), cgroup)) {
+            Ok((Cloned::Child, _)) => return Ok((Cloned::Child, false)),
+            Ok((Cloned::Parent { pid, .. }, _)) => pid,
+            Err(error) => -error.raw_os_error().unwrap_or(libc::EIO),
+        };
+        super::init::run(|| drop(answering.write_all(&number.to_ne_bytes())))
+    };
+    let _reaped = Unfinished::new(pidfd);
+    drop(answering);
+    let mut bytes = [0; 4];
+    answer.read_exact(&mut bytes)?;
+    let pid = i32::from_ne_bytes(bytes);
+    let child = Pid::from_raw(pid.max(0)).ok_or_else(|| io::Error::from_raw_os_error(-pid))?;
+    // It is this process's child, so its number stays its own.
+    Ok((Cloned::Parent { pid, pidfd: rustix::process::pidfd_open(child, PidfdFlags::empty())? }, false))
 }
 
 /// Refuses a process with more than one thread: in a copy of it the others' locks would stay held for ever.

@@ -14,7 +14,7 @@ use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use rustix::fs::{CWD, Mode, OFlags};
 
 use super::channel::{self, InitEnd, KeeperEnd};
-use super::clone::{Cloned, Unfinished, clone_into};
+use super::clone::{Cloned, Unfinished};
 use super::init::{self, Prepared};
 use super::message::ToInit;
 use super::report::{Ends, Report, hear, silent};
@@ -98,7 +98,7 @@ pub(crate) fn send_in(
         .enter(flag(libc::CLONE_NEWPID), inside.process)
         .map_err(|error| failed("enter-process-ids", "the container", error))?;
     let (cloned, in_v2_cgroup) =
-        clone_into(0, Some(cgroup)).map_err(|error| failed("clone", "the container", error))?;
+        visit.spawn(0, Some(cgroup)).map_err(|error| failed("clone", "the container", error))?;
     let Cloned::Parent { pid, pidfd } = cloned else {
         init::run(|| {
             // With a copy of the parent's end it would never learn that the parent has died.

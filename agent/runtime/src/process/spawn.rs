@@ -4,7 +4,7 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::time::Instant;
 
 use super::channel::{self, KeeperEnd};
-use super::clone::{Cloned, Unfinished, clone_into};
+use super::clone::{Cloned, Unfinished};
 use super::init::{self, Prepared};
 use super::message::ToInit;
 use super::report::{Ends, Report, hear, silent};
@@ -60,7 +60,8 @@ pub(crate) fn begin<'a>(
     let since = Instant::now();
     // From another view of the cgroups, the container's own may be out of sight.
     let into = plan.namespaces.joined.cgroup.is_none().then_some(cgroup);
-    let (cloned, in_v2_cgroup) = clone_into(plan.namespaces.clone_flags(), into)
+    let (cloned, in_v2_cgroup) = visit
+        .spawn(plan.namespaces.clone_flags(), into)
         .map_err(|error| failed("clone", plan.namespaces.to_string(), error))?;
     let Cloned::Parent { pid, pidfd } = cloned else {
         init::run(|| {

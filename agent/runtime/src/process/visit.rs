@@ -9,7 +9,9 @@ use std::path::Path;
 
 use rustix::fs::{Mode, OFlags};
 
+use super::clone::{Cloned, clone_among, clone_into};
 use super::{CreateError, failed};
+use crate::cgroup::Cgroup;
 use crate::plan::Namespaces;
 use crate::sys::task::{NEW_TIME, flag, set_namespace, unshare};
 
@@ -29,6 +31,8 @@ pub(crate) const KINDS: [(u64, &str); 8] = [
 #[derive(Debug, Default)]
 pub(super) struct Visit {
     home: Vec<(u64, OwnedFd)>,
+    /// Process ids that only the clone enters: without root there is no way back to the host's.
+    pids: Option<OwnedFd>,
 }
 
 /// Opens the namespace at `path`.
@@ -64,6 +68,10 @@ impl Visit {
 
     /// `namespace` is one of this kind, or a process that is in one.
     pub(super) fn enter(&mut self, kind: u64, namespace: BorrowedFd<'_>) -> io::Result<()> {
+        if kind == flag(libc::CLONE_NEWPID) && crate::rootless::is_rootless() {
+            self.pids = Some(namespace.try_clone_to_owned()?);
+            return Ok(());
+        }
         let home = own(kind)?;
         set_namespace(namespace, kind)?;
         self.home.push((kind, home));
@@ -84,6 +92,14 @@ impl Visit {
             rustix::io::write(&file, offsets.as_bytes())?;
         }
         Ok(())
+    }
+
+    /// As [`clone_into`], in the visited namespaces.
+    pub(super) fn spawn(&mut self, flags: u64, cgroup: Option<&Cgroup>) -> io::Result<(Cloned, bool)> {
+        match self.pids.take() {
+            Some(pids) => clone_among(pids.as_fd(), flags, cgroup),
+            None => clone_into(flags, cgroup),
+        }
     }
 
     /// Goes home, and says when that failed: nothing may be done from somewhere else.

@@ -15,6 +15,7 @@ use rustix::mount::{FsOpenFlags, fsconfig_set_fd, fsopen};
 
 use super::mount;
 use crate::plan::step::Attributes;
+use crate::rootless::is_rootless;
 use crate::sys::mount::MountAttr;
 
 mod named;
@@ -22,14 +23,14 @@ mod named;
 /// The most layers that the kernel stacks (`OVL_MAX_STACK`).
 const MAX_LAYERS: usize = 500;
 
-/// The options of a container's root, looked up once. Directories of the image can be renamed. What would leave a part of a
-/// changed file out of the upper directory is turned off, if this kernel has it on by default.
+/// The options of a container's root, looked up once. With root, directories of the image can be renamed. What would leave
+/// a part of a changed file out of the upper directory is turned off, if this kernel has it on by default.
 pub(crate) fn plain() -> &'static [&'static str] {
     static OPTIONS: OnceLock<Vec<&str>> = OnceLock::new();
     OPTIONS.get_or_init(|| {
         let known = [("metacopy", "metacopy=off"), ("index", "index=off")];
         let turned_off = known.into_iter().filter(|(name, _)| is_on(name)).map(|(_, option)| option);
-        turned_off.chain(["redirect_dir=on"]).collect()
+        turned_off.chain((!is_rootless()).then_some("redirect_dir=on")).collect()
     })
 }
 
@@ -108,6 +109,8 @@ pub(crate) fn open_named(layers: &Layers<'_>, naming: Naming) -> io::Result<Owne
         set |= libc::MOUNT_ATTR_NODEV | libc::MOUNT_ATTR_RDONLY;
     }
     let attributes = Attributes { set, clear: 0 };
+    let options = [layers.options, is_rootless().then_some("userxattr").as_slice()].concat();
+    let layers = &Layers { options: &options, ..*layers };
     match naming {
         Naming::Descriptors => described(layers, &lower, attributes),
         Naming::Names => named::open(layers, &lower, attributes),

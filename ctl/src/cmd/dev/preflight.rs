@@ -11,9 +11,11 @@ use crate::error::{CommandError, Kind};
 /// # Errors
 /// [`Kind::Environment`] with the first thing that is missing.
 pub(super) fn check(args: &Args, layout: &Layout) -> Result<(), CommandError> {
-    root()?;
-    let filesystems = std::fs::read_to_string("/proc/filesystems").unwrap_or_default();
-    overlay(&filesystems)?;
+    owner(layout)?;
+    // A user cannot load the module, but the agent's first mount does.
+    if rustix::process::geteuid().is_root() {
+        overlay(&std::fs::read_to_string("/proc/filesystems").unwrap_or_default())?;
+    }
     if std::os::unix::net::UnixStream::connect(layout.agent_socket()).is_ok() {
         let text = format!("a cluster already runs on {}", layout.root.display());
         return Err(CommandError::new(Kind::Environment, text)
@@ -24,12 +26,13 @@ pub(super) fn check(args: &Args, layout: &Layout) -> Result<(), CommandError> {
     free(args.agent, "--agent")
 }
 
-fn root() -> Result<(), CommandError> {
-    if rustix::process::geteuid().is_root() {
+/// Root would leave files in a user's cluster that the user cannot write to.
+fn owner(layout: &Layout) -> Result<(), CommandError> {
+    if !rustix::process::geteuid().is_root() || !layout.agent().join("rootless").exists() {
         return Ok(());
     }
-    Err(CommandError::new(Kind::Environment, "running containers needs root")
-        .hint("start it as root:  sudo ctl dev"))
+    Err(CommandError::new(Kind::Environment, format!("{} holds a rootless cluster", layout.root.display()))
+        .hint("start it without sudo, or choose another --data-dir"))
 }
 
 fn overlay(filesystems: &str) -> Result<(), CommandError> {

@@ -155,7 +155,7 @@ fn start(
     Ok((child, log_start))
 }
 
-fn locate(name: &str) -> PathBuf {
+pub(super) fn locate(name: &str) -> PathBuf {
     let beside = std::env::current_exe().ok().and_then(|own| own.parent().map(|dir| dir.join(name)));
     match beside {
         Some(path) if path.is_file() => path,

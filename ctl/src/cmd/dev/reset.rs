@@ -37,6 +37,11 @@ pub(super) fn reset(layout: &Layout) -> Result<(), CommandError> {
         .hint("start it once without --reset and stop it with Ctrl-C, then reset"));
     }
     unmount_below(layout);
+    if !rustix::process::geteuid().is_root() {
+        // Files of rootless containers belong to subordinate IDs. What this leaves is reported below.
+        let mut agent = std::process::Command::new(super::program::locate("agent"));
+        let _ = agent.args(["unshare", "rm", "-rf"]).arg(layout.agent()).status();
+    }
     std::fs::remove_dir_all(&layout.root)
         .map_err(|error| CommandError::new(Kind::Environment, format!("cannot empty {root}: {error}")))
 }
