@@ -157,7 +157,7 @@ deb: build ## Build Debian packages, in target/debian
 	@for crate in controller agent ctl; do $(CARGO) deb --no-build --compress-system --locked $(TARGET:%=--target %) --package $$crate || exit 1; done
 
 .PHONY: dist
-dist: ## Build a release in target/dist: archives, Debian and RPM packages, checksums (TARGETS selects); takes two hours on two cores
+dist: ## Build a release in target/dist: archives, Debian and RPM packages, checksums (TARGETS selects); five optimised builds
 	@packaging/dist $(TARGETS)
 
 .PHONY: image

@@ -137,7 +137,6 @@ impl Drop for Tunnel {
 
 /// On all addresses of both families, or of IPv4 where there is no other.
 fn listen(port: u16) -> std::io::Result<UdpSocket> {
-    use nix::sys::socket::{setsockopt, sockopt};
     use std::net::{Ipv4Addr, Ipv6Addr};
     let socket = UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port)).or_else(|error| {
         match error.raw_os_error() == Some(nix::errno::Errno::EAFNOSUPPORT as i32) {
@@ -148,7 +147,7 @@ fn listen(port: u16) -> std::io::Result<UdpSocket> {
     socket.set_nonblocking(true)?;
     // A burst of packets waits here while others are being encrypted.
     const ROOM: usize = 4 << 20;
-    setsockopt(&socket, sockopt::RcvBufForce, &ROOM)?;
-    setsockopt(&socket, sockopt::SndBufForce, &ROOM)?;
+    crate::buffer::set_receive(&socket, ROOM)?;
+    crate::buffer::set_send(&socket, ROOM)?;
     Ok(socket)
 }

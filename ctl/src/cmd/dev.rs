@@ -98,6 +98,9 @@ async fn serve(
     stop: &mut Stop,
 ) -> Result<(), CommandError> {
     output::note(&format!("the cluster is ready ({:.1}s)", started.elapsed().as_secs_f32()));
+    if !rustix::process::geteuid().is_root() {
+        output::note("it is rootless: `ctl info` lists what is different, such as the ports of routes");
+    }
     let demo = async {
         if args.demo {
             crate::cmd::service::start_demo(control, args.demo_port.into()).await?;

@@ -1,6 +1,8 @@
 //! What a host lacks because its agent is an ordinary user's.
 
-use super::{Feature, MAPPED, QUOTAS, feature};
+use super::{
+    Availability, DISKS, Feature, MAPPED, MEMORY, QUOTAS, RESERVATIONS, SWAP, USERS, WEIGHTS, feature,
+};
 
 pub(super) const HOST_NAMESPACES: &str = "access to the host's processes";
 pub(super) const HOST_NETWORK: &str = "access to the host's interfaces";
@@ -33,6 +35,15 @@ pub(super) fn amend(features: &mut Vec<Feature>, has_cgroups: bool) {
                        sends SIGSTOP";
         lacks.push(feature(super::VERSION_2, false, "", without));
     }
+    for (name, controller) in [(SWAP, MEMORY), (RESERVATIONS, MEMORY), (WEIGHTS, DISKS)] {
+        if features
+            .iter()
+            .any(|known| known.name == controller && known.availability == Availability::Missing)
+        {
+            lacks.push(feature(name, false, "", &format!("the {controller} is not delegated to you")));
+        }
+    }
+    lacks.push(feature(USERS, true, "one for the agent and all its containers", ""));
     features.retain(|known| lacks.iter().all(|lack| lack.name != known.name));
     features.splice(..0, lacks);
 }
