@@ -3,7 +3,7 @@
 
 pub mod holder;
 mod ids;
-mod pasta;
+mod uplink;
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -78,7 +78,7 @@ pub fn enter(config: &Config) -> Result<Holder, Error> {
         return Err(Error(NO_CLUSTER.to_owned()));
     }
     let ids = Ids::read();
-    require(&[ids.lacks(), pasta::lacks()].concat())?;
+    require(&[ids.lacks(), uplink::lacks()].concat())?;
     let program = std::env::current_exe().map_err(Error::cannot("find the agent's program"))?;
     let has_systemd =
         scope(&[]).arg("true").stdin(Stdio::null()).output().is_ok_and(|ran| ran.status.success());

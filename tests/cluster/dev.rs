@@ -99,7 +99,7 @@ fn what_stands_in_the_way_is_said() {
     let mut command = host.command("setpriv");
     command.args(["--reuid", "65534", "--clear-groups"]).arg(itest::programs::ours("ctl")).args(line);
     let (exit, said) = failure(&itest::programs::output(command.stdin(Stdio::null())));
-    assert!(said.contains("root") && exit == 9, "{exit}: {said}");
+    assert!(said.contains("cannot write to") && exit == 9, "{exit}: {said}");
 
     std::fs::create_dir_all(dir.path().join("mine")).expect("made");
     std::fs::write(dir.path().join("mine/file"), "x").expect("written");

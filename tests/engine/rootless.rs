@@ -1,6 +1,6 @@
 //! An agent, `ctl dev` and their clients, all run by an ordinary user who has no cgroups. `tests/host` has one with systemd.
 
-use std::io::Write;
+use std::io::{Read, Write};
 use std::net::UdpSocket;
 use std::process::Output;
 
@@ -176,7 +176,7 @@ fn what_needs_root_is_listed_and_refused() {
 }
 
 #[test]
-fn ports_are_open_where_they_were_published_and_containers_reach_out() {
+fn ports_are_open_where_they_were_published() {
     let lan = Lan::new();
     let dora = Dora::with_agent(lan.host("laptop"));
     let other = lan.host("other");
@@ -187,15 +187,6 @@ fn ports_are_open_where_they_were_published_and_containers_reach_out() {
     assert!(reaches("192.0.2.1:8080") && !reaches("192.0.2.1:8081"));
     let _taken = dora.host.listen("127.0.0.1:8082");
     dora.refused("ctl run -d -p 8082:80 box", "8082");
-    dora.refused("ctl exec web sh -c 'nc 169.254.2.1 8082 -w 2 || nc 10.213.0.1 8082 -w 2'", "refused");
-
-    let server = other.listen("0.0.0.0:7000");
-    std::thread::spawn(move || {
-        server.incoming().flatten().for_each(|mut client| _ = client.write_all(b"outside"))
-    });
-    dora.until("ctl exec web sh -c 'sleep 1 | nc -w 5 192.0.2.2 7000' | grep outside");
-    dora.processes("--config-net").into_iter().for_each(|pasta| dev::kill(pasta, "KILL"));
-    dora.until("ctl exec web sh -c 'sleep 1 | nc -w 5 192.0.2.2 7000' | grep outside");
 
     // The image has no server for UDP.
     let pid = dora.run("docker inspect -f '{{.State.Pid}}' web");
@@ -216,6 +207,42 @@ fn ports_are_open_where_they_were_published_and_containers_reach_out() {
     assert_eq!(&datagram, b"pong");
     dora.run("ctl restart web && ctl rm --force web");
     assert!(!reaches("192.0.2.1:8080"));
+}
+
+fn containers_reach_other_hosts_but_not_the_loopback(through: &str, path: &str) {
+    let lan = Lan::new();
+    let dora = Dora::on(lan.host("laptop"));
+    let other = lan.host("other");
+    let _private = dora.host.listen("127.0.0.1:7000");
+    let server = other.listen("0.0.0.0:7000");
+    // It answers after the client has closed its half.
+    std::thread::spawn(move || {
+        for mut client in server.incoming().flatten() {
+            let _ = client.read_to_end(&mut Vec::new()).and_then(|_| client.write_all(b"outside "));
+        }
+    });
+    dora.run("mkdir without && ln -s /bin/false without/pasta");
+    dora.start(&format!("env PATH={path} agent"));
+    dora.until("test -e runtime/docker.sock && ctl build --tag box box && ctl run -d --name web box");
+    let answers = dora.run("ctl exec web sh -c 'for _ in $(seq 20); do echo | nc 192.0.2.2 7000; done'");
+    assert_eq!(answers, ["outside"; 20].join(" "));
+    for gateway in ["169.254.2.2", "10.213.0.1"] {
+        dora.refused(&format!("ctl exec web nc -w 2 {gateway} 7000"), "nc: ");
+    }
+
+    let [uplink] = dora.processes(through)[..] else { panic!("not one process with {through}") };
+    dev::kill(uplink, "KILL");
+    dora.until("ctl exec web nc -w 5 192.0.2.2 7000 | grep outside");
+}
+
+#[test]
+fn traffic_leaves_through_pasta() {
+    containers_reach_other_hosts_but_not_the_loopback("bin/pasta", "$PATH");
+}
+
+#[test]
+fn traffic_leaves_through_slirp4netns() {
+    containers_reach_other_hosts_but_not_the_loopback("slirp4netns", "$HOME/without:$PATH");
 }
 
 #[test]

@@ -85,9 +85,10 @@ fn a_throw_away_container_costs_one_clone_one_exec_and_no_wait_for_the_disk() {
     assert!(per_life(&all) <= ALL, "{} calls of agent, keeper and child: {all:?}", per_life(&all));
     for (calls, whose) in [(&keeper, "keeper"), (&all, "all")] {
         assert_eq!(calls.of(&["execve", "execveat"]), LIVES, "{whose}: {calls:?}");
-        assert_eq!(calls.of(&["fork", "vfork", "clone"]), 0, "{whose}: {calls:?}");
+        assert_eq!(calls.of(&["fork", "vfork"]), 0, "{whose}: {calls:?}");
     }
-    assert_eq!(keeper.of(&["clone3"]), LIVES, "{keeper:?}");
+    // The agent starts threads: with clone3 under glibc, with clone under musl.
+    assert_eq!(keeper.of(&["clone", "clone3"]), LIVES, "{keeper:?}");
     assert_eq!(keeper.of(&SYNCS), 0, "{keeper:?}");
     // The records' own writer comes round every half second, whoever lives.
     assert!(all.of(&SYNCS) <= half_seconds.max(LIVES / 2), "{all:?}");

@@ -160,6 +160,14 @@ impl Pair {
         self.assert_unchanged(traces);
     }
 
+    fn an_agent_from_an_rpm_package_is_used_and_uninstalled(&self, traces: &str) {
+        self.second.install(&["rpm", "busybox"]);
+        self.second.bring_release("rpm");
+        self.second.run("rpm --install --nodeps /srv/dist/roadstead-agent-*.$(uname -m).rpm");
+        self.first.run("ctl node add second --name n5 && ctl node rm --uninstall --yes n5");
+        self.assert_unchanged(traces);
+    }
+
     fn a_host_without_dpkg_gets_the_archive(&self, traces: &str) {
         self.first.bring_release("archive");
         self.second.run("rm /usr/bin/dpkg /usr/bin/apt* && echo 'Defaults secure_path=/usr/sbin:/usr/bin' > /etc/sudoers.d/path");
@@ -188,5 +196,6 @@ fn a_host_is_added_used_and_uninstalled_over_ssh() {
     pair.a_host_is_added_through_sudo();
     pair.contexts_go_through_ssh();
     pair.a_node_is_uninstalled(&traces);
+    pair.an_agent_from_an_rpm_package_is_used_and_uninstalled(&traces);
     pair.a_host_without_dpkg_gets_the_archive(&traces);
 }

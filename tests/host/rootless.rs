@@ -18,7 +18,10 @@ fn a_user_gets_cgroups_from_systemd_as_a_service_and_from_a_shell() {
         "setpriv --reuid dora --regid dora --init-groups --reset-env env XDG_RUNTIME_DIR=/run/user/1000";
     let run = |line: &str| machine.run(&format!("{dora} {line}"));
 
-    run("systemctl --user enable --now roadstead-agent");
+    // The pasta of Debian 12 is too old.
+    machine.run(&format!("{dora} agent 2>&1 | grep 'or slirp4netns'"));
+    machine.install(&["slirp4netns"]);
+    run("systemctl --user enable --now roadstead-agent || ! journalctl -n 20");
     run("ctl run -d --name web -p 8080:80 roadstead/hello");
     let pid = machine.run("pgrep -u dora -x hello");
     let cgroup = machine.run(&format!("sed -n 's/^0:://p' /proc/{pid}/cgroup"));
@@ -38,7 +41,7 @@ fn a_user_gets_cgroups_from_systemd_as_a_service_and_from_a_shell() {
         machine.run(&format!("{dora} {limit} 2>&1 | grep 'no cgroup controller memory'"));
     }
     run("agent shutdown");
-    machine.until("! pgrep 'hello|agent|pas[st]'");
+    machine.until("! pgrep 'hello|agent|slirp'");
 
     // From a cgroup that is not hers, as after a login over ssh.
     machine.run(&format!("systemd-run {dora} agent"));

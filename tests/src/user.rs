@@ -17,7 +17,6 @@ pub const FIRST_SUBORDINATE_ID: u32 = 500_000;
 /// Without what a rootless agent needs.
 pub fn command(host: &Host, home: &Path, program: &str) -> Command {
     programs::need("newuidmap", "uidmap");
-    programs::need("pasta", "passt");
     let mut command = host.command("unshare");
     command.args(["--mount", "--propagation", "slave"]).arg(packages::root().join("tests/as-user")).arg(home);
     command.arg(programs::ours("agent").with_file_name("")).arg(program);

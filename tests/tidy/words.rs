@@ -51,11 +51,17 @@ const fn only_in(word: &'static str, except: &'static [&'static str], why: &'sta
     Rule { word, within: EVERYWHERE, except, in_tests: true, why }
 }
 
-/// The directories of the keeper and of the OCI command line are the host's; everything else in the runtime may be
-/// an image's.
+/// The directories of the keeper and of the OCI command line, `/proc` and `/dev` are the host's; everything else in
+/// the runtime may be an image's.
 const fn by_descriptor(word: &'static str) -> Rule {
     let why = "a root file system is only ever handled as a descriptor";
-    let except = &["agent/runtime/src/keeper/", "agent/runtime/src/oci/", "agent/runtime/src/trial.rs"];
+    let except = &[
+        "agent/runtime/src/keeper/",
+        "agent/runtime/src/oci/",
+        "agent/runtime/src/trial.rs",
+        "agent/runtime/src/cgroup/tracked.rs",
+        "agent/runtime/src/execute/host_device.rs",
+    ];
     Rule { word, within: RUNTIME, except, in_tests: false, why }
 }
 

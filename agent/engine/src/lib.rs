@@ -53,6 +53,6 @@ pub use agent_runtime::cgroup::{
     BlockIo, CgroupError, Layout as CgroupLayout, kill_tracked, track_processes,
 };
 pub use agent_runtime::keeper::{Exit, boot_ms};
-pub use agent_runtime::rootless::is_rootless;
+pub use agent_runtime::rootless::{is_rootless, new_namespaces};
 pub use agent_runtime::{oci, oom, share_arenas};
 pub use agent_volume as storage;

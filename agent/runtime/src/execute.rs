@@ -7,6 +7,7 @@ mod copy_up;
 mod device;
 mod hook;
 pub(crate) mod host;
+mod host_device;
 pub(crate) mod init;
 mod mounts;
 mod seal;

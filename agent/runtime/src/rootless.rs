@@ -23,6 +23,14 @@ fn root_is_a_user(uid_map: &str) -> bool {
     })
 }
 
+/// Moves the calling thread into new namespaces of these kinds.
+///
+/// # Errors
+/// When the kernel refuses.
+pub fn new_namespaces(kinds: rustix::thread::ThreadNameSpaceType) -> std::io::Result<()> {
+    crate::sys::task::unshare(kinds.bits().into())
+}
+
 /// The extended attribute of a directory that hides what lower layers have in it.
 pub fn opaque_attribute() -> &'static str {
     if is_rootless() { "user.overlay.opaque" } else { "trusted.overlay.opaque" }

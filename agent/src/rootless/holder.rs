@@ -1,24 +1,25 @@
-//! The holder (`agent holder`): the process that makes a rootless agent's namespaces and keeps pasta running. It ends
+//! The holder (`agent holder`): the process that makes a rootless agent's namespaces and keeps their uplink running. It ends
 //! when there is neither an agent nor a keeper.
 
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Write};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
-use nix::sched::{CloneFlags, setns, unshare};
+use agent_engine::new_namespaces;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::mount::{MountFlags, MountPropagationFlags, mount, mount_bind, mount_change};
 use rustix::process::{FlockType, PidfdFlags, Signal, fcntl_getlk, pidfd_open, pidfd_send_signal};
+use rustix::thread::{ThreadNameSpaceType as Namespaces, move_into_thread_name_spaces};
 
 use super::ids::Ids;
-use super::pasta::Pasta;
+use super::uplink::Uplink;
 use super::{Error, own_cgroup, scope};
 
 /// The network namespace. This and the locks are in the run directory.
@@ -29,7 +30,8 @@ const HOLDER_LOCK: &str = "holder.lock";
 const USE_LOCK: &str = "rootless.lock";
 const CGROUPS: &str = "/sys/fs/cgroup";
 /// What containers with `--ipc host` and `--uts host` share. Nobody could follow them into the host's own.
-const SHARED: CloneFlags = CloneFlags::CLONE_NEWIPC.union(CloneFlags::CLONE_NEWUTS);
+const SHARED: Namespaces =
+    Namespaces::INTER_PROCESS_COMMUNICATION.union(Namespaces::HOST_NAME_AND_NIS_DOMAIN_NAME);
 const READY: &str = "ready";
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
@@ -70,7 +72,7 @@ impl Holder {
     /// All namespaces but the network's.
     pub(super) fn enter(&self) -> io::Result<()> {
         let here = std::env::current_dir();
-        setns(&self.process, CloneFlags::CLONE_NEWUSER | CloneFlags::CLONE_NEWNS | SHARED)?;
+        move_into_thread_name_spaces(self.process.as_fd(), Namespaces::USER | Namespaces::MOUNT | SHARED)?;
         // For relative paths. After `su` it may be another user's, where those lead nowhere anyway.
         let _ = here.and_then(std::env::set_current_dir);
         Ok(())
@@ -160,7 +162,7 @@ fn hold(data_dir: PathBuf, run_dir: &Path, is_delegated: bool) -> Result<(), Err
     Ids::read().become_root()?;
     make_namespaces(run_dir).map_err(Error::cannot("create namespaces"))?;
     mount_cgroups(is_delegated).map_err(Error::cannot("set up cgroups"))?;
-    let mut pasta = Pasta::start(run_dir).map_err(Error::cannot("start pasta"))?;
+    let mut uplink = Uplink::start(run_dir).map_err(Error::cannot("start pasta or slirp4netns"))?;
     let in_use = File::open(run_dir.join(USE_LOCK)).map_err(Error::cannot("open a lock"))?;
     let own_lock = File::create(run_dir.join(HOLDER_LOCK)).map_err(Error::cannot("create a lock"))?;
     fcntl_lock(&own_lock, FlockOperation::NonBlockingLockExclusive).map_err(Error::cannot("take a lock"))?;
@@ -170,13 +172,13 @@ fn hold(data_dir: PathBuf, run_dir: &Path, is_delegated: bool) -> Result<(), Err
     std::thread::spawn(move || sender.send(until_unused(in_use, &data_dir)));
     let _locked = loop {
         match unused.recv_timeout(CHECK_EVERY) {
-            Err(RecvTimeoutError::Timeout) if pasta.is_running() => {}
-            Err(RecvTimeoutError::Timeout) => pasta = Pasta::start(run_dir).unwrap_or(pasta),
+            Err(RecvTimeoutError::Timeout) if uplink.is_running() => {}
+            Err(RecvTimeoutError::Timeout) => uplink = Uplink::start(run_dir).unwrap_or(uplink),
             locked => break locked,
         }
     };
     // Before the next agent is let in.
-    drop(pasta);
+    drop(uplink);
     drop(own_lock);
     Ok(())
 }
@@ -193,15 +195,15 @@ fn until_unused(lock: File, data_dir: &Path) -> io::Result<File> {
     }
 }
 
-/// This process itself stays in the host's network, where pasta runs.
+/// This process itself stays in the host's network, where the uplink runs.
 fn make_namespaces(run_dir: &Path) -> io::Result<()> {
-    unshare(SHARED)?;
+    new_namespaces(SHARED)?;
     // They still receive what the host mounts, and now pass it on to containers that ask for that.
     mount_change("/", MountPropagationFlags::SHARED | MountPropagationFlags::REC)?;
     let network = run_dir.join(NETWORK);
     File::create(&network)?;
     let made = std::thread::spawn(move || {
-        unshare(CloneFlags::CLONE_NEWNET)?;
+        new_namespaces(Namespaces::NETWORK)?;
         Ok(mount_bind("/proc/thread-self/ns/net", network)?)
     });
     made.join().unwrap_or_else(|_| Err(io::ErrorKind::Other.into()))

@@ -3,7 +3,8 @@
 use std::io::Write;
 use std::process::{Command, Stdio};
 
-use nix::sched::{CloneFlags, unshare};
+use agent_engine::new_namespaces;
+use rustix::thread::ThreadNameSpaceType as Namespaces;
 
 use super::{Error, is_installed};
 
@@ -66,10 +67,9 @@ impl Ids {
             Command::new("sh").args(["-c", &script]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn();
         let mut mapper = mapper.map_err(Error::cannot("start sh"))?;
         // Apart, because Ubuntu allows the first and then withholds the rights that come with it.
-        unshare(CloneFlags::CLONE_NEWUSER).and_then(|()| unshare(CloneFlags::CLONE_NEWNS)).map_err(|errno| {
+        new_namespaces(Namespaces::USER).and_then(|()| new_namespaces(Namespaces::MOUNT)).map_err(|error| {
             Error(format!(
-                "this host allows you no user namespace ({}); see \"Without root\" in the guide, or use sudo",
-                errno.desc()
+                "this host allows you no user namespace: {error}; see \"Without root\" in the guide, or use sudo"
             ))
         })?;
         let told = mapper.stdin.take().map_or(Ok(()), |mut input| input.write_all(b"\n"));

@@ -1,10 +1,8 @@
 //! Device nodes by number, without looking for them on the host: made in a filesystem of the parent's own, which
 //! only lives on in the mounts of its nodes. Without root none can be made, and the host's are mounted.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
-use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{AtFlags, CWD, FileType, Gid, Mode, Uid};
@@ -38,7 +36,7 @@ pub(super) fn filesystem(
 /// Makes `devices` and answers a detached mount of each, in their order.
 pub(super) fn make(devices: &[NewDevice], staging: &Path) -> io::Result<Vec<OwnedFd>> {
     if crate::rootless::is_rootless() {
-        return of_host(devices);
+        return super::host_device::mounts(devices);
     }
     let attributes = Attributes { set: libc::MOUNT_ATTR_NOSUID | libc::MOUNT_ATTR_NOEXEC, clear: 0 };
     let tmpfs = mount::new_filesystem("tmpfs", &["mode=700".to_owned()], attributes)?;
@@ -61,28 +59,6 @@ pub(super) fn make(devices: &[NewDevice], staging: &Path) -> io::Result<Vec<Owne
         made.push(open_tree(&tmpfs, name.as_str(), flags)?);
     }
     Ok(made)
-}
-
-/// A detached mount of the host's node for each.
-fn of_host(devices: &[NewDevice]) -> io::Result<Vec<OwnedFd>> {
-    let mut nodes = BTreeMap::new();
-    let mut directories = vec![PathBuf::from("/dev")];
-    let mut find = |device: &NewDevice| loop {
-        let id = rustix::fs::makedev(device.number.major, device.number.minor);
-        if let Some(path) = nodes.get(&(device.number.character, id)) {
-            return mount::clone_path(PathBuf::as_path(path), false);
-        }
-        for entry in std::fs::read_dir(directories.pop().ok_or(Errno::NODEV)?).into_iter().flatten().flatten()
-        {
-            let Ok(found) = entry.metadata() else { continue };
-            if found.is_dir() {
-                directories.push(entry.path());
-            } else if found.rdev() != 0 {
-                nodes.insert((found.file_type().is_char_device(), found.rdev()), entry.path());
-            }
-        }
-    };
-    devices.iter().map(&mut find).collect()
 }
 
 /// Makes one node inside the root. One that is this very device already is fine.
