@@ -144,6 +144,27 @@ fn images_files_and_the_verbs_of_containers_work() {
 }
 
 #[test]
+fn a_disk_that_the_host_unmounts_is_not_kept_busy() {
+    let dora = Dora::on(Host::new("rootless"));
+    dora.run("mkdir stick");
+    let stick = dora.home.path().join("stick");
+    programs::succeed(dora.host.command("mount").args(["-t", "tmpfs", "stick"]).arg(&stick));
+    dora.start_agent();
+    dora.run("ctl run -d roadstead/hello");
+    let keeping = || {
+        let tables = dora
+            .processes("")
+            .into_iter()
+            .flat_map(|pid| std::fs::read_to_string(format!("/proc/{pid}/mountinfo")));
+        tables.filter(|table| table.contains(stick.to_str().unwrap())).count()
+    };
+    let before = keeping();
+    programs::succeed(dora.host.command("umount").arg(&stick));
+    assert!(before > 0);
+    assert_eq!(keeping(), 0);
+}
+
+#[test]
 fn what_needs_root_is_listed_and_refused() {
     let dora = Dora::with_agent(Host::new("rootless"));
     let info = dora.run("ctl info");

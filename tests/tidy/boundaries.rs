@@ -218,7 +218,7 @@ const BOUNDARIES: &[Boundary] = &[
         ours: &["container-spec", "ctl-client", "proto"],
         others: Others::Never(&["clap", "nix", "libc"]),
     },
-    Boundary { manifest: "lib/user-dirs", ours: &[], others: Others::Only(&[]) },
+    Boundary { manifest: "lib/user-dirs", ours: &[], others: Others::Only(&["rustix"]) },
     Boundary { manifest: "lib/version", ours: &[], others: Others::Only(&[]) },
     Boundary { manifest: "lib/template", ours: &[], others: Others::Only(&["serde_json"]) },
     Boundary {

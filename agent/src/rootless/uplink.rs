@@ -23,7 +23,7 @@ const PASTA: &str = r#"exec pasta --foreground --quiet --config-net --no-map-gw 
     --address 169.254.2.100 --netmask 24 --gateway 169.254.2.2 \
     --tcp-ports none --udp-ports none --tcp-ns none --udp-ns none --netns "$0" --pid "$1""#;
 // Its sandbox mounts over /tmp, which must not be shared with the agent then.
-const SLIRP: &str = r#"exec unshare --mount slirp4netns --configure --enable-sandbox --enable-seccomp \
+const SLIRP: &str = r#"exec unshare --mount --propagation slave slirp4netns --configure --enable-sandbox --enable-seccomp \
     --disable-host-loopback --disable-dns --cidr 169.254.2.0/24 \
     --ready-fd 3 --exit-fd 4 --netns-type path "$0" tap0 3>"$1" 4<&0"#;
 

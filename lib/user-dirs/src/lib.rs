@@ -1,4 +1,5 @@
-//! Where an ordinary user's agent and `ctl dev` keep their files, by the XDG Base Directory Specification.
+//! Where an ordinary user's agent and `ctl dev` keep their files, by the XDG Base Directory Specification. Root has
+//! none of them.
 #![forbid(unsafe_code)]
 
 use std::path::PathBuf;
@@ -25,5 +26,10 @@ fn runtime() -> Option<PathBuf> {
 }
 
 fn variable(name: &str) -> Option<PathBuf> {
+    // After `su` or `sudo -E` they are still a user's.
+    #[cfg(unix)]
+    if rustix::process::geteuid().is_root() {
+        return None;
+    }
     std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute())
 }

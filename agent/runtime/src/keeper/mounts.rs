@@ -19,7 +19,15 @@ const CGROUPS: &str = "/sys/fs/cgroup";
 /// needed and the mounts that `keep` lies on. Returns how many went.
 pub(crate) fn enter_private(keep: &[&Path]) -> io::Result<usize> {
     unshare(CloneFlags::CLONE_NEWNS)?;
-    mount(None::<&str>, "/", None::<&str>, MsFlags::MS_REC | MsFlags::MS_PRIVATE, None::<&str>)?;
+    let propagate =
+        |below: &str, how| mount(None::<&str>, below, None::<&str>, MsFlags::MS_REC | how, None::<&str>);
+    if crate::rootless::is_rootless() {
+        // Without root none of the host's can be removed, so they must go when the host unmounts them.
+        propagate("/", MsFlags::MS_SLAVE)?;
+        propagate("/dev", MsFlags::MS_PRIVATE)?;
+    } else {
+        propagate("/", MsFlags::MS_PRIVATE)?;
+    }
     crate::rootfs::mount::alone();
     let table = std::fs::File::open("/proc/self/mountinfo")?;
     let mut text = Vec::new();

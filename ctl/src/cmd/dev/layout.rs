@@ -11,8 +11,7 @@ const MAX_PATH_LEN: usize = 108 - "/run/keeper.sock".len() - 1;
 
 /// The data directory when none is named.
 pub(super) fn default_root() -> PathBuf {
-    let of_user = user_dirs::data().filter(|_| !rustix::process::geteuid().is_root());
-    of_user.unwrap_or_else(|| "/var/lib/roadstead".into()).join("dev")
+    user_dirs::data().unwrap_or_else(|| "/var/lib/roadstead".into()).join("dev")
 }
 
 /// The paths below one data directory.
