@@ -39,6 +39,7 @@ crash: ## Kill agent and keeper before each system call of each verb; needs root
 	@tests/install test
 	@$(CARGO) build --locked --workspace --bins
 	@ROADSTEAD_CRASH=all $(CARGO) test --locked --workspace --test engine crash:: -- --nocapture
+	@ROADSTEAD_CRASH=all $(CARGO) test --locked --workspace --test cluster registry::copies:: -- --nocapture
 
 .PHONY: full-disk
 full-disk: ## Fill the disk before each write of agent and controller; needs root

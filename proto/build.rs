@@ -1,44 +1,48 @@
 //! Compiles the .proto files in Rust (protox), so that a build needs no `protoc`.
 
+const FILES: [&str; 38] = [
+    "alert",
+    "build",
+    "catalog",
+    "cluster_registry",
+    "cluster_volume",
+    "container",
+    "control",
+    "controllers",
+    "dashboard",
+    "dispatch",
+    "errors",
+    "events",
+    "exec",
+    "files",
+    "floating",
+    "identity",
+    "image",
+    "info",
+    "load",
+    "network",
+    "node",
+    "peer",
+    "ports",
+    "raft",
+    "registry",
+    "route",
+    "secret",
+    "stack",
+    "status",
+    "steer",
+    "swarm",
+    "task_logs",
+    "trust",
+    "types",
+    "usage",
+    "user",
+    "volume",
+    "volume_data",
+];
+
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let files = [
-        "alert",
-        "build",
-        "cluster_volume",
-        "container",
-        "control",
-        "controllers",
-        "dashboard",
-        "dispatch",
-        "errors",
-        "events",
-        "exec",
-        "files",
-        "floating",
-        "identity",
-        "image",
-        "info",
-        "load",
-        "network",
-        "node",
-        "peer",
-        "ports",
-        "raft",
-        "registry",
-        "route",
-        "secret",
-        "stack",
-        "status",
-        "steer",
-        "swarm",
-        "task_logs",
-        "types",
-        "usage",
-        "user",
-        "volume",
-        "volume_data",
-    ]
-    .map(|name| format!("roadstead/v1/{name}.proto"));
+    let files = FILES.map(|name| format!("roadstead/v1/{name}.proto"));
     for file in &files {
         println!("cargo::rerun-if-changed={file}");
     }
@@ -53,6 +57,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let receiver = ".roadstead.v1.SetReceiverRequest";
     let secrets =
         [".roadstead.v1.RegistryAuth", ".roadstead.v1.FileValue", ".roadstead.v1.ExternalAccountBinding"];
+    let tokens =
+        ["LookupRequest", "CommitManifestRequest", "DeleteManifestRequest", "CreateRegistryTokenResponse"];
     // Layers pass through by the gigabyte: their bytes are not copied once more.
     let layer = ".roadstead.v1.GetLayerResponse";
     // The controller compares these as bytes, which have to be the same each time.
@@ -63,10 +69,15 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".roadstead.v1.Routing")
         .btree_map(".roadstead.v1.VolumeAssignment")
         .btree_map(".roadstead.v1.ClusterEvent")
+        .btree_map(".roadstead.v1.CommitManifestRequest")
+        .btree_map(".roadstead.v1.ImageSignature")
+        .btree_map(".roadstead.v1.RegistrySettings")
+        .btree_map(".roadstead.v1.TrustPolicy")
         .boxed(isolation)
         .boxed(options)
         .boxed(previous)
         .skip_debug(secrets.into_iter().chain([keys, passphrase, receiver]))
+        .skip_debug(tokens.map(|name| format!(".roadstead.v1.{name}")))
         .bytes(layer)
         .bytes(".roadstead.v1.TransferData")
         .bytes(".roadstead.v1.RsyncRequest")

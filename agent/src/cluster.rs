@@ -20,8 +20,9 @@ use crate::floating::Floating;
 use crate::identity::again::Again;
 use crate::identity::store::Store;
 use crate::identity::{Identity, join, renew};
-use crate::peer::Neighbours;
 use crate::peer::share::Share;
+use crate::peer::{Channels, Neighbours};
+use crate::registry::Registry;
 use crate::report::Reports;
 use crate::router::Router;
 use crate::server;
@@ -74,10 +75,13 @@ impl Cluster {
         self.link.send_modify(|link| link.node_id.clone_from(&identity.node_id));
         self.close_to_containers(&identity).await;
         let (identity, current) = watch::channel(Arc::new(identity));
-        let mut services = server::services(&self.api);
+        let images = self.api.engine.images();
+        let channels = Channels::new(current.clone());
+        let registry = Registry::new(images.clone(), Arc::clone(&channels), self.stop.clone());
+        let mut services = registry.add_to(server::services(&self.api));
         if let Some(sharing) = self.config.sharing() {
             self.neighbours.join(current.clone());
-            let share = Share::new(self.api.engine.images().clone(), sharing.streams, sharing.rate);
+            let share = Share::new(images.clone(), channels, sharing.streams, sharing.rate);
             services = services.add_service(PeerServer::new(share));
         }
         self.api.volumes.join(current.clone());
@@ -90,6 +94,7 @@ impl Cluster {
             fabric: Some(self.fabric),
             router: Router::default(),
             floating: floating.clone(),
+            registry: Some(Arc::clone(&registry)),
             volumes: Some(self.api.volumes.clone()),
         };
         // A node that leaves gives up its floating addresses; an agent that ends keeps them for the next one.
@@ -100,6 +105,7 @@ impl Cluster {
             if !self.api.shutdown.token().is_cancelled() {
                 held.tell(None, true);
                 self.api.volumes.tell(None, true);
+                registry.tell(None, true).await;
             }
             floating_stop.cancel();
         };

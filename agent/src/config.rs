@@ -120,7 +120,7 @@ pub struct Config {
     /// repeated. A change restarts the controller
     #[arg(long = "controller-arg", value_name = "OPTION", allow_hyphen_values = true)]
     pub controller_args: Vec<String>,
-    /// TOML file with registry mirrors, certificates and other registry settings
+    /// TOML file with registry mirrors, certificates and the trust rules of this host
     /// [default: /etc/roadstead/registries.toml, if it exists]
     #[arg(long, value_name = "FILE")]
     pub registries: Option<PathBuf>,

@@ -143,6 +143,10 @@ async fn until_told(mut config: Config) -> Result<(), Failure> {
         max_age: config.task_logs_max_age,
         max_bytes: config.task_logs_max_size,
     });
+    // Those of a cluster whose identity was deleted by hand.
+    if !in_cluster && let Err(error) = engine.images().set_cluster_policy(Default::default()).await {
+        warn!(%error, "cannot remove the trust rules of a former cluster");
+    }
     for lack in engine.host().lacks() {
         info!("this host has no {}: {}", lack.name, lack.detail);
     }

@@ -20,6 +20,8 @@ pub struct Duties {
     pub floating: Floating,
     /// Its cluster volumes.
     pub volumes: Option<ClusterVolumes>,
+    /// Its registry and trust rules.
+    pub registry: Option<std::sync::Arc<crate::registry::Registry>>,
 }
 
 impl Duties {

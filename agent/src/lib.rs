@@ -44,6 +44,7 @@ pub mod peer;
 pub mod preflight;
 pub mod prometheus;
 pub mod publish;
+pub mod registry;
 pub mod report;
 pub mod rootless;
 pub mod router;

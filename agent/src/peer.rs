@@ -5,6 +5,7 @@
 //! session ── ServicePeers ──► Neighbours ── of a service ──► pull ──► remote ── GetLayer ──► another node's share
 //! ```
 
+mod channels;
 pub mod copies;
 pub(crate) mod pace;
 mod remote;
@@ -18,6 +19,7 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::v1::{ClusterImages, PeerNode, ServicePeers};
 use tokio::sync::watch;
 
+pub use self::channels::Channels;
 pub(crate) use self::remote::dial;
 use crate::identity::Identity;
 use remote::Remote;
@@ -66,21 +68,34 @@ impl Neighbours {
         }
     }
 
-    /// Whom to ask for the image of a service. Connections are made when somebody is asked, and last for one pull.
-    pub fn of(&self, service_id: &str) -> Peers {
+    /// Whom to ask for the image of a service.
+    pub fn of(&self, service_id: &str) -> Vec<PeerNode> {
         let services = self.services();
-        let nodes = services.iter().find(|service| service.service_id == service_id);
-        self.among(nodes.map(|service| service.nodes.as_slice()).unwrap_or_default())
+        services
+            .iter()
+            .find(|service| service.service_id == service_id)
+            .map(|service| service.nodes.clone())
+            .unwrap_or_default()
     }
 
-    /// These nodes, to be asked for an image.
-    pub fn among(&self, nodes: &[PeerNode]) -> Peers {
+    /// All nodes that may have the image that a grant opens, as a controller says now.
+    pub async fn search(&self, grant: &str) -> Option<Peers> {
+        let identity = self.0.identity.lock().clone()?;
+        let nodes = Channels::new(identity).resolve_grant(grant, true).await?.nodes;
+        Some(Peers { own: None, ..self.among(&nodes, grant) })
+    }
+
+    /// These nodes, to be asked for an image, with its grant if there is one. Connections are made when somebody is
+    /// asked, and last for one pull.
+    pub fn among(&self, nodes: &[PeerNode], grant: &str) -> Peers {
         let Some(identity) = self.0.identity.lock().clone() else { return Peers::default() };
         let nodes = nodes.get(..NODES).unwrap_or(nodes);
         let own = identity.borrow().node_id.clone();
         let is_own = |node: &&PeerNode| node.node_id == own;
         let others = nodes.iter().filter(|node| !is_own(node));
-        let remote = |node: &PeerNode| Arc::new(Remote::new(node.clone(), identity.clone())) as Arc<dyn Peer>;
+        let remote = |node: &PeerNode| {
+            Arc::new(Remote::new(node.clone(), grant.to_owned(), identity.clone())) as Arc<dyn Peer>
+        };
         Peers {
             others: others.map(remote).collect(),
             own: nodes.iter().any(|node| is_own(&node)).then_some(own),

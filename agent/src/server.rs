@@ -17,6 +17,7 @@ use proto::v1::container_files_server::ContainerFilesServer;
 use proto::v1::container_ports_server::ContainerPortsServer;
 use proto::v1::events_server::EventsServer;
 use proto::v1::exec_server::ExecServer;
+use proto::v1::image_trust_server::ImageTrustServer;
 use proto::v1::images_server::ImagesServer;
 use proto::v1::networks_server::NetworksServer;
 use proto::v1::node_control_server::NodeControlServer;
@@ -119,6 +120,7 @@ pub fn services(api: &Api) -> Routes {
         .add_service(VolumeDataServer::new(api.volumes.clone()))
         .add_service(NetworksServer::new(api.clone()))
         .add_service(ImagesServer::new(api.clone()))
+        .add_service(ImageTrustServer::new(api.clone()))
         .add_service(BuildsServer::new(api.clone()))
 }
 

@@ -1,4 +1,4 @@
-//! TLS connections to controllers and other nodes, and gRPC channels over them. One channel is
+//! TLS connections to controllers and other nodes, and gRPC channels over them. Except for a lazy one, a channel is
 //! one connection: who loses it dials again with what the identity is then.
 
 use std::io;
@@ -173,6 +173,22 @@ pub async fn bulk_channel(stream: TlsStream<TcpStream>) -> Result<Channel, tonic
     // No stream can take all of the connection's window, however slowly it is read.
     let endpoint = endpoint.initial_stream_window_size(1 << 20).initial_connection_window_size(8 << 20);
     over(stream, endpoint, BULK_PULSE).await
+}
+
+/// A channel that dials when it is used, and again when its connection is lost. Its window has room for a thousand streams
+/// that nobody reads.
+pub fn lazy_channel<F>(dial: impl Fn() -> F + Send + 'static) -> Channel
+where
+    F: Future<Output = io::Result<TlsStream<TcpStream>>> + Send + 'static,
+{
+    let connector =
+        tower::service_fn(move |_: http::Uri| futures::TryFutureExt::map_ok(Box::pin(dial()), TokioIo::new));
+    Endpoint::from_static("http://node.roadstead")
+        .initial_stream_window_size(1 << 20)
+        .initial_connection_window_size(1 << 30)
+        .http2_keep_alive_interval(BULK_PULSE)
+        .keep_alive_timeout(BULK_PULSE)
+        .connect_with_connector_lazy(connector)
 }
 
 async fn over(

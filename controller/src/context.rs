@@ -39,6 +39,7 @@ pub(crate) struct Context {
     pub(crate) challenges: Acknowledgements,
     pub(crate) events: Events,
     pub(crate) receiver_errors: ReceiverErrors,
+    pub(crate) follow_problems: crate::images::FollowProblems,
     pub(crate) usage: Usage,
     pub(crate) steering: Steering,
     pub(crate) closing: Closing,

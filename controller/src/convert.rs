@@ -15,12 +15,14 @@ mod node;
 mod object;
 mod options;
 mod policy;
+mod registry;
 mod spec;
 mod stack;
 mod state;
 
 use controller_core::SpecError;
 
+pub(crate) use self::registry::{registry_access, registry_token};
 pub use self::{
     assignment::assignments,
     cluster_volume::{volume_assignments, volume_reports},

@@ -15,6 +15,7 @@
 //! session of the same node begins, when the node leaves the cluster, when this
 //! controller stops leading, or when it stops.
 
+mod catalog;
 mod container;
 mod floating;
 mod images;
@@ -35,6 +36,7 @@ use proto::v1::{self, dispatch_server::Dispatch, membership_server::Membership};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
+pub(crate) use self::catalog::CatalogApi;
 use self::registry::Sessions;
 use crate::context::{Context, known_node};
 

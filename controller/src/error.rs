@@ -130,6 +130,7 @@ fn refused(refusal: &Refusal) -> Status {
     let text = refusal.to_string();
     match refusal {
         Refusal::Invalid(_) => Status::invalid_argument(format!("spec.{text}")),
+        Refusal::Malformed(_) => Status::invalid_argument(text),
         Refusal::Renamed { .. } => Status::invalid_argument(format!("spec.name: {text}")),
         Refusal::NameTaken { .. }
         | Refusal::PortTaken { .. }
@@ -143,11 +144,14 @@ fn refused(refusal: &Refusal) -> Status {
         | Refusal::Volume { .. }
         | Refusal::Behind { .. }
         | Refusal::NodeUp { .. }
+        | Refusal::LastCopy { .. }
         | Refusal::LastManager { .. }
         | Refusal::InUse { .. }
         | Refusal::AlwaysThere { .. }
         | Refusal::NotAttachable { .. } => Status::failed_precondition(text),
-        Refusal::NetworkFull { .. } | Refusal::PoolsExhausted { .. } => Status::resource_exhausted(text),
+        Refusal::Limit(_) | Refusal::NetworkFull { .. } | Refusal::PoolsExhausted { .. } => {
+            Status::resource_exhausted(text)
+        }
         Refusal::Stale { .. } | Refusal::StackBusy { .. } => Status::aborted(text),
         Refusal::NotFound { .. } | Refusal::NoRevision { .. } => Status::not_found(text),
         Refusal::TokenUnknown | Refusal::NotAllowed { .. } | Refusal::NotAdmitted { .. } => {

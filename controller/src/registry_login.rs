@@ -2,7 +2,7 @@
 //! only into the message for a node that has to fetch the image.
 
 use controller_core::assign::{Assignment, AssignmentDiff};
-use controller_core::{Login, Sealed, ServiceId, ServiceSpec, SpecError, spec};
+use controller_core::{Login, Sealed, Service, ServiceId, ServiceSpec, SpecError, spec};
 use proto::v1;
 
 use crate::ca::Ca;
@@ -60,6 +60,11 @@ pub(crate) fn open(
         return None;
     };
     Some(v1::RegistryAuth { registry, username, password, identity_token })
+}
+
+/// The credentials that a service has for the registry of an image.
+pub(crate) fn kept(ca: &Ca, service: &Service, image: &str) -> Option<v1::RegistryAuth> {
+    open(ca, &service.id, image, service.logins.get(spec::registry(image))?)
 }
 
 /// Adds to a message for a node what its tasks need to fetch their images.

@@ -14,6 +14,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use controller_core::NetworkPools;
+use proto::v1::catalog_server::CatalogServer;
+use proto::v1::cluster_registry_server::ClusterRegistryServer;
 use proto::v1::cluster_volumes_server::ClusterVolumesServer;
 use proto::v1::control_server::ControlServer;
 use proto::v1::controller_entry_server::ControllerEntryServer;
@@ -31,6 +33,7 @@ use proto::v1::secrets_server::SecretsServer;
 use proto::v1::stacks_server::StacksServer;
 use proto::v1::steer_server::SteerServer;
 use proto::v1::swarm_server::SwarmServer;
+use proto::v1::trust_server::TrustServer;
 use proto::v1::users_server::UsersServer;
 use proto::v1::volume_reports_server::VolumeReportsServer;
 use tokio::net::TcpListener;
@@ -46,12 +49,12 @@ use self::dashboard::LoginApi;
 use self::forward::ForwardLayer;
 use self::lead::LeadLayer;
 use crate::api::{
-    ClusterVolumesApi, ControlApi, ControllersApi, KeyLockApi, RootsApi, RoutesApi, SecretsApi, StacksApi,
-    SteerApi, SwarmApi, UsersApi,
+    ClusterVolumesApi, ControlApi, ControllersApi, KeyLockApi, RegistryApi, RootsApi, RoutesApi, SecretsApi,
+    StacksApi, SteerApi, SwarmApi, TrustApi, UsersApi,
 };
 use crate::ca::{Ca, CaError};
 use crate::context::{Closing, Context, GRACE};
-use crate::dispatch::DispatchApi;
+use crate::dispatch::{CatalogApi, DispatchApi};
 use crate::group::{self, EntryApi, NodeEntryApi, RaftApi};
 use crate::identity::IdentityApi;
 use crate::ids::SharedIds;
@@ -178,6 +181,7 @@ pub async fn serve(
         challenges,
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
+        follow_problems: Arc::default(),
         usage: Usage::open(&history_dir.join("usage")),
         steering: Steering::new(),
         closing: closing.clone(),
@@ -188,6 +192,7 @@ pub async fn serve(
         crate::events::run(context.clone(), history_dir.join(format!("events-{}", context.ca.cluster_id())));
     let alerts = crate::alerts::run(context.clone());
     let steering = Box::pin(crate::steering::run(context.clone()));
+    let images = Box::pin(crate::images::run(context.clone()));
     let usage = crate::usage::run(context.clone());
     let metrics = crate::prometheus::serve(metrics, context.clone());
     let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
@@ -217,6 +222,7 @@ pub async fn serve(
         () = events => {}
         () = alerts => {}
         () = steering => {}
+        () = images => {}
         () = usage => {}
         () = metrics => {}
         () = dashboard => {}
@@ -242,6 +248,9 @@ fn routes(context: Context) -> Routes {
         .add_service(LoadServer::new(agents.clone()))
         .add_service(VolumeReportsServer::new(agents.clone()))
         .add_service(ClusterVolumesServer::new(ClusterVolumesApi(context.clone())))
+        .add_service(CatalogServer::new(CatalogApi(context.clone())).max_decoding_message_size(REPORT_MAX))
+        .add_service(ClusterRegistryServer::new(RegistryApi(context.clone())))
+        .add_service(TrustServer::new(TrustApi(context.clone())))
         .add_service(MembershipServer::new(agents))
         .add_service(ControllersServer::new(ControllersApi::new(context.clone())))
         .add_service(ControllerEntryServer::new(EntryApi::new(context.clone())))

@@ -43,6 +43,7 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
         traffic: traffic.collect(),
         volume_percent: volumes.collect(),
         autoscale_problems: context.steering.problems(),
+        follow_problems: context.follow_problems.lock().clone(),
         receiver_errors,
     }
 }

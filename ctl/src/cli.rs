@@ -235,6 +235,12 @@ pub enum Command {
     /// Manage alerts: messages about problems that last
     #[command(subcommand)]
     Alert(cmd::alert::Command),
+    /// Manage the cluster's own image registry
+    #[command(subcommand)]
+    Registry(cmd::registry::Command),
+    /// Manage the rules for which images may run
+    #[command(subcommand)]
+    Trust(cmd::trust::Command),
     /// Watch and manage the cluster in the terminal, or list a container's processes
     Top(Short<cmd::top::Args>),
     /// Open the dashboard in a browser

@@ -60,6 +60,7 @@ pub fn run() -> ExitCode {
         }
     };
     let outcome = runtime.block_on(async {
+        cmd::trust::refuse_content_trust(&matches)?;
         let telemetry = telemetry::start();
         let span = telemetry::command_span(&name);
         let outcome = Box::pin(dispatch::run(cli).instrument(span.clone())).await;

@@ -22,35 +22,28 @@ pub mod v1 {
 
     tonic::include_proto!("roadstead.v1");
 
-    impl std::fmt::Debug for RegistryAuth {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.debug_struct("RegistryAuth").field("registry", &self.registry).finish_non_exhaustive()
-        }
+    /// Messages with secrets print only the named field.
+    macro_rules! debug_only {
+        ($($message:ident $(. $field:ident)?),*) => {$(
+            impl std::fmt::Debug for $message {
+                fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                    f.debug_struct(stringify!($message))$(.field(stringify!($field), &self.$field))?.finish_non_exhaustive()
+                }
+            }
+        )*};
     }
 
-    impl std::fmt::Debug for GetKeysResponse {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.debug_struct("GetKeysResponse").field("incarnation", &self.incarnation).finish_non_exhaustive()
-        }
-    }
-
-    impl std::fmt::Debug for BackupRequest {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.debug_struct("BackupRequest").finish_non_exhaustive()
-        }
-    }
-
-    impl std::fmt::Debug for ExternalAccountBinding {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.debug_struct("ExternalAccountBinding").field("key_id", &self.key_id).finish_non_exhaustive()
-        }
-    }
-
-    impl std::fmt::Debug for SetReceiverRequest {
-        fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-            f.debug_struct("SetReceiverRequest").field("receiver", &self.receiver).finish_non_exhaustive()
-        }
-    }
+    debug_only!(
+        BackupRequest,
+        CommitManifestRequest.repository,
+        CreateRegistryTokenResponse,
+        DeleteManifestRequest.repository,
+        ExternalAccountBinding.key_id,
+        GetKeysResponse.incarnation,
+        LookupRequest.repository,
+        RegistryAuth.registry,
+        SetReceiverRequest.receiver
+    );
 
     impl std::fmt::Debug for FileValue {
         fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

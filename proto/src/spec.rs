@@ -6,6 +6,7 @@ mod isolation_to_wire;
 mod mount;
 mod port;
 mod route;
+mod trust;
 
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 //!
 //! `make bench` runs it with release builds; it needs root and what `tests/install bench`
 //! installs. Words on the command line choose parts: `run`, `rate`, `memory`, `scale`, `images`, `build`, `dns`, `net`,
-//! `lists`, `layer`, `raft`, `volumes`, `observe`, `fleet`, `burst`.
+//! `lists`, `layer`, `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
 mod build;
@@ -24,6 +24,7 @@ mod observe;
 mod podman;
 mod quorum;
 mod rate;
+mod registry;
 mod run;
 mod runc;
 mod scale;
@@ -58,6 +59,9 @@ fn main() {
     if is_wanted("burst") {
         burst::print(&dir.path().join("burst"));
     }
+    if is_wanted("registry") {
+        registry::print(&dir.path().join("own-registry"));
+    }
     if is_wanted("fleet") {
         fleet::print(&dir.path().join("fleet"));
     }
@@ -65,7 +69,9 @@ fn main() {
         observe::print(&dir.path().join("observe"));
     }
     if parts.is_empty()
-        || parts.iter().any(|part| !["raft", "volumes", "observe", "fleet", "burst"].contains(&part.as_str()))
+        || parts.iter().any(|part| {
+            !["raft", "volumes", "observe", "fleet", "burst", "registry"].contains(&part.as_str())
+        })
     {
         beside_docker(dir.path(), is_wanted);
     }

@@ -12,6 +12,7 @@ mod local_images;
 mod net;
 mod observe;
 mod options;
+mod registry;
 mod registry_faults;
 mod routes;
 mod same_image;

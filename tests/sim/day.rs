@@ -61,46 +61,53 @@ pub(crate) fn play(seed: u64) -> Result<[Record; 3], Broken> {
     Ok(records)
 }
 
+/// A cluster without nodes.
+pub(crate) fn found(ids: &mut Ids) -> State {
+    let at = Timestamp(0);
+    let range: Subnet = "10.64.0.0/16".parse().expect("it is a range");
+    let spec = NetworkSpec { name: INGRESS.into(), pools: vec![range.into()], ..NetworkSpec::default() };
+    let mut state = State::new();
+    set_up(&mut state, &Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at });
+    set_up(&mut state, &Command::CreateNetwork { id: ids.network(), spec, at });
+    set_up(
+        &mut state,
+        &Command::CreateToken { hash: "token".into(), role: Role::Agent, expires: Timestamp(u64::MAX), at },
+    );
+    state
+}
+
+/// Adds a node.
+pub(crate) fn join(state: &mut State, ids: &mut Ids, at: Timestamp) -> NodeId {
+    let id = ids.node();
+    let host = state.nodes().count();
+    let description =
+        NodeDescription { agent_generation: GENERATION, ..crate::host::session::description(host) };
+    set_up(state, &Command::AdmitNode { id, name: format!("n{host}"), token_hash: "token".into(), at });
+    set_up(state, &Command::RegisterNode { id, description, at });
+    id
+}
+
+fn set_up(state: &mut State, command: &Command) {
+    controller_core::try_apply(state, command).expect("the cluster can be set up");
+}
+
 impl Day {
     fn new(seed: u64) -> Self {
         let mut ids = Ids::new(seed);
-        let nodes: Vec<_> = (0..NODES).map(|_| ids.node()).collect();
         let at = Timestamp(0);
-        let range: Subnet = "10.64.0.0/16".parse().expect("it is a range");
-        let spec = NetworkSpec { name: INGRESS.into(), pools: vec![range.into()], ..NetworkSpec::default() };
-        let mut commands = vec![
-            Command::Bootstrap { cluster_id: ids.cluster(), root_der: vec![1], at },
-            Command::CreateNetwork { id: ids.network(), spec, at },
-            Command::CreateToken {
-                hash: "token".into(),
-                role: Role::Agent,
-                expires: Timestamp(u64::MAX),
-                at,
-            },
-        ];
-        for (host, &id) in nodes.iter().enumerate() {
-            let description =
-                NodeDescription { agent_generation: GENERATION, ..crate::host::session::description(host) };
-            commands.push(Command::AdmitNode {
-                id,
-                name: format!("n{host}"),
-                token_hash: "token".into(),
-                at,
-            });
-            commands.push(Command::RegisterNode { id, description, at });
-        }
+        let mut state = found(&mut ids);
+        let nodes = (0..NODES).map(|_| join(&mut state, &mut ids, at)).collect();
         for spec in App::ALL.map(App::spec) {
-            commands.push(Command::CreateService {
-                id: ids.service(),
-                spec,
-                source: ImageSource::default(),
-                trace: None,
-                at,
-            });
-        }
-        let mut state = State::new();
-        for command in &commands {
-            controller_core::try_apply(&mut state, command).expect("the cluster can be set up");
+            set_up(
+                &mut state,
+                &Command::CreateService {
+                    id: ids.service(),
+                    spec,
+                    source: ImageSource::default(),
+                    trace: None,
+                    at,
+                },
+            );
         }
         Self {
             rng: Rng::new(seed),

@@ -16,7 +16,7 @@
 //!
 //! `sim SEEDS [FIRST]` runs so many seeds and prints what came of them; a broken rule is told with its story.
 //! `sim story SEED` tells the story of one. `sim first SEEDS` ends with the first broken rule, in one line.
-//! `sim days SEEDS` plays a [`day`] of traffic for each seed.
+//! `sim days SEEDS` plays a [`day`] of traffic for each seed, and `sim registry SEEDS` the life of a [`registry`].
 
 #![expect(clippy::print_stdout, reason = "what came of the runs is what it is for")]
 
@@ -32,6 +32,7 @@ mod network;
 mod people;
 mod plan;
 mod queue;
+mod registry;
 mod rng;
 mod run;
 mod strike;
@@ -50,6 +51,7 @@ fn main() -> ExitCode {
     match words.first().map(String::as_str) {
         Some("story") => tell(number(1).unwrap_or(1)),
         Some("days") => days(number(1).unwrap_or(10)),
+        Some("registry") => registries(number(1).unwrap_or(100)),
         Some("first") => {
             let tally = campaign(1..1 + number(1).unwrap_or(1000), true);
             match tally.broken.first_key_value() {
@@ -74,6 +76,14 @@ fn days(count: u64) -> ExitCode {
             }
         }
     }
+    ExitCode::SUCCESS
+}
+
+fn registries(count: u64) -> ExitCode {
+    let played =
+        (1..=count).map(|seed| registry::play(seed).inspect_err(|broken| println!("{seed}\t{broken}")));
+    let Ok(replaced) = played.sum::<Result<usize, _>>() else { return ExitCode::FAILURE };
+    println!("{count} registries kept their images; {replaced} copies were replaced");
     ExitCode::SUCCESS
 }
 

@@ -41,6 +41,12 @@ fn services_follow_a_day_of_traffic_without_flapping() {
 }
 
 #[test]
+fn the_registry_keeps_its_images_while_nodes_fail() {
+    let output = sim(&["registry", "6"]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+#[test]
 fn a_seed_replays_exactly() {
     for seed in ["1", "2", "3"] {
         let one = text(&sim(&["story", seed]));

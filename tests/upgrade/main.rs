@@ -80,7 +80,12 @@ fn ids(group: &Controllers<'_>, service: &str) -> Vec<String> {
 /// What the earlier version does not know waits until all controllers are of this one. `place` is the one that is asked.
 #[track_caller]
 fn use_the_newest(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
-    attempt(group, place, &["service", "update", "--update-canary", "1", "stays"], expected);
+    attempt(
+        group,
+        place,
+        &["service", "update", "--update-canary", "1", "--follow-tag", "1h", "stays"],
+        expected,
+    );
 }
 
 #[track_caller]
@@ -168,6 +173,10 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     let autoscale = ["service", "update", "--autoscale", "min=4,max=8,cpu=70%", "stays"];
     if generation_before() < controller_core::steering::GENERATION {
         attempt(&group, first, &autoscale, Err("too old for autoscaling"));
+    }
+
+    if generation_before() < controller_core::registry::GENERATION {
+        attempt(&group, first, &["registry", "enable", "registry.test"], Err("too old for the registry"));
     }
 
     programs::take("agent", None);

@@ -167,7 +167,9 @@ impl ApiError {
                 EngineError::Image(PullError::NotFound { .. } | PullError::Denied { .. })
                 | EngineError::Files(FilesError::Missing { .. }) => StatusCode::NOT_FOUND,
                 EngineError::Files(FilesError::Refused { .. }) => StatusCode::BAD_REQUEST,
-                EngineError::Image(PullError::Realm { .. }) => StatusCode::FORBIDDEN,
+                EngineError::Image(PullError::Realm { .. } | PullError::Forbidden(_)) => {
+                    StatusCode::FORBIDDEN
+                }
                 EngineError::NoLog(_) => StatusCode::NOT_IMPLEMENTED,
                 EngineError::Image(PullError::WrongLogin { .. }) => StatusCode::UNAUTHORIZED,
                 EngineError::Network(error) => match error {

@@ -84,6 +84,8 @@ pub(super) async fn collect(
         let records = inner.store.records().await?;
         let mut awaited = inner.unfinished.kept().await?;
         awaited.extend(inner.builds.kept().await?);
+        awaited.extend(crate::hosted::kept(inner).await?);
+        awaited.extend(crate::trust::kept(inner, &records).await?);
         let inner = Arc::clone(inner);
         tokio::task::spawn_blocking(move || candidates(&inner, &records, awaited, &scope)).await??
     };

@@ -107,6 +107,7 @@ fn build(
         origin: Origin::Here,
         named_at_ms: 0,
         pushed: None,
+        pulled_from: Default::default(),
         manifest: manifest_digest,
         config: config_digest,
         layers: diff_ids,

@@ -191,6 +191,9 @@ pub trait Ingest: Debug + Send {
         None
     }
 
+    /// States the digest late. It must be of the algorithm that the ingest began with.
+    fn expect(&mut self, digest: Digest);
+
     /// Checks, and makes the blob visible.
     ///
     /// # Errors
@@ -217,6 +220,9 @@ pub enum ContentError {
         /// What the system said.
         reason: String,
     },
+    /// The rest of the disk is for containers and volumes.
+    #[error("the disk is nearly full")]
+    DiskFull,
     /// There is no such blob.
     #[error("content {digest} is not in the store")]
     Missing {

@@ -80,20 +80,28 @@ impl Images {
         if config.size > MAX_CONFIG {
             return Ok(Platform::default());
         }
-        let (sink, mut pieces) = mpsc::channel::<Bytes>(4);
         let wanted = Wanted { what: "configuration", digest: &config.digest, size: config.size, done: 0 };
+        // One that is not an image's says nothing of that.
+        Ok(serde_json::from_slice(&self.read_from_registry(access, wanted).await?).unwrap_or_default())
+    }
+
+    /// A small blob, which is neither verified nor kept.
+    pub(crate) async fn read_from_registry(
+        &self,
+        access: Access<'_>,
+        wanted: Wanted<'_>,
+    ) -> Result<Vec<u8>, PullError> {
+        let (sink, mut pieces) = mpsc::channel::<Bytes>(4);
         let fetch = async move { self.inner.registry.blob(access, wanted, &sink, &|_| {}).await };
-        let gather = async {
+        let gather = async move {
             let mut bytes = Vec::new();
-            while let Some(piece) = pieces.recv().await {
+            while let Some(piece) = pieces.recv().await.filter(|_| bytes.len() as u64 <= wanted.size) {
                 bytes.extend_from_slice(&piece);
             }
             bytes
         };
         let (fetched, bytes) = tokio::join!(Box::pin(fetch), gather);
-        fetched?;
-        // One that is not an image's says nothing of that.
-        Ok(serde_json::from_slice(&bytes).unwrap_or_default())
+        fetched.map(|()| bytes)
     }
 
     /// Looks for repositories in a registry: at most so many that have to do with `term`.

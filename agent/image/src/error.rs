@@ -11,6 +11,9 @@ use super::unpack::UnpackError;
 /// A failure to pull, import, look up or collect images.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum PullError {
+    /// A trust rule refuses the image; the text names both.
+    #[error("{0}")]
+    Forbidden(String),
     /// A layer of a build.
     #[error("cannot write the layer: {reason}")]
     Layer {
@@ -288,8 +291,8 @@ pub enum PullError {
 }
 
 impl PullError {
-    /// Whether the same pull may succeed later, so that what it brought is worth keeping.
-    pub(super) fn may_pass(&self) -> bool {
+    /// Whether the registry is down or overloaded, as opposed to refusing.
+    pub fn is_outage(&self) -> bool {
         matches!(
             self,
             Self::Unreachable { .. }
@@ -297,11 +300,16 @@ impl PullError {
                 | Self::TooSlow { .. }
                 | Self::RateLimited { .. }
                 | Self::Status { .. }
-                | Self::Denied { .. }
-                | Self::Helper { .. }
-                | Self::NotInCluster { .. }
-                | Self::Interrupted
         )
+    }
+
+    /// Whether the same pull may succeed later, so that what it brought is worth keeping.
+    pub(super) fn may_pass(&self) -> bool {
+        self.is_outage()
+            || matches!(
+                self,
+                Self::Denied { .. } | Self::Helper { .. } | Self::NotInCluster { .. } | Self::Interrupted
+            )
     }
 
     /// Translates what the content store says of a blob that arrives from a registry.

@@ -154,6 +154,7 @@ mod tests {
             origin: Origin::Here,
             named_at_ms: 0,
             pushed: None,
+            pulled_from: Default::default(),
         }
     }
 

@@ -94,6 +94,7 @@ fn build(
         origin: Origin::Here,
         named_at_ms: 0,
         pushed: None,
+        pulled_from: Default::default(),
     })
 }
 

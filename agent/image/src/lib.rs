@@ -43,6 +43,7 @@ use self::unfinished::Unfinished;
 use self::unpack::Unpacker;
 
 pub use self::build_cache::{CacheFilter, CachedStep};
+pub use self::cache::CachedManifest;
 pub use self::catalogue::{ImageFilter, ImageSummary, VariantSummary};
 pub use self::cluster::{Blob, Pins, Receiving, Shipment};
 pub use self::collect::{InUse, Reclaimed};
@@ -54,23 +55,28 @@ pub use self::draft::Hold;
 pub use self::draft::{Draft, DraftLayer};
 pub use self::error::PullError;
 pub use self::find::Found;
+pub use self::hosted::BlobWriter;
 pub use self::load::Loaded;
 pub use self::pattern::matches as name_matches;
 pub use self::peer::{LayerRequest, LayerStream, OpenLayer, Peer, PeerFault, Peers};
 pub use self::platform::{Platform, PlatformError};
-pub use self::pull::PullOptions;
 pub use self::pull::progress::{LayerStep, PullProgress};
+pub use self::pull::{PullOptions, Source};
 pub use self::push::{PushOptions, PushProgress, PushStep, Pushed};
 pub use self::reference::{Reference, ReferenceError};
-pub use self::registry::{Credentials, FoundRepository, RegistryOptions, RegistrySettings, SettingsError};
+pub use self::registry::{
+    ClusterRegistry, Credentials, FoundRepository, RegistryOptions, RegistrySettings, SettingsError,
+};
 pub use self::remove::{Removal, User};
 pub use self::space::{ImageSpace, Space};
 pub use self::staging::{Codec, PackFailure, Staging, chunks};
+pub use self::trust::{Admitted, Verdict};
 pub use self::unpack::{ArchiveEntry, ArchiveName, ArchiveReader, EntryKind, attribute, holes};
 pub use self::unpack::{Limits, UnpackError, Unpacked, unpack, unpack_main};
 pub use self::variant::VariantKind;
 
 mod build_cache;
+mod cache;
 mod catalogue;
 mod cluster;
 mod collect;
@@ -84,6 +90,7 @@ mod error;
 mod find;
 mod foreign;
 mod graph;
+mod hosted;
 mod import;
 mod lease;
 mod load;
@@ -103,6 +110,7 @@ mod space;
 mod staging;
 mod store;
 mod tags;
+mod trust;
 mod unfinished;
 mod unpack;
 mod variant;
@@ -153,6 +161,11 @@ struct Parts {
     content: Arc<dyn ContentStore>,
     snapshots: Snapshots,
     store: ImageStore,
+    records: Records,
+    /// What the pull-through cache is fetching.
+    downloads: cache::Downloads,
+    /// The cluster's trust rules; `None` until they are read or sent.
+    cluster_policy: Mutex<Option<Arc<container_spec::trust::Policy>>>,
     registry: Registry,
     limits: Limits,
     /// Pulls of the same image that run at the same time are one.
@@ -202,6 +215,9 @@ impl Images {
             content,
             snapshots,
             store,
+            records: records.clone(),
+            downloads: cache::Downloads::default(),
+            cluster_policy: Mutex::default(),
             registry: Registry::new(options),
             limits: Limits::default(),
             pulls: Shared::default(),
@@ -237,6 +253,11 @@ impl Images {
         // Somebody is told already.
         let _ = self.inner.told.set(events);
         self
+    }
+
+    /// Says where this node serves the cluster's registry, if there is one.
+    pub fn set_cluster_registry(&self, registry: Option<ClusterRegistry>) {
+        self.inner.registry.set_cluster(registry);
     }
 
     /// `actor` is the image's digest, or its name where only that is known, as in Docker.
@@ -276,10 +297,10 @@ impl Images {
                 standing.send_modify(|standing| standing.note(&step));
                 progress(step);
             };
-            pull::pull(&self.inner, reference, options, &listener).await
+            pull::pull(self, reference, options, &listener).await
         };
         let platform = options.platform.as_ref().map(ToString::to_string).unwrap_or_default();
-        let key = format!("{platform} {}", reference.full());
+        let key = format!("{platform} {} {}", reference.full(), options.source == Source::Peers);
         // On the heap: the state of a pull is large, and callers keep it in their own.
         let image = self.inner.pulls.run(&key, hear, |standing| work(standing).boxed()).await?;
         self.tell("pull", &reference.to_string(), &reference.to_string());

@@ -31,9 +31,10 @@ use futures::stream::BoxStream;
 
 use crate::content::Digest;
 
-pub(super) use self::arriving::{Announced, Arrivals, Growing};
+pub(super) use self::arriving::{Announced, Arrivals, Growing, Progress};
 pub(super) use self::gather::gather;
 pub use self::serve::OpenLayer;
+pub(super) use self::serve::{open_file, pulled_with};
 
 mod arriving;
 mod gather;

@@ -51,6 +51,22 @@ pub struct PullOptions {
     pub login: Option<Credentials>,
     /// Other hosts that may have the layers; they are asked before the registry.
     pub peers: Peers,
+    /// Where the manifests and the configuration come from.
+    pub source: Source,
+    /// It is for a task, so the controller has applied the cluster's trust rules.
+    pub is_task: bool,
+}
+
+/// Where an image comes from. Other hosts can stand in for its registry only if it is named by its digest.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Source {
+    /// Its registry.
+    #[default]
+    Registry,
+    /// Other hosts if they answer at once, else its registry.
+    PeersFirst,
+    /// Only other hosts.
+    Peers,
 }
 
 /// A pull that is under way: what, how, and who hears of it.
@@ -81,17 +97,19 @@ impl Asked<'_> {
 }
 
 pub(super) async fn pull(
-    inner: &Arc<Inner>,
+    images: &crate::Images,
     name: &Reference,
     options: &PullOptions,
     listener: Listener<'_>,
 ) -> Result<Image, PullError> {
+    let inner = &images.inner;
     let lease = inner.leases.begin();
     if let Some(image) = already(inner, name, options).await? {
+        images.admit_pull(name, &image.id, options).await?;
         return Ok(image);
     }
     listener(PullProgress::Resolving);
-    let located = match name.is_of_cluster() {
+    let located = match name.is_of_cluster() || options.source == Source::Peers {
         true => Some(from_nodes::locate(name, options).await?),
         false => None,
     };
@@ -109,7 +127,12 @@ pub(super) async fn pull(
         }
         found => (asked, found),
     };
-    let outcome = async { bring(inner, asked, found?, &lease).await }.await;
+    let outcome = async {
+        let found = found?;
+        images.admit_pull(name, found.documents.first().ok_or(PullError::Interrupted)?, options).await?;
+        bring(inner, asked, found, &lease).await
+    }
+    .await;
     if !outcome.as_ref().is_err_and(PullError::may_pass) {
         inner.unfinished.end(&asked.key()).await?;
     }
@@ -169,6 +192,7 @@ async fn bring(
         origin: Origin::Registry,
         named_at_ms: 0,
         pushed: None,
+        pulled_from: Default::default(),
     };
     let layers = manifest.layers.into_iter().zip(diff_ids);
     let layers = layers.map(|((blob, compression), diff_id)| Layer { blob, compression, diff_id });
@@ -176,7 +200,9 @@ async fn bring(
     // Until the record says that they are here.
     let _announced = announce(inner, &asked.options.peers, &layers);
     let attestations = async {
-        if let Some(index) = target.as_ref().filter(|target| **target != record.manifest) {
+        // Other hosts do not serve them.
+        let from_registry = asked.options.source == Source::Registry || name.is_of_cluster();
+        if let Some(index) = target.as_ref().filter(|target| from_registry && **target != record.manifest) {
             attestation::bring(inner, asked, index, &record.manifest, lease).await;
         }
         Ok(())
@@ -277,9 +303,11 @@ async fn resolve(
     let mut wanted = asked.name.digest().cloned();
     for _ in 0..DEPTH {
         let fetched = match wanted.as_ref().filter(|_| !digests.is_empty()) {
-            Some(named) => named_document(inner, asked, named, lease).await?,
-            // That the registry has it under this name is for the registry to say.
-            None => fetch_document(inner, asked, wanted.as_ref()).await?,
+            Some(named) if crate::peer::pulled_with(inner, &asked.name.repository(), None, named).await? => {
+                named_document(inner, asked, named, lease).await?
+            }
+            // That the registry has it under this name is for the registry to say. Else any index could open a private image.
+            _ => fetch_document(inner, asked, wanted.as_ref()).await?,
         };
         let called = fetched.content_type.as_deref();
         let document = Document::parse_for(&fetched.bytes, called, &asked.platform()).map_err(unusable)?;
@@ -323,20 +351,23 @@ async fn fetch_document(
     asked: Asked<'_>,
     digest: Option<&Digest>,
 ) -> Result<Fetched, PullError> {
-    match digest.filter(|_| asked.name.is_of_cluster()) {
-        Some(digest) => {
-            let bytes = from_nodes::document(asked, digest, MAX_MANIFEST).await?;
-            Ok(Fetched { bytes, content_type: None })
-        }
-        None => inner.registry.manifest(asked.access(true), digest).await,
+    if let Some(digest) = digest
+        && let Some(bytes) = from_nodes::document(asked, digest, MAX_MANIFEST).await?
+    {
+        return Ok(Fetched { bytes, content_type: None });
     }
+    inner.registry.manifest(asked.access(true), digest).await
 }
 
 async fn keep(inner: &Arc<Inner>, fetched: Fetched, digest: Digest) -> Result<Digest, PullError> {
     let content = Arc::clone(&inner.content);
-    let work = move || match content.size(&digest)? {
-        Some(_) => Ok(digest),
-        None => content.write_all(&fetched.bytes, Expected { digest: Some(digest), size: None }),
+    let work = move || {
+        match content.read_all(&digest, MAX_MANIFEST) {
+            Ok(_) => return Ok(digest),
+            Err(ContentError::Mismatch { .. }) => content.delete(&digest)?,
+            Err(_) => {}
+        }
+        content.write_all(&fetched.bytes, Expected { digest: Some(digest), size: None })
     };
     Ok(tokio::task::spawn_blocking(work).await??)
 }

@@ -56,6 +56,7 @@ mod settings;
 mod tags;
 mod tokens;
 mod transport;
+mod trust_rules;
 mod upload;
 
 /// How registries are spoken to.
@@ -88,6 +89,19 @@ impl Default for RegistryOptions {
     }
 }
 
+/// The cluster's own registry. A node reaches it through itself, so it needs neither DNS nor a certificate for that.
+#[derive(Debug, Clone)]
+pub struct ClusterRegistry {
+    /// As in references.
+    pub host: String,
+    /// Where this node serves it, in plain HTTP.
+    pub address: std::net::SocketAddr,
+    /// By registry, the namespace that caches it. That is asked as the last of its mirrors.
+    pub caches: HashMap<String, String>,
+    /// For those namespaces.
+    pub cache_login: Credentials,
+}
+
 /// What a registry took a manifest or a blob for.
 const DIGEST: HeaderName = HeaderName::from_static("docker-content-digest");
 /// Said by a registry that lists by itself what is about another manifest (OCI distribution 1.1).
@@ -100,6 +114,7 @@ const MIRROR_REST: Duration = Duration::from_secs(30);
 pub(super) struct Registry {
     transport: Transport,
     tokens: Tokens,
+    cluster: Mutex<Option<ClusterRegistry>>,
     /// Mirrors that did not work, and when.
     resting: Mutex<HashMap<String, Instant>>,
     /// Room for parts of blobs that wait for their turn.
@@ -135,6 +150,7 @@ impl Registry {
             tokens: Tokens::new(options.docker_config.clone()),
             transport: Transport::new(options),
             resting: Mutex::default(),
+            cluster: Mutex::default(),
             parts: Semaphore::new(parts::PLACES),
         }
     }
@@ -143,9 +159,19 @@ impl Registry {
         &self.transport.options
     }
 
+    pub(super) fn set_cluster(&self, registry: Option<ClusterRegistry>) {
+        *self.cluster.lock() = registry;
+    }
+
+    /// The trust rules of the host's administrator.
+    pub(super) fn host_policy(&self) -> Arc<container_spec::trust::Policy> {
+        Arc::clone(&self.options().settings.trust)
+    }
+
     /// Whether somebody else than the registry itself may answer for it.
     pub(super) fn has_mirrors(&self, image: &Reference) -> bool {
         !self.options().settings.of(image.domain()).mirrors.is_empty()
+            || self.cluster.lock().as_ref().is_some_and(|cluster| cluster.caches.contains_key(image.domain()))
     }
 
     /// Fetches a blob into `sink`, which checks its digest; `progress` hears how many bytes are here so far. Where a
@@ -238,6 +264,9 @@ impl Registry {
 
     /// A registry, and how it is spoken to.
     async fn origin(&self, name: &str) -> Origin {
+        if let Some(cluster) = self.cluster.lock().as_ref().filter(|cluster| cluster.host == name) {
+            return Origin { name: name.to_owned(), base: format!("http://{}", cluster.address) };
+        }
         let mut origin = Origin::of(name, &self.options().settings);
         self.transport.settle(&mut origin).await;
         origin
@@ -256,6 +285,17 @@ impl Registry {
             mirrors.into_iter().filter(|mirror| access.mirrors && !self.is_backing_off(&mirror.host))
         {
             targets.push(Target::mirror(access, self.origin(&mirror.host).await, &mirror.prefix));
+        }
+        let cluster = self
+            .cluster
+            .lock()
+            .clone()
+            .filter(|cluster| access.mirrors && !self.is_backing_off(&cluster.host));
+        if let Some(cluster) = cluster
+            && let Some(namespace) = cluster.caches.get(access.image.domain())
+        {
+            let cache = Target::mirror(access, self.origin(&cluster.host).await, &format!("{namespace}/"));
+            targets.push(Target { login: Some(cluster.cache_login), ..cache });
         }
         targets.push(self.own(access).await);
         targets

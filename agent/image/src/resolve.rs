@@ -20,6 +20,12 @@ impl Images {
         Box::pin(self.inner.registry.digest(Access { image: name, login, mirrors: true, tell: &tell })).await
     }
 
+    /// Whether the registry shows the image with this digest to these credentials.
+    pub async fn is_in_registry(&self, name: &Reference, login: Option<&Credentials>) -> bool {
+        let access = Access { image: name, login, mirrors: true, tell: &|_, _| {} };
+        Box::pin(self.inner.registry.digest(access)).await.is_ok()
+    }
+
     /// The platforms that an image is built for, by a name with its digest. The registry is asked only if the image's
     /// index is not here. Of a distributed image, only the variants that are here count.
     ///
@@ -49,7 +55,10 @@ impl Images {
 pub(super) async fn by_digest(inner: &Arc<Inner>, name: &Reference) -> Result<Option<Image>, PullError> {
     let Some(digest) = name.digest() else { return Ok(None) };
     let is_it = |record: &ImageRecord| {
-        let same = record.name.as_ref().is_none_or(|other| other.repository() == name.repository());
+        let same = match &record.name {
+            Some(other) => other.repository() == name.repository(),
+            None => record.pulled_from.is_empty() || record.pulled_from.contains(&name.repository()),
+        };
         let whole = || record.layers.iter().all(|layer| inner.snapshots.has_layer(layer));
         same && record.id() == digest && record.unpacked && !record.layers.is_empty() && whole()
     };

@@ -56,6 +56,7 @@ impl Images {
         in_use: InUse,
     ) -> Result<Space, PullError> {
         let images = self.summaries(&ImageFilter::default(), true).await?;
+        let hosted = crate::hosted::kept(&self.inner).await?;
         let inner = Arc::clone(&self.inner);
         tokio::task::spawn_blocking(move || {
             let mut sizes: BTreeMap<(Kind, Digest), u64> = BTreeMap::new();
@@ -77,7 +78,7 @@ impl Images {
             for manifest in &in_use.manifests {
                 by_containers.extend(things(reach(inner.content.as_ref(), manifest)?, []));
             }
-            by_containers.extend(things(BTreeSet::new(), in_use.layers));
+            by_containers.extend(things(hosted, in_use.layers));
             let mut space = sum(&sizes, parts, &by_containers);
             space.garbage_bytes += inner.content.partials()?.into_iter().map(|(_, size)| size).sum::<u64>();
             Ok(space)

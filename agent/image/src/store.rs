@@ -57,6 +57,9 @@ pub(super) struct ImageRecord {
     /// Its digest in registries, if a push had to compress its layers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) pushed: Option<Digest>,
+    /// The repositories that the image was pulled from, under any of its names.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(super) pulled_from: BTreeSet<String>,
 }
 
 fn yes() -> bool {
@@ -72,6 +75,12 @@ impl ImageRecord {
             (None, [index, manifest, ..]) if *manifest == self.manifest => index,
             (None, _) => &self.manifest,
         }
+    }
+
+    /// [`Self::pulled_from`], also for a record from before that field.
+    pub(super) fn sources(&self) -> impl Iterator<Item = String> {
+        let own = self.name.iter().filter(|name| self.origin == Origin::Registry && !name.is_of_cluster());
+        own.map(Reference::repository).chain(self.pulled_from.iter().cloned())
     }
 
     fn key(&self) -> String {
@@ -165,6 +174,8 @@ impl ImageStore {
         let known = self.records().await?;
         let pushed =
             known.iter().filter(|other| other.id() == record.id()).find_map(|other| other.pushed.clone());
+        let same = known.iter().filter(|other| other.id() == record.id());
+        record.pulled_from = same.chain([&record]).flat_map(ImageRecord::sources).collect();
         record.pushed = record.pushed.or(pushed);
         let mut batch = Batch::default();
         let former = known.iter().find(|former| record.name.is_some() && former.name == record.name);
@@ -174,7 +185,7 @@ impl ImageStore {
                 batch.put(
                     &self.table,
                     &nameless(former.id()),
-                    &ImageRecord { name: None, ..former.clone() },
+                    &ImageRecord { name: None, pulled_from: former.sources().collect(), ..former.clone() },
                 )?;
             }
         }

@@ -188,6 +188,7 @@ pub(super) fn describe(
         origin,
         named_at_ms: 0,
         pushed: None,
+        pulled_from: Default::default(),
     })
 }
 

@@ -103,6 +103,8 @@ pub struct Route {
     pub sticky_cookie: Option<String>,
     /// The services that share the requests. Without a healthy task in any of them, requests are held, then get 503.
     pub backends: Vec<Backend>,
+    /// Its backend is the agent, whose connections say nothing about [`Config::stale_after_ms`].
+    pub leads_to_agent: bool,
     /// Time limits that differ from [`Config::timeouts`].
     pub timeouts: RouteTimeouts,
     /// Addresses or CIDR ranges. Unless it is empty, all other clients get 403.

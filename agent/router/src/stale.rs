@@ -29,7 +29,8 @@ impl Check {
     /// `None` if the configuration never goes stale.
     pub(crate) fn new(config: &Config, table: Arc<Table>) -> Option<Self> {
         let unconfirmed = Duration::from_millis(config.stale_after_ms?.into());
-        let backends = config.routes.iter().flat_map(|route| &route.backends);
+        let backends =
+            config.routes.iter().filter(|route| !route.leads_to_agent).flat_map(|route| &route.backends);
         let tasks = backends.flat_map(|backend| &backend.addresses).copied().collect();
         Some(Self { table, tasks, unconfirmed })
     }

@@ -20,6 +20,7 @@ mod archive;
 mod build;
 mod distribute;
 mod service;
+mod trust;
 mod usage;
 
 const KEYS: [&str; 7] = ["before", "dangling", "label", "label!", "reference", "since", "until"];
@@ -146,20 +147,30 @@ pub(super) async fn resolve(
     }
     Ok(match images.resolve(&image, login.as_ref()).await {
         Ok(digest) => {
+            let pinned = image.pinned(&digest);
             let digest = digest.to_string();
-            let mut architectures = Vec::new();
-            if digest != request.known_digest {
-                let pinned = reference(&format!("{}@{digest}", image.repository()))?;
-                let platforms =
-                    tokio::time::timeout(PLATFORMS_TIMEOUT, images.platforms(&pinned, login.as_ref())).await;
-                let linux =
-                    platforms.into_iter().flatten().flatten().filter(|platform| platform.os == "linux");
-                architectures.extend(linux.map(|platform| platform.architecture));
-            }
-            v1::ResolveImageResponse { digest, architectures, ..answer }
+            let platforms = async {
+                let asking =
+                    (digest != request.known_digest).then(|| images.platforms(&pinned, login.as_ref()))?;
+                tokio::time::timeout(PLATFORMS_TIMEOUT, asking).await.ok()?.ok()
+            };
+            let confirmed = async {
+                image.digest().is_none()
+                    || tokio::time::timeout(PLATFORMS_TIMEOUT, images.is_in_registry(&pinned, login.as_ref()))
+                        .await
+                        == Ok(true)
+            };
+            let (platforms, confirmed) = tokio::join!(platforms, confirmed);
+            let linux = platforms.into_iter().flatten().filter(|platform| platform.os == "linux");
+            let architectures = linux.map(|platform| platform.architecture).collect();
+            v1::ResolveImageResponse { digest, architectures, confirmed, ..answer }
         }
         Err(PullError::NotFound { .. }) => answer,
-        Err(fault) => v1::ResolveImageResponse { reason: error::of_service_image(&fault), ..answer },
+        Err(fault) => v1::ResolveImageResponse {
+            reason: error::of_service_image(&fault),
+            unavailable: fault.is_outage(),
+            ..answer
+        },
     })
 }
 

@@ -20,6 +20,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(30);
 /// How long an old version stays that no revision names, unless a new one has just pushed it out.
 const GRACE_MS: u64 = 24 * 60 * 60 * 1000;
 
+/// The same for the last version of an image, once its services are removed.
+const ABANDONED_MS: u64 = 7 * GRACE_MS;
+
 /// Runs until the agent ends.
 pub async fn keep(
     engine: Engine,
@@ -89,7 +92,7 @@ async fn fetch(engine: &Engine, neighbours: &Neighbours) {
     let mut reported = BTreeSet::new();
     loop {
         let told = news.borrow_and_update().clone().unwrap_or_default();
-        let peers = neighbours.among(&told.peers);
+        let peers = neighbours.among(&told.peers, "");
         let mut failed = BTreeSet::new();
         for image in told.hold.iter().filter(|_| !peers.others.is_empty()) {
             let Ok(name) = image.parse::<Reference>() else { continue };
@@ -124,7 +127,7 @@ struct Expiry {
 #[derive(Debug, Clone, Copy)]
 enum Seen {
     Pinned,
-    Unpinned { since_ms: u64, is_replaced: bool },
+    Unpinned { since_ms: u64, is_replaced: bool, was_used: bool },
 }
 
 impl Expiry {
@@ -137,8 +140,8 @@ impl Expiry {
     }
 
     /// Of the `stored` images, those to remove. A version that a new one has pushed out of the revisions expires at once.
-    /// Any other that is older than a version in use gets the grace period. The rest may be the only copy of something
-    /// that is yet to be deployed, and is left to `image prune`.
+    /// Any other that is older than a version in use gets the grace period, and one that was in use a longer one. The
+    /// rest may be the only copy of something that is yet to be deployed, and is left to `image prune`.
     fn expired<'a>(
         &mut self,
         stored: &'a [(Reference, u64)],
@@ -160,15 +163,17 @@ impl Expiry {
                 _ if is_pinned(name) => Seen::Pinned,
                 Some(Seen::Pinned) => Seen::Unpinned {
                     since_ms: now_ms,
+                    was_used: true,
                     is_replaced: has_new_image && newest_in_use.contains_key(name.path()),
                 },
                 Some(seen @ Seen::Unpinned { since_ms, .. }) if stored_ms <= since_ms => *seen,
                 // It is new, or was distributed again.
-                _ => Seen::Unpinned { since_ms: now_ms.max(*stored_ms), is_replaced: false },
+                _ => Seen::Unpinned { since_ms: now_ms.max(*stored_ms), is_replaced: false, was_used: false },
             };
             let is_old = newest_in_use.get(name.path()).is_some_and(|newest| stored_ms < newest);
-            if let Seen::Unpinned { since_ms, is_replaced } = seen
-                && (is_replaced || is_old && now_ms.saturating_sub(since_ms) >= GRACE_MS)
+            if let Seen::Unpinned { since_ms, is_replaced, was_used } = seen
+                && let unused_ms = now_ms.saturating_sub(since_ms)
+                && (is_replaced || is_old && unused_ms >= GRACE_MS || was_used && unused_ms >= ABANDONED_MS)
             {
                 expired.push(name);
             }
@@ -210,6 +215,7 @@ mod tests {
         assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS), "");
         assert_eq!(expired(&mut expiry, [1, 2, 3], "24", 2 * GRACE_MS + 5), "1");
         assert_eq!(expired(&mut expiry, [1, 2, 3], "", 3 * GRACE_MS), "", "the services are removed");
-        assert_eq!(expired(&mut expiry, [1, 2, 3], "", 9 * GRACE_MS), "");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "", 9 * GRACE_MS - 1), "1");
+        assert_eq!(expired(&mut expiry, [1, 2, 3], "", 99 * GRACE_MS), "12");
     }
 }

@@ -9,7 +9,9 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use proto::v1::peer_client::PeerClient;
 use proto::v1::{GetLayerRequest, PeerNode};
+use tokio::net::TcpStream;
 use tokio::sync::{Mutex, watch};
+use tokio_rustls::client::TlsStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -26,14 +28,16 @@ const MESSAGE_MAX: usize = 128 << 10;
 #[derive(Debug)]
 pub(super) struct Remote {
     node: PeerNode,
+    /// Empty without one.
+    grant: String,
     identity: watch::Receiver<Arc<Identity>>,
     /// Made by the first request; why not, if it failed, so that a lost node costs a pull its time once.
     channel: Mutex<Option<Result<Channel, String>>>,
 }
 
 impl Remote {
-    pub(super) fn new(node: PeerNode, identity: watch::Receiver<Arc<Identity>>) -> Self {
-        Self { node, identity, channel: Mutex::default() }
+    pub(super) fn new(node: PeerNode, grant: String, identity: watch::Receiver<Arc<Identity>>) -> Self {
+        Self { node, grant, identity, channel: Mutex::default() }
     }
 
     async fn channel(&self) -> Result<Channel, PeerFault> {
@@ -52,6 +56,16 @@ impl Remote {
 
 /// Connects to the node with this ID, and to no other.
 pub(crate) async fn dial(identity: &Identity, node_id: &str, address: &str) -> Result<Channel, String> {
+    tls::bulk_channel(connect(identity, node_id, address).await?)
+        .await
+        .map_err(|error| format!("HTTP/2: {error}"))
+}
+
+pub(super) async fn connect(
+    identity: &Identity,
+    node_id: &str,
+    address: &str,
+) -> Result<TlsStream<TcpStream>, String> {
     let config = identity.client_config().map_err(|error| error.to_string())?;
     let stream = tls::connect(address, NODE_NAME, config).await;
     let stream = stream.map_err(|error| format!("cannot reach it at {address}: {error}"))?;
@@ -60,7 +74,7 @@ pub(crate) async fn dial(identity: &Identity, node_id: &str, address: &str) -> R
     if member != Some(("node".to_owned(), node_id.to_owned())) {
         return Err(format!("a different node answers at {address}"));
     }
-    tls::bulk_channel(stream).await.map_err(|error| format!("HTTP/2: {error}"))
+    Ok(stream)
 }
 
 impl Peer for Remote {
@@ -78,6 +92,7 @@ impl Peer for Remote {
                 digest: request.digest.to_string(),
                 offset: request.offset,
                 place: request.place,
+                grant: self.grant.clone(),
                 patience_ms: milliseconds(request.timeout),
             };
             let client = PeerClient::new(self.channel().await?);

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use agent_engine::content::Digest;
 use agent_engine::image::{Images, OpenLayer, PeerFault};
 use proto::v1::peer_server::Peer;
 use proto::v1::{GetLayerRequest, GetLayerResponse};
@@ -12,6 +13,7 @@ use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::Channels;
 use super::pace::Pace;
 
 /// Requests that may wait for a layer's first bytes. They take no place of those that are sent: else two nodes could
@@ -26,6 +28,7 @@ const TAKING: Duration = Duration::from_secs(30);
 #[derive(Debug, Clone)]
 pub struct Share {
     images: Images,
+    channels: Arc<Channels>,
     requests: Arc<Semaphore>,
     streams: Arc<Semaphore>,
     pace: Arc<Pace>,
@@ -35,13 +38,21 @@ type Sender = mpsc::Sender<Result<GetLayerResponse, Status>>;
 
 impl Share {
     /// Sends `streams` layers at once, and `rate` bytes a second of all of them together.
-    pub fn new(images: Images, streams: usize, rate: u64) -> Self {
+    pub fn new(images: Images, channels: Arc<Channels>, streams: usize, rate: u64) -> Self {
         Self {
             images,
+            channels,
             requests: Arc::new(Semaphore::new(WAITING + streams)),
             streams: Arc::new(Semaphore::new(streams)),
             pace: Arc::new(Pace::new(rate)),
         }
+    }
+
+    /// Any blob of the image that a grant opens.
+    async fn open_granted(&self, digest: &Digest, grant: &str) -> Option<OpenLayer> {
+        let (blob, _) = self.images.open_blob(digest).await.ok()??;
+        let image = self.channels.resolve_grant(grant, false).await?.image.parse().ok()?;
+        self.images.was_pulled_with(&image, digest).await.ok()?.then_some(blob)
     }
 
     async fn send(self, mut layer: OpenLayer, sender: Sender) {
@@ -80,12 +91,17 @@ impl Peer for Share {
         &self,
         request: Request<GetLayerRequest>,
     ) -> Result<Response<Self::GetLayerStream>, Status> {
-        let GetLayerRequest { digest, offset, place, patience_ms } = request.into_inner();
+        let GetLayerRequest { digest, offset, place, patience_ms, grant } = request.into_inner();
         let digest = digest.parse().map_err(|_| Status::invalid_argument("the digest is malformed"))?;
         let room = Arc::clone(&self.requests).try_acquire_owned();
         let room = room.map_err(|_| status(&PeerFault::Busy))?;
         let timeout = Duration::from_millis(patience_ms.into());
-        let layer = self.images.open_layer(&digest, offset, place, timeout).await;
+        let layer = match self.images.open_layer(&digest, offset, place, timeout).await {
+            Err(PeerFault::Absent) if !grant.is_empty() => {
+                self.open_granted(&digest, &grant).await.map(|blob| blob.at(offset)).ok_or(PeerFault::Absent)
+            }
+            opened => opened,
+        };
         let layer = layer.map_err(|fault| status(&fault))?;
         let (sender, pieces) = mpsc::channel(1);
         let share = self.clone();

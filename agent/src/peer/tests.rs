@@ -35,13 +35,19 @@ fn the_others_of_a_service_are_those_named_last() {
     let neighbours = Neighbours::default();
     let authority = Authority::new();
     neighbours.tell(vec![service("web", &["n1", "n2"]), service("db", &["n2", "n3"])]);
-    assert!(neighbours.of("web").others.is_empty(), "it is in no cluster");
+    assert!(neighbours.among(&neighbours.of("web"), "").others.is_empty(), "it is in no cluster");
     neighbours.join(joined(&authority, "node", "n1"));
     let ids = |service| -> Vec<String> {
-        neighbours.of(service).others.iter().map(|peer| peer.id().to_owned()).collect()
+        neighbours.among(&neighbours.of(service), "").others.iter().map(|peer| peer.id().to_owned()).collect()
     };
-    assert_eq!((ids("web"), neighbours.of("web").own.as_deref()), (vec!["n2".to_owned()], Some("n1")));
-    assert_eq!((ids("db"), neighbours.of("db").own), (vec!["n2".to_owned(), "n3".to_owned()], None));
+    assert_eq!(
+        (ids("web"), neighbours.among(&neighbours.of("web"), "").own.as_deref()),
+        (vec!["n2".to_owned()], Some("n1"))
+    );
+    assert_eq!(
+        (ids("db"), neighbours.among(&neighbours.of("db"), "").own),
+        (vec!["n2".to_owned(), "n3".to_owned()], None)
+    );
     neighbours.tell(vec![service("web", &["n3", "n1"])]);
     assert_eq!(ids("web"), ["n3"]);
     neighbours.tell((0..SERVICES).map(|number| service(&number.to_string(), &["n1"])).collect());
@@ -57,7 +63,12 @@ async fn serve(directory: &std::path::Path, authority: &Authority, stop: &Cancel
     let images = Images::open(content, snapshots, &records, RegistryOptions::default());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
-    let services = Routes::new(PeerServer::new(share::Share::new(images, 1, 1 << 20)));
+    let services = Routes::new(PeerServer::new(share::Share::new(
+        images,
+        Channels::new(joined(&authority, "node", "n1")),
+        1,
+        1 << 20,
+    )));
     tokio::spawn(server::serve_tls(listener, services, joined(authority, "node", "n1"), stop.clone()));
     address
 }
@@ -69,7 +80,7 @@ async fn only_nodes_are_answered_and_only_the_node_that_is_meant_is_asked() {
     let stop = CancellationToken::new();
     let address = serve(directory.path(), &authority, &stop).await;
     let ask = async |role: &str, meant: &str, address: &str| {
-        let remote = Remote::new(node(meant, address), joined(&authority, role, "n2"));
+        let remote = Remote::new(node(meant, address), String::new(), joined(&authority, role, "n2"));
         let digest = Digest::of(b"layer");
         let request = LayerRequest { digest, offset: 0, place: 0, timeout: Duration::ZERO };
         remote.layer(request).await.err()

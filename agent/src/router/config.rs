@@ -153,6 +153,7 @@ fn route(served: v1::ServedRoute, files: &Files) -> Route {
         rate_limit: route.rate_limit.map(rate),
         sticky_cookie: route.sticky_cookie,
         backends: served.backends.into_iter().map(|one| backend(one, files)).collect(),
+        leads_to_agent: served.is_registry,
         timeouts: RouteTimeouts {
             connect_ms: options.connect_timeout_ms,
             response_ms: options.response_timeout_ms,
@@ -216,8 +217,12 @@ mod tests {
             options: Some(asked.options.clone().into()),
             ..v1::RouteBackend::default()
         };
-        let served =
-            v1::ServedRoute { route: Some(asked.into()), backends: vec![backend], forward_auth: None };
+        let served = v1::ServedRoute {
+            is_registry: false,
+            route: Some(asked.into()),
+            backends: vec![backend],
+            forward_auth: None,
+        };
         let route = route(served, &Files::default());
         assert_eq!(route.basic_auth, Some(BasicAuth::default()));
         assert!(route.backends[0].addresses.is_empty());

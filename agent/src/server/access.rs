@@ -13,7 +13,12 @@ use tracing::info;
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
 /// What nodes may call of each other.
-const OF_NODES: [&str; 3] = ["/roadstead.v1.Peer/", "/roadstead.v1.Transfer/", "/roadstead.v1.Failover/"];
+const OF_NODES: [&str; 4] = [
+    agent_registry::NODE_PREFIX,
+    "/roadstead.v1.Peer/",
+    "/roadstead.v1.Transfer/",
+    "/roadstead.v1.Failover/",
+];
 
 /// Puts the rule in front of a server.
 #[derive(Debug, Clone)]

@@ -231,7 +231,8 @@ async fn apply(
         // Before the tasks, which wait for the volumes that are known to be on their way.
         volumes.tell(assignments.volumes.take(), complete);
     }
-    let routing = assignments.routing.take();
+    let mut routing = assignments.routing.take();
+    let image_settings = assignments.image_settings.take();
     let change = set.apply(assignments)?;
     let duties = session.duties.clone();
     let node_id = node_id.to_owned();
@@ -242,6 +243,11 @@ async fn apply(
             }
             // Before the tasks: one that starts needs its network, one that is to end gets no new connections by then.
             fabric.tell(&node_id, networks, complete).await;
+        }
+        // Before the tasks, which pull from it.
+        if let Some(registry) = &duties.registry {
+            registry.tell(image_settings, complete).await;
+            routing.iter_mut().for_each(|routing| registry.complete(routing));
         }
         // After the networks, by which the router reaches the tasks.
         duties.router.tell(routing, complete);

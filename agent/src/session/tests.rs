@@ -180,6 +180,7 @@ impl Bench {
             renew,
             node,
             duties: Duties {
+                registry: None,
                 tasks,
                 fabric,
                 router: crate::router::Router::default(),

@@ -9,7 +9,7 @@ use std::time::{Duration, SystemTime};
 use agent_engine::container::ContainerConfig;
 use agent_engine::container::health::HealthStatus;
 use agent_engine::container::logs::TaskOrigin;
-use agent_engine::image::{PullOptions, Reference};
+use agent_engine::image::Reference;
 use agent_engine::isolation::NetworkMode;
 use agent_engine::network::spec::EndpointSpec;
 use agent_engine::{Container, ContainerState, Engine, EngineError, PortMapping};
@@ -25,7 +25,6 @@ use super::machine::{Ended, Health, Seen};
 use super::names::Names;
 use super::world::{Failure, World};
 use super::{archive, file, generic, probe, stack, writers};
-use crate::api::credentials;
 use crate::error::{describe, of_service_image};
 use crate::fabric::Fabric;
 use crate::peer::Neighbours;
@@ -274,12 +273,10 @@ impl World for Containers {
         // Before the pull, so that a port in use is told at once.
         self.publisher.check(&config.ports).map_err(|error| describe(&error))?;
         let image: Reference = config.image.parse().map_err(|error| describe(&error))?;
-        // Without credentials of the service the node's own are taken, which its helpers may renew.
-        let login = task.auth.as_ref().filter(|auth| auth.registry == image.domain()).map(credentials);
-        let peers = self.neighbours.of(&task.service_id);
-        let options = PullOptions { login, peers, ..PullOptions::default() };
+        let nodes = self.neighbours.of(&task.service_id);
+        let fetching = self.fetcher.ensure_for_task(&image, task.auth.as_ref(), &nodes, &task.image_grant);
         tokio::select! {
-            fetched = self.fetcher.ensure(&image, options) => fetched.map_err(|error| of_service_image(&error))?,
+            fetched = Box::pin(fetching) => fetched.map_err(|error| of_service_image(&error))?,
             () = cancel.cancelled() => return Err("not wanted any more".to_owned()),
         }
         let ready = cancel.run_until_cancelled(self.volumes.ready_for(&config.mounts, config.slot.as_ref()));

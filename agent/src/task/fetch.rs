@@ -3,7 +3,8 @@
 //! however many ask for it, is the engine's doing.
 
 use agent_engine::Engine;
-use agent_engine::image::{PullError, PullOptions, Reference};
+use agent_engine::image::{PullError, PullOptions, Reference, Source};
+use proto::v1::{PeerNode, RegistryAuth};
 use tracing::{Instrument, info};
 
 use crate::peer::Neighbours;
@@ -35,6 +36,45 @@ impl Fetcher {
             return Ok(());
         }
         self.pull(image, options).await
+    }
+
+    /// As [`Fetcher::ensure`], for the image of a service, which `nodes` may have. With a `grant` it needs no registry if
+    /// any node has it.
+    ///
+    /// # Errors
+    /// As [`Fetcher::ensure`].
+    pub async fn ensure_for_task(
+        &self,
+        image: &Reference,
+        auth: Option<&RegistryAuth>,
+        nodes: &[PeerNode],
+        grant: &str,
+    ) -> Result<(), PullError> {
+        let is_nearby = !grant.is_empty() && nodes.iter().any(|node| node.has_image);
+        let options = PullOptions {
+            platform: None,
+            // Without credentials of the service the node's own are taken, which its helpers may renew.
+            login: auth.filter(|auth| auth.registry == image.domain()).map(crate::api::credentials),
+            peers: self.neighbours.among(nodes, grant),
+            source: if is_nearby { Source::PeersFirst } else { Source::Registry },
+            is_task: true,
+        };
+        let Err(error) = self.ensure(image, options.clone()).await else { return Ok(()) };
+        // A password may have expired, and a registry may drop an image whose tag has moved on.
+        let is_of_registry = error.is_outage()
+            || matches!(
+                error,
+                PullError::Denied { .. } | PullError::NotFound { .. } | PullError::Untrusted { .. }
+            );
+        if is_of_registry
+            && !grant.is_empty()
+            && let Some(peers) = self.neighbours.search(grant).await
+            && self.pull(image, PullOptions { peers, source: Source::Peers, ..options }).await.is_ok()
+        {
+            info!(image = image.full(), %error, "took an image from other nodes, because its registry fails");
+            return Ok(());
+        }
+        Err(error)
     }
 
     /// Pulls an image, whether it is here or not.

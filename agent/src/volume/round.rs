@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-use agent_engine::image::{PullOptions, Reference};
+use agent_engine::image::Reference;
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::storage::{Error, tool};
 use agent_engine::volume::{Role as MarkRole, Stored};
@@ -175,17 +175,13 @@ impl ClusterVolumes {
         for wanted in group.iter().flat_map(|member| &member.r#move).flat_map(|moving| &moving.images) {
             let image: Reference =
                 wanted.image.parse().map_err(|error| Fault::refused(format!("{error}")))?;
-            let login = wanted
-                .auth
-                .as_ref()
-                .filter(|auth| auth.registry == image.domain())
-                .map(crate::api::credentials);
-            let options = PullOptions {
-                login,
-                peers: self.0.fetcher.neighbours().among(&source),
-                ..PullOptions::default()
-            };
-            let fetched = Box::pin(self.0.fetcher.ensure(&image, options)).await;
+            let fetched = Box::pin(self.0.fetcher.ensure_for_task(
+                &image,
+                wanted.auth.as_ref(),
+                &source,
+                &wanted.grant,
+            ))
+            .await;
             fetched.map_err(|error| {
                 Fault::refused(format!("the target cannot get an image: {}", of_service_image(&error)))
             })?;

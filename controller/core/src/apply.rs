@@ -13,6 +13,7 @@ mod network;
 mod node;
 mod person;
 mod plan;
+mod registry;
 mod report;
 mod revision;
 mod root;
@@ -115,6 +116,9 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
             root::replace(state, root_der, root_key, link_der, *at)
         }
         Command::RetireRoot { at } => root::retire(state, *at),
+        Command::ChangeRegistry { change, at } => registry::apply(state, change, *at),
+        Command::ChangeTrust { change, at } => crate::trust::apply(state, change, *at),
+        Command::FollowTag { service, digest, at } => Ok(crate::follow::record(state, *service, digest, *at)),
         Command::CreateUser { user } => user::create(state, user),
         Command::UpdateUser { user } => user::update(state, user),
         Command::RemoveUser { name } => user::remove(state, name),

@@ -384,6 +384,29 @@ pub enum Command {
         /// Now.
         at: Timestamp,
     },
+    /// Changes the cluster's registry.
+    ChangeRegistry {
+        /// How.
+        change: Box<crate::registry::Change>,
+        /// When.
+        at: Timestamp,
+    },
+    /// Changes the trust rules, or what is known of signatures.
+    ChangeTrust {
+        /// How.
+        change: crate::trust::Change,
+        /// When.
+        at: Timestamp,
+    },
+    /// Records that a service has been given the digest of the tag that it follows.
+    FollowTag {
+        /// The service.
+        service: ServiceId,
+        /// What the tag stands for.
+        digest: String,
+        /// When.
+        at: Timestamp,
+    },
     /// Says what locks the cluster's keys on the controllers' disks.
     LockKeys {
         /// The key for it, encrypted; `None`: nothing does.

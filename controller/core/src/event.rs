@@ -79,6 +79,8 @@ pub enum Event {
     RootChanged,
     /// Alerts, their receivers or silences changed.
     AlertsChanged,
+    /// The registry, the trust rules, or what is known of an image changed.
+    ImagesChanged,
     /// A user was made, or may do something else.
     UserChanged(UserId),
     /// A user was removed.

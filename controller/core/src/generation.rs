@@ -9,12 +9,14 @@ use serde::{Deserialize, Serialize};
 use crate::{
     command::Command,
     object::{Controller, INGRESS_OPTION, NodeDescription, StackStep, alert::AlertChange},
+    registry,
     state::State,
+    trust,
 };
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 11;
+pub const GENERATION: u32 = 12;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,6 +47,16 @@ impl Command {
             Self::ChangeAlerts { .. } => 9,
             // Only for a service whose policy all controllers have accepted. One that is joining must not delay a wake-up.
             Self::ScaleService { .. } => 0,
+            // Only after all controllers have accepted the settings or the rule. One that is joining must not stop pushes.
+            Self::ChangeRegistry { change, .. }
+                if matches!(**change, registry::Change::Edit { .. } | registry::Change::Copies { .. }) =>
+            {
+                0
+            }
+            Self::ChangeTrust { change: trust::Change::Verified(..), .. } => 0,
+            Self::ChangeRegistry { .. } | Self::ChangeTrust { .. } | Self::FollowTag { .. } => {
+                registry::GENERATION
+            }
             Self::EndCanary { .. } => 10,
             Self::ChangeVolume { .. } => 8,
             Self::SetFloatingAddresses { .. } => 7,

@@ -1,6 +1,7 @@
 //! What is wrong with a cluster, and which command helps. This one function feeds `ctl status`, the dashboards and alerts.
 
 mod hosts;
+mod images;
 mod routes;
 mod services;
 mod volumes;
@@ -21,7 +22,7 @@ use crate::{
 };
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 17] = [
+pub const CHECKS: [&str; 19] = [
     "no-leader",
     "many-nodes-down",
     "node-down",
@@ -38,6 +39,8 @@ pub const CHECKS: [&str; 17] = [
     "http-errors",
     "volume-copy",
     "backup",
+    "image-copy",
+    "follow",
     "alert-delivery",
 ];
 
@@ -54,6 +57,8 @@ pub struct Observed {
     pub volume_percent: BTreeMap<String, f64>,
     /// See [`crate::steering::Steering::problems`].
     pub autoscale_problems: BTreeMap<ServiceId, String>,
+    /// Why services cannot follow their tags.
+    pub follow_problems: BTreeMap<ServiceId, String>,
     /// Why the last request to a receiver failed, by its name.
     pub receiver_errors: BTreeMap<String, String>,
 }
@@ -75,6 +80,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     hosts::check(&mut report);
     routes::check(&mut report);
     volumes::check(&mut report);
+    images::check(&mut report);
     for (name, error) in &observed.receiver_errors {
         report.add(Finding {
             summary: format!("receiver {name} cannot be reached: {error}"),

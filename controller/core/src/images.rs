@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use container_spec::image::with_digest;
+
 use crate::{
     ids::NodeId,
     object::{Availability, DISK_FULL, Node, Service, TaskSpec},
@@ -37,27 +39,15 @@ pub fn may_differ(old: &State, new: &State) -> bool {
 /// The distributed images of a cluster; without any, no nodes are named either.
 #[must_use]
 pub fn cluster_images(state: &State) -> ClusterImages {
-    let of_services = state.services().flat_map(|service| templates(state, service));
-    let of_services = of_services.flat_map(|spec| distributed(&spec.container, &spec.options));
-    let contents = state.stacks().flat_map(|stack| {
-        let before = stack.rollout.iter().map(|rollout| &rollout.before);
-        stack.revisions.iter().map(|revision| &revision.content).chain(before)
-    });
-    let of_stacks = contents.flat_map(|content| &content.services);
-    let of_stacks = of_stacks.flat_map(|service| distributed(&service.spec.container, &service.spec.options));
-    let references: BTreeSet<&String> = of_services.chain(of_stacks).collect();
+    let references: BTreeSet<&String> =
+        revisions(state).flat_map(|(container, options, _)| distributed(container, options)).collect();
     if references.is_empty() {
         return ClusterImages::default();
     }
     let mut nodes = holders_first(state);
     let holders = nodes.iter().take(COPIES).map(|node| node.id).collect();
     nodes.sort_by_key(|node| (node.joined_at, node.id));
-    let peer = |node: &&Arc<Node>| ImagePeer {
-        node: node.id,
-        address: node.description.address.clone(),
-        has_image: false,
-    };
-    let peers = nodes.iter().take(MAX_CLUSTER_PEERS).map(peer).collect();
+    let peers = nodes.into_iter().take(MAX_CLUSTER_PEERS).map(|node| ImagePeer::from(&**node)).collect();
     ClusterImages { references: references.into_iter().cloned().collect(), holders, peers }
 }
 
@@ -71,6 +61,35 @@ pub fn holders_first(state: &State) -> Vec<&Arc<Node>> {
         (node.availability != Availability::Active, is_full, node.joined_at, node.id)
     });
     nodes
+}
+
+/// Every image that services and stacks run, mount or can roll back to, with its digest where that is known.
+pub fn of_revisions(state: &State) -> impl Iterator<Item = String> {
+    revisions(state).flat_map(|(container, options, digest)| {
+        options.mounted_images().cloned().chain([with_digest(&container.image, digest)])
+    })
+}
+
+/// The latest service for which a registry resolved this image name without credentials. Any other service would have got
+/// that digest too.
+#[must_use]
+pub fn public_twin<'a>(state: &'a State, image: &str) -> Option<&'a TaskSpec> {
+    let same = state.services().filter(|service| service.template.container.image == image);
+    let public = same.filter(|service| service.template.digest.is_some() && service.logins.is_empty());
+    Some(&public.max_by_key(|service| service.revised_at)?.template)
+}
+
+/// The containers of all revisions, each with the digest that its image was resolved to.
+fn revisions(state: &State) -> impl Iterator<Item = (&ContainerSpec, &Options, Option<&str>)> {
+    let of_services = state.services().flat_map(|service| templates(state, service));
+    let contents = state.stacks().flat_map(|stack| {
+        let before = stack.rollout.iter().map(|rollout| &rollout.before);
+        stack.revisions.iter().map(|revision| &revision.content).chain(before)
+    });
+    let of_stacks = contents.flat_map(|content| &content.services);
+    of_services.map(|spec| (&spec.container, &spec.options, spec.digest.as_deref())).chain(
+        of_stacks.map(|service| (&service.spec.container, &service.spec.options, service.digest.as_deref())),
+    )
 }
 
 /// What a service runs or can return to. One of a stack goes back as far as its stack does, and at least one revision.

@@ -33,6 +33,7 @@ pub mod event;
 pub mod explain;
 pub mod fabric;
 pub mod floating;
+pub mod follow;
 pub mod forecast;
 pub mod generation;
 pub mod health;
@@ -45,6 +46,7 @@ pub mod peers;
 pub mod ranges;
 pub mod reconcile;
 pub mod refusal;
+pub mod registry;
 pub mod resources;
 pub mod rollout;
 pub mod routes;
@@ -54,6 +56,7 @@ pub mod state;
 pub mod steering;
 mod text;
 pub mod time;
+pub mod trust;
 pub mod volume;
 
 pub use self::{

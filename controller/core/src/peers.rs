@@ -52,6 +52,22 @@ pub fn image_peers(
     found
 }
 
+/// The ready nodes to ask for an image whose registry fails: first those that have or had a task with its digest.
+#[must_use]
+pub fn with_digest(state: &State, digest: &str) -> Vec<ImagePeer> {
+    let tasks = state.tasks.values().filter(|task| task.spec.digest.as_deref() == Some(digest));
+    let likely: BTreeSet<NodeId> = tasks.filter_map(|task| task.node).collect();
+    let mut nodes: Vec<_> = state.nodes().filter(|node| node.is_ready()).collect();
+    nodes.sort_by_key(|node| (!likely.contains(&node.id), node.joined_at));
+    nodes.into_iter().take(MAX_CLUSTER_PEERS).map(|node| ImagePeer::from(&**node)).collect()
+}
+
+impl From<&crate::object::Node> for ImagePeer {
+    fn from(node: &crate::object::Node) -> Self {
+        Self { node: node.id, address: node.description.address.clone(), has_image: false }
+    }
+}
+
 /// In the order of slots, which is the same for whoever asks.
 fn of_service(state: &State, like: &Assignment) -> Vec<ImagePeer> {
     // What the name stood for, where that is known: a moved tag is another image.

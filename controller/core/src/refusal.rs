@@ -200,6 +200,23 @@ pub enum Refusal {
         /// Why, and what to do.
         reason: String,
     },
+    /// A value breaks a rule; the text names both.
+    #[error("{0}")]
+    Malformed(String),
+    /// A limit is reached; the text says what to do.
+    #[error("{0}")]
+    Limit(String),
+    /// Images of the registry would be lost with the node.
+    #[error(
+        "node {name} has the last copy of images such as {image}: start it and drain it, or give them up with  ctl node rm \
+         --force {name}"
+    )]
+    LastCopy {
+        /// Its name.
+        name: String,
+        /// `REPOSITORY@DIGEST`.
+        image: String,
+    },
     /// One after the other.
     #[error("a root certificate rotation is already in progress; `ctl cluster root` shows what it waits for")]
     RootChanging,

@@ -218,6 +218,8 @@ fn targets_among<'a>(
 pub fn secure_hosts(state: &State) -> BTreeMap<&str, &Tls> {
     let mut hosts: BTreeMap<&str, &Tls> =
         state.dashboards().into_keys().map(|host| (host, &Tls::Acme)).collect();
+    let registry = &state.registry.settings;
+    hosts.extend(registry.host_name().map(|host| (host, &registry.tls)));
     for (_, route) in state.routes().filter(|(_, route)| route.tls != Tls::Off) {
         let tls = hosts.entry(&route.host).or_insert(&route.tls);
         *tls = (*tls).max(&route.tls);

@@ -22,12 +22,15 @@ use serde::{Deserialize, Serialize};
 pub use self::index::Usage;
 pub(crate) use self::index::{EVERYWHERE, Index, ports_held};
 use crate::{
+    follow::Followed,
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
     object::{
         AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User,
         Volume, alert::Alerting, cluster_volume::ClusterVolume, routing::Routing,
     },
+    registry::Registry,
     time::Timestamp,
+    trust::Trust,
 };
 
 pub(crate) type Table<K, V> = RedBlackTreeMapSync<K, Arc<V>>;
@@ -42,6 +45,9 @@ pub struct State {
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) routing: Arc<Routing>,
     pub(crate) alerting: Arc<Alerting>,
+    pub(crate) registry: Registry,
+    pub(crate) trust: Arc<Trust>,
+    pub(crate) followed: RedBlackTreeMapSync<ServiceId, Followed>,
     pub(crate) tokens: Table<String, Token>,
     pub(crate) controllers: Table<u64, Controller>,
     /// The largest number that any controller ever had.
@@ -176,6 +182,7 @@ impl State {
             self.index.service_removed(old, self.version);
             self.index.touch_service(*id, self.version);
             self.services.remove_mut(id);
+            self.followed.remove_mut(id);
             let slots = self.slot_nodes.range((*id, 0)..=(*id, u32::MAX)).map(|(slot, _)| *slot);
             for slot in slots.collect::<Vec<_>>() {
                 self.slot_nodes.remove_mut(&slot);

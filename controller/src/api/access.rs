@@ -30,6 +30,8 @@ pub(super) fn check_spec(
             let is_new = |rule: &String| refused.contains(rule) && !had.contains(rule);
             old.container == wanted.container
                 && old.options == wanted.options
+                && (old.follow.is_some()
+                    || wanted.follow.as_deref().is_none_or(|follow| follow == container_spec::settings::OFF))
                 && !host_access::of_routes(wanted, user).iter().any(is_new)
         })
     };
@@ -43,6 +45,28 @@ pub(super) fn check_spec(
         "user {name} may not use {all} in service {service}, because it gives access beyond the \
          service's containers; an administrator can allow it: ctl user allow {name} {all}"
     )))
+}
+
+/// Refuses to a user who may change only some services an image that a node may have pulled with the credentials of another
+/// service, unless its registry has shown it to this one.
+pub(super) fn check_image(
+    state: &State,
+    caller: &Caller,
+    image: &str,
+    source: &controller_core::ImageSource,
+) -> Result<(), ApiError> {
+    let Some(user) = caller.user(state).filter(|_| source.digest.is_none()) else { return Ok(()) };
+    let repository = container_spec::image::repository;
+    let mut others =
+        state.services().filter(|other| !user.may_change(&other.spec.name) && !other.logins.is_empty());
+    if others.any(|other| repository(&other.spec.container.image) == repository(image)) {
+        return Err(ApiError::Denied(format!(
+            "image {image} is private, and its registry has not confirmed that user {} may pull it; log in (ctl login), and \
+             repeat with --with-registry-auth",
+            user.name
+        )));
+    }
+    Ok(())
 }
 
 /// Checks a new value of a secret or config. It may be a script, so it counts as a change of every service that mounts it.

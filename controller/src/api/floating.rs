@@ -65,7 +65,7 @@ impl FloatingAddresses for FloatingApi {
         Ok(Response::new(v1::GetFloatingAddressesResponse {
             addresses: state.floating_addresses().iter().map(ToString::to_string).collect(),
             candidates: candidates.collect(),
-            has_routes: state.routes().next().is_some(),
+            has_routes: state.routes().next().is_some() || state.registry().settings.host_name().is_some(),
         }))
     }
 

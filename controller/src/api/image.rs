@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use container_spec::image::with_digest;
 use controller_core::peers::CLUSTER;
 use controller_core::spec::{is_digest, registry};
 use controller_core::{
@@ -14,15 +15,16 @@ use controller_core::{
 use proto::v1;
 use tokio::time::timeout;
 
+use super::trust;
 use crate::context::Context;
 use crate::error::ApiError;
 use crate::node_client::Destination;
-use crate::registry_login;
+use crate::{grant, registry_login};
 
 /// For all of it: the person waits.
 const TIMEOUT: Duration = Duration::from_secs(6);
 /// Nodes that are tried when one cannot be asked.
-const NODES: usize = 3;
+pub(super) const NODES: usize = 3;
 /// The first generation of controllers that keeps the architectures of images.
 const ARCHITECTURES_GENERATION: u32 = 11;
 
@@ -52,48 +54,85 @@ pub(super) enum Lookup {
     Never,
 }
 
-/// Looks the image up if its name is new, and encrypts credentials. Answers also what the person should know.
+/// Why an image's name has no digest.
+#[derive(Debug)]
+pub(super) struct Unresolved {
+    pub(super) reason: String,
+    /// The registry is down, as opposed to refusing.
+    is_outage: bool,
+}
+
+impl From<String> for Unresolved {
+    fn from(reason: String) -> Self {
+        Self { reason, is_outage: false }
+    }
+}
+
+/// Looks the image up if its name is new, checks it against the trust rules, and encrypts credentials. Answers also what
+/// the person should know.
 ///
 /// # Errors
-/// When the credentials are not for this image.
+/// When the credentials are not for this image, it breaks a rule, or the cluster's registry does not have it.
 pub(super) async fn source(
     context: &Context,
     asked: Asked<'_>,
 ) -> Result<(ImageSource, Vec<String>), ApiError> {
     let Asked { service, wanted, before, auth, lookup } = asked;
+    let state = context.store.state();
     let image = &wanted.container.image.clone();
     let login = auth.as_ref().map(|auth| registry_login::seal(&context.ca, &service, wanted, auth));
     let login = login.transpose()?;
+    let auth = match &login {
+        Some(login) => auth.filter(|_| login.secret.is_some()),
+        None => before.and_then(|before| registry_login::kept(&context.ca, before, image)),
+    };
     let same = before.filter(|before| before.template.container.image == *image);
     let known = same.and_then(|before| before.template.digest.as_deref());
     let is_known = same.is_some() && (known.is_some() || login.is_none());
     let is_pinned = image.contains('@');
+    let is_hosted = state.registry().hosts(image);
+    if is_hosted && same.is_none() && state.registry().resolve(image).is_none() {
+        let near = "; push it first, or see `ctl registry ls`".to_owned();
+        return Err(ApiError::NotFound { kind: "image", name: image.clone(), near });
+    }
     // New architectures replace the tasks, so a service learns them only when that happens anyway.
     let stays = same.filter(|before| before.spec.force == wanted.force);
-    let needs_digest = !is_pinned && lookup != Lookup::Never && (!is_known || lookup == Lookup::Again);
-    if !needs_digest && (!is_pinned || stays.is_some()) {
-        return Ok((ImageSource { digest: None, login }, Vec::new()));
-    }
-    let kept = || registry_login::open(&context.ca, &service, image, before?.logins.get(registry(image))?);
-    let auth = match &login {
-        Some(login) => auth.filter(|_| login.secret.is_some()),
-        None => kept(),
-    };
-    let known_digest = stays.and(known).unwrap_or_default().to_owned();
-    let request = v1::ResolveImageRequest { image: image.clone(), auth, known_digest };
-    let (digest, warning) = match resolve(context, wanted, &request).await {
-        Ok(Some(found)) => {
-            let is_new = found.digest != request.known_digest
-                && (known != Some(&found.digest) || !found.architectures.is_empty());
-            if is_new && context.store.state().generation() >= ARCHITECTURES_GENERATION {
-                wanted.container.set_architectures(&found.architectures);
+    let may_ask = lookup != Lookup::Never || is_hosted;
+    let needs_lookup =
+        if is_pinned { stays.is_none() } else { may_ask && (!is_known || lookup == Lookup::Again) };
+    let mut digest = None;
+    let mut warnings = Vec::new();
+    if needs_lookup {
+        let known_digest = stays.and(known).unwrap_or_default();
+        match resolve(context, wanted, auth.clone(), known_digest).await {
+            Ok(Some(found)) => {
+                let is_new = found.digest != known_digest
+                    && (known != Some(&found.digest) || !found.architectures.is_empty());
+                if is_new && state.generation() >= ARCHITECTURES_GENERATION {
+                    wanted.container.set_architectures(&found.architectures);
+                }
+                // With a digest here, tasks get the image from other nodes. One that a user merely names is not enough.
+                let is_shown = found.confirmed || images::public_twin(&state, image).is_some();
+                digest = Some(found.digest).filter(|_| !is_pinned || is_shown && same.is_none());
             }
-            (Some(found.digest).filter(|_| !is_pinned), None)
+            Err(failure) if !is_pinned => {
+                if let Some(twin) =
+                    images::public_twin(&state, image).filter(|_| failure.is_outage && same.is_none())
+                {
+                    wanted.container.architectures.clone_from(&twin.container.architectures);
+                    digest.clone_from(&twin.digest);
+                }
+                warnings.push(unresolved(image, &failure.reason, known.or(digest.as_deref())));
+            }
+            Ok(None) | Err(_) => {}
         }
-        Ok(None) => (None, None),
-        Err(reason) => (None, (!is_pinned).then(|| unresolved(image, &reason, known))),
-    };
-    Ok((ImageSource { digest, login }, warning.into_iter().collect()))
+    }
+    // A change of scale does not wait for a registry.
+    if needs_lookup || same.is_none_or(|before| before.spec.options != wanted.options) {
+        let image = with_digest(image, digest.as_deref().or(known));
+        warnings.extend(trust::admit(context, wanted, &image, auth, before).await?);
+    }
+    Ok((ImageSource { digest, login }, warnings))
 }
 
 fn unresolved(image: &str, reason: &str, known: Option<&str>) -> String {
@@ -106,30 +145,41 @@ fn unresolved(image: &str, reason: &str, known: Option<&str>) -> String {
 
 /// Asks for the digest of an image, with these credentials or the node's own. `None`: there is none, and nothing to say
 /// about it.
-async fn resolve(
+pub(super) async fn resolve(
     context: &Context,
     wanted: &ServiceSpec,
-    request: &v1::ResolveImageRequest,
-) -> Result<Option<v1::ResolveImageResponse>, String> {
-    let nodes = candidates(&context.store.state(), wanted);
-    let Ok(answer) = timeout(TIMEOUT, ask(context, &nodes, request)).await else {
-        return Err(format!("its registry did not answer within {} s", TIMEOUT.as_secs()));
+    auth: Option<v1::RegistryAuth>,
+    known_digest: &str,
+) -> Result<Option<v1::ResolveImageResponse>, Unresolved> {
+    let state = context.store.state();
+    let image = &wanted.container.image;
+    let hosted = state.registry().resolve(image);
+    let request = v1::ResolveImageRequest {
+        image: with_digest(image, hosted),
+        auth: grant::login_for(&context.ca, &state, image).or(auth),
+        known_digest: known_digest.to_owned(),
     };
-    let answer = answer?;
-    if !answer.digest.is_empty() {
-        return if is_digest(&answer.digest) {
-            Ok(Some(answer))
-        } else {
-            Err("a node returned an invalid digest".into())
-        };
+    let nodes = candidates(&state, wanted);
+    let answer = timeout(TIMEOUT, ask(context, &nodes, &request)).await;
+    if let Some(digest) = hosted {
+        // The node only adds the architectures.
+        let found = answer.ok().and_then(Result::ok).unwrap_or_default();
+        return Ok(Some(v1::ResolveImageResponse { digest: digest.to_owned(), confirmed: true, ..found }));
     }
-    // Whether an image is missing the tasks will say; and one node has nobody to differ from.
-    if answer.reason.is_empty() || answer.here && nodes.len() == 1 { Ok(None) } else { Err(answer.reason) }
+    let reason = format!("its registry did not answer within {} s", TIMEOUT.as_secs());
+    let answer = answer.map_err(|_| Unresolved { reason, is_outage: true })??;
+    match answer.digest.as_str() {
+        // Whether an image is missing the tasks will say; and one node has nobody to differ from.
+        "" if answer.reason.is_empty() || answer.here && nodes.len() == 1 => Ok(None),
+        "" => Err(Unresolved { reason: answer.reason, is_outage: answer.unavailable }),
+        digest if is_digest(digest) => Ok(Some(answer)),
+        _ => Err("a node returned an invalid digest".to_owned().into()),
+    }
 }
 
 /// The nodes to ask: first the one that will have to fetch the image, so that credentials go no further. Only the
 /// holders of a distributed image have all its variants.
-fn candidates(state: &State, wanted: &ServiceSpec) -> Vec<Arc<Node>> {
+pub(super) fn candidates(state: &State, wanted: &ServiceSpec) -> Vec<Arc<Node>> {
     if registry(&wanted.container.image) == CLUSTER {
         return images::holders_first(state).into_iter().cloned().collect();
     }

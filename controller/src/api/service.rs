@@ -33,6 +33,7 @@ pub(super) async fn create(
     let lookup = if request.no_resolve_image { Lookup::Never } else { Lookup::New };
     let asked = image::Asked { service: id, wanted: &mut spec, before: None, auth: request.auth, lookup };
     let (source, mut warnings) = image::source(context, asked).await?;
+    access::check_image(&state, caller, &spec.container.image, &source)?;
     warnings.extend(port_warning(&context.store.state(), &spec));
     warnings.extend(start_first_warning(&state, &spec));
     warnings.extend(route_check::label_warning(&state, &spec));
@@ -66,6 +67,9 @@ pub(super) async fn update(
     };
     let asked = image::Asked { service: id, wanted: &mut spec, before: Some(&before), auth, lookup };
     let (source, mut warnings) = image::source(context, asked).await?;
+    if spec.container.image != before.spec.container.image {
+        access::check_image(&state, caller, &spec.container.image, &source)?;
+    }
     warnings.extend(port_warning(&state, &spec));
     warnings.extend(ignored);
     // Scaling replaces no task.

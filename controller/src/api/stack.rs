@@ -13,6 +13,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+pub(super) use self::plan::plan_updates;
 use super::Answers;
 use crate::caller::Caller;
 use crate::clock::clock;
@@ -59,6 +60,7 @@ impl Stacks for StacksApi {
             warnings: plan.warnings,
             volumes: plan.data.places,
             knows_autoscale: true,
+            knows_follow: true,
         }))
     }
 

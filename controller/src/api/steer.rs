@@ -56,12 +56,17 @@ impl Steer for SteerApi {
         if request.restore_at_version != 0 {
             let previous = service.previous_spec.as_ref().map(|old| convert::spec_to_wire(&old.spec));
             access::check_spec(&state, &caller, previous.as_ref(), None)?;
+            if let Some(previous) = &service.previous_spec {
+                super::trust::admit_rollback(&self.context, &previous.spec, previous.digest.as_deref())
+                    .await?;
+            }
             // The specification that was checked: an older version is refused anyway, and a future one must be too.
             request.restore_at_version = request.restore_at_version.min(service.version);
         } else if let Some(revision) = service.rollback_target((request.to != 0).then_some(request.to)) {
             let mut spec = service.spec.clone();
             revision.restore(&mut spec);
             access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
+            super::trust::admit_rollback(&self.context, &spec, revision.template.digest.as_deref()).await?;
             // The revision that was checked, also if another change comes first.
             request.to = revision.spec_version;
         }

@@ -22,6 +22,7 @@ pub fn assignments(diff: &AssignmentDiff, applies_to: Option<String>, results_in
         floating: None,
         peers: Vec::new(),
         images: None,
+        image_settings: None,
         fabric: None,
         managers: None,
         renew: false,
@@ -59,6 +60,7 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         state: state::task_state(assignment.state).into(),
         // Added by who may decrypt it.
         auth: None,
+        image_grant: String::new(),
         files: Vec::new(),
         addresses: network::addresses(&assignment.addresses),
         options: task_options(assignment),

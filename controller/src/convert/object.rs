@@ -37,7 +37,7 @@ pub(crate) fn service(state: &State, service: &Service, now: Timestamp) -> v1::S
         }),
         running: count(running),
         spec_version: service.spec_version,
-        image_digest: service.template.digest.clone().unwrap_or_default(),
+        image_digest: resolved(&service.template.container.image, service.template.digest.as_deref()),
         logins: service.logins.keys().cloned().collect(),
         addresses: network::addresses(&service.addresses),
         wanted: count(View::of(state, &service.id).slot_numbers().count()),
@@ -46,7 +46,9 @@ pub(crate) fn service(state: &State, service: &Service, now: Timestamp) -> v1::S
         waits: service.waits,
         convergence: Some(convergence(controller_core::convergence(state, service, service.updated_at, now))),
         previous_spec: previous.map(|previous| Box::new(spec::to_wire(&previous.spec))),
-        previous_image_digest: previous.and_then(|previous| previous.digest.clone()).unwrap_or_default(),
+        previous_image_digest: previous
+            .map(|it| resolved(&it.spec.container.image, it.digest.as_deref()))
+            .unwrap_or_default(),
     }
 }
 
@@ -72,7 +74,7 @@ pub(crate) fn revisions(service: &Service) -> Vec<v1::Revision> {
         ports: revision.template.ports.iter().map(spec::port_to_wire).collect(),
         networks: revision.networks.iter().map(spec::network_to_wire).collect(),
         options: options::to_wire(&revision.template.options),
-        image_digest: revision.template.digest.clone().unwrap_or_default(),
+        image_digest: resolved(&revision.template.container.image, revision.template.digest.as_deref()),
         has_failed: revision.failed,
         force: revision.template.force,
         docker_spec: revision.docker_spec.as_deref().unwrap_or_default().to_owned(),
@@ -109,7 +111,7 @@ pub(crate) fn task(state: &State, task: &Task) -> v1::Task {
         spec_version: task.spec_version,
         pid: task.pid,
         retry_at_ms: retry_at.unwrap_or_default().0,
-        image_digest: task.spec.digest.clone().unwrap_or_default(),
+        image_digest: resolved(&task.spec.container.image, task.spec.digest.as_deref()),
         addresses: network::addresses(&task.addresses),
         generic_resources: generic::to_wire(&task.generic),
         moves: task.moves,
@@ -168,4 +170,9 @@ fn status_message(node: &Node) -> String {
 
 fn count(number: usize) -> u32 {
     u32::try_from(number).unwrap_or(u32::MAX)
+}
+
+/// What a tag was resolved to; empty for an image that names its digest itself.
+fn resolved(image: &str, digest: Option<&str>) -> String {
+    digest.filter(|_| !image.contains('@')).unwrap_or_default().to_owned()
 }

@@ -30,6 +30,7 @@ pub(crate) fn service_spec(
     }
     if let Some(before) = before {
         given.autoscale = given.autoscale.or_else(|| before.autoscale.as_ref().map(ToString::to_string));
+        given.follow = given.follow.or_else(|| before.follow.as_ref().map(ToString::to_string));
         given.canary = given.canary.or_else(|| before.canary.as_ref().map(ToString::to_string));
     }
     let mut spec = from_wire(given)?;
@@ -75,6 +76,7 @@ fn from_wire(spec: v1::ServiceSpec) -> Result<ServiceSpec, SpecError> {
         labels: spec.labels.into_iter().collect(),
         replicas: spec.replicas,
         autoscale: policy::parse("spec.autoscale", spec.autoscale.as_deref())?,
+        follow: policy::parse("spec.follow", spec.follow.as_deref())?,
         canary: policy::parse("spec.canary", spec.canary.as_deref())?,
         container: container_from_wire(container)?,
         ports: ports.map(|(index, port)| port_from_wire(index, &port)).collect::<Result<_, _>>()?,
@@ -171,6 +173,7 @@ pub(crate) fn to_wire(spec: &ServiceSpec) -> v1::ServiceSpec {
         labels: spec.labels.clone().into_iter().collect(),
         replicas: spec.replicas,
         autoscale: spec.autoscale.as_ref().map(ToString::to_string),
+        follow: spec.follow.as_ref().map(ToString::to_string),
         canary: spec.canary.as_ref().map(ToString::to_string),
         container: Some(container_to_wire(&spec.container)),
         ports: spec.ports.iter().map(port_to_wire).collect(),
@@ -349,34 +352,35 @@ mod tests {
     }
 
     prop_compose! {
-        fn spec()(
-            name in ".{0,12}",
-            labels in btree_map(".{0,6}", ".{0,6}", 0..4),
-            replicas: u32,
-            container in container(),
-            ports in vec(port(), 0..4),
-            networks in vec((".{0,6}", vec(".{0,6}", 0..3)), 0..3),
-            (update, rollback) in (update_policy(), update_policy()),
-            (restart, placement) in (restart_policy(), placement()),
-            mode in prop_oneof![
-                Just(Mode::Replicated), Just(Mode::Global), Just(Mode::ReplicatedJob), Just(Mode::GlobalJob)
-            ],
-            (max_concurrent, force, dnsrr) in any::<(u32, u64, bool)>(),
-        ) -> ServiceSpec {
-            let options = Options::default();
-            let networks =
-                networks.into_iter().map(|(network, aliases)| ServiceNetwork { network, aliases }).collect();
-            let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
-            let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
-            ServiceSpec {
-                autoscale: format!("max={replicas},cpu=70%").parse().ok(),
-                canary: max_concurrent.to_string().parse().ok(),
-                docker_spec: dnsrr.then(|| "{}".into()),
-                name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
-                max_concurrent, options, force, rollback, restart, placement, schedule, routes: Vec::new(),
+            fn spec()(
+                name in ".{0,12}",
+                labels in btree_map(".{0,6}", ".{0,6}", 0..4),
+                replicas: u32,
+                container in container(),
+                ports in vec(port(), 0..4),
+                networks in vec((".{0,6}", vec(".{0,6}", 0..3)), 0..3),
+                (update, rollback) in (update_policy(), update_policy()),
+                (restart, placement) in (restart_policy(), placement()),
+                mode in prop_oneof![
+                    Just(Mode::Replicated), Just(Mode::Global), Just(Mode::ReplicatedJob), Just(Mode::GlobalJob)
+                ],
+                (max_concurrent, force, dnsrr) in any::<(u32, u64, bool)>(),
+            ) -> ServiceSpec {
+                let options = Options::default();
+                let networks =
+                    networks.into_iter().map(|(network, aliases)| ServiceNetwork { network, aliases }).collect();
+                let schedule = (force % 2 == 0).then(|| Schedule { cron: force.to_string(), ..Schedule::default() });
+                let endpoint_mode = if dnsrr { EndpointMode::Dnsrr } else { EndpointMode::Vip };
+                ServiceSpec {
+                    autoscale: format!("max={replicas},cpu=70%").parse().ok(),
+    follow: None,
+                    canary: max_concurrent.to_string().parse().ok(),
+                    docker_spec: dnsrr.then(|| "{}".into()),
+                    name, labels, replicas, container, ports, update, networks, endpoint_mode, mode,
+                    max_concurrent, options, force, rollback, restart, placement, schedule, routes: Vec::new(),
+                }
             }
         }
-    }
 
     proptest! {
         #[test]

@@ -1,21 +1,50 @@
-//! Which distributed images a node is to keep, as its agent is told.
+//! Which distributed images a node is to keep, and the registry and trust rules, as its agent is told.
 
 use std::sync::Arc;
 
-use controller_core::NodeId;
 use controller_core::images::ClusterImages;
+use controller_core::registry::Settings;
+use controller_core::{NodeId, State};
 use proto::v1;
 use sha2::{Digest as _, Sha256};
 
+use crate::ca::Ca;
 use crate::convert;
+use crate::grant::Grant;
 
 /// What one agent was told last.
 #[derive(Debug, Default)]
 pub(super) struct Told {
     sent: Option<Arc<ClusterImages>>,
+    /// With the version of the trust rules.
+    settings: (Arc<Settings>, u64),
+    has_registry: bool,
 }
 
 impl Told {
+    /// The registry and the trust rules, when they have changed.
+    pub(super) fn settings(&mut self, ca: &Ca, state: &State, node: &NodeId) -> Option<v1::ImageSettings> {
+        let registry = state.registry();
+        let settings = (Arc::clone(&registry.settings), state.trust_version());
+        let has_registry = registry.version != 0;
+        if self.settings == settings && self.has_registry == has_registry {
+            return None;
+        }
+        self.settings = settings;
+        self.has_registry = has_registry;
+        Some(v1::ImageSettings {
+            registry: registry.settings.host.clone(),
+            has_registry,
+            caches: registry
+                .settings
+                .caches()
+                .map(|(namespace, cached)| (cached.clone(), namespace))
+                .collect(),
+            cache_grant: Grant::Cache(*node).seal(ca),
+            trust: Some(state.trust_policy().into()),
+        })
+    }
+
     /// All that the node is to keep: at first, and when that has changed.
     pub(super) fn next(&mut self, images: &Arc<ClusterImages>, node: &NodeId) -> Option<v1::ClusterImages> {
         let holds = images.holders.contains(node);

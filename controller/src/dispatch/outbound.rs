@@ -18,7 +18,7 @@ use super::{images, volumes};
 use crate::ca::{Ca, wanted_roots};
 use crate::context::Context;
 use crate::error::ApiError;
-use crate::{convert, file_value, pace, registry_login};
+use crate::{convert, file_value, grant, pace, registry_login};
 
 /// The shortest pause after a turn. Changes during it become one message.
 const MIN_PAUSE: Duration = Duration::from_millis(5);
@@ -100,6 +100,7 @@ impl Chain {
         let state = round.state.clone();
         let floating = super::floating::next(&mut self.floating, &state, &self.node);
         let images = self.images.next(&round.images, &self.node);
+        let image_settings = self.images.settings(&self.ca, &state, &self.node);
         let renew = self.renew(&state);
         let routing = self.routing.next(&self.ca, &state, &self.node);
         let volumes = self.volumes.next(&self.ca, &state, &self.node);
@@ -122,10 +123,12 @@ impl Chain {
         let is_news =
             applies_to.is_none() || !diff.is_empty() || !fabric.is_empty() || renew || routing.is_some();
         let has_others = floating.is_some() || images.is_some() || volumes.is_some() || has_other_managers;
-        let message = (is_news || has_others).then(|| {
+        let message = (is_news || has_others || image_settings.is_some()).then(|| {
             let mut message = convert::assignments(&diff, applies_to, id(self.count + 1));
             registry_login::lend(&self.ca, &diff, &mut message);
             file_value::lend(&self.ca, &diff, &mut message);
+            grant::lend(&self.ca, &state, &diff, &mut message);
+            message.image_settings = image_settings;
             message.floating = floating;
             message.images = images;
             message.volumes = volumes;

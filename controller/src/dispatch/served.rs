@@ -41,8 +41,15 @@ pub(super) fn routes(ca: &Ca, state: &State, node: &NodeId) -> v1::Routing {
             backends: to_tasks.map(|share| backend(state, share)).collect(),
             forward_auth: auth_backend(state, &route),
             route: Some(route.into()),
+            is_registry: false,
         });
     }
+    let registry = state.registry().settings.route().map(|route| Some(route.into()));
+    message.routes.extend(registry.map(|route| v1::ServedRoute {
+        route,
+        is_registry: true,
+        ..v1::ServedRoute::default()
+    }));
     // A dashboard alone takes ports 80 and 443 only where ACME needs them.
     if !message.routes.is_empty() || !state.routing().settings.acme_directory.is_empty() {
         let redirects = state.dashboards().into_values().map(|url| Some(url.route().into()));

@@ -13,6 +13,7 @@ use crate::clock::clock;
 use crate::context::known_node;
 use crate::convert::{self, cluster_volume::milliseconds};
 use crate::error::ApiError;
+use crate::grant::{self, Grant};
 use crate::{file_value, registry_login};
 
 /// What one session has been told.
@@ -33,8 +34,21 @@ impl Told {
         told.volumes.iter_mut().for_each(|volume| lend(ca, state, volume));
         (told != self.volumes).then(|| {
             self.volumes.clone_from(&told);
+            // Only now: no two grants are equal.
+            told.volumes.iter_mut().for_each(|volume| add_grants(ca, state, volume));
             told
         })
+    }
+}
+
+fn add_grants(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
+    for wanted in volume.r#move.iter_mut().flat_map(|moving| &mut moving.images) {
+        wanted.auth = grant::login_for(ca, state, &wanted.image).or(wanted.auth.take());
+        let mut templates =
+            cluster_volume::services_mounting(state, &volume.name).map(|service| &service.template);
+        if templates.any(|template| template.digest.is_some() && template.image() == wanted.image) {
+            wanted.grant = Grant::image(&wanted.image).seal(ca);
+        }
     }
 }
 
@@ -54,7 +68,7 @@ fn lend(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
         let auth =
             login.and_then(|login| registry_login::open(ca, &service.id, &template.container.image, login));
         if seen.insert(template.image()) {
-            moving.images.push(v1::MoveImage { image: template.image(), auth });
+            moving.images.push(v1::MoveImage { image: template.image(), auth, grant: String::new() });
         }
     }
 }

@@ -46,7 +46,13 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
         | ("roadstead.v1.Dispatch" | "roadstead.v1.Membership" | "roadstead.v1.NodeEntry", _) => {
             Some(Rule::Node)
         }
-        ("roadstead.v1.Failover" | "roadstead.v1.Load" | "roadstead.v1.VolumeReports", _) => Some(Rule::Node),
+        (
+            "roadstead.v1.Catalog"
+            | "roadstead.v1.Failover"
+            | "roadstead.v1.Load"
+            | "roadstead.v1.VolumeReports",
+            _,
+        ) => Some(Rule::Node),
         ("roadstead.v1.Raft" | "roadstead.v1.ControllerEntry", _) => Some(Rule::Controller),
         ("roadstead.v1.UsageFeed" | "roadstead.v1.EventFeed" | "roadstead.v1.DashboardLogins", _) => {
             Some(Rule::Controller)
@@ -54,6 +60,7 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
         (
             "roadstead.v1.Control"
             | "roadstead.v1.Alerts"
+            | "roadstead.v1.ClusterRegistry"
             | "roadstead.v1.ClusterStatus"
             | "roadstead.v1.Dashboard"
             | "roadstead.v1.Usage"
@@ -67,6 +74,7 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
             | "roadstead.v1.Stacks"
             | "roadstead.v1.Steer"
             | "roadstead.v1.Swarm"
+            | "roadstead.v1.Trust"
             | "roadstead.v1.Users",
             _,
         ) => Some(Rule::Person(permission::needed(service, method))),

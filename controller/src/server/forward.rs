@@ -34,7 +34,7 @@ const CONTAINERS_ONLY: HeaderName = HeaderName::from_static("roadstead-container
 pub(super) const BUILDS: &str = "moby.buildkit.v1.Control";
 
 /// The gRPC services of an agent that people may use from afar.
-const SERVICES: [&str; 12] = [
+const SERVICES: [&str; 13] = [
     BUILDS,
     "roadstead.v1.NodeControl",
     "roadstead.v1.Registries",
@@ -43,6 +43,7 @@ const SERVICES: [&str; 12] = [
     "roadstead.v1.VolumeData",
     "roadstead.v1.Networks",
     "roadstead.v1.Images",
+    "roadstead.v1.ImageTrust",
     "roadstead.v1.Builds",
     "roadstead.v1.ContainerFiles",
     "roadstead.v1.ContainerPorts",

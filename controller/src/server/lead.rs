@@ -46,6 +46,10 @@ fn needs(path: &str) -> Needs {
         "Raft" | "UsageFeed" | "EventFeed" | "DashboardLogins" => Needs::Nobody,
         "ClusterStatus" if matches!(method, "GetCaller" | "WatchChanges") => Needs::Nobody,
         "ClusterStatus" | "Usage" => Needs::LeaderIfAny,
+        // Pulls go on without a leader.
+        "Catalog" if matches!(method, "Lookup" | "ResolveGrant") => Needs::LeaderIfAny,
+        // A node deletes what the response leaves out.
+        "Catalog" if method == "SyncCopies" => Needs::Newest,
         "ControllerEntry" if matches!(method, "GetKeys" | "GetPosition") => Needs::Nobody,
         service if super::forward::is_of_a_node(&format!("roadstead.v1.{service}")) => Needs::Nobody,
         "Dispatch" | "Membership" | "Identity" | "ControllerEntry" => Needs::Leader,

@@ -43,6 +43,10 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
         ) => UserRole::Operator,
         ("roadstead.v1.Alerts", "CreateSilence" | "RemoveSilence" | "TestReceivers") => UserRole::Operator,
         ("roadstead.v1.Dashboard", "CreateLoginLink") => UserRole::Viewer,
+        // Only the caller's own.
+        ("roadstead.v1.ClusterRegistry", "RevokeRegistryToken") => UserRole::Viewer,
+        // As the plan of a deploy.
+        ("roadstead.v1.Trust" | "roadstead.v1.ImageTrust", "VerifyImage") => UserRole::Operator,
         // No more than exporting a container of that image.
         ("roadstead.v1.Images", "ReadImageBlob") => UserRole::Operator,
         // The node restricts such a build to what a service may do.

@@ -127,12 +127,13 @@ pub async fn in_progress(client: &Client, stack: &str) -> Result<Option<Rollout>
 
 impl Plan {
     async fn request(mut stacks: Stacks, stack: &str, to: To) -> Result<Self, CommandError> {
-        let has_policies = matches!(&to, To::Deploy(spec)
-            if spec.services.iter().flat_map(|service| &service.spec).any(service::has_scaling_policy));
+        let any = |has: fn(&proto::v1::ServiceSpec) -> bool| matches!(&to, To::Deploy(spec) if spec.services.iter().flat_map(|it| &it.spec).any(has));
+        let has_policies = any(service::has_scaling_policy);
+        let follows = any(service::follows_tag);
         let change = StackChange { stack: stack.to_owned(), to: Some(to) };
         let planned =
             stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
-        if has_policies && !planned.knows_autoscale {
+        if has_policies && !planned.knows_autoscale || follows && !planned.knows_follow {
             return Err(service::too_old_for_policies());
         }
         Ok(Self {

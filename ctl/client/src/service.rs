@@ -25,11 +25,16 @@ pub fn has_scaling_policy(spec: &ServiceSpec) -> bool {
     spec.autoscale.iter().chain(&spec.canary).any(|policy| policy != OFF)
 }
 
+/// The same for following its image's tag.
+pub fn follows_tag(spec: &ServiceSpec) -> bool {
+    spec.follow.as_ref().is_some_and(|policy| policy != OFF)
+}
+
 /// The error for a controller that has dropped them.
 pub fn too_old_for_policies() -> CommandError {
     CommandError::new(
         Kind::Environment,
-        "the controllers are too old for autoscaling and canaries; upgrade them first",
+        "the controllers are too old for autoscaling, canaries or following a tag; upgrade them first",
     )
 }
 

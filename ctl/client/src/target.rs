@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
+use proto::v1::cluster_registry_client::ClusterRegistryClient;
 use proto::v1::cluster_status_client::ClusterStatusClient;
 use proto::v1::images_client::ImagesClient;
+use proto::v1::trust_client::TrustClient;
 
 use crate::connect::{self, Cluster, Control, Controllers, Host, Node, Stacks, Steer};
 use crate::context::{Config, Context};
@@ -53,6 +55,22 @@ impl Target {
     /// A client that steers services and nodes.
     pub async fn steer(&self) -> Result<Steer, CommandError> {
         connect::steer(&self.selected()?, self.stale).await
+    }
+
+    /// Whether a context names a cluster. One that the user has asked for by name counts in any case.
+    pub fn has_cluster(&self) -> bool {
+        self.context.is_some() || self.selected().is_ok()
+    }
+
+    /// A client for the cluster's own registry.
+    pub async fn registry(&self) -> Result<ClusterRegistryClient<Cluster>, CommandError> {
+        Ok(ClusterRegistryClient::new(self.cluster().await?)
+            .max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
+    }
+
+    /// A client for the cluster's trust rules.
+    pub async fn trust(&self) -> Result<TrustClient<Cluster>, CommandError> {
+        Ok(TrustClient::new(self.cluster().await?).max_decoding_message_size(connect::MAX_MESSAGE_BYTES))
     }
 
     /// A client for the cluster's stacks.

@@ -56,9 +56,9 @@ const ABSENT: &[Absent] = &[
         instead: "ctl cluster init;  a token for further hosts:  ctl cluster token;  on each of them:  ctl cluster join",
     },
     Absent {
-        names: &["trust"],
+        names: &["trust inspect", "trust key", "trust revoke", "trust sign", "trust signer"],
         reason: "images are neither signed nor verified with Docker Content Trust",
-        instead: "pin an image by its digest:  ctl pull NAME@sha256:DIGEST",
+        instead: "sign with cosign, and require that:  ctl trust require REGISTRY/REPOSITORY --key cosign.pub",
     },
     Absent {
         names: &["volume update"],

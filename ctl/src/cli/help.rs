@@ -17,7 +17,7 @@ const GROUPS: [(&str, &[&str]); 8] = [
         &["build", "images", "pull", "push", "tag", "rmi", "login", "logout", "image", "builder"],
     ),
     ("Networks and volumes", &["network", "volume"]),
-    ("Run services", &["deploy", "stack", "service", "secret", "config"]),
+    ("Run services", &["deploy", "stack", "service", "secret", "config", "registry", "trust"]),
     ("Operate the cluster", &["dev", "cluster", "node", "controller", "user", "audit", "import"]),
     ("Monitor and troubleshoot", &["status", "dashboard", "top", "stats", "events", "alert", "support"]),
     ("Inspect a host", &["info", "system", "version"]),

@@ -14,6 +14,7 @@ mod push;
 mod remove;
 mod save;
 mod tag;
+mod verify;
 
 pub use self::pull::fetch;
 
@@ -48,6 +49,8 @@ pub enum Command {
     Distribute(distribute::Args),
     /// Show details of images as JSON
     Inspect(inspect::Args),
+    /// Explain whether the trust rules let an image run
+    Verify(verify::Args),
     /// Show the build history of an image
     History(history::Args),
     /// Add a tag to an image
@@ -77,6 +80,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Push(args) => push::run(global, args).await,
         Command::Distribute(args) => distribute::run(global, args).await,
         Command::Inspect(args) => inspect::run(global, args).await,
+        Command::Verify(args) => verify::run(global, args).await,
         Command::History(args) => history::run(global, args).await,
         Command::Tag(args) => tag::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,

@@ -79,6 +79,40 @@ pub fn registry(reference: &str) -> &str {
     split_domain(reference).0
 }
 
+/// The repository that a reference names, with its registry: `docker.io/library/alpine` for `alpine:3`.
+pub fn repository(reference: &str) -> Option<String> {
+    parse(reference).ok().map(|parts| format!("{}/{}", parts.domain, parts.path))
+}
+
+/// `REGISTRY/REPOSITORY@DIGEST`, for a reference that has a digest.
+pub fn pinned(reference: &str) -> Option<String> {
+    Some(format!("{}@{}", repository(reference)?, split(reference).2?))
+}
+
+/// A reference with the digest that it was resolved to, unless it has one of its own.
+pub fn with_digest(reference: &str, digest: Option<&str>) -> String {
+    match digest {
+        Some(digest) if !reference.contains('@') => format!("{reference}@{digest}"),
+        _ => reference.to_owned(),
+    }
+}
+
+/// Whether a registry may have a repository of this name.
+pub fn is_repository(name: &str) -> bool {
+    parse(&format!("r.io/{name}")).is_ok_and(|parts| parts.path == name)
+}
+
+/// A namespace of `registry` in its one spelling: `shop` for `shop/*` and `registry.example.com/shop/`.
+pub fn namespace<'a>(text: &'a str, registry: &str) -> &'a str {
+    let path = text.trim().strip_prefix(registry).and_then(|rest| rest.strip_prefix('/'));
+    path.unwrap_or(text.trim()).trim_end_matches("/*").trim_end_matches('/')
+}
+
+/// Whether a repository is `namespace` itself, or below it.
+pub fn is_within(repository: &str, namespace: &str) -> bool {
+    repository.strip_prefix(namespace).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 /// A reference as people write it: `alpine:3` for `docker.io/library/alpine:3`.
 pub fn familiar(reference: &str) -> &str {
     let (DEFAULT_DOMAIN, path) = split_domain(reference) else { return reference };

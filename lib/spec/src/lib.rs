@@ -25,6 +25,7 @@ pub mod canary;
 pub mod defaults;
 pub mod elapsed;
 mod error;
+pub mod follow;
 pub mod health;
 pub mod image;
 pub mod isolation;
@@ -38,6 +39,7 @@ pub mod route;
 pub mod settings;
 pub mod signal;
 pub mod task;
+pub mod trust;
 pub mod windows;
 
 pub use error::Invalid;

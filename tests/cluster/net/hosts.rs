@@ -14,7 +14,7 @@ use crate::two_nodes::{Controller, agent_with};
 /// Controller and registry on the first host, an agent called `n0`, `n1`, ... on each.
 pub(crate) struct Cluster<'h> {
     pub(crate) controller: Controller<'h>,
-    registry: Registry<'h>,
+    registry: Option<Registry<'h>>,
     hosts: &'h [Host],
     agents: Vec<Child>,
     root: PathBuf,
@@ -27,7 +27,8 @@ impl<'h> Cluster<'h> {
         let registry = Registry::start_at(&hosts[0], root, &format!("{}:5000", hosts[0].address()));
         registry.push("busybox", "1", &image::busybox(&["sleep", "100000"]));
         let controller = Controller::start(&hosts[0], root, &format!("{}:7443", hosts[0].address()));
-        let mut cluster = Self { controller, registry, hosts, agents: Vec::new(), root: root.to_owned() };
+        let mut cluster =
+            Self { controller, registry: Some(registry), hosts, agents: Vec::new(), root: root.to_owned() };
         for number in 0..hosts.len() {
             let agent = cluster.agent(number);
             cluster.agents.push(agent);
@@ -43,7 +44,7 @@ impl<'h> Cluster<'h> {
 
     /// Puts an image into the registry; answers its name.
     pub(crate) fn push(&self, name: &str, image: &image::Image) -> String {
-        self.registry.push(name, "1", image);
+        self.registry.as_ref().expect("it runs").push(name, "1", image);
         format!("{}:5000/{name}:1", self.hosts[0].address())
     }
 
@@ -59,6 +60,11 @@ impl<'h> Cluster<'h> {
     /// Has the cluster leave a node its tasks, however long a busy machine takes to bring its agent back.
     pub(crate) fn extend_timeouts(&self) {
         self.controller.ctl(&["cluster", "update", "--lost-after", "120s"]);
+    }
+
+    /// Ends the registry, for good.
+    pub(crate) fn stop_registry(&mut self) {
+        self.registry = None;
     }
 
     /// Kills the agent of a host; its containers go on.

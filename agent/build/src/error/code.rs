@@ -59,9 +59,10 @@ fn image_code(error: &PullError) -> Code {
 pub fn pull_code(error: &PullError) -> Code {
     match error {
         PullError::NotFound { .. } | PullError::NotInCluster { .. } => Code::NotFound,
-        PullError::Denied { .. } | PullError::Realm { .. } | PullError::WrongLogin { .. } => {
-            Code::PermissionDenied
-        }
+        PullError::Denied { .. }
+        | PullError::Forbidden(_)
+        | PullError::Realm { .. }
+        | PullError::WrongLogin { .. } => Code::PermissionDenied,
         PullError::Status { .. }
         | PullError::Unreachable { .. }
         | PullError::Stalled { .. }

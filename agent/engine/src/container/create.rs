@@ -25,7 +25,7 @@ use crate::blocking::blocking;
 use crate::context::Context;
 use crate::host::Host;
 use crate::image::Images;
-use crate::image::{Hold, Image, Platform, Reference};
+use crate::image::{Admitted, Hold, Image, Platform, Reference};
 use crate::keeper::Keeper;
 use crate::network::Network;
 use crate::records::{Durability, MAX_VALUE};
@@ -104,6 +104,8 @@ impl Creator {
         config.isolation.check(&config)?;
         self.host.check(&config)?;
         check_platform_early(&config)?;
+        let admitted =
+            if given.is_none() { Box::pin(self.admit_images(&config)).await? } else { Admitted::default() };
         // Until the container is known by its record, what it is made of is in nobody's use.
         let mut staying = self.images.stay().await;
         let hold = self.images.hold();
@@ -111,6 +113,7 @@ impl Creator {
             Some(given) => given,
             None => (self.image_to_run(&config.image).await?, Vec::new()),
         };
+        admitted.check(&image)?;
         if !image.unpacked || config.platform.as_ref().is_some_and(|asked| *asked != Platform::host()) {
             // Unpacking takes too long for collections to wait for it.
             drop(staying);
@@ -148,6 +151,15 @@ impl Creator {
                 Err(error)
             }
         }
+    }
+
+    /// Applies the trust rules to its image and to those that it mounts. This may ask a registry.
+    async fn admit_images(&self, config: &ContainerConfig) -> Result<Admitted, EngineError> {
+        let is_task = config.task.is_some();
+        for mount in config.mounts.iter().filter(|mount| mount.kind == container_spec::mount::Kind::Image) {
+            self.images.admit(&mount.source, is_task).await?;
+        }
+        Ok(self.images.admit(&config.image, is_task).await?)
     }
 
     /// The image of that name or id.

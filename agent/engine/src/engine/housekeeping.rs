@@ -59,6 +59,7 @@ async fn make_room(context: &Context, gc: ImageGc) -> Result<(), EngineError> {
         return Ok(());
     }
     context.images.give_up_unfinished().await?;
+    context.images.empty_cache().await?;
     context.images.collect(|| context.registry.images_in_use()).await?;
     let spare = u64::try_from(gc.spare.as_millis()).unwrap_or(u64::MAX);
     let mut count = 0;

@@ -222,6 +222,10 @@ impl Ingest for LocalIngest {
         self.file.try_clone().ok()
     }
 
+    fn expect(&mut self, digest: Digest) {
+        self.expected.digest = Some(digest);
+    }
+
     fn finish(mut self: Box<Self>) -> Result<Digest, ContentError> {
         self.replay(&mut |_| {})?;
         if let Some(announced) = self.expected.size.filter(|announced| self.received < *announced) {

@@ -77,6 +77,10 @@ impl Ingest for MemoryIngest {
         }
     }
 
+    fn expect(&mut self, digest: Digest) {
+        self.expected.digest = Some(digest);
+    }
+
     fn finish(self: Box<Self>) -> Result<Digest, ContentError> {
         let received = self.bytes.len() as u64;
         if let Some(announced) = self.expected.size.filter(|announced| received < *announced) {

@@ -11,7 +11,7 @@ use crate::content::Digest;
 
 /// What has come of a layer.
 #[derive(Debug, Clone, Default)]
-pub(super) enum Progress {
+pub(crate) enum Progress {
     /// Nothing yet, or its fetch begins anew.
     #[default]
     Coming,

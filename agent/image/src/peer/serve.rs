@@ -8,8 +8,8 @@
 //! whoever can ask for a layer could have had it from the registry, and a host gets no more by asking others than its
 //! own tasks entitle it to.
 //!
-//! The exception is an image that was distributed to the cluster (`cluster.rs`): every blob of it may be read, since
-//! no registry has its manifest.
+//! There are two exceptions, of which every blob may be read: an image that was distributed to the cluster (`cluster.rs`),
+//! and one for which the asking host has a grant from a controller ([`Images::was_pulled_with`]).
 
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
@@ -22,7 +22,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::content::Digest;
 use crate::store::{ImageRecord, Origin};
-use crate::{Images, Inner, PullError};
+use crate::{Images, Inner, PullError, Reference};
 
 use super::PeerFault;
 use super::arriving::Progress;
@@ -41,6 +41,22 @@ pub struct OpenLayer {
 }
 
 impl Images {
+    /// Opens any blob, and returns it with its size. The caller decides who may read it.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn open_blob(&self, digest: &Digest) -> Result<Option<(OpenLayer, u64)>, PullError> {
+        Ok(open_file(&self.inner, digest).await?.map(|(file, bytes)| (OpenLayer::whole(file, bytes), bytes)))
+    }
+
+    /// Whether a blob is a part of `REPOSITORY@DIGEST`, as this host pulled it from that repository.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub async fn was_pulled_with(&self, image: &Reference, blob: &Digest) -> Result<bool, PullError> {
+        pulled_with(&self.inner, &image.repository(), image.digest(), blob).await
+    }
+
     /// Opens a layer for another host, from byte `offset` on. One that is still arriving, or will, is opened only for a
     /// host with a lower `place` than this one's; see the module `peer`. One that this host has not heard of is waited
     /// for, since both may just have been told to run the image: at most for `timeout`, and never for a request with
@@ -61,8 +77,7 @@ impl Images {
             let coming = self.inner.arrivals.find(digest);
             let stored = stored(&self.inner, digest, coming.is_some()).await;
             if let Some((file, bytes)) = stored.map_err(|error| PeerFault::Failed(error.to_string()))? {
-                let whole = Progress::Here { file: Arc::new(file), bytes, whole: true };
-                return Ok(OpenLayer { progress: watch::channel(whole).1, offset });
+                return Ok(OpenLayer::whole(file, bytes).at(offset));
             }
             match coming {
                 Some((own, progress)) if own > place && place > 0 => {
@@ -80,19 +95,35 @@ impl Images {
     }
 }
 
+/// Whether a blob is a part of an image that was pulled from a repository; with an `id`, of that image.
+pub(crate) async fn pulled_with(
+    inner: &Arc<Inner>,
+    repository: &str,
+    id: Option<&Digest>,
+    blob: &Digest,
+) -> Result<bool, PullError> {
+    let mut records = inner.store.records().await?;
+    records.retain(|record| {
+        id.is_none_or(|id| id == record.id()) && record.sources().any(|source| source == repository)
+    });
+    // Only what the registry has sent: an index may also name manifests that are here for other reasons.
+    Ok(records.iter().any(|record| record.id() == blob || record.blobs.contains(blob)))
+}
+
+/// A blob's file, with its size.
+pub(crate) async fn open_file(inner: &Inner, digest: &Digest) -> Result<Option<(File, u64)>, PullError> {
+    let content = Arc::clone(&inner.content);
+    let digest = digest.clone();
+    tokio::task::spawn_blocking(move || Ok(content.file(&digest)?.zip(content.size(&digest)?))).await?
+}
+
 /// The layer, if all of it is here and may be read by others.
 async fn stored(
     inner: &Arc<Inner>,
     digest: &Digest,
     is_layer: bool,
 ) -> Result<Option<(File, u64)>, PullError> {
-    let content = Arc::clone(&inner.content);
-    let wanted = digest.clone();
-    let opened = tokio::task::spawn_blocking(move || {
-        let size = content.size(&wanted)?;
-        Ok::<_, PullError>(content.file(&wanted)?.zip(size))
-    });
-    let Some(opened) = opened.await?? else { return Ok(None) };
+    let Some(opened) = open_file(inner, digest).await? else { return Ok(None) };
     if is_layer {
         return Ok(Some(opened));
     }
@@ -109,11 +140,33 @@ fn names_layer(record: &ImageRecord, digest: &Digest) -> bool {
 }
 
 impl OpenLayer {
+    pub(crate) fn following(progress: watch::Receiver<Progress>) -> Self {
+        Self { progress, offset: 0 }
+    }
+
+    fn whole(file: File, bytes: u64) -> Self {
+        Self::following(watch::channel(Progress::Here { file: Arc::new(file), bytes, whole: true }).1)
+    }
+
+    /// The same, from this byte on.
+    #[must_use]
+    pub fn at(self, offset: u64) -> Self {
+        Self { offset, ..self }
+    }
+
     /// The next bytes; `None` at the end. Waits for those that are still to arrive; a call that is dropped loses nothing.
     ///
     /// # Errors
     /// When the layer will not arrive, or cannot be read.
     pub async fn next(&mut self) -> Result<Option<Bytes>, PeerFault> {
+        self.read(PIECE).await
+    }
+
+    /// As [`OpenLayer::next`], with at most so many bytes.
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn read(&mut self, most: usize) -> Result<Option<Bytes>, PeerFault> {
         let offset = self.offset;
         let is_news = |progress: &Progress| match progress {
             Progress::Coming => false,
@@ -121,7 +174,7 @@ impl OpenLayer {
         };
         let progress = self.progress.wait_for(is_news).await.map(|progress| progress.clone());
         let Ok(Progress::Here { file, bytes, .. }) = progress else { return Err(PeerFault::Absent) };
-        let length = usize::try_from(bytes.saturating_sub(offset)).unwrap_or(PIECE).min(PIECE);
+        let length = usize::try_from(bytes.saturating_sub(offset)).unwrap_or(most).min(most);
         if length == 0 {
             return Ok(None);
         }

@@ -1,5 +1,5 @@
-//! Other nodes in the place of a registry, for images that were distributed to the cluster. Nobody says who has such an
-//! image, so all are asked for its manifest at once; those that send it are asked first for the layers.
+//! Other nodes in the place of a registry, for distributed images and those whose registry fails. Nobody says who has such
+//! an image, so all are asked for its manifest at once; those that send it are asked first for the layers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use tokio::sync::mpsc::Sender;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::{Asked, PullOptions};
+use super::{Asked, PullOptions, Source};
 use crate::content::{Digest, Hasher};
 use crate::manifest::MAX_MANIFEST;
 use crate::peer::{LayerRequest, LayerStream, Peer, PeerFault, Peers, gather};
@@ -20,6 +20,8 @@ use crate::{PullError, Reference, cluster};
 
 /// For one node to send a document.
 const ANSWER: Duration = Duration::from_secs(30);
+/// For any node to send a document that the registry has too.
+const HEAD_START: Duration = Duration::from_secs(1);
 /// For further nodes to say that they have the image, once one has.
 pub(crate) const OTHERS: Duration = Duration::from_millis(200);
 /// For nodes that are busy to have room.
@@ -62,12 +64,23 @@ pub(super) async fn locate(name: &Reference, options: &PullOptions) -> Result<Pu
     let digest = name.digest().ok_or_else(cluster::no_registry)?;
     let (_, holders) = ask_all(name, &options.peers, digest, MAX_MANIFEST, OTHERS).await?;
     let peers = marked(&options.peers, |id| holders.iter().any(|holder| holder == id));
-    Ok(PullOptions { peers, ..options.clone() })
+    Ok(PullOptions { peers, source: Source::Peers, ..options.clone() })
 }
 
-/// A blob of at most `limit` bytes, verified, from whoever sends it first.
-pub(super) async fn document(asked: Asked<'_>, digest: &Digest, limit: u64) -> Result<Vec<u8>, PullError> {
-    Ok(ask_all(asked.name, &asked.options.peers, digest, limit, Duration::ZERO).await?.0)
+/// A blob of at most `limit` bytes, verified, from whoever sends it first. `None`: the registry is to be asked.
+pub(super) async fn document(
+    asked: Asked<'_>,
+    digest: &Digest,
+    limit: u64,
+) -> Result<Option<Vec<u8>>, PullError> {
+    let asking = ask_all(asked.name, &asked.options.peers, digest, limit, Duration::ZERO);
+    Ok(match asked.options.source {
+        Source::Registry => None,
+        Source::PeersFirst => {
+            timeout(HEAD_START, asking).await.ok().and_then(Result::ok).map(|(bytes, _)| bytes)
+        }
+        Source::Peers => Some(asking.await?.0),
+    })
 }
 
 /// The last resort for a layer: every node that is not `doubted` is asked for what is missing. Answers who sent some.

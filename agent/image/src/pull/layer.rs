@@ -182,7 +182,7 @@ async fn fetch(
         if wanted.done == total && total > 0 {
             return Ok(());
         }
-        if asked.name.is_of_cluster() {
+        if asked.options.source == super::Source::Peers {
             let from = super::from_nodes::rest(asked, wanted, &sources.doubted, &sink, &report).await?;
             sources.peers.extend(from);
             return Ok(());

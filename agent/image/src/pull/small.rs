@@ -30,8 +30,7 @@ pub(super) async fn ensure(
     if tokio::task::spawn_blocking(move || worker.content.size(&wanted)).await?? == Some(size) {
         return Ok(());
     }
-    if asked.name.is_of_cluster() {
-        let bytes = super::from_nodes::document(asked, digest, size).await?;
+    if let Some(bytes) = super::from_nodes::document(asked, digest, size).await? {
         let worker = Arc::clone(inner);
         let expected = Expected { digest: Some(digest.clone()), size: Some(size) };
         let written = tokio::task::spawn_blocking(move || worker.content.write_all(&bytes, expected)).await?;

@@ -47,7 +47,7 @@ pub(super) async fn answer(
 ) -> Result<Option<Authorization>, Failure> {
     let name = &target.origin.name;
     let (credentials, fault) = match &target.login {
-        Some(login) => (Some(login.clone()), None),
+        Some(login) => (Some(login.clone()).filter(|login| *login != Credentials::ANONYMOUS), None),
         None => match credentials::find(transport.options.docker_config.as_deref(), name).await {
             Ok(found) => (found, None),
             // What is public can be had all the same.

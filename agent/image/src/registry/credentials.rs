@@ -18,6 +18,7 @@ pub struct Credentials {
 
 #[derive(Clone, PartialEq, Eq)]
 enum Secret {
+    None,
     /// `user:password` in base64, as `Authorization: Basic` takes it.
     Basic(String),
     /// What a token service gave for both (Docker's identity token).
@@ -27,6 +28,9 @@ enum Secret {
 }
 
 impl Credentials {
+    /// Nobody's, also where the host has a login of its own.
+    pub(crate) const ANONYMOUS: Self = Self { secret: Secret::None };
+
     /// A user's password.
     pub fn password(user: &str, password: &str) -> Self {
         Self { secret: Secret::Basic(STANDARD.encode(format!("{user}:{password}"))) }
@@ -47,7 +51,7 @@ impl Credentials {
         match &self.secret {
             Secret::Basic(encoded) => Some(format!("Basic {encoded}")),
             Secret::Final(token) => Some(format!("Bearer {token}")),
-            Secret::Token(_) => None,
+            Secret::Token(_) | Secret::None => None,
         }
     }
 
@@ -55,7 +59,7 @@ impl Credentials {
     pub(super) fn token(&self) -> Option<&str> {
         match &self.secret {
             Secret::Token(token) => Some(token),
-            Secret::Basic(_) | Secret::Final(_) => None,
+            Secret::Basic(_) | Secret::Final(_) | Secret::None => None,
         }
     }
 
@@ -66,7 +70,9 @@ impl Credentials {
 
     /// Tells users apart without being of use to anybody.
     pub(super) fn fingerprint(&self) -> String {
-        let (Secret::Basic(text) | Secret::Token(text) | Secret::Final(text)) = &self.secret;
+        let (Secret::Basic(text) | Secret::Token(text) | Secret::Final(text)) = &self.secret else {
+            return String::new();
+        };
         Digest::of(text.as_bytes()).to_string()
     }
 }

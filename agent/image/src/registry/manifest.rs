@@ -56,7 +56,7 @@ impl Registry {
     /// What the tag stands for at this moment: the digest of a manifest or index. Only headers are asked for, which no
     /// registry counts as a pull, unless they do not say.
     pub(crate) async fn digest(&self, access: Access<'_>) -> Result<Digest, PullError> {
-        let asked = Asked::new(access.image, None);
+        let asked = Asked::new(access.image, access.image.digest());
         let mut targets = self.readable(&access).await;
         loop {
             let target = targets.remove(0);

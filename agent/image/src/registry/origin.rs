@@ -42,10 +42,12 @@ impl Origin {
     /// The name under which settings know the host of a URL: the registry's own as people write it, with a usual port and
     /// in capitals if they do, another one as the URL has it.
     pub(super) fn name_of(&self, url: &Url) -> String {
-        if Url::parse(&self.base).is_ok_and(|own| own.origin() == url.origin()) {
+        let host = url.host_str().unwrap_or_default();
+        // The cluster's registry is reached on loopback, where no proxy and no setting of its name applies.
+        let is_served_here = host == "127.0.0.1" && !super::settings::is_local(&self.name);
+        if !is_served_here && Url::parse(&self.base).is_ok_and(|own| own.origin() == url.origin()) {
             return self.name.clone();
         }
-        let host = url.host_str().unwrap_or_default();
         url.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}"))
     }
 

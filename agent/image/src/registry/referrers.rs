@@ -11,7 +11,7 @@ use super::transport::Request;
 use super::{Access, Registry, retry};
 use crate::PullError;
 use crate::content::Digest;
-use crate::manifest::OCI_INDEX;
+use crate::manifest::{MAX_MANIFEST, OCI_INDEX};
 
 /// Bytes of a digest's parts that go into the tag.
 const ALGORITHM: usize = 32;
@@ -33,6 +33,26 @@ struct Named {
     digest: Digest,
     #[serde(default)]
     media_type: String,
+}
+
+impl Registry {
+    /// The first page of the registry's list of what is about a manifest; [`PullError::NotFound`] if it keeps no such lists.
+    pub(crate) async fn referrers(&self, access: Access<'_>, subject: &Digest) -> Result<Vec<u8>, PullError> {
+        let target = self.own(&access).await;
+        let what = format!("the referrers of {subject}");
+        let path = format!("/v2/{}/referrers/{subject}", target.repository);
+        let request = Request { accept: Some(OCI_INDEX), ..Request::get(&target.origin, &path, &what) };
+        let attempt = || async {
+            match self.send(&target, &request).await {
+                Ok(response) => self.transport.read_all(response, MAX_MANIFEST, &request).await,
+                Err(failure) if failure.is_not_found() => {
+                    Err(retry::Failure::Final(PullError::NotFound { image: what.clone() }))
+                }
+                Err(failure) => Err(failure.explained(&target.origin, &what)),
+            }
+        };
+        retry::run(self.options(), &access, attempt).await
+    }
 }
 
 /// Adds a manifest that was pushed to the list under the tag of what it is about, if it is about something.

@@ -18,10 +18,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
+use container_spec::trust::Policy;
 use ipnet::IpNet;
 use serde::Deserialize;
 
+use super::trust_rules;
 use crate::Reference;
 
 /// Where Docker keeps certificates, one directory for each registry.
@@ -37,6 +40,7 @@ pub struct RegistrySettings {
     insecure: Vec<IpNet>,
     /// Directories of certificates as Docker has them, named after registries.
     certs_dir: PathBuf,
+    pub(super) trust: Arc<Policy>,
 }
 
 /// A file of settings that cannot be used.
@@ -90,11 +94,19 @@ pub(super) struct Mirror {
 struct File {
     #[serde(default)]
     registry: BTreeMap<String, Settings>,
+    #[serde(default)]
+    trust: BTreeMap<String, trust_rules::Written>,
+    trusted_root: Option<PathBuf>,
 }
 
 impl Default for RegistrySettings {
     fn default() -> Self {
-        Self { registries: BTreeMap::new(), insecure: Vec::new(), certs_dir: CERTS_DIR.into() }
+        Self {
+            registries: BTreeMap::new(),
+            insecure: Vec::new(),
+            certs_dir: CERTS_DIR.into(),
+            trust: Arc::default(),
+        }
     }
 }
 
@@ -104,13 +116,9 @@ impl RegistrySettings {
     /// # Errors
     /// When it cannot be read, is no TOML, or says what is not understood; certificates are not looked at yet.
     pub fn read(path: &Path) -> Result<Self, SettingsError> {
-        let failed = |reason: String| SettingsError { path: path.to_path_buf(), reason };
-        let length = std::fs::metadata(path).map_err(|fault| failed(fault.to_string()))?.len();
-        if length > MAX_FILE {
-            return Err(failed(format!("it is longer than {MAX_FILE} bytes")));
-        }
-        let text = std::fs::read_to_string(path).map_err(|fault| failed(fault.to_string()))?;
-        Self::parse(&text).map_err(failed)
+        read_text(path)
+            .and_then(|text| Self::parse(&text))
+            .map_err(|reason| SettingsError { path: path.to_path_buf(), reason })
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, String> {
@@ -132,7 +140,8 @@ impl RegistrySettings {
                 return Err(wrong("certificates cannot be used without TLS (insecure = \"http\")"));
             }
         }
-        Ok(Self { registries: file.registry, ..Self::default() })
+        let trust = Arc::new(trust_rules::policy(&file.trust, file.trusted_root.as_deref())?);
+        Ok(Self { registries: file.registry, trust, ..Self::default() })
     }
 
     /// The same with registries that need no TLS, and no certificate that anybody vouches for: `HOST[:PORT]`, or a range
@@ -221,6 +230,13 @@ impl TryFrom<String> for Mirror {
         let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
         Ok(Self { host: host.to_owned(), prefix })
     }
+}
+
+pub(super) fn read_text(path: &Path) -> Result<String, String> {
+    if std::fs::metadata(path).map_err(|fault| fault.to_string())?.len() > MAX_FILE {
+        return Err(format!("it is longer than {MAX_FILE} bytes"));
+    }
+    std::fs::read_to_string(path).map_err(|fault| fault.to_string())
 }
 
 /// Whether this is `host[:port]`, which is also the name of a file in [`CERTS_DIR`].

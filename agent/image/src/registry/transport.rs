@@ -25,6 +25,8 @@ use super::scheme::Schemes;
 use crate::PullError;
 
 pub(super) const MAX_REDIRECTS: usize = 5;
+/// A registry may copy an image's layers before it acknowledges the manifest, so that takes as long as so many stalls.
+const MANIFEST_STALLS: u32 = 20;
 /// Characters of a registry's warnings that are noted.
 const MAX_WARNING: usize = 300;
 
@@ -131,7 +133,9 @@ impl Transport {
         if let Some(value) = authorization {
             builder = builder.header(AUTHORIZATION, value);
         }
-        let waited = self.options.stall_timeout + self.options.connect_timeout;
+        let stalls =
+            if request.method == Method::PUT && request.body.is_some() { MANIFEST_STALLS } else { 1 };
+        let waited = self.options.stall_timeout * stalls + self.options.connect_timeout;
         match tokio::time::timeout(waited, builder.send()).await {
             Ok(Ok(response)) => Ok(response),
             Ok(Err(fault)) => Err(self.broken(&fault, request)),

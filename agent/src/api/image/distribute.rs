@@ -72,7 +72,7 @@ pub(super) async fn receive(
     let mut receiving =
         api.engine.images().receive(&name, blobs).await.map_err(|fault| error::pull(&fault))?;
     let holder = |v1::ImageHolder { node_id, address }| v1::PeerNode { node_id, address, has_image: true };
-    let peers = api.fetcher.neighbours().among(&open.peers.into_iter().map(holder).collect::<Vec<_>>());
+    let peers = api.fetcher.neighbours().among(&open.peers.into_iter().map(holder).collect::<Vec<_>>(), "");
     let (answers, stream) = mpsc::channel(2);
     let work = async move {
         let answer = |message| v1::ReceiveImageResponse { message: Some(message) };

@@ -93,12 +93,16 @@ fn forget(state: &mut State, id: FileId) {
 
 /// The services that have a file, or return to having it if their update fails.
 fn users(state: &State, id: FileId) -> impl Iterator<Item = String> + '_ {
-    let uses = move |service: &&Arc<Service>| {
-        let mut of_routes = service.spec.routes.iter().flat_map(crate::routes::files);
-        service.templates().flat_map(|template| &template.files).any(|has| has.file == id)
-            || of_routes.any(|(kind, name)| state.file_by_name(kind, name).is_some_and(|file| file.id == id))
+    let is_in_route = move |route: &container_spec::route::Route| {
+        crate::routes::files(route)
+            .any(|(kind, name)| state.file_by_name(kind, name).is_some_and(|file| file.id == id))
     };
-    state.services().filter(uses).map(|service| format!("service {}", service.spec.name))
+    let uses = move |service: &&Arc<Service>| {
+        service.templates().flat_map(|template| &template.files).any(|has| has.file == id)
+            || service.spec.routes.iter().any(is_in_route)
+    };
+    let registry = state.registry.settings.route().filter(is_in_route).map(|_| "the registry".to_owned());
+    state.services().filter(uses).map(|service| format!("service {}", service.spec.name)).chain(registry)
 }
 
 pub(super) fn remove(state: &mut State, id: FileId) -> Result<Vec<Event>, Refusal> {

@@ -137,6 +137,9 @@ pub(super) fn remove(state: &mut State, id: NodeId, force: bool) -> Result<Vec<E
     if node.is_ready() && !force {
         return Err(Refusal::NodeUp { name: node.name.clone() });
     }
+    if !force && let Some(image) = crate::registry::copies::last_on(state, &id).pop_first() {
+        return Err(Refusal::LastCopy { name: node.name.clone(), image });
+    }
     state.begin();
     let tasks: Vec<TaskId> = state.tasks_on_node(&id).map(|task| task.id).collect();
     tasks.iter().for_each(|task| state.remove_task(task));

@@ -23,10 +23,17 @@ struct Deed {
     service: Option<String>,
 }
 
+impl From<(&'static str, String)> for Deed {
+    fn from((action, object): (&'static str, String)) -> Self {
+        Self { action, object, service: None }
+    }
+}
+
 pub(super) fn apply(state: &mut State, user: &str, command: &Command, at: Timestamp) -> Vec<Event> {
     let deed = deed(state, command);
     let known = user.parse().ok().and_then(|id| state.user(&id)).cloned();
     let events = match allowed(user, known.as_deref(), &deed)
+        .or_else(|refusal| if revokes_own_token(state, user, command) { Ok(()) } else { Err(refusal) })
         .and_then(|()| own_hosts(state, known.as_deref(), command))
     {
         Ok(()) => super::apply(state, command),
@@ -51,6 +58,12 @@ fn allowed(id: &str, user: Option<&User>, deed: &Deed) -> Result<(), Refusal> {
         (Some(user), Some(service)) if user.may_change(service) => Ok(()),
         (Some(user), _) => refuse(&user.name),
     }
+}
+
+fn revokes_own_token(state: &State, user: &str, command: &Command) -> bool {
+    let Command::ChangeRegistry { change, .. } = command else { return false };
+    let crate::registry::Change::RevokeToken(name) = &**change else { return false };
+    state.registry.tokens.values().any(|token| token.name == *name && token.user == user)
 }
 
 /// A user who may change only some services must not route the host of another.
@@ -140,6 +153,8 @@ fn deed(state: &State, command: &Command) -> Deed {
             plain(volume_action(change), format!("volume {}", names.join(", ")))
         }
         Command::ChangeAlerts { change, .. } => alert_deed(change),
+        Command::ChangeRegistry { change, .. } => super::registry::describe(change).into(),
+        Command::ChangeTrust { change, .. } => change.describe().into(),
         Command::LockKeys { unlock_key } => {
             let action = if unlock_key.is_some() { "lock" } else { "unlock" };
             plain(action, "keys of the controllers".to_owned())

@@ -33,6 +33,10 @@ pub(super) fn admit(state: &State, id: ServiceId, spec: &ServiceSpec) -> Result<
             let rule = format!("{} is the host name of the dashboard; choose another", route.host);
             return Err(Refusal::Invalid(SpecError { field: "routes".to_owned(), rule }));
         }
+        if state.registry.settings.host_name() == Some(&route.host) {
+            let rule = format!("{} is the host name of the registry; choose another", route.host);
+            return Err(Refusal::Invalid(SpecError { field: "routes".to_owned(), rule }));
+        }
         let holder = state.routes().find(|(service, other)| service.id != id && other.excludes(route));
         if let Some((service, _)) = holder {
             return Err(Refusal::RouteTaken { address: route.address(), service: service.spec.name.clone() });

@@ -20,6 +20,7 @@ impl Command {
             | Self::AdmitController { at, .. }
             | Self::AdmitNode { at, .. }
             | Self::ChangeAlerts { at, .. }
+            | Self::ChangeRegistry { at, .. }
             | Self::ChangeStack { at, .. }
             | Self::ChangeVolume { at, .. }
             | Self::CreateNetwork { at, .. }

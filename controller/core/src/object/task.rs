@@ -174,11 +174,7 @@ impl TaskSpec {
     /// The image as nodes are to get it: by its digest, where that is known.
     #[must_use]
     pub fn image(&self) -> String {
-        let name = &self.container.image;
-        match &self.digest {
-            Some(digest) if !name.contains('@') => format!("{name}@{digest}"),
-            _ => name.clone(),
-        }
+        container_spec::image::with_digest(&self.container.image, self.digest.as_deref())
     }
 }
 

@@ -27,6 +27,12 @@ enum Stored {
 }
 
 impl Options {
+    /// The images that are mounted into the container.
+    pub fn mounted_images(&self) -> impl Iterator<Item = &String> {
+        let images = self.mounts.iter().filter(|mount| mount.kind == container_spec::mount::Kind::Image);
+        images.map(|mount| &mount.source)
+    }
+
     /// Options in the form of generation 5 and earlier. Damaged text has no mounts here; agents get the text, and refuse it.
     #[must_use]
     pub fn from_encoded(text: Arc<str>) -> Self {

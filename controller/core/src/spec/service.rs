@@ -169,6 +169,9 @@ pub struct ServiceSpec {
     /// With this, an update stops after some replicas until it is promoted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub canary: Option<Canary>,
+    /// Whether each new digest of its image's tag is rolled out.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub follow: Option<container_spec::follow::Follow>,
     /// How an update that failed is taken back.
     pub rollback: UpdatePolicy,
     /// What follows on a task that ended by itself.
@@ -220,6 +223,9 @@ impl ServiceSpec {
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        if self.follow.is_some() {
+            return crate::registry::GENERATION;
+        }
         if !self.container.architectures.is_empty() {
             return 11;
         }

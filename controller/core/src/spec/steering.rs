@@ -1,4 +1,4 @@
-//! What a service's policies for autoscaling and canaries mean together with the rest of its specification.
+//! What a service's policies for autoscaling, canaries and following a tag mean together with the rest of its specification.
 
 use container_spec::autoscale::{Autoscale, Cpu};
 
@@ -55,6 +55,13 @@ pub(super) fn validate(spec: &ServiceSpec) -> Result<(), SpecError> {
         return Err(broken(
             "canary",
             "max-error-rate needs a route, because routers count the errors; add one",
+        ));
+    }
+    let image = &spec.container.image;
+    if spec.follow.is_some() && image.contains('@') && container_spec::image::split(image).1.is_none() {
+        return Err(broken(
+            "follow",
+            "needs the tag of an image in a registry, not a digest or a built image",
         ));
     }
     match spec.autoscale.as_ref().and_then(|policy| conflict(spec, policy)) {

@@ -6,12 +6,15 @@ use std::{collections::BTreeMap, sync::Arc};
 use serde::{Deserialize, Serialize};
 
 use crate::{
+    follow::Followed,
     ids::{NodeId, ServiceId, TaskId},
     object::{
         AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task,
         TaskSpec, Token, User, Volume, alert::Alerting, cluster_volume::ClusterVolume, routing::Routing,
     },
+    registry::Registry,
     state::{Index, State},
+    trust::Trust,
 };
 
 /// A dump that contradicts itself.
@@ -46,6 +49,12 @@ pub(super) struct Dump {
     routing: Arc<Routing>,
     #[serde(skip_serializing_if = "is_unused")]
     alerting: Arc<Alerting>,
+    #[serde(skip_serializing_if = "is_unused")]
+    registry: Registry,
+    #[serde(skip_serializing_if = "is_unused")]
+    trust: Arc<Trust>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    followed: Vec<(ServiceId, Followed)>,
     tokens: Vec<Arc<Token>>,
     controllers: Vec<Arc<Controller>>,
     last_controller: u64,
@@ -86,6 +95,9 @@ impl From<State> for Dump {
             cluster: state.cluster,
             routing: state.routing,
             alerting: state.alerting,
+            registry: state.registry,
+            trust: state.trust,
+            followed: state.followed.iter().map(|(id, last)| (*id, last.clone())).collect(),
             tokens: state.tokens.values().cloned().collect(),
             controllers: state.controllers.values().cloned().collect(),
             last_controller: state.last_controller,
@@ -117,6 +129,9 @@ impl TryFrom<Dump> for State {
             cluster: dump.cluster,
             routing: dump.routing,
             alerting: dump.alerting,
+            registry: dump.registry,
+            trust: dump.trust,
+            followed: dump.followed.into_iter().collect(),
             last_controller: dump.last_controller,
             slot_nodes: dump.slot_nodes.into_iter().collect(),
             index: Index::read(dump.version),

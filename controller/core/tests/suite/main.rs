@@ -22,6 +22,7 @@ mod plans;
 mod promotion;
 mod properties;
 mod refusals;
+mod registry;
 mod routes;
 mod scale;
 mod scheduling;

@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 use tonic::Status;
 
 use super::plan::{Trial, about, foreign};
+use crate::api::follow::Update;
 use crate::api::image::{self, Lookup};
 use crate::api::{access, data, file};
 use crate::context::Context;
@@ -56,6 +57,29 @@ pub(super) fn live(state: &State, stack: &str) -> StackContent {
         networks: networks.collect(),
         files: files.collect(),
     }
+}
+
+/// The stack as it runs, with new digests for the services that follow their tags.
+pub(super) fn updated(
+    trial: &mut Trial<'_>,
+    live: &StackContent,
+    updates: &[Update],
+) -> Result<StackContent, Status> {
+    let mut services = live.services.clone();
+    for service in &mut services {
+        service.depends_on.retain(|other| live.service(&other.service).is_some());
+        let is_meant = |update: &&Update| {
+            update.spec.name == service.spec.name
+                && update.spec.container.image == service.spec.container.image
+        };
+        if let Some(update) = updates.iter().find(is_meant) {
+            service.digest = Some(update.digest.clone());
+            service.spec.container.architectures.clone_from(&update.spec.container.architectures);
+            // With the revision itself: a deploy may fail before this service has had its turn.
+            trial.set_up(update.record())?;
+        }
+    }
+    Ok(StackContent { services: ordered(services)?, ..live.clone() })
 }
 
 /// The content that a request asks for. New secrets and configs, and new versions of them, become part of `trial`.
@@ -182,8 +206,12 @@ fn service(
     let name = wanted.spec.as_ref().map_or("", |spec| spec.name.as_str());
     let live = trial.state.service_by_name(name);
     // Unlike an update, a deploy removes the policies that it does not name.
-    let before =
-        live.map(|live| controller_core::ServiceSpec { autoscale: None, canary: None, ..live.spec.clone() });
+    let before = live.map(|live| controller_core::ServiceSpec {
+        autoscale: None,
+        canary: None,
+        follow: None,
+        ..live.spec.clone()
+    });
     let spec = convert::service_spec(&trial.state, wanted.spec.clone(), before.as_ref());
     let mut spec = spec.map_err(about("service", name))?;
     data::check_agents(&trial.state, &spec).map_err(about("service", name))?;

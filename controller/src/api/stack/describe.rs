@@ -111,6 +111,7 @@ fn details(old: &Service, new: &Service) -> Vec<String> {
         ("isolation", (&o.isolation, o.read_only) != (&p.isolation, p.read_only)),
         ("update policy", (a.update, a.rollback) != (b.update, b.rollback)),
         ("autoscaling", a.autoscale != b.autoscale),
+        ("following its tag", a.follow != b.follow),
         ("canary policy", a.canary != b.canary),
         ("restart policy", a.restart != b.restart),
         ("schedule", a.schedule != b.schedule),

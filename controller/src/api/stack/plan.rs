@@ -6,14 +6,15 @@ use std::sync::Arc;
 
 use controller_core::volume::survey::Survey;
 use controller_core::{
-    Action, Command, Difference, NetworkSpec, Refusal, StackContent, StackNetwork, StackRevision, StackState,
-    StackStep, State, Timestamp, is_of_stack, rollout, routes, try_apply,
+    ADMIN, Action, Command, Difference, NetworkSpec, Refusal, StackContent, StackNetwork, StackRevision,
+    StackState, StackStep, State, Timestamp, is_of_stack, rollout, routes, try_apply,
 };
 use proto::v1::{self, stack_change::To};
 use tonic::Status;
 
 use super::{content, describe};
-use crate::api::{access, cluster_volume, data, route_check};
+use crate::api::follow::{self, Update};
+use crate::api::{access, cluster_volume, data, route_check, trust};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -98,11 +99,33 @@ pub(super) async fn plan(
     caller: &Caller,
     change: v1::StackChange,
 ) -> Result<Plan, Status> {
-    let state = context.store.state();
-    let name = change.stack;
-    let at = clock();
     let to = change.to.ok_or_else(|| Status::invalid_argument("change: must deploy, roll back or remove"))?;
-    admit(&state, caller, &name, &to)?;
+    Box::pin(plan_goal(context, caller, change.stack, Goal::Asked(to))).await
+}
+
+/// The command that rolls out new digests of the tags that a stack's services follow. Whoever set that up has been
+/// authorised for those services, and nothing else changes.
+pub(in crate::api) async fn plan_updates(
+    context: &Context,
+    stack: String,
+    updates: &[Update],
+) -> Result<Option<Command>, Status> {
+    let mut plan = plan_goal(context, &Caller::new(ADMIN), stack, Goal::Updates(updates)).await?;
+    follow::USER.clone_into(&mut plan.revision.user);
+    stack::record_volumes(context, std::mem::take(&mut plan.data)).await?;
+    Ok(plan.into_command())
+}
+
+enum Goal<'a> {
+    Asked(To),
+    Updates(&'a [Update]),
+}
+
+async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<'_>) -> Result<Plan, Status> {
+    let state = context.store.state();
+    let at = clock();
+    let is_removal = matches!(goal, Goal::Asked(To::Remove(_)));
+    admit(&state, caller, &name, is_removal)?;
     let stack = state.stack(&name);
     let before = content::live(&state, &name);
     let warnings = Vec::new();
@@ -111,17 +134,22 @@ pub(super) async fn plan(
     let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
     let mut revision =
         StackRevision { number, user: user_name(&state, caller), started_at: at, ..StackRevision::default() };
-    let mut wanted = match to {
-        To::Deploy(spec) => content::asked(&mut trial, &before, spec).await?,
-        To::RollBack(number) => {
+    let mut wanted = match goal {
+        Goal::Updates(updates) => content::updated(&mut trial, &before, updates)?,
+        Goal::Asked(To::Deploy(spec)) => content::asked(&mut trial, &before, spec).await?,
+        Goal::Asked(To::RollBack(number)) => {
             let earlier = earlier(&state, &name, number)?;
+            for service in &earlier.content.services {
+                let warnings = trust::admit_rollback(context, &service.spec, service.digest.as_deref()).await;
+                trial.warnings.extend(warnings.map_err(about("service", &service.spec.name))?);
+            }
             revision.restores = Some(earlier.number);
             StackContent::clone(&earlier.content)
         }
-        To::Remove(_) if stack.is_none() && before == StackContent::default() => {
+        Goal::Asked(To::Remove(_)) if stack.is_none() && before == StackContent::default() => {
             return Err(ApiError::unknown(&state, "stack", &name).into());
         }
-        To::Remove(_) => {
+        Goal::Asked(To::Remove(_)) => {
             revision.state = StackState::Removing;
             StackContent::default()
         }
@@ -134,7 +162,6 @@ pub(super) async fn plan(
     // Only now: the answers tell which paths the hosts have, and the user may mount these.
     let data = find_data(&mut trial, &state, &wanted).await?;
     let pending = differences.iter().map(|difference| difference.name.clone()).collect();
-    let is_removal = revision.state == StackState::Removing;
     differences.extend(describe::rest(&state, &before, &trial.state, &wanted, &name, is_removal));
     revision.differences = differences.into();
     revision.content = Arc::new(wanted);
@@ -162,7 +189,7 @@ fn port_warning(state: &State, stack: &str, wanted: &StackContent) -> Option<Str
 }
 
 /// Refuses what can be refused without looking at the content.
-fn admit(state: &State, caller: &Caller, name: &str, to: &To) -> Result<(), Status> {
+fn admit(state: &State, caller: &Caller, name: &str, is_removal: bool) -> Result<(), Status> {
     let is_inner = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte);
     if !(1..=60).contains(&name.len()) || !name.bytes().all(is_inner) || name.starts_with(['-', '_']) {
         return Err(Status::invalid_argument(
@@ -173,7 +200,7 @@ fn admit(state: &State, caller: &Caller, name: &str, to: &To) -> Result<(), Stat
     if let Some(user) = caller.user(state).filter(|user| !user.services.is_empty()) {
         return refuse(Refusal::NotAllowed { user: user.name.clone(), object: format!("stack {name}") });
     }
-    let busy = state.stack(name).filter(|stack| stack.rollout.is_some() && !matches!(to, To::Remove(_)));
+    let busy = state.stack(name).filter(|stack| stack.rollout.is_some() && !is_removal);
     match busy.and_then(|stack| stack.revisions.last()) {
         Some(last) => refuse(Refusal::StackBusy { stack: name.to_owned(), user: last.user.clone() }),
         None => Ok(()),

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use compose::Translated;
 use container_spec::architecture::image_name;
 use container_spec::image::familiar;
+use container_spec::trust::Policy;
 use proto::v1::{Node, ServiceSpec, node::Availability};
 
 use super::builder::{Builder, Share};
@@ -68,6 +69,8 @@ pub(super) async fn prepare(
             Some((key.as_str(), model.services.get(key)?, spec))
         })
         .filter(|(_, service, _)| service.build.is_some() || service.pull_policy != "always")
+        // A file often has `build` for development, beside the image that CI pushes.
+        .filter(|(_, service, spec)| service.image.is_none() || !crate::service::follows_tag(spec))
         .collect();
     if services.is_empty() {
         return Ok(None);
@@ -86,7 +89,10 @@ pub(super) async fn prepare(
     for (key, service, spec) in services {
         let image = image_of(spec).to_owned();
         if !made.contains_key(&image) {
-            let source = builder.image(&image, false).await?.map(Source::from);
+            let mut source = builder.image(&image, false).await?.map(Source::from);
+            if source.is_some() && needs_registry(client, &image).await? {
+                source = None;
+            }
             made.insert(image.clone(), Made { source, sources_digest: None });
         }
         let Some(Made { source: Some(source), sources_digest }) = made.get(&image) else {
@@ -114,6 +120,22 @@ pub(super) async fn prepare(
         sources::record(spec, before, digest);
     }
     Ok(Some(LocalImages { builder, sources }))
+}
+
+/// Whether a local image must not stand in for this name: the cluster's own registry has the repository, or a trust rule
+/// asks something of it or of local images.
+async fn needs_registry(client: &Client, image: &str) -> Result<bool, CommandError> {
+    let settings = match client.target.registry().await?.get_registry(proto::v1::GetRegistryRequest {}).await
+    {
+        Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(false),
+        settings => settings?.into_inner(),
+    };
+    let policy = client.target.trust().await?.get_trust_policy(proto::v1::GetTrustPolicyRequest {}).await?;
+    let policy = Policy::from(policy.into_inner());
+    let refuses_local = policy.local_rule().is_some_and(|rule| !rule.warn && !rule.accepts(&[]));
+    Ok(container_spec::image::registry(image) == settings.host
+        || policy.restricts_name(image)
+        || refuses_local)
 }
 
 /// Builds the images of the services that have `build`; without `builds`, finds those that were built before.

@@ -38,6 +38,7 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
         routes,
         autoscale,
         canary,
+        follow,
     } = spec;
     let v1::Schedule { cron, time_zone } = schedule.clone().unwrap_or_default();
     let tasks = json!({
@@ -55,6 +56,7 @@ pub fn specification(spec: &v1::ServiceSpec) -> Value {
         "time_zone": time_zone,
         "autoscale": autoscale,
         "update_canary": canary,
+        "follow": follow,
         "restart": restart(restart_policy.unwrap_or_default()),
         "update": policy(update.unwrap_or_default()),
         "rollback": policy(rollback.unwrap_or_default()),

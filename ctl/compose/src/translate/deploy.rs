@@ -2,6 +2,7 @@
 
 use container_spec::autoscale::Autoscale;
 use container_spec::canary::Canary;
+use container_spec::follow::Follow;
 use proto::v1::restart_policy::Condition;
 use proto::v1::service_spec::{EndpointMode, Mode};
 use proto::v1::update_policy::{FailureAction, Order};
@@ -27,6 +28,7 @@ pub(super) fn fill(
 ) -> bool {
     spec.schedule = extensions::schedule(service);
     spec.autoscale = extensions::policy::<Autoscale>(service, extensions::AUTOSCALE);
+    spec.follow = extensions::policy::<Follow>(service, extensions::FOLLOW);
     spec.canary = extensions::policy::<Canary>(service, extensions::CANARY);
     let is_job = is_awaited || spec.schedule.is_some();
     let mode = match deploy.choice("mode", &MODES).unwrap_or_default() {

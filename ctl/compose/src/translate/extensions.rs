@@ -13,18 +13,20 @@ pub(super) const ALLOW_OVERLAP: &str = "x-allow-overlap";
 pub(super) const AUTOSCALE: &str = "x-autoscale";
 pub(super) const BACKUP: &str = "x-backup";
 pub(super) const CANARY: &str = "x-update-canary";
+pub(super) const FOLLOW: &str = "x-follow";
 pub(super) const PER_NODE: &str = "x-per-node";
 pub(super) const ROUTE: &str = "x-route";
 const ENV: &str = "x-env";
 const SCHEDULE: &str = "x-schedule";
 
 /// Each key, and where it belongs.
-const PLACES: [(&str, &str); 8] = [
+const PLACES: [(&str, &str); 9] = [
     (BACKUP, "volumes.NAME, at the top level"),
     (ALLOW_OVERLAP, "services.NAME"),
     (AUTOSCALE, "services.NAME"),
     (CANARY, "services.NAME"),
     (ENV, "an item of services.NAME.secrets"),
+    (FOLLOW, "services.NAME"),
     (PER_NODE, "volumes.NAME, at the top level"),
     (ROUTE, "services.NAME"),
     (SCHEDULE, "services.NAME"),

@@ -265,6 +265,22 @@ const EXAMPLES: &[Examples] = &[
          ctl alert unsilence 1",
     ),
     of(
+        &["registry", "registry enable", "registry token create", "registry retain"],
+        "# Serve a registry that also caches Docker Hub, and let CI push to it
+         ctl registry enable registry.example.com --cache docker.io
+         ctl registry token create ci --access push --repository shop
+         # Keep the 20 newest tags of each repository
+         ctl registry retain '*' 20",
+    ),
+    of(
+        &["trust", "trust require", "image verify"],
+        "# Run only your signed images and Docker's official ones
+         ctl trust require registry.example.com --key cosign.pub
+         ctl trust allow docker.io/library
+         ctl trust deny '*'
+         ctl image verify registry.example.com/shop/web:1",
+    ),
+    of(
         &["alert delay"],
         "# Ignore problems that are over within five minutes
          ctl alert delay 5m",

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use container_spec::mount::{Kind as MountKind, Mount, Storage};
 use proto::v1::service_spec::Mode;
-use proto::v1::{ListServicesRequest, ListTasksRequest, Service, StackVolume, TaskState};
+use proto::v1::{
+    ListLastCopiesRequest, ListLastCopiesResponse, ListServicesRequest, ListTasksRequest, Service,
+    StackVolume, TaskState,
+};
 
 use crate::cmd::service::is_one_off;
 use crate::cmd::volume::{cluster, records};
@@ -60,6 +63,16 @@ pub(super) async fn left_behind(
         pinned.iter().filter(|record| record.drain_target.is_empty()).map(|record| of_stack(record, leaving)),
     );
 
+    if leaving == Leaving::Removal {
+        let last = last_copies(global, node).await?;
+        let line = |image| {
+            format!(
+                "no other ready node has {} of its images, such as {image}; a drain copies them",
+                last.count
+            )
+        };
+        lines.extend(last.images.first().map(line));
+    }
     let alive = tasks.iter().filter(|task| task.state() < TaskState::Complete);
     let running: BTreeSet<&str> = alive.map(|task| task.service_id.as_str()).collect();
     let services = control.list_services(ListServicesRequest {}).await?.into_inner().services;
@@ -75,6 +88,15 @@ pub(super) async fn left_behind(
         }
     }
     Ok(lines)
+}
+
+/// The pushed and distributed images that only this node has. Older controllers name none.
+pub(super) async fn last_copies(global: &Global, node: &str) -> Result<ListLastCopiesResponse, CommandError> {
+    let mut registry = crate::cmd::Target::from(global).registry().await?;
+    match registry.list_last_copies(ListLastCopiesRequest { node: node.to_owned() }).await {
+        Err(status) if status.code() == tonic::Code::Unimplemented => Ok(ListLastCopiesResponse::default()),
+        listed => Ok(listed?.into_inner()),
+    }
 }
 
 fn of_stack(record: &StackVolume, leaving: Leaving) -> String {

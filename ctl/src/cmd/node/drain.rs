@@ -83,12 +83,12 @@ async fn begin(global: &Global, node: String) -> Result<String, CommandError> {
 
 async fn wait(global: &Global, name: &str, timeout: u64) -> Result<(), CommandError> {
     tokio::time::timeout(Duration::from_secs(timeout), empty(global, name)).await.unwrap_or_else(|_| {
-        let text = format!("node {name} still has tasks after {timeout}s");
+        let text = format!("node {name} still has tasks, or last copies of images, after {timeout}s");
         Err(CommandError::new(Kind::NotConverged, text).hint("see why:  ctl service explain SERVICE"))
     })
 }
 
-/// Returns when nothing runs there any more.
+/// Returns when nothing runs there any more, and other nodes have its images.
 async fn empty(global: &Global, name: &str) -> Result<(), CommandError> {
     let mut control = crate::cmd::control(global).await?;
     let mut progress = Progress::start(name);
@@ -125,12 +125,15 @@ async fn empty(global: &Global, name: &str) -> Result<(), CommandError> {
         };
         let moving: Vec<String> =
             volumes.iter().filter(is_moving).map(|volume| volume.name.clone()).collect();
-        let left = (tasks.iter().filter(lives).count() + moving.len().max(waiting.len())) as u64;
+        let images =
+            Some(data::last_copies(global, name).await?).filter(|last| last.can_move).unwrap_or_default();
+        let left =
+            (tasks.iter().filter(lives).count() + moving.len().max(waiting.len())) as u64 + images.count;
         due.extend(waiting.into_iter().map(|volume| volume.name));
         has_moved.extend(moving);
         most = left.max(most);
         let next = tasks.iter().find(lives).map(|task| format!("{}.{}", task.service_name, task.slot));
-        progress.set(most - left, most, &next.unwrap_or_default());
+        progress.set(most - left, most, &next.or(images.images.into_iter().next()).unwrap_or_default());
         if left == 0 {
             progress.finish();
             return Ok(());

@@ -1,12 +1,13 @@
-//! The flags of `create` and `update` for autoscaling and canaries.
+//! The flags of `create` and `update` for autoscaling, canaries and following a tag.
 
 use std::fmt::Display;
 use std::str::FromStr;
 
 use container_spec::autoscale::Autoscale;
 use container_spec::canary::Canary;
+use container_spec::follow::Follow;
 use container_spec::settings::{OFF, unless_off};
-use ctl_client::service::{has_scaling_policy, too_old_for_policies};
+use ctl_client::service::{follows_tag, has_scaling_policy, too_old_for_policies};
 use proto::v1::{Service, ServiceSpec};
 
 use crate::error::CommandError;
@@ -22,6 +23,9 @@ pub(super) struct Scaling {
     /// rate promotes the update or rolls it back
     #[arg(long, value_name = "COUNT", value_parser = policy::<Canary>, help_heading = "Updates")]
     update_canary: Option<String>,
+    /// Roll out each new digest of the image's tag: "on", how often to look for one (such as 10m), or "off"
+    #[arg(long, value_name = "INTERVAL", value_parser = policy::<Follow>, help_heading = "Updates")]
+    follow_tag: Option<String>,
 }
 
 /// A policy as the controller writes it.
@@ -37,13 +41,17 @@ impl Scaling {
             spec.replicas = spec.replicas.max(1);
         }
         spec.autoscale = self.autoscale.clone().or(spec.autoscale.take());
+        spec.follow = self.follow_tag.clone().or(spec.follow.take());
         spec.canary = self.update_canary.clone().or(spec.canary.take());
     }
 }
 
 /// Fails if an older controller has stored the service without the policies that were `asked` for.
 pub(super) fn check_stored(asked: &ServiceSpec, stored: &Service) -> Result<(), CommandError> {
-    if has_scaling_policy(asked) && !stored.spec.as_ref().is_some_and(has_scaling_policy) {
+    if [has_scaling_policy, follows_tag]
+        .iter()
+        .any(|has| has(asked) && !stored.spec.as_ref().is_some_and(has))
+    {
         return Err(
             too_old_for_policies().hint(format!("all other settings of service {} were applied", asked.name))
         );

@@ -86,6 +86,7 @@ pub(super) async fn load(
 /// An image of this host.
 pub(crate) async fn find(build: &Build, name: &str, platform: &Platform) -> Result<Option<(Digest, Draft)>> {
     let Some(image) = build.engine().images().get_found(name).await? else { return Ok(None) };
+    build.engine().images().admit(name, false).await?.check(&image)?;
     let Some(image) = build.building.variant(image, platform).await? else { return Ok(None) };
     Ok(Some((image.id.clone(), build.building.base(&image).await?)))
 }

@@ -41,6 +41,7 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
         routes,
         autoscale,
         canary,
+        follow,
         docker_spec: _,
     } = spec;
     let v1::ContainerSpec {
@@ -83,6 +84,7 @@ fn describe(spec: &v1::ServiceSpec) -> Value {
     );
     described["autoscale"] = json!(autoscale);
     described["update_canary"] = json!(canary);
+    described["follow"] = json!(follow);
     described["may_complete"] = may_complete.into();
     described["binpack"] = (strategy == i32::from(v1::placement::Strategy::Binpack)).into();
     described["update_deadline_seconds"] = update.unwrap_or_default().progress_seconds.into();

@@ -50,7 +50,7 @@ pub(in crate::cmd) const CONTENT_TRUST: Refusal = Refusal {
     name: "disable-content-trust",
     short: None,
     form: Form::AlwaysOn,
-    reason: "images are neither signed nor verified with Docker Content Trust; name them by digest to pin them",
+    reason: "images are neither signed nor verified with Docker Content Trust; use cosign and `ctl trust require`",
 };
 
 const CHECKPOINT: &str = "checkpoints are not supported; use pause, or restart the container";

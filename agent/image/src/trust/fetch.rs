@@ -1,0 +1,87 @@
+//! Finds an image's signatures in its registry: bundles among its referrers, and the older form under `sha256-HEX.sig`.
+
+use signatures::{MAX_SIGNATURES, Signature};
+
+use crate::content::Digest;
+use crate::graph::{Link, Node};
+use crate::registry::{Access, Wanted};
+use crate::{Credentials, Images, PullError, Reference};
+
+/// A larger bundle is an attestation, such as an SBOM.
+const MAX_SIGNATURE_BYTES: u64 = 256 << 10;
+const BUNDLE: &str = "application/vnd.dev.sigstore.bundle";
+const OLDER_FORM: &str = "application/vnd.dev.cosign.simplesigning.v1+json";
+
+impl Images {
+    /// The signatures of an image that is named with its digest. They are not verified.
+    ///
+    /// # Errors
+    /// What the registry says or does, unless it has sent any.
+    pub async fn signatures(
+        &self,
+        name: &Reference,
+        login: Option<&Credentials>,
+    ) -> Result<Vec<Signature>, PullError> {
+        let digest = name.digest().ok_or_else(|| PullError::Malformed(format!("{name} has no digest")))?;
+        let access = Access { image: name, login, mirrors: true, tell: &|_, _| {} };
+        let mut layers = Vec::new();
+        let (older, listed) = tokio::join!(
+            Box::pin(self.attached(access, digest, ".sig")),
+            Box::pin(self.referrers(access, digest))
+        );
+        let mut failure = older.map(|node| layers.extend(node.layers.into_iter().flatten())).err();
+        for referrer in listed.map_err(|error| failure = Some(error)).unwrap_or_default() {
+            match Box::pin(self.inner.registry.manifest(access, Some(&referrer.digest))).await {
+                Ok(fetched) => layers.extend(parsed(&fetched.bytes).layers.into_iter().flatten().take(1)),
+                Err(error) => failure = Some(error),
+            }
+        }
+        layers.retain(|layer| {
+            layer.size <= MAX_SIGNATURE_BYTES
+                && (layer.media_type.starts_with(BUNDLE) || layer.media_type == OLDER_FORM)
+        });
+        let mut found = Vec::new();
+        // Tools append, so these are the newest.
+        for layer in layers.into_iter().rev().take(MAX_SIGNATURES) {
+            match self
+                .read_from_registry(
+                    access,
+                    Wanted { what: "signature", digest: &layer.digest, size: layer.size, done: 0 },
+                )
+                .await
+            {
+                Ok(content) => {
+                    found.push(Signature { content, annotations: layer.annotations.unwrap_or_default() });
+                }
+                Err(error) => failure = Some(error),
+            }
+        }
+        failure.filter(|_| found.is_empty()).map_or(Ok(found), Err)
+    }
+
+    /// Those that may be signatures. A list under a tag can have the type of their empty configuration instead of their own.
+    async fn referrers(&self, access: Access<'_>, digest: &Digest) -> Result<Vec<Link>, PullError> {
+        let mut list = parsed(&self.inner.registry.referrers(access, digest).await.unwrap_or_default());
+        if list.children().is_empty() {
+            list = self.attached(access, digest, "").await?;
+        }
+        let may_sign = |kind: &str| ["sigstore", "cosign", "empty"].iter().any(|word| kind.contains(word));
+        let likely =
+            list.children().iter().rev().filter(|link| link.artifact_type.as_deref().is_none_or(may_sign));
+        Ok(likely.take(MAX_SIGNATURES).cloned().collect())
+    }
+
+    /// The manifest under the tag that is made of a digest; an empty one if there is none.
+    async fn attached(&self, access: Access<'_>, digest: &Digest, suffix: &str) -> Result<Node, PullError> {
+        let tag = format!("{}-{:.64}{suffix}", digest.algorithm().name(), digest.hex());
+        let image = access.image.tagged(&tag).map_err(|fault| PullError::Malformed(fault.to_string()))?;
+        match self.inner.registry.manifest(Access { image: &image, ..access }, None).await {
+            Err(PullError::NotFound { .. }) => Ok(Node::default()),
+            fetched => Ok(parsed(&fetched?.bytes)),
+        }
+    }
+}
+
+fn parsed(bytes: &[u8]) -> Node {
+    serde_json::from_slice(bytes).unwrap_or_default()
+}

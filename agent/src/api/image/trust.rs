@@ -1,0 +1,42 @@
+//! The ImageTrust service: this host's verdict on an image, and signatures for the controller to verify.
+
+use proto::v1::{self, image_trust_server::ImageTrust};
+use tonic::{Request, Response, Status};
+
+use crate::api::Api;
+use crate::api::push::login;
+use crate::error;
+
+#[tonic::async_trait]
+impl ImageTrust for Api {
+    async fn verify_image(
+        &self,
+        request: Request<v1::VerifyImageRequest>,
+    ) -> Result<Response<v1::ImageVerdict>, Status> {
+        let v1::VerifyImageRequest { image, auth } = request.into_inner();
+        let login = login(auth.as_ref(), &super::reference(&image)?)?;
+        let judged = Box::pin(self.engine.images().verdict(&image, login.as_ref())).await;
+        let (digest, verdict) = judged.map_err(|fault| error::pull(&fault))?;
+        Ok(Response::new(v1::ImageVerdict {
+            digest: digest.to_string(),
+            satisfied: verdict.as_ref().is_none_or(|verdict| verdict.is_satisfied),
+            rule: verdict.as_ref().map(|verdict| verdict.rule.clone().into()),
+            findings: verdict.map(|verdict| verdict.findings).unwrap_or_default(),
+        }))
+    }
+
+    async fn fetch_signatures(
+        &self,
+        request: Request<v1::VerifyImageRequest>,
+    ) -> Result<Response<v1::FetchSignaturesResponse>, Status> {
+        let name = super::reference(&request.get_ref().image)?;
+        let login = login(request.get_ref().auth.as_ref(), &name)?;
+        let found = Box::pin(self.engine.images().signatures(&name, login.as_ref()))
+            .await
+            .map_err(|fault| error::pull(&fault))?;
+        let signatures = found
+            .into_iter()
+            .map(|it| v1::ImageSignature { content: it.content, annotations: it.annotations });
+        Ok(Response::new(v1::FetchSignaturesResponse { signatures: signatures.collect() }))
+    }
+}

@@ -1,0 +1,233 @@
+//! The Trust service, and the check of a service's image against the rules.
+//!
+//! A node fetches an image's signatures, and the controller verifies them. Only an image that is new to a service is
+//! refused, so a new rule stops nothing: not a restart, nor a change of scale.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use container_spec::image::{pinned, split, with_digest};
+use container_spec::trust::{self, Requirement, Rule, Signer};
+use controller_core::trust::Change;
+use controller_core::{Command, Refusal, Service, ServiceSpec};
+use futures::StreamExt as _;
+use proto::v1::change_trust_policy_request::Change as Asked;
+use proto::v1::image_trust_client::ImageTrustClient;
+use proto::v1::{self, trust_server::Trust};
+use signatures::Signature;
+use tonic::{Request, Response, Status};
+
+use super::image;
+use crate::caller::Caller;
+use crate::clock::clock;
+use crate::context::Context;
+use crate::error::ApiError;
+use crate::node_client::Destination;
+use crate::{grant, registry_login};
+
+/// For one node to fetch the signatures of an image.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+const MAX_RESPONSE_BYTES: usize = 32 << 20;
+const MAX_CONCURRENT_CHECKS: usize = 16;
+
+/// Serves the Trust service.
+#[derive(Clone, Debug)]
+pub(crate) struct TrustApi(pub(crate) Context);
+
+#[tonic::async_trait]
+impl Trust for TrustApi {
+    async fn get_trust_policy(
+        &self,
+        _: Request<v1::GetTrustPolicyRequest>,
+    ) -> Result<Response<v1::TrustPolicy>, Status> {
+        Ok(Response::new(self.0.store.state().trust_policy().into()))
+    }
+
+    async fn change_trust_policy(
+        &self,
+        request: Request<v1::ChangeTrustPolicyRequest>,
+    ) -> Result<Response<v1::ChangeTrustPolicyResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        let change = checked(request.into_inner().change).map_err(Status::invalid_argument)?;
+        if matches!(change, Change::SetRule(_)) {
+            super::registry::check_agents(&self.0.store.state(), "trust rules")?;
+        }
+        self.0
+            .store
+            .propose_as(&caller, Command::ChangeTrust { change, at: clock() })
+            .await
+            .map_err(ApiError::from)?;
+        let services: Vec<Arc<Service>> = self.0.store.state().services().cloned().collect();
+        let checks = futures::stream::iter(services).map(|service| violations(&self.0, service));
+        let mut violations = checks.buffer_unordered(MAX_CONCURRENT_CHECKS).concat().await;
+        violations.sort();
+        Ok(Response::new(v1::ChangeTrustPolicyResponse { violations }))
+    }
+
+    async fn verify_image(
+        &self,
+        request: Request<v1::VerifyImageRequest>,
+    ) -> Result<Response<v1::ImageVerdict>, Status> {
+        let v1::VerifyImageRequest { image, auth } = request.into_inner();
+        container_spec::image::parse(&image)
+            .map_err(|rule| Status::invalid_argument(format!("image: {rule}")))?;
+        let mut spec = ServiceSpec::default();
+        spec.container.image.clone_from(&image);
+        let resolved = image::resolve(&self.0, &spec, auth.clone(), "").await;
+        let image = with_digest(&image, resolved.iter().flatten().next().map(|found| found.digest.as_str()));
+        let mut shown = v1::ImageVerdict { satisfied: true, ..v1::ImageVerdict::default() };
+        split(&image).2.unwrap_or_default().clone_into(&mut shown.digest);
+        if let Some(verdict) = judge(&self.0, &spec, &image, auth).await? {
+            shown.rule = Some(verdict.rule.into());
+            shown.satisfied = verdict.is_satisfied;
+            shown.findings = verdict.findings;
+        }
+        shown.findings.extend(resolved.err().map(|failure| failure.reason));
+        Ok(Response::new(shown))
+    }
+}
+
+fn checked(asked: Option<Asked>) -> Result<Change, String> {
+    Ok(match asked.ok_or("change: must be set")? {
+        Asked::SetRule(rule) => {
+            let mut rule = Rule::from(rule);
+            if let Requirement::Signed(signers) = &mut rule.requirement {
+                for signer in signers {
+                    if let Signer::Key { pem, .. } = signer {
+                        *signer = signatures::public_key(pem).map_err(|why| format!("key: {why}"))?;
+                    }
+                }
+            }
+            Change::SetRule(Rule::new(&rule.scope, rule.requirement, rule.warn)?)
+        }
+        Asked::RemoveRule(scope) => Change::RemoveRule(trust::scope(&scope)?),
+        Asked::TrustedRoot(root) => signatures::check_trusted_root(&root).map(|()| Change::SetRoot(root))?,
+    })
+}
+
+async fn violations(context: &Context, service: Arc<Service>) -> Vec<String> {
+    let image = service.template.image();
+    let auth = registry_login::kept(&context.ca, &service, &image);
+    let warnings = admit(context, &service.spec, &image, auth, Some(&service)).await;
+    warnings.unwrap_or_else(|error| vec![format!("service {}: {error}", service.spec.name)])
+}
+
+/// Refuses `image` for a service if it breaks a rule, unless the service had it `before`. Returns warnings.
+pub(super) async fn admit(
+    context: &Context,
+    spec: &ServiceSpec,
+    image: &str,
+    auth: Option<v1::RegistryAuth>,
+    before: Option<&Service>,
+) -> Result<Vec<String>, ApiError> {
+    let mounted = spec.options.mounted_images().map(|image| (image.as_str(), None));
+    let images: Vec<_> = std::iter::once((image, auth)).chain(mounted).collect();
+    let mut warnings = Vec::new();
+    for (image, auth) in images {
+        let verdict = Box::pin(judge(context, spec, image, auth)).await?;
+        let Some(verdict) = verdict.filter(|verdict| !verdict.is_satisfied) else { continue };
+        let violation = verdict.rule.violation(image, &verdict.findings);
+        let has_it = |service: &Service| {
+            service.template.image() == image
+                || service.spec.options.mounted_images().any(|other| other == image)
+        };
+        if !verdict.rule.warn && !before.is_some_and(has_it) {
+            return Err(ApiError::Denied(format!("{violation}; see `ctl trust ls`")));
+        }
+        warnings.push(format!("service {}: {violation}", spec.name));
+    }
+    Ok(warnings)
+}
+
+/// As [`admit`], for an earlier revision of a service.
+pub(super) async fn admit_rollback(
+    context: &Context,
+    spec: &ServiceSpec,
+    digest: Option<&str>,
+) -> Result<Vec<String>, ApiError> {
+    let live = context.store.state().service_by_name(&spec.name).cloned();
+    let image = with_digest(&spec.container.image, digest);
+    let auth = live.as_ref().and_then(|live| registry_login::kept(&context.ca, live, &image));
+    admit(context, spec, &image, auth, live.as_deref()).await
+}
+
+struct Verdict {
+    rule: Rule,
+    is_satisfied: bool,
+    findings: Vec<String>,
+}
+
+/// `None` if no rule covers the image.
+async fn judge(
+    context: &Context,
+    spec: &ServiceSpec,
+    image: &str,
+    auth: Option<v1::RegistryAuth>,
+) -> Result<Option<Verdict>, ApiError> {
+    let state = context.store.state();
+    let policy = state.trust_policy();
+    let rule = policy.rule_for(image);
+    let verdict = |rule: &Rule, signers: &[Signer], findings| Verdict {
+        rule: rule.clone(),
+        is_satisfied: rule.accepts(signers),
+        findings,
+    };
+    let Some(pinned) = pinned(image) else {
+        // A node would run whatever it has under this name.
+        let broken = rule.into_iter().chain(policy.local_rule()).filter(|rule| !rule.accepts(&[]));
+        let findings = vec!["its registry gave no digest for it".to_owned()];
+        return Ok(broken.min_by_key(|rule| rule.warn).or(rule).map(|rule| verdict(rule, &[], findings)));
+    };
+    let Some(rule) = rule else { return Ok(None) };
+    let known = state.signers_of(&pinned);
+    if rule.signers().is_empty() || rule.accepts(known) {
+        return Ok(Some(verdict(
+            rule,
+            known,
+            known.iter().map(|signer| format!("it is signed by {signer}")).collect(),
+        )));
+    }
+    let auth = grant::login_for(&context.ca, &state, image).or(auth);
+    let found = match fetch(context, spec, v1::VerifyImageRequest { image: pinned.clone(), auth }).await {
+        Ok(found) => found,
+        Err(why) => return Ok(Some(verdict(rule, &[], vec![format!("cannot fetch its signatures: {why}")]))),
+    };
+    let verified = signatures::verify(split(image).2.unwrap_or_default(), &found, rule, &policy.trusted_root);
+    if rule.accepts(&verified.signers) {
+        if context.store.state().trust_version() != state.trust_version() {
+            let have = context.store.state().trust_version();
+            return Err(Refusal::Stale {
+                object: "the trust policy".to_owned(),
+                have,
+                read: state.trust_version(),
+            }
+            .into());
+        }
+        crate::images::record_signers(context, pinned, verified.signers.clone()).await?;
+    }
+    Ok(Some(verdict(rule, &verified.signers, verified.findings)))
+}
+
+async fn fetch(
+    context: &Context,
+    spec: &ServiceSpec,
+    request: v1::VerifyImageRequest,
+) -> Result<Vec<Signature>, String> {
+    let mut why = "no eligible node is ready".to_owned();
+    for node in image::candidates(&context.store.state(), spec).iter().take(image::NODES) {
+        let channel = context.nodes.channel(&Destination::of(node)).map_err(|error| error.to_string())?;
+        let mut client = ImageTrustClient::new(channel).max_decoding_message_size(MAX_RESPONSE_BYTES);
+        match tokio::time::timeout(FETCH_TIMEOUT, client.fetch_signatures(request.clone())).await {
+            Ok(Ok(response)) => {
+                let signature =
+                    |v1::ImageSignature { content, annotations }| Signature { content, annotations };
+                return Ok(response.into_inner().signatures.into_iter().map(signature).collect());
+            }
+            Ok(Err(status)) => status.message().clone_into(&mut why),
+            Err(_) => {
+                return Err(format!("its registry did not answer within {} s", FETCH_TIMEOUT.as_secs()));
+            }
+        }
+    }
+    Err(why)
+}

@@ -1,0 +1,88 @@
+//! Acknowledged images outlive their holders.
+
+use std::process::Stdio;
+use std::time::Instant;
+
+use super::with_cluster;
+
+/// `make crash` runs all 50.
+#[test]
+fn no_acknowledged_image_is_lost_when_a_holder_is_killed_during_or_after_its_push() {
+    let pushes: u32 = if std::env::var("ROADSTEAD_CRASH").is_ok_and(|it| it == "all") { 50 } else { 3 };
+    with_cluster(3, |shell, cluster| {
+        cluster.extend_timeouts();
+        shell.enable("");
+        let push = |tag: u32| format!("oras push $R/data:{tag} file{tag}");
+        let check =
+            |tag: u32| format!("rm -rf got; oras pull $R/data:{tag} -o got; cmp file{tag} got/file{tag}");
+        shell.run(&format!("for tag in $(seq 0 {pushes}); do head -c 4M /dev/urandom >file$tag; done"));
+        let began = Instant::now();
+        shell.run(&push(0));
+        let duration = began.elapsed();
+        let targets = shell.holders("data");
+        let mut repeated = 0;
+        for tag in 1..=pushes {
+            let victim = targets[tag as usize % 2];
+            shell.resolve_to((victim + 1 + tag as usize / 2 % 2) % 3);
+            let mut pushing =
+                shell.command(&push(tag)).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+            std::thread::sleep(duration * tag / (pushes + 1));
+            cluster.kill_agent(victim);
+            cluster.start_agent(victim);
+            let is_acknowledged = pushing.wait().unwrap().success();
+            shell.wait_for_router(victim);
+            if !is_acknowledged {
+                repeated += 1;
+                shell.run(&push(tag));
+            }
+
+            let victim = shell.holders("data")[tag as usize % 2];
+            cluster.kill_agent(victim);
+            shell.resolve_to((victim + 1) % 3);
+            shell.run(&check(tag));
+            cluster.start_agent(victim);
+            shell.wait_for_router(victim);
+        }
+        (0..=pushes).for_each(|tag| drop(shell.run(&check(tag))));
+        eprintln!("{pushes} pushes, of which {repeated} failed and were repeated; none was lost");
+    });
+}
+
+#[test]
+fn lost_copies_are_replaced_and_a_node_is_emptied_before_it_is_removed() {
+    with_cluster(3, |shell, cluster| {
+        shell.enable("--copies 1");
+        shell.run("image 1 $R/web:1");
+        let first = shell.holders("web")[0];
+        shell.fails(&format!("ctl node rm --force n{first}"), "no other ready node has 1 of its images");
+        shell.run(&format!("ctl node drain n{first}"));
+        assert!(shell.holders("web").iter().any(|holder| *holder != first), "the drain has waited");
+        shell.run(&format!("ctl node activate n{first}; ctl registry update --copies 2"));
+        let copies = "ctl registry ls -o json | jq -c 'map(.copies)'";
+        shell.until(copies, "[2]");
+
+        // Both holders go, one after the other.
+        let holders = shell.holders("web");
+        let last = 3 - holders[0] - holders[1];
+        shell.resolve_to(last);
+        cluster.kill_agent(holders[0]);
+        shell.until("ctl registry tags web", &format!("n{last}"));
+        cluster.kill_agent(holders[1]);
+        shell.until("ctl status", "1 of 2 copies");
+        assert_eq!(shell.run("crane export $R/web:1 - | tar -xO version"), "1");
+        shell.fails("crane tag $R/web:1 2", "only 1 of 2 copies");
+
+        // One returns without its files, and gets them back.
+        shell.run(&format!(
+            "rm n{}/data/content/blobs/sha256/$(crane digest $R/web:1 | cut -d : -f 2)",
+            holders[0]
+        ));
+        cluster.start_agent(holders[0]);
+        let file =
+            format!("n{}/data/content/blobs/sha256/$(crane digest $R/web:1 | cut -d : -f 2)", holders[0]);
+        shell.until(&format!("cat {file}"), "schemaVersion");
+        cluster.start_agent(holders[1]);
+        cluster.controller.wait_for_nodes(3);
+        shell.until(copies, "[2]");
+    });
+}
