@@ -17,7 +17,7 @@ const REFUSED: [&str; 12] = [
     "plugin",
     "search",
     "swarm",
-    "trust",
+    "trust sign",
     "volume update",
 ];
 

@@ -55,6 +55,7 @@ pub(crate) mod spec;
 pub mod statistics;
 pub(crate) mod stop;
 pub mod top;
+mod trust;
 pub(crate) mod update;
 pub mod usage;
 pub(crate) mod user;

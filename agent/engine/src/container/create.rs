@@ -104,8 +104,11 @@ impl Creator {
         config.isolation.check(&config)?;
         self.host.check(&config)?;
         check_platform_early(&config)?;
-        let admitted =
-            if given.is_none() { Box::pin(self.admit_images(&config)).await? } else { Admitted::default() };
+        let admitted = if given.is_none() {
+            Box::pin(super::trust::admit(&self.images, &config)).await?
+        } else {
+            Admitted::default()
+        };
         // Until the container is known by its record, what it is made of is in nobody's use.
         let mut staying = self.images.stay().await;
         let hold = self.images.hold();
@@ -151,15 +154,6 @@ impl Creator {
                 Err(error)
             }
         }
-    }
-
-    /// Applies the trust rules to its image and to those that it mounts. This may ask a registry.
-    async fn admit_images(&self, config: &ContainerConfig) -> Result<Admitted, EngineError> {
-        let is_task = config.task.is_some();
-        for mount in config.mounts.iter().filter(|mount| mount.kind == container_spec::mount::Kind::Image) {
-            self.images.admit(&mount.source, is_task).await?;
-        }
-        Ok(self.images.admit(&config.image, is_task).await?)
     }
 
     /// The image of that name or id.

@@ -23,12 +23,6 @@ struct Deed {
     service: Option<String>,
 }
 
-impl From<(&'static str, String)> for Deed {
-    fn from((action, object): (&'static str, String)) -> Self {
-        Self { action, object, service: None }
-    }
-}
-
 pub(super) fn apply(state: &mut State, user: &str, command: &Command, at: Timestamp) -> Vec<Event> {
     let deed = deed(state, command);
     let known = user.parse().ok().and_then(|id| state.user(&id)).cloned();
@@ -153,8 +147,14 @@ fn deed(state: &State, command: &Command) -> Deed {
             plain(volume_action(change), format!("volume {}", names.join(", ")))
         }
         Command::ChangeAlerts { change, .. } => alert_deed(change),
-        Command::ChangeRegistry { change, .. } => super::registry::describe(change).into(),
-        Command::ChangeTrust { change, .. } => change.describe().into(),
+        Command::ChangeRegistry { change, .. } => {
+            let (action, object) = super::registry::describe(change);
+            plain(action, object)
+        }
+        Command::ChangeTrust { change, .. } => {
+            let (action, object) = change.describe();
+            plain(action, object)
+        }
         Command::LockKeys { unlock_key } => {
             let action = if unlock_key.is_some() { "lock" } else { "unlock" };
             plain(action, "keys of the controllers".to_owned())
