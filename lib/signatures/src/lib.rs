@@ -14,7 +14,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use container_spec::trust::{Rule, Signer};
 use serde_json::Value;
-use sigstore_verify::crypto::VerificationKey;
+use sigstore_verify::crypto::{SigningScheme, VerificationKey};
 use sigstore_verify::types::{DerPublicKey, SignatureBytes, dsse};
 
 pub use self::keyless::check_trusted_root;
@@ -131,8 +131,13 @@ fn by_key(rule: &Rule, message: &[u8], signature: Vec<u8>) -> Option<Signer> {
     let signature = SignatureBytes::new(signature);
     let has_signed = |signer: &&Signer| {
         let Signer::Key { pem, .. } = signer else { return false };
-        let key = DerPublicKey::from_pem(pem).ok().and_then(|der| VerificationKey::from_spki(&der).ok());
-        key.is_some_and(|key| key.verify(message, &signature).is_ok())
+        let Ok(der) = DerPublicKey::from_pem(pem) else { return false };
+        // With an Ed25519 key, cosign 3 signs the message's hash.
+        let keys = [
+            VerificationKey::from_spki(&der),
+            VerificationKey::from_spki_with_scheme(&der, SigningScheme::Ed25519Ph),
+        ];
+        keys.iter().flatten().any(|key| key.verify(message, &signature).is_ok())
     };
     rule.signers().iter().find(has_signed).cloned()
 }

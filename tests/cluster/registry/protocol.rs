@@ -88,7 +88,7 @@ fn uploads(curl: &Curl<'_>) {
         &format!(
             "curl -sS -m 1 --http1.1 -u any:$(cat token) -X PATCH -H content-length:9 -d x https://$R{upload}"
         ),
-        "timed out",
+        "curl: (28)",
     );
     curl.send(&format!("GET {upload}"), "204 0-3");
     curl.send(&format!("PATCH {upload} -d two-"), "202 0-7");

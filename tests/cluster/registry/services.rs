@@ -91,6 +91,11 @@ fn a_task_starts_without_its_registry_but_a_digest_opens_no_private_image() {
         let pinned = shell.run("crane digest --insecure --full-ref $UP/private:1");
         shell.run(&create("private", "n0", &format!("--with-registry-auth {pinned}")));
         shell.fails(&create("thief", "n2", &pinned), "denies access");
+        shell.run("ctl user create dora --role operator --service 'dora*' --out dora");
+        shell.fails(
+            &format!("ROADSTEAD_CONFIG=dora/config.json {}", create("dora", "n0", &pinned)),
+            "is private",
+        );
         shell.enable("--cache $UP");
         shell.fails(&format!("crane manifest $R/{}", pinned.replacen(':', "_", 1)), "not public");
         shell.run("ctl registry disable");

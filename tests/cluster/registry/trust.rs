@@ -44,6 +44,14 @@ fn only_a_signature_of_this_image_by_this_key_counts() {
             "echo {{}} >claim; cosign attest {BUNDLE} --key ours.key --predicate claim $R/bundle:1"
         ));
         shell.fails("ctl image verify $R/bundle:1", "attestation");
+
+        for algorithm in ["ed25519", "rsa", "ec -pkeyopt ec_paramgen_curve:P-384"] {
+            shell.run(&format!("openssl genpkey -algorithm {algorithm} -out own.pem; cosign import-key-pair -y --key own.pem -o own"));
+            shell.run(&format!(
+                "cosign sign {OLDER_FORM} --key own.key $R/older:1; ctl trust require $R --key own.pub"
+            ));
+            shell.run("ctl image verify $R/older:1");
+        }
     });
 }
 
