@@ -65,7 +65,7 @@ async fn serve(directory: &std::path::Path, authority: &Authority, stop: &Cancel
     let address = listener.local_addr().unwrap().to_string();
     let services = Routes::new(PeerServer::new(share::Share::new(
         images,
-        Channels::new(joined(&authority, "node", "n1")),
+        Channels::new(joined(authority, "node", "n1")),
         1,
         1 << 20,
     )));
