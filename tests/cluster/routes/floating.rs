@@ -1,5 +1,6 @@
 //! Floating addresses under a counting client, on three hosts that each run a controller, a router and a task.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,6 +18,13 @@ use crate::{SOON, scratch};
 
 const IPV4: &str = "192.0.2.100";
 const IPV6: &str = "2001:db8:1::100";
+/// Succeeds if its log exists. Otherwise it waits until it is told to fail.
+const HOOK: &str = r#"#!/bin/sh
+if [ -e "$0.log" ]; then echo "$*" >>"$0.log"; exit; fi
+until [ -e "$0.fail" ]; do sleep 0.1; done
+echo "cannot $*" >&2
+exit 1
+"#;
 
 fn ip(host: &Host, line: &str) -> String {
     programs::succeed(host.command("ip").args(line.split(' ')))
@@ -108,13 +116,15 @@ impl Site<'_> {
         })
     }
 
-    /// Waits until `ctl` shows a node in this state, with this in its problem.
+    /// Waits until `ctl` shows a node in this state, with this in its problem; with no problem if that is empty.
     #[track_caller]
     fn shows(&self, place: usize, state: &str, problem: &str) {
         wait::until(&format!("n{place} is {state}"), SOON, || {
             let rows = self.controllers.json(&["cluster", "floating-address"])?;
             let row = &rows[place];
-            let is_so = row["state"] == state && row["problem"].to_string().contains(problem);
+            let shown = row["problem"].as_str().unwrap_or_default();
+            let is_so =
+                row["state"] == state && shown.contains(problem) && shown.is_empty() == problem.is_empty();
             if is_so { Ok(()) } else { Err(rows.to_string()) }
         });
     }
@@ -264,19 +274,17 @@ fn a_restarting_agent_keeps_the_addresses(site: &mut Site<'_>, holder: usize) {
 
 fn the_hook_is_called_for_each_address_and_a_failure_hands_them_on(site: &mut Site<'_>, holder: usize) {
     let hook = site.root.join("hook");
-    // It succeeds once its log exists.
-    let script =
-        "#!/bin/sh\n[ -e \"$0.log\" ] || { echo \"cannot $*\" >&2; exit 1; }\necho \"$*\" >> \"$0.log\"\n";
-    std::fs::write(&hook, script).expect("the test's directory is writable");
+    std::fs::write(&hook, HOOK).expect("the test's directory is writable");
     std::fs::set_permissions(&hook, std::fs::Permissions::from_mode(0o755)).expect("it is ours");
     site.kill_agent(holder);
-    let others = || (0..3).filter(|other| *other != holder);
-    others().for_each(|other| site.ctl(&format!("node drain n{other}")));
-    // An agent that came back during the takeover could fail its hook, and then leave the addresses to a drained node.
-    site.shows(site.holder(|next| next != holder), "holder", "the node is drained");
+    // The next agent would keep addresses that have not expired yet.
+    site.holder(|next| next != holder);
+    site.shows(holder, "unreachable", "");
     site.agents[holder] = site.agent(holder, &["--floating-hook", &hook.display().to_string()]);
-    site.shows(holder, "holder", &format!("cannot acquire {IPV4}"));
-    others().for_each(|other| site.ctl(&format!("node activate n{other}")));
+    site.shows(holder, "standby", "");
+    site.move_to(holder);
+    std::fs::write(site.root.join("hook.fail"), "").expect("the test's directory is writable");
+    site.shows(holder, "standby", &format!("cannot acquire {IPV4}"));
     site.holder(|next| next != holder);
     site.serves("hook fails");
 
@@ -287,8 +295,13 @@ fn the_hook_is_called_for_each_address_and_a_failure_hands_them_on(site: &mut Si
     site.agents[holder] = site.agent(holder, &["--floating-hook", &hook.display().to_string()]);
     site.shows(holder, "standby", "");
     site.move_to(holder);
-    let calls = std::fs::read_to_string(log).expect("it was just written");
-    assert_eq!(calls, format!("acquire {IPV4}\nacquire {IPV6}\n"));
+    // If another router took over at the same moment, the hook has rightly been called a second time.
+    let calls = || std::fs::read_to_string(&log).expect("it was just written");
+    let at_takeover = calls();
+    let distinct: BTreeSet<String> = at_takeover.lines().map(str::to_owned).collect();
+    assert_eq!(distinct, [IPV4, IPV6].map(|address| format!("acquire {address}")).into());
+    site.serves("hook succeeds");
+    assert_eq!(calls(), at_takeover, "renewing the addresses calls no hook");
 }
 
 /// The agent of `restarted` has only the plan on its disk. The kernel takes the addresses from agents that hang.

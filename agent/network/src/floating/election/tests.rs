@@ -313,3 +313,21 @@ fn a_controller_vouches_for_a_router_that_has_no_majority() {
         assert_eq!(election.report().role == Role::Holder, has_controller);
     }
 }
+
+#[test]
+fn the_winner_of_simultaneous_takeovers_acquires_once_more_after_the_loser_has_let_go() {
+    let observed = Observed { has_link: true, serves: true, last_resort: false, survey: Survey::default() };
+    let mut election = Election::new("a".into(), false, Duration::ZERO);
+    election.set_peers(&["b".into()], Duration::ZERO);
+    let mut now = Duration::ZERO;
+    let mut acquires_after_hearing = |role, term| {
+        now += INTERVAL;
+        election.heard("b", Report { role, term, ..Report::default() }, now);
+        election.answered("b", now);
+        matches!(election.step(now, observed), Decision::Acquire(_))
+    };
+    assert!(acquires_after_hearing(Role::Standby, 0));
+    assert!(!acquires_after_hearing(Role::Holder, 1));
+    assert!(acquires_after_hearing(Role::Standby, 1), "the network may have heard b last");
+    assert!(!acquires_after_hearing(Role::Standby, 1));
+}
