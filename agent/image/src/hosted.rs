@@ -35,6 +35,14 @@ impl Images {
         Ok(self.inner.records.table(TABLE).scan().await?)
     }
 
+    /// The digests of all that the registry and its cache keep on this node.
+    ///
+    /// # Errors
+    /// When the records cannot be read.
+    pub async fn hosted_digests(&self) -> Result<BTreeSet<Digest>, PullError> {
+        kept(&self.inner).await
+    }
+
     /// Records a copy, durably.
     ///
     /// # Errors

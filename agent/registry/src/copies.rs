@@ -66,7 +66,7 @@ impl Copies {
     }
 
     /// Reads the records, and looks for their files.
-    async fn check(&self, images: &Images) -> Result<()> {
+    pub(crate) async fn check(&self, images: &Images) -> Result<()> {
         let mut all = self.0.lock().await;
         let recorded = images.copies().await?;
         let content = images.content();

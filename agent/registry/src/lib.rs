@@ -22,6 +22,7 @@ mod leases;
 mod list;
 mod manifest;
 mod replicate;
+mod scrub;
 mod upload;
 
 use std::fmt::Debug;
@@ -102,7 +103,7 @@ impl Registry {
                 self.leases.expire(&self.uploads.expire());
             }
         };
-        tokio::join!(copies::keep(self).boxed(), expire);
+        tokio::join!(copies::keep(self).boxed(), scrub::run(self).boxed(), expire);
     }
 
     fn router(self: &Arc<Self>, is_forwarded: bool) -> axum::Router {

@@ -86,3 +86,35 @@ fn lost_copies_are_replaced_and_a_node_is_emptied_before_it_is_removed() {
         shell.until(copies, "[2]");
     });
 }
+
+#[test]
+fn a_corrupt_file_is_replaced_from_another_holder_or_by_the_next_push() {
+    with_cluster(2, |shell, cluster| {
+        cluster.extend_timeouts();
+        shell.enable("");
+        shell.run("head -c 1M /dev/urandom >file; oras push $R/data:1 file");
+        let stored =
+            |node: usize| format!("n{node}/data/content/blobs/sha256/$(sha256sum file | cut -c -64)");
+        let corrupt =
+            |node| shell.run(&format!("echo bit rot | dd of={} seek=1000 conv=notrunc", stored(node)));
+        let mut restart = |node| {
+            cluster.kill_agent(node);
+            cluster.start_agent(node);
+            shell.wait_for_router(node);
+        };
+        let copies = "ctl registry ls -o json | jq -c 'map(.copies)'";
+
+        corrupt(0);
+        restart(0);
+        shell.until(&format!("cmp file {} && echo equal", stored(0)), "equal");
+        shell.until(copies, "[2]");
+
+        corrupt(0);
+        corrupt(1);
+        restart(0);
+        restart(1);
+        shell.until(copies, "[0]");
+        shell.run("oras push $R/data:1 file");
+        shell.run(&format!("cmp file {}; cmp file {}", stored(0), stored(1)));
+    });
+}

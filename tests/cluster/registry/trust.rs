@@ -18,6 +18,7 @@ fn only_a_signature_of_this_image_by_this_key_counts() {
         shell.enable("");
         shell.run(KEYS);
         shell.fails("ctl trust require $R --key ours.key", "private key");
+        shell.fails("ctl trust root ours.pub", "invalid trusted root");
         shell.run("ctl trust require '*' --key ours.pub");
         for (name, form) in [("$R/bundle", BUNDLE), ("$UP/bundle", BUNDLE), ("$R/older", OLDER_FORM)] {
             let verify = format!("ctl image verify {name}:1");
@@ -73,6 +74,8 @@ fn a_rule_fails_the_plan_stops_nothing_and_needs_no_registry_for_a_rollback() {
             "ctl trust require $UP/web --key ours.pub --warn; V=3 ctl stack diff || true",
             "warning: service shop_web",
         );
+        shell.until("on n0 run --rm $UP/web:3 cat /version", "v3");
+        shell.until("cat n0/agent.log", "although it violates a trust rule");
         shell.run("ctl trust require $UP/web --key ours.pub");
 
         cluster.stop_registry();
