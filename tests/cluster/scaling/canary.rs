@@ -29,6 +29,7 @@ fn a_canary_that_answers_500_is_rolled_back_and_a_good_one_is_promoted() {
 
         let said = crate::failure(&programs::output(&mut deploy(site, 500, canary))).1;
         assert!(said.contains("requests to the canary failed, more than 20%"), "{said}");
+        assert!(said.contains("1 first as a canary"), "{said}");
         assert!(said.contains("the stack is as it was before"), "{said}");
         assert_eq!(site.task_ids("app_web")[1..], before[1..], "only the canary was replaced");
 
@@ -61,7 +62,8 @@ fn a_user_promotes_a_canary_or_takes_it_back() {
         assert!(cluster.run("service promote app_web").contains("web 3/3"));
         assert_eq!(replaced(), 3);
 
-        cluster.run("stack rollback -y app");
+        let plan = cluster.run("stack rollback -y app");
+        assert!(plan.contains("3 tasks") && !plan.contains("canary"), "{plan}");
         assert_eq!(site.inspect("app_web")["update"], "completed", "a rollback has no canary");
     });
 }

@@ -25,11 +25,17 @@ pub(super) fn differs(ca: &Ca, old: &Service, new: &Service) -> bool {
 }
 
 /// What happens to a service that is new or changes.
-pub(super) fn service(state: &State, action: Action, old: Option<&Service>, new: &Service) -> Difference {
+pub(super) fn service(
+    state: &State,
+    action: Action,
+    old: Option<&Service>,
+    new: &Service,
+    is_rollback: bool,
+) -> Difference {
     let details = old.map(|old| details(old, new)).unwrap_or_default();
     let rollout = match old {
         Some(old) if action == Action::Update && old.template == new.template => String::new(),
-        Some(_) if action == Action::Update && !new.spec.mode.is_job() => update(state, new),
+        Some(_) if action == Action::Update && !new.spec.mode.is_job() => update(state, new, is_rollback),
         _ => tasks(&new.spec) + &placement(&new.spec),
     };
     Difference { kind: "service".to_owned(), name: new.spec.name.clone(), action, details, rollout }
@@ -51,10 +57,11 @@ fn placement(spec: &ServiceSpec) -> String {
     }
 }
 
-fn update(state: &State, service: &Service) -> String {
+fn update(state: &State, service: &Service, is_rollback: bool) -> String {
     let spec = &service.spec;
     let mut parts = vec![tasks(spec)];
-    parts.extend(service.active_canary().map(|canary| format!("{} first as a canary", canary.slots)));
+    let canary = service.active_canary().filter(|_| !is_rollback);
+    parts.extend(canary.map(|canary| format!("{} first as a canary", canary.slots)));
     if spec.replicas > 1 || spec.mode == Mode::Global {
         parts.push(match spec.update.parallelism() {
             1 => "one after the other".to_owned(),

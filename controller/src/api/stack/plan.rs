@@ -60,6 +60,7 @@ pub(super) struct Trial<'a> {
     pub(super) warnings: Vec<String>,
     /// What is done when the revision begins, before any service changes.
     setup: Vec<Command>,
+    is_rollback: bool,
 }
 
 impl Trial<'_> {
@@ -130,7 +131,9 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
     let before = content::live(&state, &name);
     let warnings = Vec::new();
     let setup = Vec::new();
-    let mut trial = Trial { context, caller, stack: &name, at, state: state.clone(), warnings, setup };
+    let is_rollback = matches!(goal, Goal::Asked(To::RollBack(_)));
+    let mut trial =
+        Trial { context, caller, stack: &name, at, state: state.clone(), warnings, setup, is_rollback };
     let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
     let mut revision =
         StackRevision { number, user: user_name(&state, caller), started_at: at, ..StackRevision::default() };
@@ -322,7 +325,7 @@ fn try_services(
             Some(old) if describe::differs(&trial.context.ca, old, new) => Action::Update,
             Some(_) => continue,
         };
-        differences.push(describe::service(live, action, old.map(AsRef::as_ref), new));
+        differences.push(describe::service(live, action, old.map(AsRef::as_ref), new, trial.is_rollback));
     }
     // A route may name a service that comes after its own, but none that goes.
     for removal in rollout::removals(&state, trial.stack, wanted, trial.at) {
