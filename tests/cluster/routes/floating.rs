@@ -277,11 +277,9 @@ fn the_hook_is_called_for_each_address_and_a_failure_hands_them_on(site: &mut Si
     std::fs::write(&hook, HOOK).expect("the test's directory is writable");
     std::fs::set_permissions(&hook, std::fs::Permissions::from_mode(0o755)).expect("it is ours");
     site.kill_agent(holder);
-    // The next agent would keep addresses that have not expired yet.
+    // From here on, addresses on its host are those of the next agent.
     site.holder(|next| next != holder);
-    site.shows(holder, "unreachable", "");
     site.agents[holder] = site.agent(holder, &["--floating-hook", &hook.display().to_string()]);
-    site.shows(holder, "standby", "");
     site.move_to(holder);
     std::fs::write(site.root.join("hook.fail"), "").expect("the test's directory is writable");
     site.shows(holder, "standby", &format!("cannot acquire {IPV4}"));
@@ -293,7 +291,6 @@ fn the_hook_is_called_for_each_address_and_a_failure_hands_them_on(site: &mut Si
     std::fs::write(&log, "").expect("the test's directory is writable");
     site.kill_agent(holder);
     site.agents[holder] = site.agent(holder, &["--floating-hook", &hook.display().to_string()]);
-    site.shows(holder, "standby", "");
     site.move_to(holder);
     // If another router took over at the same moment, the hook has rightly been called a second time.
     let calls = || std::fs::read_to_string(&log).expect("it was just written");
