@@ -30,7 +30,6 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
     let one = dir.path().join("one");
     let other = dir.path().join("other");
     let image = dir.path().join("image");
-    let copy = dir.path().join("copy");
     std::fs::create_dir_all(&other).expect("the test's directory is writable");
     let _disk = Disk::make(&image, &one, SIZE);
     let hosts = hosts(&lan, 2);
@@ -58,12 +57,16 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
             wait::until("more is written", SOON, || {
                 if have().len() > before + 3 { Ok(()) } else { Err(String::new()) }
             });
+            // A new file each time: another test's mount namespace may keep the last one mounted, and mounting that
+            // again would show its cached contents.
+            let copy = dir.path().join(format!("copy{cut}"));
             dev::kill(pid, "STOP");
             let expected = have();
             let copied = std::fs::copy(&image, &copy);
             dev::kill(pid, "CONT");
             copied.expect("there is room");
             let found = after_the_cut(&hosts[1], &copy, &other);
+            std::fs::remove_file(&copy).expect("it is ours");
             let lost: Vec<_> = expected.difference(&found).collect();
             assert!(lost.is_empty(), "cut {cut}: of {} were lost {lost:?}", expected.len());
             if cut % 10 == 9 {
