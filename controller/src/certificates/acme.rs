@@ -288,7 +288,11 @@ impl Run<'_> {
         self.publish(&challenge).await?;
         if processing.is_none() {
             vault.decide(|routing, now| Ok(attempt.validating(routing, stored, now)?)).await?;
-            challenge.set_ready().await?;
+            challenge.set_ready().await.map_err(|error| match Error::from(error) {
+                // The directory has validated it before it responded.
+                Error::Invalid(why) => self.challenge_failed(&why),
+                other => other,
+            })?;
         }
         Ok(())
     }
@@ -339,6 +343,10 @@ impl Run<'_> {
             state.challenges.iter().find_map(|challenge| challenge.error.as_ref()?.detail.clone())
         };
         let why = of_challenge.await.or(of_order).unwrap_or_else(|| "the directory refused the order".into());
+        self.challenge_failed(&why)
+    }
+
+    fn challenge_failed(&self, why: &str) -> Error {
         let gaps = self.gaps.as_ref().map(|gaps| format!("{gaps}; ")).unwrap_or_default();
         Error::Invalid(format!("{}: {gaps}{why}", self.kind.name()))
     }

@@ -118,6 +118,24 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
 }
 
 #[test]
+fn a_challenge_that_fails_at_once_is_named_in_the_error() {
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let hosts = [lan.host("n0")];
+    let cluster = Cluster::start(&hosts, dir.path());
+    cluster.extend_timeouts();
+    let authority = Authority::start(&hosts[0], &hosts[0], dir.path(), &Value::Null);
+    authority.fail("challenge", &["invalid"; 20]);
+    ctl(&cluster, &authority.choice("/dir"));
+    ctl(&cluster, &format!("service create --name web --route shop.test=80 {HELLO}"));
+    wait::until("the error names the challenge", SOON, || {
+        let error = text(&certificate(&cluster, "shop.test", "failed", "internal"), "error");
+        if error.contains("-01: ") && error.ends_with("no such host") { Ok(()) } else { Err(error) }
+    });
+    cluster.end();
+}
+
+#[test]
 fn a_certificate_outlasts_faults_at_every_step_and_changes_of_the_settings() {
     let lan = Lan::new();
     let dir = crate::scratch();

@@ -7,6 +7,7 @@ Each request takes the first line of the file faults/STEP, if there is one:
     drop                   passes the request on, and closes the connection instead of answering
     garbage                answers 200 with a web page
     hang                   never answers
+    invalid                for challenge: says that its validation has failed already
     now                    for renewal-info: says to renew at once
 Each request is logged as "STEP FAULT PAYLOAD". /staging/dir is a second URL of the directory.
 """
@@ -84,6 +85,8 @@ class Proxy(http.server.BaseHTTPRequestHandler):
             body = json.dumps({**json.loads(body), "renewalInfo": f"https://{self.headers['Host']}/renewal-info"}).encode()
         if "replaces" in payload and response.status == 201:
             body = json.dumps({**json.loads(body), "replaces": payload["replaces"]}).encode()
+        if fault == "invalid":
+            body = json.dumps({**json.loads(body), "status": "invalid", "error": {"detail": "no such host"}}).encode()
         if fault != "drop":
             self.answer(response.status, response.getheaders(), body)
 
