@@ -4,10 +4,12 @@
 //! host's addresses, also if they were published on one. The agent relays them.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
+
+use rustix::pty::{self, OpenptFlags};
 
 use super::holder::NETWORK;
 use super::is_installed;
@@ -28,8 +30,21 @@ const SLIRP: &str = r#"exec unshare --mount --propagation slave slirp4netns --co
     --ready-fd 3 --exit-fd 4 --netns-type path "$0" tap0 3>"$1" 4<&0"#;
 
 fn has_recent_pasta() -> bool {
-    let version = Command::new("pasta").arg("--version").output();
-    version.is_ok_and(|output| is_recent(&String::from_utf8_lossy(&output.stdout)))
+    let Ok(output) = Command::new("pasta").arg("--version").output() else { return false };
+    is_recent(&String::from_utf8_lossy(&output.stdout))
+        || version_on_terminal().is_ok_and(|text| is_recent(&text))
+}
+
+/// Debian 13's pasta exits without flushing its output, so it prints its version only to a terminal.
+fn version_on_terminal() -> io::Result<String> {
+    let flags = OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC;
+    let master = pty::openpt(flags)?;
+    pty::unlockpt(&master)?;
+    let terminal = pty::ioctl_tiocgptpeer(&master, flags)?;
+    Command::new("pasta").arg("--version").stdout(terminal).stderr(Stdio::null()).status()?;
+    let mut version = String::new();
+    BufReader::new(File::from(master)).read_line(&mut version)?;
+    Ok(version)
 }
 
 /// Versions are dates, which each distribution writes in its own way.
