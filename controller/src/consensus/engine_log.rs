@@ -33,7 +33,6 @@ use super::sync_times::SyncTimes;
 use position::{Note, Position};
 use snapshot_file::SnapshotFile;
 
-mod checksum;
 mod open;
 mod position;
 mod scan;

@@ -10,7 +10,6 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use super::checksum::crc32;
 use crate::consensus::log_store::LogError;
 
 /// A place in the log's files.
@@ -47,7 +46,7 @@ impl Note {
         }
         let [number, offset] = [0, 8].map(|at| u64::from_le_bytes(std::array::from_fn(|i| bytes[at + i])));
         let checksum = u32::from_le_bytes(std::array::from_fn(|i| bytes[16 + i]));
-        Ok((crc32(&bytes[..16]) == checksum).then_some(Position { file: number, offset }))
+        Ok((crc32fast::hash(&bytes[..16]) == checksum).then_some(Position { file: number, offset }))
     }
 
     /// The log is synced up to here.
@@ -55,7 +54,7 @@ impl Note {
         let mut bytes = [0_u8; 20];
         bytes[..8].copy_from_slice(&position.file.to_le_bytes());
         bytes[8..16].copy_from_slice(&position.offset.to_le_bytes());
-        let checksum = crc32(&bytes[..16]).to_le_bytes();
+        let checksum = crc32fast::hash(&bytes[..16]).to_le_bytes();
         bytes[16..].copy_from_slice(&checksum);
         self.file.write_all_at(&bytes, 0).map_err(|error| LogError::write(&self.path, error))
     }

@@ -31,7 +31,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::checksum::crc32;
 use super::position::Position;
 use crate::consensus::log_store::LogError;
 
@@ -160,7 +159,7 @@ fn batch_header(bytes: &[u8], place: usize) -> Option<(usize, usize)> {
 fn is_whole(block: &[u8], signature: u32) -> bool {
     match block.split_last_chunk::<CHECKSUM>() {
         Some((content, checksum)) if !content.is_empty() => {
-            crc32(content) ^ signature == u32::from_le_bytes(*checksum)
+            crc32fast::hash(content) ^ signature == u32::from_le_bytes(*checksum)
         }
         _ => false,
     }
