@@ -1,6 +1,7 @@
 # The two commands that matter: `make dev` and `make test`. The rest is below.
-# Every target installs what it needs and is missing (Debian packages, as root).
+# Every target installs what it needs and is missing (see tests/install).
 
+.DEFAULT_GOAL := help
 CARGO ?= cargo
 RELEASE := target/release
 BUILD := $(CARGO) build --locked
@@ -10,7 +11,11 @@ TARGET := aarch64-unknown-linux-gnu
 RELEASE := target/$(TARGET)/release
 BUILD := tests/platforms/cargo $(TARGET) build
 endif
-LINTERS := $(or $(HOME),/root)/.cache/roadstead/lint/bin
+CACHE := $(or $(HOME),/root)/.cache/roadstead
+LINTERS := $(CACHE)/lint/bin
+
+# The long checks build on the rounds and load of `make stress`.
+clients crash full-disk mutants soak: export ROADSTEAD_STRESS = 1
 
 .PHONY: help
 help: ## Show the targets
@@ -21,18 +26,22 @@ dev: ## Start a one-node cluster with a demo service, until Ctrl-C
 	@tests/dev
 
 .PHONY: build
-build: ## Build the three programs as they are released, which takes about 25 minutes on two cores
+build: ## Build the three programs as they are released
 	@tests/install release
 	@lib/dashboard/fetch
-	@$(BUILD) --release --workspace --features controller/jemalloc --bin controller --bin agent --bin ctl
+	@$(BUILD) --release --workspace --exclude testkit --features controller/jemalloc --bin controller --bin agent --bin ctl
 
 .PHONY: check
 check: ## Run lints and the quick tests, before each commit; needs no root
 	@tests/check
 
 .PHONY: test
-test: ## Run every test that finishes in CI's time; needs root
-	@tests/all
+test: ## Check a commit: lints and tests, with fixed seeds and one round of each fault; needs root
+	@tests/all test
+
+.PHONY: stress
+stress: ## Search for new faults: all tests, with new seeds, many rounds and more load (ONLY=volumes:: selects); needs root
+	@tests/all stress $(ONLY)
 
 .PHONY: crash
 crash: ## Kill agent and keeper before each system call of each verb; needs root, takes an hour
@@ -105,7 +114,7 @@ mutants: ## Mutation tests: remove each security defence and check that its test
 .PHONY: sim
 sim: ## Simulate 1,000 clusters under faults (SEEDS), or trace one (SEED)
 	@tests/install build
-	@$(CARGO) run --quiet --locked --profile test --bin sim -- $(if $(SEED),story $(SEED),$(or $(SEEDS),1000))
+	@$(CARGO) run --quiet --locked --profile sim --package itest --bin sim -- $(if $(SEED),story $(SEED),$(or $(SEEDS),1000))
 
 .PHONY: sim-bugs
 sim-bugs: ## Inject known bugs and check that the simulator finds each
@@ -114,7 +123,7 @@ sim-bugs: ## Inject known bugs and check that the simulator finds each
 
 .PHONY: guest
 guest: ## Run containers, a systemd host and the zoo on the kernels of Debian 12 and 13 (KERNELS="6.1 6.12"), and a sample on 5.10; emulated, takes hours
-	@tests/install guest && tests/deploy/install deb && tests/host/make > /dev/null
+	@tests/install guest && tests/host/make > /dev/null
 	@ls tests/zoo/images/*/uses.toml | cut -d / -f 4 | xargs tests/zoo/build > /dev/null
 	@$(CARGO) build --locked --workspace --bins && $(CARGO) test --locked --workspace --test host guide::
 	@printf '%s\n' $(or $(KERNELS),6.1 6.12) | xargs -P "$$(nproc)" -I KERNEL-SERIES env GUEST_KERNEL=KERNEL-SERIES sh -c \
@@ -141,21 +150,21 @@ fuzz: ## Fuzz the tar reader against other tar programs, for ten minutes (FUZZ_S
 .PHONY: bench
 bench: build ## Benchmark against Docker and Swarm (PARTS="run memory" selects); needs root
 	@tests/install bench
-	@$(CARGO) build --release --locked --workspace --features controller/jemalloc --bin bench
-	@$(RELEASE)/bench $(PARTS)
+	@$(CARGO) build --release --locked --workspace --exclude testkit --features controller/jemalloc --bin bench
+	@tests/sandbox/run $(RELEASE)/bench $(PARTS)
 
 .PHONY: pictures
 pictures: ## Make the pictures of the dashboard and of `ctl top` in docs/images; needs root, takes 20 minutes
 	@tests/install pictures
 	@$(CARGO) build --locked --workspace --bins
-	@tests/browser/screenshots
-	@ctl/top/picture/run
+	@tests/sandbox/run tests/browser/screenshots
+	@tests/sandbox/run ctl/top/picture/run
 
 .PHONY: deb
 deb: build ## Build Debian packages, in target/debian
-	@tests/deploy/install deb
+	@tests/install deb
 	@debian/man $(RELEASE)/man
-	@for crate in controller agent ctl; do $(CARGO) deb --no-build --compress-system --locked $(TARGET:%=--target %) --package $$crate || exit 1; done
+	@for crate in controller agent ctl; do $(CACHE)/cargo-deb/bin/cargo-deb --no-build --compress-system --locked $(TARGET:%=--target %) --package $$crate || exit 1; done
 
 .PHONY: dist
 dist: ## Build a release in target/dist: archives, Debian and RPM packages, checksums (TARGETS selects); five optimised builds

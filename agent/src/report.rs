@@ -91,7 +91,7 @@ mod tests {
         Status::plain(state, 1, "")
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_happens_within_a_moment_is_one_message_with_the_newest_of_each() {
         let reports = Reports::default();
         reports.put("a", status(TaskState::Preparing));
@@ -102,7 +102,7 @@ mod tests {
         assert_eq!(sent, [("a", TaskState::Running), ("b", TaskState::Ready)]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_batch_that_nobody_waited_for_is_still_there() {
         let reports = Reports::default();
         reports.put("a", status(TaskState::Running));
@@ -110,7 +110,7 @@ mod tests {
         assert_eq!(reports.batch().await.len(), 1);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn many_statuses_are_several_messages() {
         let reports = Reports::default();
         for number in 0..1500 {

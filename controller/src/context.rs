@@ -90,7 +90,7 @@ pub(crate) fn known_node(context: &Context, extensions: &http::Extensions) -> Re
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_controller_that_stops_waits_for_a_forwarded_call_but_not_for_ever() {
         let (_close, closing) = watch::channel(true);
         let closing = Closing(closing);

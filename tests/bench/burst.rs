@@ -4,8 +4,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use itest::burst::Cluster;
-use itest::host::{Host, Lan};
+use itest::burst::Burst;
+use itest::host::Lan;
 
 use crate::observe::{cpu_seconds, megabytes};
 
@@ -20,22 +20,22 @@ pub(crate) fn print(dir: &Path) {
     for size in sizes.split_whitespace() {
         let tasks = size.parse().expect("ROADSTEAD_BENCH_BURSTS has numbers");
         let lan = Lan::new();
-        let hosts: Vec<Host> = (0..NODES).map(|number| lan.host(&format!("n{number}"))).collect();
-        let cluster = Cluster::start(&hosts, &dir.join(size));
-        print_phases(&cluster, tasks);
-        assert_eq!(cluster.failures(), "", "a node went down, or a task failed");
+        let hosts = lan.hosts(NODES);
+        let burst = Burst::start(&hosts, &dir.join(size));
+        print_phases(&burst, tasks);
+        assert_eq!(burst.failures(), "", "a node went down, or a task failed");
     }
 }
 
-fn print_phases(cluster: &Cluster<'_>, tasks: usize) {
-    let controller = cluster.group.pid(0).expect("it runs");
-    let agents = cluster.daemons();
+fn print_phases(burst: &Burst<'_>, tasks: usize) {
+    let controller = burst.cluster.controllers.pid(0).expect("it runs");
+    let agents = burst.daemons();
     let agents_cpu = || agents.iter().copied().map(cpu_seconds).sum::<f64>();
     let heap = || agents.iter().chain([&controller]).map(|pid| megabytes(*pid, "RssAnon:")).sum::<f64>();
     let empty_heap = heap();
     let thousandths_each = |total: f64| total * 1e3 / tasks as f64;
     let print_phase = |name: &str, phase: &dyn Fn() -> Duration| {
-        let bystander = cluster.bystander();
+        let bystander = burst.bystander();
         let agents_before = agents_cpu();
         let controller_before = cpu_seconds(controller);
         let seconds = phase().as_secs_f64();
@@ -51,7 +51,7 @@ fn print_phases(cluster: &Cluster<'_>, tasks: usize) {
             slowest.api.as_millis(),
         );
     };
-    print_phase("up", &|| cluster.deploy(tasks, 1));
-    print_phase("update", &|| cluster.deploy(tasks, 2));
-    print_phase("remove", &|| cluster.remove());
+    print_phase("up", &|| burst.deploy(tasks, 1));
+    print_phase("update", &|| burst.deploy(tasks, 2));
+    print_phase("remove", &|| burst.remove());
 }

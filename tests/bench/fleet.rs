@@ -82,7 +82,7 @@ pub(crate) fn print(dir: &Path) {
 }
 
 fn wait_for(what: &str, wanted: usize, count: impl Fn() -> usize) {
-    wait::until(what, TIMEOUT, || match count() {
+    wait::closely(what, TIMEOUT, || match count() {
         count if count == wanted => Ok(()),
         count => Err(format!("{count} of {wanted}")),
     });

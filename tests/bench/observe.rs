@@ -8,14 +8,17 @@ mod prometheus;
 
 use std::fs;
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use itest::calls::Attached;
 use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
-use itest::{node, programs, wait};
+use itest::node::Node;
+use itest::programs::Daemon;
+use itest::suite::setting;
+use itest::{programs, wait};
 
 use self::prometheus::Prometheus;
 
@@ -26,49 +29,25 @@ const INTERVAL_SECONDS: u64 = 10;
 /// How many samples are traced.
 const SAMPLES: u64 = 3;
 
-/// A process that is killed when this is dropped.
-struct Daemon(Child);
-
-impl Drop for Daemon {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
-/// Agents that end, with their containers, when this is dropped.
-struct Agents(Vec<Child>);
-
-impl Drop for Agents {
-    fn drop(&mut self) {
-        self.0.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-        self.0.iter_mut().for_each(|agent| drop(agent.wait()));
-    }
-}
-
-fn setting(name: &str, default: u64) -> u64 {
-    std::env::var(name).map_or(default, |text| text.parse().expect("ROADSTEAD_BENCH_* are numbers"))
-}
-
 /// Measures and prints.
 pub(crate) fn print(dir: &Path) {
-    let services = setting("ROADSTEAD_BENCH_TASKS", 1_000).div_ceil(REPLICAS).max(1);
+    let services = setting("ROADSTEAD_BENCH_TASKS", 1_000_u64).div_ceil(REPLICAS).max(1);
     let tasks = services * REPLICAS;
     // By then the leader's history of tasks is full.
     let seconds = setting("ROADSTEAD_BENCH_SECONDS", 900);
     fs::create_dir_all(dir).expect("the directory is writable");
     let lan = Lan::new();
-    let hosts: Vec<Host> = (0..NODES).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(NODES);
     let group = Controllers::start(&hosts[..1], dir);
     let controller = [group.pid(0).expect("it runs")];
-    let start = |(number, host): (usize, &Host)| {
-        let listen = format!("{}:7444", host.address());
+    let start = |number: usize| {
+        let host = &hosts[number];
         let metrics = format!("{}:{AGENT_METRICS_PORT}", host.address());
         let options = ["--network-pool", "0", "--metrics", &metrics];
-        node::agent_with(host, dir, &format!("n{number}"), &group.address(0), &listen, &options)
+        Node::new(&group, host, &format!("n{number}")).with_flags(&options).start()
     };
-    let running = Agents(hosts.iter().enumerate().map(start).collect());
-    let agents: Vec<u32> = running.0.iter().map(Child::id).collect();
+    let nodes: Vec<_> = (0..NODES).map(start).collect();
+    let agents: Vec<u32> = nodes.iter().map(Node::pid).collect();
     group.wait_for_nodes(NODES);
     sleep(Duration::from_secs(INTERVAL_SECONDS));
     let calls_without_tasks = calls_per_sample(dir, &agents);
@@ -116,7 +95,7 @@ fn budget(what: &str, measured: f64, budget: u32) {
 
 fn wait_until_sampled(group: &Controllers<'_>, tasks: u64) {
     wait::until("all tasks are sampled", wait::SOON, || {
-        let rows = group.json(&["stats", "--no-stream", "--type", "cluster"])?;
+        let rows = group.try_json(&["stats", "--no-stream", "--type", "cluster"])?;
         if rows[0]["tasks"] == tasks { Ok(()) } else { Err(rows.to_string()) }
     });
 }

@@ -93,7 +93,7 @@ pub(crate) fn print(sides: &Sides<'_>) {
     let ctl = format!("{} --agent-socket {}", crate::ctl().display(), crate::socket(sides.solo).display());
     let image = format!("{ADDRESS}/{}", crate::IMAGE);
     let mut own = Group::new("ours");
-    own.count_also(&format!("/roadstead/{}", itest::inventory::instance_of(sides.solo.root())));
+    own.count_also(&format!("/roadstead/{}", itest::inventory::cgroups(sides.solo.root()).instance));
     let podmans = Group::new("podman");
     let podman = sides.podman.line(&podmans);
     let mut dockers = Group::new("docker");

@@ -83,7 +83,7 @@ fn scale_docker(docker: &Docker<'_>, detached: bool) -> Duration {
 
 /// Until so many containers run, of which `list` has a line each.
 fn wait_for(count: usize, list: impl Fn() -> String) {
-    wait::until(&format!("{count} containers run"), LONG, || {
+    wait::closely(&format!("{count} containers run"), LONG, || {
         let running = list().lines().count();
         if running == count { Ok(()) } else { Err(format!("{running} run")) }
     });

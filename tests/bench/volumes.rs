@@ -10,7 +10,8 @@ use std::time::{Duration, Instant};
 
 use itest::dev::{self, Dev};
 use itest::host::{Host, Lan};
-use itest::{databases, node, programs, wait};
+use itest::node::Node;
+use itest::{databases, programs, wait};
 
 use crate::measure::{self, Row};
 
@@ -37,11 +38,9 @@ pub(crate) fn print(dir: &Path) {
     let controller = address(&hosts[0], 7443);
     let dev =
         Dev::start(&hosts[0], dir, &["--controller", &controller, "--agent", &address(&hosts[0], 7444)]);
-    let mut second = node::agent(&hosts[1], dir, "two", &controller, &address(&hosts[1], 7444));
+    let mut second = Node::new(&dev, &hosts[1], "two").start();
     let site = Site { dev, host: &hosts[0] };
-    wait::until("both nodes are up", TIMEOUT, || {
-        Some(site.nodes()).filter(|all| all.len() == 2).ok_or_else(String::new)
-    });
+    site.dev.wait_for_nodes(2);
     let archive =
         programs::succeed(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/zoo/build")).arg("postgres"));
     for name in site.nodes() {
@@ -50,8 +49,7 @@ pub(crate) fn print(dir: &Path) {
     site.print_pauses();
     site.print_pgbench();
     site.print_memory();
-    drop(second.stdin.take());
-    second.wait().expect("it is our child");
+    second.stop();
 }
 
 impl Site<'_> {

@@ -11,11 +11,14 @@ const TIMEOUT_MS = Number(process.env.ROADSTEAD_BROWSER_TIMEOUT_MS ?? 120_000);
 /** Text that would become an element, were it not escaped. */
 export const MARKUP = `"'><img id=injected src=x>`;
 
-const args = process.env.TEAM_ADDRESS && [`--host-resolver-rules=MAP team.test ${process.env.TEAM_ADDRESS}`];
+const args = ["--disable-gpu"];
+if (process.env.TEAM_ADDRESS) args.push(`--host-resolver-rules=MAP team.test ${process.env.TEAM_ADDRESS}`);
 const browser = await chromium.launch({ args, executablePath: "/usr/bin/chromium", timeout: TIMEOUT_MS });
 const servers = [];
 const tabs = [];
 const complaints = [];
+/** Checking accessibility takes seconds for each page, so only `make stress` does it for all. */
+let accessibilityChecks = process.env.ROADSTEAD_STRESS === "1" ? Infinity : 1;
 
 /** Runs ctl with the words of a line, and further arguments as they are. */
 export const ctl = (line, ...rest) =>
@@ -108,6 +111,7 @@ class Tab {
     const wide = page.viewportSize();
     assert.equal(await page.locator("#injected").count(), 0, `markup in ${page.url()}`);
     assert(!(await page.content()).includes("sesame"), `an environment value in ${page.url()}`);
+    if (accessibilityChecks-- <= 0) return;
     await page.evaluate(axe.source);
     for (const colorScheme of ["dark", "light"]) {
       await page.setViewportSize(colorScheme === "dark" ? { width: 390, height: 800 } : wide);

@@ -98,9 +98,9 @@ await run(async () => {
   await tab.sees(".summary div", /Exit code\s*3/);
   await tab.sees(".line", "last words");
   await tab.audit();
-  await fromGraphToLog(tab);
   // Early enough for the nodes to renew their leases with it.
   ctl("cluster update --lost-after 6s");
+  await fromGraphToLog(tab);
   await manyTasks(tab);
   await lostNode(tab);
   await tab.page.click("#logout");

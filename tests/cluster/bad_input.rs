@@ -6,7 +6,7 @@ use std::net::TcpListener;
 use itest::dev::{self, Dev, create_web};
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
-use itest::{image, inventory, wait};
+use itest::{inventory, wait};
 
 use crate::{SOON, failure, scratch};
 
@@ -39,8 +39,7 @@ fn nothing_left(dev: &Dev<'_>, host: &Host, before: &BTreeSet<String>) {
 fn a_service_that_cannot_be_is_refused_and_leaves_nothing() {
     let host = Host::new("bad");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     let before = inventory::of(&host, dir.path());
     let create = |rest: &[&'static str]| [&["service", "create", "--name", "bad"], rest].concat();
@@ -94,8 +93,7 @@ fn names_and_ports_that_are_taken_are_named() {
 fn a_container_that_cannot_run_says_why_and_leaves_nothing() {
     let host = Host::new("run");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     let before = inventory::of(&host, dir.path());
     let name = format!("{ADDRESS}/busybox:1");

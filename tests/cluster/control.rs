@@ -14,13 +14,6 @@ mod users;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use itest::host::{Host, Lan};
-
-/// Hosts for so many controllers.
-fn hosts(lan: &Lan, count: usize) -> Vec<Host> {
-    (0..count).map(|number| lan.host(&format!("c{number}"))).collect()
-}
-
 /// The arguments that make a service without tasks: one change of the state.
 fn create(name: &str) -> [&str; 8] {
     ["service", "create", "--detach", "--replicas", "0", "--name", name, "roadstead/hello"]

@@ -2,21 +2,20 @@
 //! agent. It goes through updates, crashes, drains, partitions and reboots, and loses nothing that it has acknowledged.
 
 mod client;
-pub(crate) mod node;
 mod overload;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use itest::host::{Host, Lan};
-use itest::{dev, programs, wait};
+use itest::cluster::{Cluster, PowerCuts};
+use itest::ctl::Ctl;
+use itest::ctl::text;
+use itest::host::Lan;
+use itest::{dev, programs, suite, wait};
 use serde_json::Value;
 
 use self::client::Client;
-use self::node::Node;
-use crate::net::hosts::text;
-use crate::two_nodes::Controller;
 
 /// Only so that a test that has failed ends.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -38,6 +37,8 @@ enum Event {
     Drain(&'static str, &'static str),
 }
 
+/// The first so many rounds have each kind of event once.
+const ONE_OF_EACH: usize = 10;
 const ROUNDS: [Event; 20] = [
     Event::Crash("db"),
     Event::EditConfiguration,
@@ -45,13 +46,13 @@ const ROUNDS: [Event; 20] = [
     Event::DatabaseImage("2"),
     Event::Reboot("web"),
     Event::Drain("db", "docs_database"),
-    Event::Crash("db"),
+    Event::CrashController,
     Event::CrashAgent("db"),
     Event::EditEnv,
     Event::Rollback,
     Event::Reboot("queue"),
     Event::Crash("web"),
-    Event::CrashController,
+    Event::Crash("db"),
     Event::Partition("web"),
     Event::Reboot("db"),
     Event::Drain("web", "docs_uploads"),
@@ -69,49 +70,49 @@ struct Settings {
     database_tag: &'static str,
 }
 
-struct Site<'h> {
+/// The stack `docs`, deployed from a laptop.
+struct App<'h> {
+    cluster: Cluster<'h>,
     lan: &'h Lan,
-    laptop: &'h Host,
-    /// On the laptop: the project, with the user's contexts beside it.
+    laptop: Ctl<'h>,
+    /// Its folder on the laptop.
     project: PathBuf,
-    controller: Controller<'h>,
-    nodes: Vec<Node<'h>>,
     /// Of each deploy, the current one last.
     history: Vec<Settings>,
 }
 
 #[test]
-fn nothing_acknowledged_is_lost_in_twenty_rounds_of_updates_and_faults() {
+fn nothing_acknowledged_is_lost_in_rounds_of_updates_and_faults() {
     let lan = Lan::new();
     let dir = crate::scratch();
     let hosts = ["n0", "n1", "n2"].map(|name| lan.host(name));
-    let manager = lan.host("controller");
+    let controller = [lan.host("controller")];
     let laptop = lan.host("laptop");
-    let address = format!("{}:7443", manager.address());
-    let controller = Controller::start(&manager, dir.path(), &address);
-    let token = controller.ctl(&["cluster", "token"]);
-    let join = ["--join", &address, "--token", token.trim()];
-    let start = |(number, host)| Node::start(format!("n{number}"), host, dir.path(), &join);
-    let nodes = hosts.iter().enumerate().map(start).collect();
-    controller.wait_for_nodes(3);
+    let cluster = Cluster::builder(&hosts, dir.path())
+        .controllers(&controller)
+        .power_cuts(PowerCuts::KeepWrites)
+        .start();
     let project = copy_project(dir.path());
-    let mut site = Site { lan: &lan, laptop: &laptop, project, controller, nodes, history: Vec::new() };
-    let bundle = dir.path().join("controller/admin");
-    site.ctl(&format!("context create cluster --controller {address} --bundle {}", bundle.display()));
-    site.load_images();
-    site.deploy(Settings { title: 0, release: 0, database_tag: "1" });
+    let ctl = cluster.client(&laptop, &dir.path().join("laptop"));
+    let mut app = App { cluster, lan: &lan, laptop: ctl, project, history: Vec::new() };
+    app.load_images();
+    app.deploy(Settings { title: 0, release: 0, database_tag: "1" });
 
     let client = Client::start(&laptop, &hosts);
-    site.verify(&client);
-    for (round, event) in (1..).zip(ROUNDS) {
+    app.verify(&client);
+    let rounds = suite::sized(&ROUNDS[..ONE_OF_EACH], &ROUNDS);
+    for (round, &event) in (1..).zip(rounds) {
         let begun = Instant::now();
         eprintln!("round {round}: {event:?}");
-        site.apply(round, event);
-        site.verify(&client);
+        app.apply(round, event);
+        app.verify(&client);
         eprintln!("    {:.1?}, {} uploads so far", begun.elapsed(), client.acknowledged().len());
     }
-    let log = site.ctl("exec docs_db.1 cat /var/lib/postgresql/data/server.log");
-    assert!(log.matches("ready to accept connections").count() >= 7, "it is the log of all servers: {log}");
+    let log = app.ctl("exec docs_db.1 cat /var/lib/postgresql/data/server.log");
+    assert!(
+        log.matches("ready to accept connections").count() >= suite::sized(4, 7),
+        "it is the log of all servers: {log}"
+    );
     assert!(!log.contains("PANIC") && !log.contains("lock file"), "{log}");
 }
 
@@ -125,11 +126,10 @@ fn copy_project(root: &Path) -> PathBuf {
     project
 }
 
-impl Site<'_> {
+impl App<'_> {
     /// `ctl` on the laptop; its words are separated by spaces.
     fn command(&self, line: &str) -> Command {
-        let mut command =
-            dev::ctl(self.laptop, &self.project.join(".."), &line.split(' ').collect::<Vec<_>>());
+        let mut command = self.laptop.command(&line.split(' ').collect::<Vec<_>>());
         command.current_dir(&self.project);
         command
     }
@@ -144,7 +144,7 @@ impl Site<'_> {
         let build = concat!(env!("CARGO_MANIFEST_DIR"), "/zoo/build");
         let archives = programs::succeed(Command::new(build).args(["postgres", "redis"]));
         std::thread::scope(|scope| {
-            for node in &self.nodes {
+            for node in &self.cluster.nodes {
                 let load = |archive| {
                     self.command(&format!("image load --quiet --node {} --input {archive}", node.name))
                 };
@@ -169,7 +169,7 @@ impl Site<'_> {
 
     /// The tasks of a service that run, or that have not been reported to have stopped.
     fn running(&self, service: &str) -> Vec<Value> {
-        let tasks = self.controller.json(&["service", "ps", &format!("docs_{service}")]);
+        let tasks = self.cluster.json(&["service", "ps", &format!("docs_{service}")]);
         tasks.as_array().into_iter().flatten().filter(|task| task["state"] == "running").cloned().collect()
     }
 
@@ -183,11 +183,15 @@ impl Site<'_> {
 
     fn node_of(&self, service: &str) -> usize {
         let task = self.task(service);
-        self.nodes.iter().position(|node| task["node"] == node.name).expect("it is on one of the nodes")
+        self.cluster
+            .nodes
+            .iter()
+            .position(|node| task["node"] == node.name)
+            .expect("it is on one of the nodes")
     }
 
     fn verify(&self, client: &Client<'_>) {
-        self.controller.wait_for_nodes(3);
+        self.cluster.wait_for_nodes(3);
         let Settings { title, release, .. } = self.settings();
         client.verify(&[format!("title {title}"), format!("release {release}")]);
         SERVICES.iter().for_each(|service| drop(self.task(service)));
@@ -207,28 +211,28 @@ impl Site<'_> {
                 self.history.pop();
             }
             Event::CrashController => {
-                dev::kill(self.controller.id(), "KILL");
-                self.controller.revive();
+                self.cluster.controllers.kill(0, "KILL");
+                self.cluster.controllers.restart_and_wait(0);
             }
             Event::Crash(service) => self.crash(service),
             Event::CrashAgent(service) => {
                 let node = self.node_of(service);
-                self.nodes[node].kill_agent();
-                self.controller.wait_for_nodes(2);
-                self.nodes[node].start_agent();
+                self.cluster.nodes[node].kill_agent();
+                self.cluster.wait_for_nodes(2);
+                self.cluster.nodes[node].start_agent();
             }
             Event::Partition(service) => {
-                let host = self.nodes[self.node_of(service)].host;
+                let host = self.cluster.nodes[self.node_of(service)].host;
                 self.lan.plug(host, false);
-                self.controller.wait_for_nodes(2);
+                self.cluster.wait_for_nodes(2);
                 self.lan.plug(host, true);
             }
             Event::Reboot(service) => {
                 let node = self.node_of(service);
                 let before = self.task(service);
-                self.nodes[node].power_off(self.lan);
-                self.controller.wait_for_nodes(2);
-                self.nodes[node].power_on(self.lan);
+                self.cluster.nodes[node].power_off(self.lan);
+                self.cluster.wait_for_nodes(2);
+                self.cluster.nodes[node].power_on(self.lan);
                 self.wait_for_successor(service, &before);
             }
             Event::Drain(service, volume) => self.drain(service, volume),

@@ -5,11 +5,11 @@ use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use itest::cluster::Cluster;
 use itest::dev::{self, Dev};
 use itest::host::Host;
 use itest::{inventory, programs, wait};
 
-use crate::two_nodes::{self, Controller};
 use crate::{SOON, answers_from, scratch};
 
 /// Repeats `watch` on a thread of its own while `work` is done.
@@ -100,46 +100,37 @@ fn a_killed_keeper_is_replaced_and_so_are_its_tasks() {
 
 #[test]
 fn whoever_waits_finds_a_controller_that_was_killed_and_started_again() {
-    let host = Host::new("again");
+    let lan = itest::host::Lan::new();
     let dir = scratch();
-    let address = "127.0.0.1:7443";
-    let controller = Controller::start(&host, dir.path(), address);
-    // Ends, with its containers, when its standard input is dropped.
-    let mut agent = two_nodes::agent(&host, dir.path(), "one", address, "127.0.0.1:7444");
-    let ctl = |arguments: &[&str]| programs::output(&mut dev::ctl(&host, dir.path(), arguments));
+    let hosts = lan.hosts(1);
+    let mut cluster = Cluster::builder(&hosts, dir.path()).network_pool().start();
     let create = ["service", "create", "--name", "web", "--replicas", "60", "roadstead/hello"];
-    let mut command = dev::ctl(&host, dir.path(), &create);
+    let mut command = cluster.command(&create);
     let waiting = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("ctl starts");
-    wait::until("the service is acknowledged", SOON, || {
-        let services = programs::said(&ctl(&["service", "ls"]));
+    wait::closely("the service is acknowledged", SOON, || {
+        let services = programs::said(&cluster.try_ctl(&["service", "ls"]));
         if services.contains("web") { Ok(()) } else { Err(services) }
     });
-    let mut controller = controller.into_child();
-    dev::kill(controller.id(), "KILL");
-    let _ = controller.wait();
-    let controller = Controller::start(&host, dir.path(), address);
+    cluster.controllers.kill(0, "KILL");
+    cluster.controllers.restart_and_wait(0);
     let waited = waiting.wait_with_output().expect("ctl ends");
     assert!(waited.status.success(), "{}", String::from_utf8_lossy(&waited.stderr));
-    let tasks = programs::said(&ctl(&["service", "ps", "web"]));
+    let tasks = programs::said(&cluster.try_ctl(&["service", "ps", "web"]));
     assert_eq!(tasks.matches(" running   running ").count(), 60, "{tasks}");
     assert!(!tasks.contains("shutdown"), "no task was replaced: {tasks}");
 
-    let removing = dev::ctl(&host, dir.path(), &["service", "rm", "web"])
+    let removing = cluster
+        .command(&["service", "rm", "web"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped())
         .spawn()
         .expect("ctl starts");
-    wait::until("the removal is acknowledged", SOON, || {
-        let services = programs::said(&ctl(&["service", "ls"]));
+    wait::closely("the removal is acknowledged", SOON, || {
+        let services = programs::said(&cluster.try_ctl(&["service", "ls"]));
         if services.contains("web") { Err(services) } else { Ok(()) }
     });
-    let mut controller = controller.into_child();
-    dev::kill(controller.id(), "KILL");
-    let _ = controller.wait();
-    let controller = Controller::start(&host, dir.path(), address);
+    cluster.controllers.kill(0, "KILL");
+    cluster.controllers.restart_and_wait(0);
     let waited = removing.wait_with_output().expect("ctl ends");
     assert!(waited.status.success(), "{}", String::from_utf8_lossy(&waited.stderr));
-    drop(agent.stdin.take());
-    let _ = agent.wait();
-    drop(controller);
 }

@@ -26,19 +26,15 @@ mod two_nodes;
 mod volumes;
 
 use itest::dev::Dev;
+use itest::scratch;
 use itest::wait;
 use itest::wait::SOON;
-
-/// A directory for one test, short enough for unix sockets and gone afterwards.
-fn scratch() -> tempfile::TempDir {
-    tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable")
-}
 
 /// Asks a service until `count` different tasks have answered.
 #[track_caller]
 fn answers_from(dev: &Dev<'_>, url: &str, count: usize) {
     let mut seen = std::collections::BTreeSet::new();
-    wait::until(&format!("{count} tasks answer on {url}"), SOON, || {
+    wait::closely(&format!("{count} tasks answer on {url}"), SOON, || {
         let text = dev.curl(url)?;
         let task = text.lines().find_map(|line| line.strip_prefix("task ")).ok_or_else(|| text.clone())?;
         seen.insert(task.to_owned());

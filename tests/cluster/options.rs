@@ -251,8 +251,7 @@ fn each_option_reaches_each_view_and_the_kernel() {
 fn an_update_through_swarms_api_keeps_what_swarm_cannot_express() {
     let host = Host::new("options-kept");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     std::fs::write(dir.path().join("key"), "open-sesame").unwrap();
     dev.ctl(&words(&format!("secret create key {}/key", dir.path().display())));

@@ -9,11 +9,11 @@ mod trust;
 use std::path::Path;
 use std::process::{Command, Output};
 
+use itest::cluster::Cluster;
 use itest::host::{Host, Lan};
 use itest::{image, programs, wait};
 
 use crate::SOON;
-use crate::net::hosts::Cluster;
 
 /// What every script of a [`Shell`] can call.
 const FUNCTIONS: &str = r#"
@@ -153,5 +153,4 @@ fn with_cluster(nodes: usize, test: impl FnOnce(&Shell<'_>, &mut Cluster<'_>)) {
     let (nodes, client) = hosts(&lan, nodes);
     let mut cluster = Cluster::start(&nodes, dir.path());
     test(&Shell::new(&client, &nodes, dir.path()), &mut cluster);
-    cluster.end();
 }

@@ -11,12 +11,12 @@ mod serving;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
+use itest::cluster::Cluster;
 use itest::host::Host;
 use itest::{programs, wait};
 use serde_json::Value;
 
 use crate::SOON;
-use crate::net::hosts::Cluster;
 
 /// The image that every agent has; it says which task answers.
 const HELLO: &str = "roadstead/hello";
@@ -50,7 +50,7 @@ impl<'h> Browser<'h> {
     #[track_caller]
     fn internal(host: &'h Host, cluster: &Cluster<'_>, dir: &Path) -> Self {
         let root = wait::until("there is an internal CA", SOON, || {
-            let output = cluster.attempt(&["cluster", "routing", "--root-certificate"]);
+            let output = cluster.try_ctl(&["cluster", "routing", "--root-certificate"]);
             if output.status.success() { Ok(output.stdout) } else { Err(programs::said(&output)) }
         });
         let roots = dir.join("internal.pem");
@@ -79,20 +79,20 @@ impl<'h> Browser<'h> {
 /// Runs `ctl` with these words.
 #[track_caller]
 fn ctl(cluster: &Cluster<'_>, line: &str) {
-    cluster.controller.ctl(&line.split(' ').collect::<Vec<_>>());
+    cluster.ctl(&line.split(' ').collect::<Vec<_>>());
 }
 
 /// What `ctl` says when it refuses these words.
 #[track_caller]
 fn refusal(cluster: &Cluster<'_>, line: &str) -> String {
-    crate::failure(&cluster.attempt(&line.split(' ').collect::<Vec<_>>())).1
+    crate::failure(&cluster.try_ctl(&line.split(' ').collect::<Vec<_>>())).1
 }
 
 /// Waits until `ctl service routes` shows the certificate of a host in this state and from this issuer.
 #[track_caller]
 fn certificate(cluster: &Cluster<'_>, host: &str, state: &str, issuer: &str) -> Value {
     wait::until(&format!("the certificate of {host} is {state}, from {issuer}"), SOON, || {
-        let routes = cluster.controller.json(&["service", "routes"]);
+        let routes = cluster.json(&["service", "routes"]);
         let is_it = |route: &&Value| {
             route["address"] == format!("https://{host}")
                 && route["certificate"] == state

@@ -1,112 +1,56 @@
-//! Eight hosts that start one new image at once: its registry sends little more than one copy, since they have the
+//! Hosts that start one new image at once: its registry sends little more than one copy, since they have the
 //! layers from each other; and nobody waits for one that is lost.
 
 use std::io::Read;
-use std::path::Path;
-use std::process::Child;
 
+use itest::cluster::Cluster;
 use itest::host::{Host, Lan};
 use itest::image::{self, Tree};
 use itest::registry::Registry;
-use itest::{dev, programs, wait};
+use itest::{programs, suite, wait};
 
-use crate::two_nodes::{Controller, agent_with};
 use crate::{SOON, scratch};
 
-const HOSTS: usize = 8;
 /// Layers beside the one with programs, and the size of each: they do not compress.
 const LAYERS: usize = 4;
 const LAYER: usize = 16 << 20;
 
-/// A cluster of these hosts, with a registry that none of them has asked for anything.
-struct Rig<'h> {
-    registry: Registry<'h>,
-    controller: Controller<'h>,
-    hosts: &'h [Host],
-    agents: Vec<Child>,
-    address: String,
-    root: &'h Path,
-    /// Of every agent.
-    options: &'h [&'h str],
-    /// Bytes of the image's blobs.
-    size: u64,
+/// Has one task made for each host.
+fn create(cluster: &Cluster<'_>, more: &[&str]) {
+    let count = cluster.nodes.len().to_string();
+    let image = cluster.image().replace("busybox", "big");
+    let create = ["service", "create", "--name", "big", "--replicas", &count, "--timeout", "280"];
+    cluster.ctl(&[create.as_slice(), more, &[image.as_str()]].concat());
 }
 
-impl<'h> Rig<'h> {
-    fn start(front: &'h Host, hosts: &'h [Host], root: &'h Path, options: &'h [&'h str]) -> Self {
-        let registry = Registry::start_at(front, root, &format!("{}:5000", front.address()));
-        let size = push(&registry);
-        let address = format!("{}:7443", front.address());
-        let controller = Controller::start(front, root, &address);
-        let agents = Vec::new();
-        let mut rig = Self { registry, controller, hosts, agents, address, root, options, size };
-        for number in 0..hosts.len() {
-            let agent = rig.agent(number);
-            rig.agents.push(agent);
+/// Waits until all tasks run; answers on how many hosts.
+fn all_run(cluster: &Cluster<'_>) -> usize {
+    wait::until("all tasks run", SOON, || {
+        let spread = cluster.spread("big");
+        if spread.values().sum::<usize>() == cluster.nodes.len() {
+            Ok(spread.len())
+        } else {
+            Err(format!("{spread:?}"))
         }
-        wait::until("all nodes are ready", SOON + SOON, || {
-            let nodes = rig.controller.json(&["node", "ls"]);
-            let nodes = nodes.as_array().into_iter().flatten();
-            let ready = nodes.filter(|node| node["status"] == "ready").count();
-            if ready == hosts.len() { Ok(()) } else { Err(format!("{ready} are")) }
-        });
-        rig
-    }
+    })
+}
 
-    fn agent(&self, number: usize) -> Child {
-        let host = &self.hosts[number];
-        let registry = self.image().replace("/big:1", "");
-        let options = ["--network-pool", "0", "--insecure-registry", &registry];
-        let options = [options.as_slice(), self.options].concat();
-        let listen = format!("{}:7444", host.address());
-        agent_with(host, self.root, &format!("n{number}"), &self.address, &listen, &options)
-    }
+/// How many copies of the image the registry has sent.
+fn copies(cluster: &Cluster<'_>, size: u64) -> f64 {
+    let hundredths = registry(cluster).sent() * 100 / size;
+    f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0
+}
 
-    fn image(&self) -> String {
-        format!("{}:5000/big:1", self.address.trim_end_matches(":7443"))
-    }
-
-    /// Has one task made for each host.
-    fn create(&self, more: &[&str]) {
-        let count = self.hosts.len().to_string();
-        let image = self.image();
-        let create = ["service", "create", "--name", "big", "--replicas", &count, "--timeout", "280"];
-        self.controller.ctl(&[create.as_slice(), more, &[image.as_str()]].concat());
-    }
-
-    /// Waits until all tasks run; answers on how many hosts.
-    fn all_run(&self) -> usize {
-        wait::until("all tasks run", SOON, || {
-            let spread = self.controller.spread("big");
-            if spread.values().sum::<usize>() == self.hosts.len() {
-                Ok(spread.len())
-            } else {
-                Err(format!("{spread:?}"))
-            }
-        })
-    }
-
-    /// How many copies of the image the registry has sent.
-    fn copies(&self) -> f64 {
-        let hundredths = self.registry.sent() * 100 / self.size;
-        f64::from(u32::try_from(hundredths).unwrap_or(u32::MAX)) / 100.0
-    }
-
-    fn end(mut self) {
-        self.controller.ctl(&["service", "rm", "big"]);
-        self.agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-        for mut agent in self.agents {
-            let _ = agent.wait();
-        }
-    }
+fn registry<'c>(cluster: &'c Cluster<'_>) -> &'c Registry<'c> {
+    cluster.registry.as_ref().expect("it has one")
 }
 
 /// Pushes the image; answers the bytes of its blobs.
-fn push(registry: &Registry<'_>) -> u64 {
+fn push(registry: &Registry<'_>, layer_bytes: usize) -> u64 {
     let base = image::busybox(&["sleep", "1000"]);
     let mut random = std::fs::File::open("/dev/urandom").expect("every Linux has it");
     let mut noise = |number: usize| {
-        let mut bytes = vec![0; LAYER];
+        let mut bytes = vec![0; layer_bytes];
         let mut tree = Tree::default();
         random.read_exact(&mut bytes).expect("it never ends");
         tree.file(&format!("noise{number}"), 0o644, &bytes);
@@ -126,30 +70,40 @@ fn push(registry: &Registry<'_>) -> u64 {
 }
 
 #[test]
-fn eight_hosts_that_start_one_new_image_cost_its_registry_little_more_than_one_copy() {
+fn hosts_that_start_one_new_image_cost_its_registry_little_more_than_one_copy() {
     let lan = Lan::new();
     let dir = scratch();
-    let front = lan.host("front");
-    let hosts = (0..HOSTS).map(|_| lan.host("node")).collect::<Vec<_>>();
-    let rig = Rig::start(&front, &hosts, dir.path(), &[]);
-    rig.create(&[]);
-    assert_eq!(rig.all_run(), HOSTS, "one task on each host");
-    let copies = rig.copies();
-    println!("the registry sent {copies} copies to {HOSTS} hosts");
+    let front = [lan.host("front")];
+    let count = suite::sized(3, 8);
+    let hosts = lan.hosts(count);
+    let cluster = Cluster::builder(&hosts, dir.path()).controllers(&front).registry().start();
+    let size = push(registry(&cluster), suite::sized(LAYER / 8, LAYER));
+    create(&cluster, &[]);
+    assert_eq!(all_run(&cluster), count, "one task on each host");
+    let copies = copies(&cluster, size);
+    println!("the registry sent {copies} copies to {count} hosts");
     assert!((1.0..=1.2).contains(&copies), "the registry sent {copies} copies");
-    rig.end();
 }
 
 #[test]
 fn hosts_that_are_told_to_share_nothing_fetch_a_copy_each() {
     let lan = Lan::new();
     let dir = scratch();
-    let front = lan.host("front");
+    let front = [lan.host("front")];
     let hosts = [lan.host("node"), lan.host("node")];
-    let rig = Rig::start(&front, &hosts, dir.path(), &["--peer-streams", "0"]);
-    rig.create(&[]);
-    assert_eq!((rig.all_run(), rig.copies().round()), (2, 2.0), "{} copies", rig.copies());
-    rig.end();
+    let cluster = Cluster::builder(&hosts, dir.path())
+        .controllers(&front)
+        .registry()
+        .agent_flags(&["--peer-streams", "0"])
+        .start();
+    let size = push(registry(&cluster), suite::sized(LAYER / 8, LAYER));
+    create(&cluster, &[]);
+    assert_eq!(
+        (all_run(&cluster), copies(&cluster, size).round()),
+        (2, 2.0),
+        "{} copies",
+        copies(&cluster, size)
+    );
 }
 
 /// The host to which the registry sends most at this moment.
@@ -171,32 +125,33 @@ fn receiving(front: &Host, hosts: &[Host]) -> Result<usize, String> {
 fn a_host_that_is_lost_while_others_have_layers_from_it_keeps_no_task_from_running() {
     let lan = Lan::new();
     let dir = scratch();
-    let front = lan.host("front");
-    let hosts = (0..HOSTS).map(|_| lan.host("node")).collect::<Vec<_>>();
-    let mut rig = Rig::start(&front, &hosts, dir.path(), &[]);
+    let front = [lan.host("front")];
+    let count = suite::sized(3, 8);
+    let hosts = lan.hosts(count);
+    let mut cluster =
+        Cluster::builder(&hosts, dir.path()).controllers(&front).registry().loses_nodes().start();
+    let size = push(registry(&cluster), LAYER);
     // Six seconds for the image: time to lose somebody in the middle.
     let slow =
         ["qdisc", "add", "dev", "eth0", "root", "tbf", "rate", "100mbit", "burst", "64kb", "latency", "50ms"];
-    programs::succeed(front.command("tc").args(slow));
-    rig.create(&["--detach"]);
+    programs::succeed(front[0].command("tc").args(slow));
+    create(&cluster, &["--detach"]);
     let arrived = |number: usize| {
         let partial = dir.path().join(format!("n{number}/data/content/partial"));
         let files = std::fs::read_dir(partial).into_iter().flatten().flatten();
         files.filter_map(|file| file.metadata().ok()).map(|file| file.len()).sum::<u64>()
     };
-    let lost = wait::until("a host is in the middle of a layer from the registry", SOON, || {
-        let host = receiving(&front, &hosts)?;
+    let lost = wait::closely("a host is in the middle of a layer from the registry", SOON, || {
+        let host = receiving(&front[0], &hosts)?;
         if arrived(host) > LAYER as u64 / 4 {
             Ok(host)
         } else {
             Err(format!("{} bytes on {host}", arrived(host)))
         }
     });
-    dev::kill(rig.agents[lost].id(), "KILL");
-    let _ = rig.agents[lost].wait();
-    assert_eq!(rig.all_run(), HOSTS - 1, "the others run all tasks");
-    println!("the registry sent {} copies to {HOSTS} hosts, one of which was lost", rig.copies());
+    cluster.nodes[lost].kill_agent();
+    assert_eq!(all_run(&cluster), count - 1, "the others run all tasks");
+    println!("the registry sent {} copies to {count} hosts, one of which was lost", copies(&cluster, size));
     // It comes back, so that it ends what it had begun.
-    rig.agents[lost] = rig.agent(lost);
-    rig.end();
+    cluster.nodes[lost].start_agent();
 }

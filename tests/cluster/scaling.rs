@@ -4,34 +4,25 @@ mod autoscale;
 mod canary;
 mod sleep;
 
-use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
+use itest::cluster::Cluster;
+use itest::ctl::text;
 use itest::host::{Host, Lan};
-use itest::{dev, programs, wait};
+use itest::programs::Daemon;
+use itest::{programs, wait};
 use serde_json::Value;
 
 use crate::SOON;
-use crate::net::hosts::{Cluster, text};
 
 /// The settings of a policy that lets a test see it scale down.
 const QUICKLY: &str = "warm-up=1s,scale-down-delay=5s";
 const ROUTE: &str = "web.test=80,tls=off";
 
-struct Site<'h> {
-    cluster: Cluster<'h>,
-    hosts: &'h [Host],
-    root: &'h Path,
-}
-
-fn with_site(test: impl FnOnce(&mut Site<'_>)) {
+fn with_cluster(test: impl FnOnce(&mut Cluster<'_>)) {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
-    let mut site = Site { cluster: Cluster::start(&hosts, dir.path()), hosts: &hosts, root: dir.path() };
-    site.cluster.extend_timeouts();
-    test(&mut site);
-    site.cluster.end();
+    test(&mut Cluster::start(&lan.hosts(2), dir.path()));
 }
 
 /// curl on `host`, for a path of [`ROUTE`] at that host's router.
@@ -51,74 +42,51 @@ fn wait_for_router(host: &Host) {
     });
 }
 
-/// Clients that send requests until this is dropped.
-struct Traffic(Vec<Child>);
-
-impl Drop for Traffic {
-    fn drop(&mut self) {
-        for client in &mut self.0 {
-            let _ = client.kill();
-            let _ = client.wait();
-        }
-    }
+/// One client for each router, with one request at a time and at most ten a second. `path` ends in a query.
+fn start_traffic(cluster: &Cluster<'_>, path: &str) -> Vec<Daemon> {
+    let start = |host| {
+        let mut curl = curl(host, &format!("{path}&n=[1-10000]"));
+        curl.args(["--rate", "10/s"]).stdout(Stdio::null()).spawn().expect("curl starts")
+    };
+    cluster.nodes.iter().map(|node| Daemon(start(node.host))).collect()
 }
 
-impl Site<'_> {
-    /// One client for each router, with one request at a time and at most ten a second. `path` ends in a query.
-    fn traffic(&self, path: &str) -> Traffic {
-        let start = |host| {
-            let mut curl = curl(host, &format!("{path}&n=[1-10000]"));
-            curl.args(["--rate", "10/s"]).stdout(Stdio::null()).spawn().expect("curl starts")
-        };
-        Traffic(self.hosts.iter().map(start).collect())
-    }
+/// The command that deploys the stack `app`, whose service `web` has these keys.
+fn deploy(cluster: &Cluster<'_>, keys: &str) -> Command {
+    let file = format!("name: app\nservices:\n  web: {{ x-route: '{ROUTE},hold-timeout=2m', {keys} }}\n");
+    let folder = cluster.root().join("app");
+    std::fs::create_dir_all(&folder).expect("/tmp is writable");
+    std::fs::write(folder.join("compose.yaml"), file).expect("/tmp is writable");
+    let mut command = cluster.command(&["deploy", "-y"]);
+    command.current_dir(folder);
+    command
+}
 
-    /// The command that deploys the stack `app`, whose service `web` has these keys.
-    fn deploy(&self, keys: &str) -> Command {
-        let file = format!("name: app\nservices:\n  web: {{ x-route: '{ROUTE},hold-timeout=2m', {keys} }}\n");
-        let folder = self.root.join("app");
-        std::fs::create_dir_all(&folder).expect("/tmp is writable");
-        std::fs::write(folder.join("compose.yaml"), file).expect("/tmp is writable");
-        let mut command = dev::ctl(&self.hosts[0], self.root, &["deploy", "-y"]);
-        command.current_dir(folder);
-        command
-    }
+#[track_caller]
+fn inspect(cluster: &Cluster<'_>, service: &str) -> Value {
+    cluster.json(&["service", "inspect", service])
+}
 
-    #[track_caller]
-    fn inspect(&self, service: &str) -> Value {
-        self.cluster.controller.json(&["service", "inspect", service])
-    }
+#[track_caller]
+fn refusal(cluster: &Cluster<'_>, line: &str) -> String {
+    crate::failure(&cluster.try_ctl(&line.split(' ').collect::<Vec<_>>())).1
+}
 
-    #[track_caller]
-    fn refusal(&self, line: &str) -> String {
-        crate::failure(&self.cluster.attempt(&line.split(' ').collect::<Vec<_>>())).1
-    }
+#[track_caller]
+fn wait_for_replicas(cluster: &Cluster<'_>, service: &str, count: u32) {
+    wait::until(&format!("{service} runs {count} replicas"), SOON, || match inspect(cluster, service) {
+        found if found["replicas"] == count && found["running"] == count => Ok(()),
+        _ => Err(cluster.run(&format!("service explain {service}"))),
+    });
+}
 
-    #[track_caller]
-    fn wait_for_replicas(&self, service: &str, count: u32) {
-        wait::until(&format!("{service} runs {count} replicas"), SOON, || match self.inspect(service) {
-            found if found["replicas"] == count && found["running"] == count => Ok(()),
-            _ => Err(self.cluster.run(&format!("service explain {service}"))),
-        });
-    }
+#[track_caller]
+fn wait_for_event(cluster: &Cluster<'_>, expected: &str) -> String {
+    cluster.wait_for_output("events --cluster --since 1h", expected)
+}
 
-    /// Waits until `ctl` with these words prints `expected`, and returns all that it printed.
-    #[track_caller]
-    fn wait_for_output(&self, line: &str, expected: &str) -> String {
-        wait::until(&format!("ctl {line} says {expected}"), SOON, || {
-            let said = programs::said(&self.cluster.attempt(&line.split(' ').collect::<Vec<_>>()));
-            if said.contains(expected) { Ok(said) } else { Err(said) }
-        })
-    }
-
-    #[track_caller]
-    fn wait_for_event(&self, expected: &str) -> String {
-        self.wait_for_output("events --cluster --since 1h", expected)
-    }
-
-    /// Of the running tasks, by slot.
-    #[track_caller]
-    fn task_ids(&self, service: &str) -> Vec<String> {
-        self.cluster.tasks(service).iter().map(|task| text(task, "id")).collect()
-    }
+/// Of the running tasks, by slot.
+#[track_caller]
+fn task_ids(cluster: &Cluster<'_>, service: &str) -> Vec<String> {
+    cluster.running(service).iter().map(|task| text(task, "id")).collect()
 }

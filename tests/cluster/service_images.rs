@@ -2,73 +2,44 @@
 //! it must.
 
 use std::path::Path;
-use std::process::{Child, Command, Output};
+use std::process::{Command, Output};
 
-use itest::dev;
-use itest::host::{Host, Lan};
+use itest::cluster::Cluster;
+use itest::host::Lan;
+use itest::node::Node;
 use itest::registry::{PASSWORD, Registry, USER};
 use itest::{image, programs, wait};
 
-use crate::two_nodes::{Controller, agent_with};
 use crate::{SOON, failure, scratch};
 
 /// User and password as they go over the wire, and stand in Docker's file.
 const ENCODED: &str = "ZG9yYTpvcGVuLXNlc2FtZQ==";
 
-/// A cluster of two nodes with a registry beside it.
-struct Lab<'h> {
-    host: &'h Host,
-    root: &'h Path,
-    controller: Controller<'h>,
-    agents: Vec<(&'static str, Child)>,
+/// `ctl` of a person who is logged in to the registry.
+fn as_dora(cluster: &Cluster<'_>, registry: &str, arguments: &[&str]) -> Output {
+    let dir = cluster.root().join("dora");
+    std::fs::create_dir_all(&dir).expect("the test's directory is writable");
+    let file = serde_json::json!({ "auths": { registry: { "auth": ENCODED } } });
+    std::fs::write(dir.join("config.json"), file.to_string()).expect("the test's directory is writable");
+    programs::output(cluster.command(arguments).env("DOCKER_CONFIG", dir))
 }
 
-impl<'h> Lab<'h> {
-    fn start(hosts: [&'h Host; 2], root: &'h Path, registry: &str) -> Self {
-        let address = format!("{}:7443", hosts[0].address());
-        let controller = Controller::start(hosts[0], root, &address);
-        let agents = hosts.into_iter().zip(["one", "two"]).map(|(host, name)| {
-            let listen = format!("{}:7444", host.address());
-            (name, agent_with(host, root, name, &address, &listen, &["--insecure-registry", registry]))
-        });
-        let agents = agents.collect();
-        controller.wait_for_nodes(2);
-        Self { host: hosts[0], root, controller, agents }
-    }
+/// What the tasks of the service have written first.
+fn versions(cluster: &Cluster<'_>, count: usize) -> Vec<String> {
+    wait::until("all tasks have written their version", SOON, || {
+        let text = cluster.ctl(&["service", "logs", "app"]);
+        let running = cluster.ctl(&["service", "ps", "-q", "--filter", "state=running", "app"]);
+        let current = text.lines().filter(|line| running.lines().any(|id| line.contains(&id[..12])));
+        let lines: Vec<String> =
+            current.filter_map(|line| Some(line.split_once(" | ")?.1.to_owned())).collect();
+        if lines.len() == count { Ok(lines) } else { Err(text) }
+    })
+}
 
-    /// `ctl` of a person who is logged in to the registry.
-    fn as_dora(&self, registry: &str, arguments: &[&str]) -> Output {
-        let dir = self.root.join("dora");
-        std::fs::create_dir_all(&dir).expect("the test's directory is writable");
-        let file = serde_json::json!({ "auths": { registry: { "auth": ENCODED } } });
-        std::fs::write(dir.join("config.json"), file.to_string()).expect("the test's directory is writable");
-        programs::output(dev::ctl(self.host, self.root, arguments).env("DOCKER_CONFIG", dir))
-    }
-
-    /// What the tasks of the service have written first.
-    fn versions(&self, count: usize) -> Vec<String> {
-        wait::until("all tasks have written their version", SOON, || {
-            let text = self.controller.ctl(&["service", "logs", "app"]);
-            let running = self.controller.ctl(&["service", "ps", "-q", "--filter", "state=running", "app"]);
-            let current = text.lines().filter(|line| running.lines().any(|id| line.contains(&id[..12])));
-            let lines: Vec<String> =
-                current.filter_map(|line| Some(line.split_once(" | ")?.1.to_owned())).collect();
-            if lines.len() == count { Ok(lines) } else { Err(text) }
-        })
-    }
-
-    /// The nodes whose agents have the password in their memory.
-    fn who_knows(&self) -> Vec<&'static str> {
-        let knows = |agent: &Child| [PASSWORD, ENCODED].iter().any(|text| memory_holds(agent.id(), text));
-        self.agents.iter().filter(|(_, agent)| knows(agent)).map(|(name, _)| *name).collect()
-    }
-
-    fn stop(self) {
-        for (_, mut agent) in self.agents {
-            drop(agent.stdin.take());
-            let _ = agent.wait();
-        }
-    }
+/// The nodes whose agents have the password in their memory.
+fn who_knows(cluster: &Cluster<'_>) -> Vec<String> {
+    let knows = |node: &&Node<'_>| [PASSWORD, ENCODED].iter().any(|text| memory_holds(node.pid(), text));
+    cluster.nodes.iter().filter(knows).map(|node| node.name.clone()).collect()
 }
 
 /// Looks for a text in everything a process can write to.
@@ -106,30 +77,29 @@ fn version(text: &str) -> image::Image {
 fn all_tasks_run_one_digest_and_credentials_go_where_a_task_is() {
     let lan = Lan::new();
     let dir = scratch();
-    let first = lan.host("one");
-    let second = lan.host("two");
-    let address = format!("{}:5000", first.address());
+    let hosts = lan.hosts(2);
+    let address = format!("{}:5000", hosts[0].address());
     let name = format!("{address}/team/app:1");
-    let registry = Registry::start_guarded(&first, dir.path(), &address);
+    let registry = Registry::start_guarded(&hosts[0], dir.path(), &address);
     registry.push("team/app", "1", &version("older"));
-    let lab = Lab::start([&first, &second], dir.path(), &address);
+    let cluster = Cluster::builder(&hosts, dir.path()).start();
     let create = ["service", "create", "--name", "app", "--stop-grace-period", "1", &name];
 
-    let (exit, said) = failure(&programs::output(&mut dev::ctl(&first, dir.path(), &create)));
+    let (exit, said) = failure(&programs::output(&mut cluster.command(&create)));
     assert_eq!(exit, 7, "{said}");
     assert!(said.contains("denies access") && said.contains("--with-registry-auth"), "{said}");
 
-    let made = lab.as_dora(&address, &[&create[..2], &["--with-registry-auth"], &create[2..]].concat());
+    let made = as_dora(&cluster, &address, &[&create[..2], &["--with-registry-auth"], &create[2..]].concat());
     assert!(made.status.success() && !programs::said(&made).contains("warning"), "{}", programs::said(&made));
-    let home = lab.controller.spread("app").into_keys().collect::<Vec<_>>();
-    assert_eq!(lab.who_knows(), home, "only the node that runs it");
+    let home = cluster.spread("app").into_keys().collect::<Vec<_>>();
+    assert_eq!(who_knows(&cluster), home, "only the node that runs it");
 
     registry.push("team/app", "1", &version("newer"));
-    lab.controller.ctl(&["service", "scale", "app=4"]);
-    assert_eq!(lab.controller.spread("app").into_values().collect::<Vec<_>>(), [2, 2]);
-    assert_eq!(lab.versions(4), ["older"; 4]);
-    assert_eq!(lab.who_knows(), ["one", "two"], "the password is found where it is");
-    let shown = lab.controller.json(&["service", "inspect", "app"]);
+    cluster.ctl(&["service", "scale", "app=4"]);
+    assert_eq!(cluster.spread("app").into_values().collect::<Vec<_>>(), [2, 2]);
+    assert_eq!(versions(&cluster, 4), ["older"; 4]);
+    assert_eq!(who_knows(&cluster), ["n0", "n1"], "the password is found where it is");
+    let shown = cluster.json(&["service", "inspect", "app"]);
     assert_eq!(shown["image"], name.as_str(), "{shown}");
     let digest = shown["image_digest"].as_str().expect("a digest").to_owned();
     assert!(
@@ -137,29 +107,28 @@ fn all_tasks_run_one_digest_and_credentials_go_where_a_task_is() {
     );
 
     // Asked for again it is what the name stands for now, with the login that the service has.
-    lab.controller.ctl(&["service", "update", "--image", &name, "app"]);
-    let newer = lab.controller.json(&["service", "inspect", "app"])["image_digest"].clone();
+    cluster.ctl(&["service", "update", "--image", &name, "app"]);
+    let newer = cluster.json(&["service", "inspect", "app"])["image_digest"].clone();
     assert_ne!(newer, digest.as_str());
 
     // Who has the digest needs no registry.
     drop(registry);
-    lab.controller.ctl(&["service", "scale", "app=6"]);
-    let update =
-        programs::output(&mut dev::ctl(&first, dir.path(), &["service", "update", "--image", &name, "app"]));
+    cluster.ctl(&["service", "scale", "app=6"]);
+    let update = programs::output(&mut cluster.command(&["service", "update", "--image", &name, "app"]));
     let said = programs::said(&update);
     assert!(
         update.status.success() && said.contains(&format!("keeps using {}", newer.as_str().unwrap_or("?"))),
         "{said}"
     );
 
-    let all = shown.to_string() + &said + &lab.controller.ctl(&["service", "ps", "app"]);
+    let all = shown.to_string() + &said + &cluster.ctl(&["service", "ps", "app"]);
     assert!(!all.contains(PASSWORD) && !all.contains(ENCODED) && !all.contains(USER), "{all}");
-    lab.controller.ctl(&["service", "rm", "app"]);
-    lab.stop();
-    for place in ["controller", "controller.log", "one", "two"] {
+    cluster.ctl(&["service", "rm", "app"]);
+    drop(cluster);
+    for place in ["c0", "c0.log", "n0", "n1"] {
         for secret in [PASSWORD, ENCODED] {
             assert_eq!(files_with(&dir.path().join(place), secret), [""; 0]);
         }
     }
-    assert!(!files_with(&dir.path().join("controller"), "team/app:1").is_empty(), "the log is readable");
+    assert!(!files_with(&dir.path().join("c0"), "team/app:1").is_empty(), "the log is readable");
 }

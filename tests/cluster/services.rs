@@ -13,17 +13,11 @@ mod update;
 
 use std::collections::BTreeSet;
 
-use itest::host::{Host, Lan};
-
-use crate::net::hosts::{Cluster, text};
-
-/// Hosts n0, n1, ... of a LAN.
-fn hosts(lan: &Lan, count: usize) -> Vec<Host> {
-    (0..count).map(|number| lan.host(&format!("n{number}"))).collect()
-}
+use itest::cluster::Cluster;
+use itest::ctl::text;
 
 /// The nodes that run a service.
 #[track_caller]
 fn nodes(cluster: &Cluster<'_>, service: &str) -> BTreeSet<String> {
-    cluster.tasks(service).iter().map(|task| text(task, "node")).collect()
+    cluster.running(service).iter().map(|task| text(task, "node")).collect()
 }

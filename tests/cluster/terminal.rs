@@ -47,8 +47,7 @@ fn bash_runs_in_a_container_with_a_terminal() {
 fn input_output_and_exit_codes_pass_through_pipes() {
     let host = Host::new("pipe");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     let name = format!("{ADDRESS}/busybox:1");
     let run = ["container", "run", "--rm", "-i", &name, "sh", "-c", "wc -c; echo oops >&2; exit 9"];

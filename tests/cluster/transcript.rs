@@ -71,7 +71,7 @@ fn scale(dev: &Dev<'_>) {
 }
 
 fn logs(dev: &Dev<'_>) {
-    let text = wait::until("all ten tasks have logged a request", SOON, || {
+    let text = wait::closely("all ten tasks have logged a request", SOON, || {
         let text = dev.ctl(&["service", "logs", "web"]);
         let prefixes: std::collections::BTreeSet<&str> =
             text.lines().filter_map(|line| line.split(" | ").next()).collect();

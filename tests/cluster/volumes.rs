@@ -14,13 +14,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use itest::cluster::{Cluster, PowerCuts};
+use itest::ctl::Ctl;
 use itest::host::{Host, Lan};
-use itest::{dev, programs, stand_ins, wait};
+use itest::{programs, stand_ins, suite, wait};
 use serde_json::Value;
-use tempfile::TempDir;
-
-use crate::endurance::node::Node;
-use crate::two_nodes::Controller;
 
 /// Only so that a test that has failed ends.
 const TIMEOUT: Duration = Duration::from_secs(180);
@@ -28,81 +26,71 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// A task with nothing to do, for files that use `<<: *task`.
 const TASK: &str = "x-task: &task {image: busybox, command: sleep 9999, init: true}\n";
 
-struct Site<'h> {
+/// The stack `app`, deployed from a laptop.
+struct App<'h> {
+    cluster: Cluster<'h>,
     lan: &'h Lan,
-    manager: &'h Host,
-    laptop: &'h Host,
-    /// The project, whose stack is `app`.
+    hosts: &'h [Host],
+    laptop: Ctl<'h>,
+    /// Its folder on the laptop.
     project: PathBuf,
-    controller: Controller<'h>,
-    nodes: Vec<Node<'h>>,
 }
 
-fn rounds(by_default: usize) -> usize {
-    std::env::var("ROADSTEAD_ROUNDS").ok().and_then(|rounds| rounds.parse().ok()).unwrap_or(by_default)
+fn rounds(under_stress: usize) -> usize {
+    suite::setting("ROADSTEAD_ROUNDS", suite::sized(1, under_stress))
 }
 
 /// Runs a test on the nodes `n0` and so on, which have busybox.
-fn on_nodes(count: usize, test: impl FnOnce(&mut Site<'_>)) {
-    on_nodes_in(&crate::scratch(), count, test);
+fn on_nodes(count: usize, test: impl FnOnce(&mut App<'_>)) {
+    with_app(count, PowerCuts::KeepWrites, test);
 }
 
 /// As [`on_nodes`], with disks that a power cut takes unsynced writes from.
-fn on_disks(count: usize, test: impl FnOnce(&mut Site<'_>)) {
-    let dir = crate::scratch();
-    (0..count).for_each(|number| Node::make_disk(&format!("n{number}"), dir.path()));
-    on_nodes_in(&dir, count, test);
+fn on_disks(count: usize, test: impl FnOnce(&mut App<'_>)) {
+    with_app(count, PowerCuts::LoseUnsyncedWrites, test);
 }
 
-fn on_nodes_in(dir: &TempDir, count: usize, test: impl FnOnce(&mut Site<'_>)) {
+fn with_app(count: usize, power_cuts: PowerCuts, test: impl FnOnce(&mut App<'_>)) {
     let lan = Lan::new();
-    let hosts: Vec<Host> = (0..count).map(|number| lan.host(&format!("n{number}"))).collect();
-    let manager = lan.host("controller");
+    let dir = crate::scratch();
+    let hosts = lan.hosts(count + 1);
     let laptop = lan.host("laptop");
     let project = dir.path().join("laptop/app");
     std::fs::create_dir_all(&project).expect("/tmp is writable");
-    let controller = Controller::start(&manager, dir.path(), &controller_address(&manager));
-    let mut site =
-        Site { lan: &lan, manager: &manager, laptop: &laptop, project, controller, nodes: Vec::new() };
-    site.join(hosts.iter().collect(), dir.path());
-    test(&mut site);
+    let cluster = start_cluster(&hosts, dir.path(), power_cuts);
+    let laptop = cluster.client(&laptop, &dir.path().join("laptop"));
+    test(&mut App { cluster, lan: &lan, hosts: &hosts, laptop, project });
 }
 
-fn controller_address(manager: &Host) -> String {
-    format!("{}:7443", manager.address())
-}
-
-impl<'h> Site<'h> {
-    /// Makes these hosts the nodes of the controller that has its data in `dir`, and the laptop its client.
-    fn join(&mut self, hosts: Vec<&'h Host>, dir: &Path) {
-        let address = controller_address(self.manager);
-        let token = self.controller.ctl(&["cluster", "token"]);
-        let join = ["--join", &address, "--token", token.trim()];
-        let start = |(number, host)| Node::start(format!("n{number}"), host, dir, &join);
-        self.nodes = hosts.into_iter().enumerate().map(start).collect();
-        self.controller.wait_for_nodes(self.nodes.len());
-        let bundle = dir.join("controller/admin");
-        self.ctl(&format!("context create cluster --controller {address} --bundle {}", bundle.display()));
-        self.write("busybox.tar.gz", stand_ins::busybox());
-        for node in &self.nodes {
-            self.ctl(&format!("image import --node {} busybox.tar.gz busybox", node.name));
-        }
+/// The last host has the controller, and the others are nodes with busybox.
+fn start_cluster<'h>(hosts: &'h [Host], root: &Path, power_cuts: PowerCuts) -> Cluster<'h> {
+    let (nodes, controller) = hosts.split_at(hosts.len() - 1);
+    let cluster = Cluster::builder(nodes, root)
+        .controllers(controller)
+        .agent_flags(&["--plugin-dir", &root.join("plugins").to_string_lossy()])
+        .power_cuts(power_cuts)
+        .start();
+    let archive = root.join("busybox.tar.gz");
+    std::fs::write(&archive, stand_ins::busybox()).expect("/tmp is writable");
+    for node in &cluster.nodes {
+        cluster.run(&format!("image import --node {} {} busybox", node.name, archive.display()));
     }
+    cluster
+}
 
+impl App<'_> {
     /// Loses the controller and all nodes with their disks, and sets up a new cluster on their hosts.
     fn replace_cluster(&mut self) {
-        let hosts: Vec<&Host> = self.nodes.drain(..).map(|node| node.host).collect();
-        hosts.iter().for_each(|host| self.lan.restart(host));
-        self.controller.stop();
+        self.cluster.nodes.clear();
+        self.cluster.controllers.kill(0, "TERM");
+        self.hosts.iter().for_each(|host| self.lan.restart(host));
+        self.cluster = start_cluster(self.hosts, &self.root().with_file_name("new"), PowerCuts::KeepWrites);
         std::fs::remove_file(self.root().join("config.json")).expect("the laptop has a context");
-        let dir = self.root().with_file_name("new");
-        std::fs::create_dir(&dir).expect("/tmp is writable");
-        self.controller = Controller::start(self.manager, &dir, &controller_address(self.manager));
-        self.join(hosts, &dir);
+        self.laptop = self.cluster.client(self.laptop.host, self.root());
     }
 
     fn root(&self) -> &Path {
-        self.project.parent().expect("it is in the laptop's folder")
+        self.laptop.root()
     }
 
     fn write(&self, file: &str, content: impl AsRef<[u8]>) {
@@ -111,7 +99,7 @@ impl<'h> Site<'h> {
 
     /// `ctl` on the laptop; its words are separated by spaces.
     fn command(&self, line: &str) -> Command {
-        let mut command = dev::ctl(self.laptop, self.root(), &line.split(' ').collect::<Vec<_>>());
+        let mut command = self.laptop.command(&line.split(' ').collect::<Vec<_>>());
         command.current_dir(&self.project);
         command
     }
@@ -158,7 +146,8 @@ impl<'h> Site<'h> {
     #[track_caller]
     fn wait_for(&self, name: &str, what: &str, holds: impl Fn(&Value) -> bool) -> Value {
         wait::until(what, TIMEOUT, || {
-            Some(self.volume(name)).filter(&holds).ok_or_else(|| self.volume(name).to_string())
+            let row = self.volume(name);
+            if holds(&row) { Ok(row) } else { Err(row.to_string()) }
         })
     }
 
@@ -166,14 +155,18 @@ impl<'h> Site<'h> {
     #[track_caller]
     fn holder(&self, name: &str) -> usize {
         let row = self.wait_for(name, "it is listed", Value::is_object);
-        self.nodes.iter().position(|node| row["node"] == node.name).expect("it is on one of the nodes")
+        self.cluster
+            .nodes
+            .iter()
+            .position(|node| row["node"] == node.name)
+            .expect("it is on one of the nodes")
     }
 
     /// The node on which the one task of a service runs, once it does.
     #[track_caller]
     fn runs_on(&self, service: &str) -> String {
         wait::until(&format!("{service} runs"), TIMEOUT, || {
-            let tasks = self.controller.json(&["service", "ps", service]);
+            let tasks = self.cluster.json(&["service", "ps", service]);
             let mut all = tasks.as_array().into_iter().flatten();
             let task = all.find(|task| task["state"] == "running" && task["desired_state"] == "running");
             task.and_then(|task| task["node"].as_str()).map(str::to_owned).ok_or_else(|| tasks.to_string())

@@ -13,7 +13,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use itest::host::Host;
-use itest::image;
 use itest::programs;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
@@ -97,9 +96,7 @@ fn the_same_requests_have_the_same_answers() {
     let registries = [("r1", &ours), ("r2", &theirs)].map(|(name, host)| {
         let root = dir.path().join(name);
         std::fs::create_dir_all(&root).expect("the test's directory is writable");
-        let registry = Registry::start(host, &root);
-        registry.push("busybox", "1", &image::busybox(&["sh"]));
-        registry
+        Registry::with_busybox(host, &root)
     });
     let solo = Solo::start(&ours, dir.path());
     let mut roadstead = Engine::new(solo.root().join("data/run/docker.sock"));

@@ -14,6 +14,7 @@ use itest::host::Host;
 use itest::image::Tree;
 use itest::programs;
 use itest::solo::Solo;
+use itest::suite;
 use serde_json::{Value, json};
 
 use crate::beside::Dockerd;
@@ -359,9 +360,11 @@ fn dockerfiles_become_what_they_become_in_docker() {
     let beside = Beside { here, there, solo: &solo };
 
     let only = std::env::var("ROADSTEAD_BUILD").unwrap_or_default();
+    let cases = cases();
+    assert!(cases.len() >= 62);
     let mut count = 0;
     let mut broken = Vec::new();
-    for case in cases().iter().filter(|case| only.is_empty() || case.name == only) {
+    for case in cases.iter().filter(|case| only.is_empty() || case.name == only).step_by(suite::sized(7, 1)) {
         count += 1;
         let context = dir.path().join("contexts").join(&case.name);
         case.lay_out(&context);
@@ -370,7 +373,7 @@ fn dockerfiles_become_what_they_become_in_docker() {
     }
     println!("{count} Dockerfiles");
     assert!(broken.is_empty(), "{}", broken.join("\n"));
-    assert!(count >= 62 || !only.is_empty());
+    assert!(count > 0, "no case is named {only}");
 }
 
 /// Busybox with all that it can do, and somebody who is not root.

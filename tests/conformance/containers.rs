@@ -5,9 +5,9 @@ use std::process::Stdio;
 
 use itest::dev::Dev;
 use itest::host::Host;
-use itest::image;
 use itest::programs;
 use itest::registry::{ADDRESS, Registry};
+use itest::suite;
 
 use crate::{Docker, scratch, text};
 
@@ -15,8 +15,7 @@ use crate::{Docker, scratch, text};
 fn docker_runs_containers() {
     let host = Host::new("drun");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     let image = format!("{ADDRESS}/busybox:1");
     for docker in Docker::all(&dev) {
@@ -98,7 +97,7 @@ fn a_life(dev: &Dev<'_>, docker: &Docker, image: &str) {
 }
 
 fn a_verb_is_done_when_it_answers(docker: &Docker, image: &str) {
-    for _ in 0..5 {
+    for _ in 0..suite::sized(1, 5) {
         docker.run(&["run", "-d", "--name", "quick", image, "sleep", "1000"]);
         docker.run(&["kill", "quick"]);
         docker.run(&["start", "quick"]);
@@ -111,7 +110,7 @@ fn a_verb_is_done_when_it_answers(docker: &Docker, image: &str) {
 fn a_program_that_reads_no_input_is_heard_out(docker: &Docker, image: &str) {
     let id = docker.run(&["run", "-d", image, "sleep", "1000"]);
     let script = ["sh", "-c", "echo out; exit 3"];
-    for _ in 0..15 {
+    for _ in 0..suite::sized(2, 15) {
         let exec = docker.command(&[&["exec", "-i", id.trim()][..], &script].concat());
         let run = docker.command(&[&["run", "--rm", "-i", image][..], &script].concat());
         for mut command in [exec, run] {

@@ -16,7 +16,7 @@ fn runtime(dir: &Path) -> PathBuf {
 }
 
 struct Podman {
-    dir: tempfile::TempDir,
+    dir: itest::Scratch,
     runtime: PathBuf,
 }
 
@@ -98,7 +98,7 @@ fn podman_manages_a_container_of_agent_oci() {
 
 /// A containerd of its own.
 struct Containerd {
-    dir: tempfile::TempDir,
+    dir: itest::Scratch,
     runtime: PathBuf,
     child: Child,
 }

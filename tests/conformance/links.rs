@@ -3,7 +3,7 @@
 use itest::dev::Dev;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
-use itest::{image, programs, wait};
+use itest::{programs, wait};
 
 use crate::{Docker, SOON, scratch};
 
@@ -15,8 +15,7 @@ fn words(line: &str) -> Vec<&str> {
 fn linked_containers_find_each_other() {
     let host = Host::new("link");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     let image = format!("{ADDRESS}/busybox:1");
     for docker in Docker::all(&dev) {

@@ -35,13 +35,9 @@ use std::process::{Command, Output};
 
 use itest::dev::Dev;
 use itest::programs;
+use itest::scratch;
 use itest::wait::SOON;
 use serde_json::Value;
-
-/// A directory for one test, short enough for unix sockets and gone afterwards.
-fn scratch() -> tempfile::TempDir {
-    tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable")
-}
 
 /// The clients of this machine.
 fn clients() -> Vec<PathBuf> {

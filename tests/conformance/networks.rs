@@ -5,7 +5,7 @@ use std::process::Command;
 use itest::dev::Dev;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
-use itest::{image, programs, wait};
+use itest::{programs, wait};
 
 use crate::{Docker, SOON, scratch, socket};
 
@@ -16,8 +16,7 @@ const SERVE: &str = "trap exit TERM; busybox nc -ll -p 80 -e hostname & wait";
 fn docker_makes_networks_and_puts_containers_on_them() {
     let host = Host::new("dnet");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     let image = format!("{ADDRESS}/busybox:1");
     dev.ctl(&["pull", &image]);
@@ -91,8 +90,7 @@ fn compose_brings_a_project_up_and_down() {
     programs::need("docker-compose", "docker-compose");
     let host = Host::new("compose");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     let file = dir.path().join("compose.yml");
     std::fs::write(&file, PROJECT.replace("IMAGE", &format!("{ADDRESS}/busybox:1"))).expect("it is writable");

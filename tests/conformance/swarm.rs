@@ -12,19 +12,17 @@ use std::process::{Output, Stdio};
 
 use itest::dev::Dev;
 use itest::host::Host;
+use itest::programs;
 use itest::registry::{ADDRESS, Registry};
-use itest::{image, programs};
 
 use crate::{Docker, clients, scratch};
 
 /// A program that says who it is, and ends at once when it is told to.
 const IDLE: &str = "trap exit TERM; echo out $WORD; echo err $WORD >&2; sleep 600 & wait";
 
-/// A client of version 28 or later, at a socket. `tests/install` fetches one if the host's is older.
+/// A client of version 28 or later, at a socket.
 fn client(socket: &Path) -> Docker {
-    let home = std::env::home_dir().unwrap_or_else(|| "/root".into());
-    let fetched = Some(home.join(".cache/roadstead/client/usr/bin/docker")).filter(|path| path.exists());
-    let program = fetched.or_else(|| clients().pop()).expect("docker is installed");
+    let program = clients().pop().expect("docker is installed");
     Docker { program, host: format!("unix://{}", socket.display()), config: socket.with_extension("config") }
 }
 
@@ -32,8 +30,7 @@ fn client(socket: &Path) -> Docker {
 fn with_cluster(label: &str, test: impl FnOnce(&Dev<'_>, &Docker, &str)) {
     let host = Host::new(label);
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let dev = Dev::start(&host, dir.path(), &[]);
     test(&dev, &client(&crate::socket(&dev)), &format!("{ADDRESS}/busybox:1"));
 }

@@ -15,7 +15,7 @@ struct Bench<'h> {
     host: &'h Host,
     solo: Solo<'h>,
     docker: Docker,
-    dir: tempfile::TempDir,
+    dir: itest::Scratch,
 }
 
 impl<'h> Bench<'h> {
@@ -207,7 +207,7 @@ fn a_secret_in_a_variable_is_neither_shown_nor_stored() {
     let mut build = bench.solo.command(&["build", "--secret", "id=key,env=KEY", &context]);
     build.env("KEY", "ssh-its-mine");
     let building = std::thread::spawn(move || programs::succeed(&mut build));
-    let step = itest::wait::until("the step runs", crate::SOON, || {
+    let step = itest::wait::closely("the step runs", crate::SOON, || {
         bench.solo.ctl(&["ps", "--quiet"]).lines().next().map(str::to_owned).ok_or_else(String::new)
     });
     assert!(!programs::succeed(&mut bench.docker.command(&["inspect", &step])).contains("ssh-its-mine"));
@@ -245,7 +245,7 @@ fn a_classic_build_runs_on_a_named_network_and_ends_with_its_client() {
     let mut build = bench.docker.command(&["build", "--quiet", "--network", "yard", &context]);
     let mut client = build.env("DOCKER_BUILDKIT", "0").stderr(Stdio::null()).spawn().expect("docker starts");
     let containers_are_on = |networks: &str| {
-        itest::wait::until(&format!("containers are on {networks:?}"), crate::SOON, || {
+        itest::wait::closely(&format!("containers are on {networks:?}"), crate::SOON, || {
             let shown = programs::succeed(&mut bench.docker.command(&["ps", "--format", "{{.Networks}}"]));
             if shown.trim() == networks { Ok(()) } else { Err(shown) }
         });

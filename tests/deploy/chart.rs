@@ -18,7 +18,7 @@ const SETS: [&str; 4] = ["one", "three", "all", "patched"];
 pub(crate) fn tool(name: &str) -> PathBuf {
     let home = std::env::var_os("HOME").unwrap_or_else(|| "/root".into());
     let path = Path::new(&home).join(".cache/roadstead/tools").join(name);
-    assert!(path.exists(), "{} is missing: `tests/deploy/install chart` installs it", path.display());
+    assert!(path.exists(), "{} is missing: `tests/install test` or `stress` installs it", path.display());
     path
 }
 

@@ -40,8 +40,7 @@ impl<'p> Guide<'p> {
 fn what_the_guide_says_is_what_happens() {
     let page = fs::read_to_string(root().join("docs/guide/kubernetes.md")).expect("the page");
     let mut guide = Guide::of(&page);
-    // On a disk, which /tmp may not be.
-    let home = tempfile::Builder::new().prefix("rt-").tempdir_in("/var/tmp").expect("/var/tmp is writable");
+    let home = itest::scratch();
     let lan = Lan::new();
     let node = lan.host("kube");
     let host = lan.host("desk");

@@ -9,7 +9,7 @@ use std::sync::mpsc;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 
 use crate::{SOON, scratch};
 
@@ -34,8 +34,7 @@ impl Daemon {
 fn every_line_arrives_once_whoever_was_away() {
     let host = Host::new("sink");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let path = dir.path().join("log");
@@ -225,8 +224,7 @@ fn hosted_services_get_lines_with_credentials_and_again_after_an_error() {
     assert_eq!(body["entries"][0]["jsonPayload"]["message"], line);
     solo.ctl(&["rm", "-f", "splunk", "awslogs", "gcplogs"]);
 
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let mut aws: Vec<&str> = aws.iter().flat_map(|option| ["--log-opt", option]).collect();
     aws.splice(

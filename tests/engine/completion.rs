@@ -3,7 +3,7 @@
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, programs, wait};
+use itest::{programs, wait};
 
 use crate::{SOON, scratch};
 
@@ -25,8 +25,7 @@ fn offered(host: &Host, solo: &Solo<'_>, line: &str, socket: &str) -> Vec<String
 fn a_shell_is_told_the_names_that_make_sense() {
     let host = Host::new("compl");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["run", "-d", "--name", "web-one", &image, "sleep", "1000"]);

@@ -12,13 +12,11 @@ mod whole;
 
 use bench::Bench;
 use itest::host::Host;
+use itest::suite;
 use itest::trace::{Counted, Trace};
 use verb::{Fate, Side, Verb};
 
 use crate::scratch;
-
-/// Calls of each kind that `make test` takes.
-const SAMPLES: usize = 2;
 
 pub(crate) fn kill_now(process: u32) {
     if let Ok(process) = i32::try_from(process) {
@@ -38,7 +36,8 @@ struct Random(u64);
 
 impl Random {
     fn new() -> Random {
-        Random(itest::seed::get() | 1)
+        // Spread out: the first numbers of a small seed would all be 0.
+        Random(suite::seed().wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
 
     fn below(&mut self, end: usize) -> usize {
@@ -67,6 +66,7 @@ fn sweep(verb: Verb, fates: &[Fate]) {
     let host = Host::new("crash");
     let mut bench = Bench::new(&host, scratch.path(), fates == [Fate::Host]);
     bench.one_is_enough = is_enough;
+    let samples = suite::sized(1, 2);
     let mut tries = 0;
     for side in [Side::Agent, Side::Keeper] {
         let calls = bench.run(verb, side, None, None).calls;
@@ -80,10 +80,10 @@ fn sweep(verb: Verb, fates: &[Fate]) {
                     tries += 1;
                 }
             } else if calls > 0 {
-                for _ in 0..SAMPLES {
+                for _ in 0..samples {
                     bench.run(verb, side, Some(*fate), Some(random.below(calls) + 1));
                 }
-                tries += SAMPLES;
+                tries += samples;
             }
         }
     }

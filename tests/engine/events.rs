@@ -6,7 +6,7 @@ use std::process::Stdio;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 
 use crate::{SOON, scratch};
 
@@ -24,8 +24,7 @@ fn actions(events: &[serde_json::Value]) -> Vec<&str> {
 fn a_life_is_told_in_dockers_words() {
     let host = Host::new("evnt");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["run", "-d", "--name", "web", &image, "sleep", "1000"]);
@@ -63,8 +62,7 @@ fn a_life_is_told_in_dockers_words() {
 fn who_follows_hears_of_it_at_once() {
     let host = Host::new("evnf");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let mut follower = solo
@@ -89,8 +87,7 @@ fn who_follows_hears_of_it_at_once() {
 fn what_is_done_to_containers_and_volumes_is_told() {
     let host = Host::new("evnx");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["volume", "create", "data"]);

@@ -7,7 +7,7 @@ use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::screen::{self, Screen};
 use itest::solo::Solo;
-use itest::{image, programs, wait};
+use itest::{programs, wait};
 
 use crate::{SOON, scratch};
 
@@ -15,8 +15,7 @@ use crate::{SOON, scratch};
 fn with_container(label: &str, test: impl FnOnce(&mut Solo<'_>)) {
     let host = Host::new(label);
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["container", "run", "-d", "--name", "c", "-e", "FROM=run", &image, "sleep", "1000"]);
@@ -97,7 +96,7 @@ fn an_attached_program_survives_the_agent_and_tells_its_exit_code() {
             .spawn()
             .expect("ctl starts");
         let screen = Screen::of(&mut child);
-        wait::until("it has begun", SOON, || screen.shows("begun\n", 0));
+        wait::closely("it has begun", SOON, || screen.shows("begun\n", 0));
         solo.kill_agent();
         solo.start_again();
         let mut stdin = child.stdin.take().expect("a pipe");
@@ -145,8 +144,7 @@ fn a_terminal_is_left_by_its_keys_and_come_back_to() {
 fn a_running_container_is_attached_to_and_left() {
     let host = Host::new("attach");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let script = "while read l; do echo got $l; [ $l = end ] && exit 3; done";
@@ -164,8 +162,7 @@ fn a_running_container_is_attached_to_and_left() {
 fn what_happens_on_terminals_is_told() {
     let host = Host::new("termev");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["run", "-dit", "--name", "t", &image, "sh", "-c", "while read l; do echo got $l; done"]);

@@ -13,7 +13,6 @@ mod streams;
 use std::path::{Path, PathBuf};
 
 use itest::host::Host;
-use itest::image;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 
@@ -29,8 +28,7 @@ struct Bench<'h> {
 fn on_a_host(name: &str, test: impl FnOnce(&Bench<'_>)) {
     let host = Host::new(name);
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let bench = Bench { solo: Solo::start(&host, dir.path()), image: format!("{ADDRESS}/busybox:1") };
     test(&bench);
 }

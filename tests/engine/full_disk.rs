@@ -73,8 +73,7 @@ fn what_a_full_disk_interrupts_starts_again_with_all_that_was_acknowledged() {
     let root = dir.path().join("disk");
     // Too small for a reserve.
     let disk = Disk::make(&dir.path().join("image"), &root, 200);
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, &root);
     solo.ctl(&["image", "pull", &format!("{ADDRESS}/busybox:1")]);
     let mut all = 0;
@@ -112,8 +111,7 @@ fn a_full_disk_is_freed_by_the_agent_whose_images_fill_it() {
     let dir = scratch();
     let root = dir.path().join("disk");
     let disk = Disk::make(&dir.path().join("image"), &root, 1024);
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, &root);
     let busybox = format!("{ADDRESS}/busybox:1");
     let fill = "dd if=/dev/urandom of=/big bs=1M count=100; sleep 1000";

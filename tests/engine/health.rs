@@ -5,7 +5,7 @@ use std::time::Duration;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 
 use crate::{SOON, scratch};
 
@@ -24,8 +24,7 @@ fn until_status(solo: &Solo<'_>, wanted: &str) {
 fn a_container_is_found_healthy_and_unhealthy_across_a_killed_agent() {
     let host = Host::new("health");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let check = "echo looked; test -e /tmp/good";
@@ -52,8 +51,7 @@ fn a_container_is_found_healthy_and_unhealthy_across_a_killed_agent() {
 fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
     let host = Host::new("hangs");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let run = [
@@ -90,7 +88,7 @@ fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
         if shown[0]["state"]["health_checks"]["log"][4].is_null() { Err(shown.to_string()) } else { Ok(()) }
     });
     // One may run, and one be about to die.
-    wait::until("checks that were given up are killed", SOON, || match count() {
+    wait::closely("checks that were given up are killed", SOON, || match count() {
         left if ["0", "1", "2"].contains(&left.trim()) => Ok(()),
         left => Err(left),
     });
@@ -102,8 +100,7 @@ fn a_check_that_hangs_is_a_failure_and_leaves_no_process() {
 fn a_check_that_hangs_leaves_neither_what_it_started_nor_zombies() {
     let host = Host::new("left");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let check = "(sleep 7777; true) & /bin/busybox setsid sleep 7777 & sleep 7777; true";
@@ -112,7 +109,7 @@ fn a_check_that_hangs_leaves_neither_what_it_started_nor_zombies() {
     until_status(&solo, "unhealthy");
     // Of the next checks one may run, and one be about to end: what stays is there whenever one looks.
     let is_clean = |solo: &Solo<'_>| {
-        wait::until("checks leave nothing", SOON, || {
+        wait::closely("checks leave nothing", SOON, || {
             let all = solo.ctl(&["container", "exec", "h", "ps", "-o", "stat,args"]);
             let zombies = all.lines().filter(|line| line.starts_with('Z')).count();
             if all.matches("sleep 7777").count() <= 2 * 6 && zombies <= 1 { Ok(()) } else { Err(all) }
@@ -134,14 +131,13 @@ fn a_check_that_hangs_leaves_neither_what_it_started_nor_zombies() {
 fn an_unhealthy_container_is_brought_back_by_its_policy() {
     let host = Host::new("unwell");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let run = ["container", "run", "-d", "--name", "h", "--restart", "on-failure", "--restart-unhealthy"];
     let check = ["--health-cmd", "false", "--health-interval", "200ms", "--health-retries", "1"];
     solo.ctl(&[&run[..], &check, &["--stop-timeout", "1", &image, "sleep", "1000"]].concat());
-    wait::until("it is restarted", SOON, || {
+    wait::closely("it is restarted", SOON, || {
         let found = solo.json(&["container", "ls", "--all"]);
         let count = found[0]["restart_count"].as_u64().unwrap_or_default();
         if count > 0 { Ok(()) } else { Err(found.to_string()) }

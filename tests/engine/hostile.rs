@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use itest::host::Host;
 use itest::programs;
 use itest::solo::Solo;
+use itest::suite;
 
 use crate::attacks::Canary;
 use crate::images::contents;
@@ -224,6 +225,7 @@ fn crafted_images_reach_nothing_and_leave_nothing() {
     let cases = [names::cases(), headers::cases(), documents::cases(), packed::cases()].concat();
     let names: BTreeSet<&str> = cases.iter().map(|case| case.name.as_str()).collect();
     assert!(names.len() == cases.len() && cases.len() >= 500, "{} names of {}", names.len(), cases.len());
+    let cases: Vec<Case> = cases.into_iter().step_by(suite::sized(5, 1)).collect();
     let attack = |host: &str, cases: &[Case]| {
         let host = Host::new(host);
         let dir = scratch();

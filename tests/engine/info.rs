@@ -1,7 +1,6 @@
 //! `ctl info`, and what the agent says of its host when it starts.
 
 use itest::host::Host;
-use itest::image;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 
@@ -11,8 +10,7 @@ use crate::scratch;
 fn a_host_is_shown_with_what_it_lacks() {
     let host = Host::new("info");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["run", "-d", "-q", &image, "sleep", "1000"]);
@@ -63,8 +61,7 @@ fn a_host_is_shown_with_what_it_lacks() {
 fn what_the_host_lacks_is_refused_by_name() {
     let host = Host::new("info-r");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let info = solo.json(&["info"]);

@@ -3,7 +3,7 @@
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, inventory, wait};
+use itest::{inventory, wait};
 
 use crate::{SOON, scratch};
 
@@ -11,8 +11,7 @@ use crate::{SOON, scratch};
 fn a_container_lives_without_a_controller_and_leaves_nothing() {
     let host = Host::new("life");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let before = inventory::of(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");

@@ -1,39 +1,21 @@
 //! What containers write, as it is kept and read back: by people, by programs and by Docker's own tools.
 
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 
 use itest::dev::kill;
 use itest::host::Host;
-use itest::registry::{ADDRESS, Registry};
+use itest::registry::{BUSYBOX, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 use serde_json::Value;
 
 use crate::{SOON, scratch};
 
-/// A host whose registry has busybox.
-struct Lab {
-    host: Host,
-    image: String,
-}
-
-impl Lab {
-    fn new(name: &str) -> Self {
-        Self { host: Host::new(name), image: format!("{ADDRESS}/busybox:1") }
-    }
-
-    fn start(&self, root: &Path) -> (Registry<'_>, Solo<'_>) {
-        let registry = Registry::start(&self.host, root);
-        registry.push("busybox", "1", &image::busybox(&["sh"]));
-        (registry, Solo::start(&self.host, root))
-    }
-
-    /// Runs a script to its end, or in the background with `-d` among the options.
-    fn run(&self, solo: &Solo<'_>, options: &[&str], script: &str) -> String {
-        solo.ctl(&[&["run"], options, &[&self.image, "sh", "-c", script]].concat()).trim().to_owned()
-    }
+/// Runs a script to its end, or in the background with `-d` among the options.
+fn run(solo: &Solo<'_>, options: &[&str], script: &str) -> String {
+    solo.ctl(&[&["run"], options, &[BUSYBOX, "sh", "-c", script]].concat()).trim().to_owned()
 }
 
 /// What `ctl logs` writes to its standard output and to its standard error.
@@ -51,9 +33,10 @@ fn state_dir(solo: &Solo<'_>, name: &str) -> PathBuf {
 
 #[test]
 fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
-    let lab = Lab::new("logr");
+    let host = Host::new("logr");
     let dir = scratch();
-    let (_registry, mut solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let mut solo = Solo::start(&host, dir.path());
     // What is written to both streams at the same time has no order, so each line waits until the one before is logged.
     let script = "say() { echo $1; until [ -e /tmp/$1 ]; do sleep 0.05; done; }; \
                   say one; say two >&2; say three; say four >&2; printf five";
@@ -68,7 +51,7 @@ fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
             "--log-opt",
             "env=MINE,NOT",
         ];
-        lab.run(&solo, &[&options[..], &["-d", "--label", "part=a b", "-e", "MINE=1"]].concat(), script);
+        run(&solo, &[&options[..], &["-d", "--label", "part=a b", "-e", "MINE=1"]].concat(), script);
         for word in ["one", "two", "three", "four"] {
             wait::until(word, SOON, || match both(&solo, &[driver]) {
                 (out, err) if out.contains(word) || err.contains(word) => Ok(()),
@@ -114,9 +97,10 @@ fn lines_are_read_back_as_they_are_asked_for_also_after_the_agent_has_ended() {
 
 #[test]
 fn a_json_file_log_is_what_dockers_own_reader_takes() {
-    let lab = Lab::new("logj");
+    let host = Host::new("logj");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
     let options = [
         ["--name", "web"],
         ["--log-driver", "json-file"],
@@ -124,7 +108,11 @@ fn a_json_file_log_is_what_dockers_own_reader_takes() {
         ["--log-opt", "max-file=3"],
         ["--log-opt", "tag={{.Name}}/{{.ID}}"],
     ];
-    lab.run(&solo, options.as_flattened(), "i=0; while [ $i -lt 1000 ]; do echo \"line <$i>\"; i=$((i+1)); done; yes | head -c 40000 | tr -d '\\n'; printf '\\377'");
+    run(
+        &solo,
+        options.as_flattened(),
+        "i=0; while [ $i -lt 1000 ]; do echo \"line <$i>\"; i=$((i+1)); done; yes | head -c 40000 | tr -d '\\n'; printf '\\377'",
+    );
     let state = state_dir(&solo, "web");
     let id = state.file_name().expect("it ends with the id").to_string_lossy().into_owned();
     let listed = std::fs::read_dir(&state).expect("it is there").flatten();
@@ -169,10 +157,11 @@ fn a_json_file_log_is_what_dockers_own_reader_takes() {
 
 #[test]
 fn what_is_not_kept_or_not_taken_is_said() {
-    let lab = Lab::new("logn");
+    let host = Host::new("logn");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
-    assert_eq!(lab.run(&solo, &["--name", "quiet", "--log-driver", "none"], "echo hello"), "hello");
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
+    assert_eq!(run(&solo, &["--name", "quiet", "--log-driver", "none"], "echo hello"), "hello");
     let (code, said) = solo.refused(&["logs", "quiet"]);
     assert!(code == 6 && said.contains("keeps no log") && said.contains("attach"), "{code}: {said}");
     let written = std::fs::read_dir(state_dir(&solo, "quiet")).expect("it is there").flatten();
@@ -187,7 +176,7 @@ fn what_is_not_kept_or_not_taken_is_said() {
         (&["--log-opt", "size=1m"], "valid options are max-size"),
         (&["--log-opt", "tag={{.Nmae}}"], ".Name"),
     ] {
-        let (code, said) = solo.refused(&[&["run"], options, &[&lab.image, "true"]].concat());
+        let (code, said) = solo.refused(&[&["run"], options, &[BUSYBOX, "true"]].concat());
         assert!(code == 125 && said.contains(why), "{options:?}: {code}: {said}");
     }
     assert_eq!(solo.json(&["ps", "-a"]).as_array().map(Vec::len), Some(1), "nothing else was made");
@@ -199,9 +188,10 @@ fn what_is_not_kept_or_not_taken_is_said() {
 fn whoever_follows_sees_each_line_once_through_every_rotation() {
     const LINES: usize = 20_000;
     const BURST: usize = 500;
-    let lab = Lab::new("logf");
+    let host = Host::new("logf");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
     for (driver, size) in [("local", "16k"), ("json-file", "100k")] {
         // After each burst it waits for the reader, which would otherwise lose lines on a busy machine.
         let script = format!(
@@ -209,7 +199,7 @@ fn whoever_follows_sees_each_line_once_through_every_rotation() {
         );
         let options = ["run", "-i", "--name", driver, "--log-driver", driver, "--log-opt"];
         let size = format!("max-size={size}");
-        let rest = [&size, "--log-opt", "max-file=4", &lab.image, "sh", "-c", &script];
+        let rest = [&size, "--log-opt", "max-file=4", BUSYBOX, "sh", "-c", &script];
         let mut run = solo.command(&[&options[..], &rest].concat());
         let mut writer = run.stdin(Stdio::piped()).stdout(Stdio::null()).spawn().expect("ctl starts");
         let mut go = writer.stdin.take().expect("it is piped");
@@ -240,16 +230,14 @@ fn whoever_follows_sees_each_line_once_through_every_rotation() {
 
 #[test]
 fn a_dead_keeper_leaves_all_that_it_had_read_and_the_log_goes_on_behind_it() {
-    let lab = Lab::new("logk");
+    let host = Host::new("logk");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
     for driver in ["local", "json-file"] {
-        let script = "i=0; while :; do echo line $i; i=$((i+1)); done";
-        lab.run(
-            &solo,
-            &["-d", "--name", driver, "--log-driver", driver, "--log-opt", "max-size=100m"],
-            script,
-        );
+        // It slows down once there is enough to read.
+        let script = "i=0; while :; do echo line $i; i=$((i+1)); [ $i -lt 10000 -o $((i % 100)) != 0 ] || sleep 0.02; done";
+        run(&solo, &["-d", "--name", driver, "--log-driver", driver, "--log-opt", "max-size=100m"], script);
         wait::until("it has written", SOON, || {
             let tail = both(&solo, &["--tail", "1", driver]).0;
             if tail.len() > "line 20000\n".len() - 1 { Ok(()) } else { Err(tail) }
@@ -277,19 +265,20 @@ fn a_dead_keeper_leaves_all_that_it_had_read_and_the_log_goes_on_behind_it() {
 
 #[test]
 fn a_container_that_never_ends_its_line_takes_no_memory_of_the_keeper() {
-    let lab = Lab::new("logm");
+    let host = Host::new("logm");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
     let resident = || {
         let status =
             std::fs::read_to_string(format!("/proc/{}/status", solo.keeper_pid())).unwrap_or_default();
         let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).expect("it lives");
         line.trim().trim_end_matches(" kB").parse::<u64>().expect("a number")
     };
-    lab.run(&solo, &["-d", "--name", "first"], "sleep 1000");
+    run(&solo, &["-d", "--name", "first"], "sleep 1000");
     let before = resident();
     let script = "dd if=/dev/zero bs=1M count=48 2>/dev/null | tr '\\0' x; > /tmp/done; sleep 1000";
-    lab.run(&solo, &["-d", "--name", "long"], script);
+    run(&solo, &["-d", "--name", "long"], script);
     solo.ctl(&["exec", "long", "sh", "-c", "until [ -e /tmp/done ]; do sleep 0.1; done"]);
     let after = resident();
     assert!(after < before + 4_096, "{before} kB became {after} kB");
@@ -304,10 +293,11 @@ fn a_container_that_never_ends_its_line_takes_no_memory_of_the_keeper() {
 
 #[test]
 fn logs_from_before_there_were_drivers_are_read_first() {
-    let lab = Lab::new("logo");
+    let host = Host::new("logo");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
-    solo.ctl(&["container", "create", "--name", "old", &lab.image, "echo", "new"]);
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
+    solo.ctl(&["container", "create", "--name", "old", BUSYBOX, "echo", "new"]);
     let log = state_dir(&solo, "old").join("log");
     std::fs::create_dir(&log).expect("the container was never started");
     let line = |text: &str| {

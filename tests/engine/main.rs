@@ -34,12 +34,8 @@ mod update;
 mod verbs;
 mod volumes;
 
+use itest::scratch;
 use itest::wait::SOON;
-
-/// A directory for one test, short enough for unix sockets and gone afterwards.
-fn scratch() -> tempfile::TempDir {
-    tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable")
-}
 
 /// Says to a thread that it is over, also when the test fails: a scope waits for its threads.
 struct Over<'a>(&'a std::sync::atomic::AtomicBool);

@@ -29,8 +29,7 @@ fn asked(solo: &Solo<'_>, from: &str, name: &str) -> String {
 fn containers_find_each_other_by_name_on_their_networks_only() {
     let host = Host::new("networks");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let before = inventory::of(&host, dir.path());
 
@@ -85,8 +84,7 @@ fn containers_find_each_other_by_name_on_their_networks_only() {
 fn a_full_host_name_is_known_inside_and_outside() {
     let host = Host::new("hostnames");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     solo.ctl(&["network", "create", "front"]);
     server(&solo, "one", &["--network", "front", "--hostname", "box.corp.example"]);

@@ -93,7 +93,7 @@ fn a_pause_is_shown_and_a_stop_ends_it() {
     solo.ctl(&[&words[..], &["--env", "PORT=none", "roadstead/hello"]].concat());
     until(&solo, "failing", "it waits", |seen| seen["state"] == "restarting");
     // It runs for a moment between two pauses.
-    wait::until("the table says so", SOON, || {
+    wait::closely("the table says so", SOON, || {
         let table = solo.ctl(&["container", "ls", "--all"]);
         if table.contains("Restarting (") { Ok(()) } else { Err(table) }
     });
@@ -111,14 +111,14 @@ fn cut_power(solo: &mut Solo<'_>, root: &Path) {
     let keeper = solo.keeper_pid();
     solo.kill_agent();
     kill(keeper, "KILL");
-    for (pid, _) in itest::inventory::processes_in_cgroups(root) {
+    for (pid, _) in itest::inventory::cgroups(root).processes() {
         kill(pid, "KILL");
     }
     wait::until("nothing runs", SOON, || {
-        let left = processes_of(root).len() + itest::inventory::processes_in_cgroups(root).len();
+        let left = processes_of(root).len() + itest::inventory::cgroups(root).processes().len();
         if left == 0 { Ok(()) } else { Err(format!("{left} processes")) }
     });
-    itest::inventory::remove_cgroups(root);
+    itest::inventory::cgroups(root).remove();
     // Its mounts went with its mount namespace.
     std::fs::remove_dir_all(root.join("data/run")).expect("nothing is mounted there");
 }

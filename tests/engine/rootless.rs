@@ -4,9 +4,9 @@ use std::io::{Read, Write};
 use std::net::UdpSocket;
 use std::process::Output;
 
+use itest::Scratch;
 use itest::host::{Host, Lan};
 use itest::{dev, programs, user, wait};
-use tempfile::TempDir;
 
 use crate::SOON;
 
@@ -30,7 +30,7 @@ END"#;
 
 struct Dora {
     host: Host,
-    home: TempDir,
+    home: Scratch,
 }
 
 impl Dora {
@@ -187,7 +187,7 @@ fn what_needs_root_is_listed_and_refused() {
         dora.refused(line, words);
     }
     let mut as_root = dora.host.command(programs::ours("agent"));
-    as_root.current_dir(&dora.home).args([
+    as_root.current_dir(dora.home.path()).args([
         "--data-dir",
         ".local/share/roadstead/agent",
         "--run-dir",
@@ -275,7 +275,7 @@ fn the_resolver_and_a_registry_on_the_hosts_loopback_are_used() {
         printf 'version: 0.1\nstorage: {inmemory: {}}\nhttp: {addr: \"127.0.0.1:5000\"}' > registry.yaml
         docker-registry serve registry.yaml >/dev/null 2>&1 & read -r _; kill $first $!";
     let mut command = dora.host.command("sh");
-    command.args(["-c", servers]).current_dir(&dora.home).stdin(std::process::Stdio::piped());
+    command.args(["-c", servers]).current_dir(dora.home.path()).stdin(std::process::Stdio::piped());
     let mut servers = command.spawn().unwrap();
     dora.run("ctl build --tag localhost:5000/box box");
     dora.until("ctl push localhost:5000/box");

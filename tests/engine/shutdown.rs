@@ -6,7 +6,7 @@ use std::path::Path;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{dev, image, programs, wait};
+use itest::{dev, programs, wait};
 use serde_json::Value;
 
 use crate::{SOON, scratch};
@@ -46,8 +46,7 @@ fn states(solo: &Solo<'_>) -> Vec<(String, String)> {
 fn a_host_that_goes_down_stops_all_at_once_and_has_them_again_after_its_boot() {
     let host = Host::new("down");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let shared = dir.path().join("shared");

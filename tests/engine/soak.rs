@@ -1,6 +1,6 @@
 //! Endurance: containers are run, attached to, entered and removed over and over through the agent's API, and
 //! agent and keeper hold afterwards what they held before: descriptors, threads, memory, files. A few hundred
-//! rounds in `make test`; `make soak` sets SOAK_CYCLES to 10,000. And when nothing happens they do nothing.
+//! rounds in `make stress`; `make soak` sets SOAK_CYCLES to 10,000. And when nothing happens they do nothing.
 
 mod client;
 mod footprint;
@@ -17,7 +17,7 @@ use itest::{inventory, wait};
 
 use crate::{SOON, scratch};
 
-/// Cycles in `make test`.
+/// Cycles in `make stress`.
 const FEW: usize = 150;
 /// Cycles before the first look, so many at a time: what is kept, such as the last events and some connections to
 /// the keeper, is bounded, and there is as much of it as there can be after these.

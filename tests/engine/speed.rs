@@ -54,14 +54,14 @@ fn count(host: &Host, solo: &Solo<'_>, programs: &[u32], command: &[&str]) -> (C
         found if found.len() == 8 => Ok(()),
         found => Err(format!("{found:?}")),
     };
-    wait::until("the pool is full", SOON, is_stocked);
+    wait::closely("the pool is full", SOON, is_stocked);
     let begun = Instant::now();
     let attached = Attached::to(solo.root(), programs);
     for _ in 0..LIVES {
         solo.ctl(command);
     }
     // What is removed after the answer belongs to the life.
-    wait::until("the pool is full again", SOON, is_stocked);
+    wait::closely("the pool is full again", SOON, is_stocked);
     std::thread::sleep(Duration::from_millis(300));
     (attached.end(), begun.elapsed())
 }
@@ -141,7 +141,7 @@ fn a_throw_away_container_outlives_a_crash_of_the_agent_that_comes_at_once() {
         let listed = solo.json(&["container", "ls", "--all"]);
         if listed.as_array().is_some_and(Vec::is_empty) { Ok(()) } else { Err(listed.to_string()) }
     });
-    assert_eq!(inventory::processes_in_cgroups(solo.root()), []);
+    assert_eq!(inventory::cgroups(solo.root()).processes(), []);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::process::Stdio;
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 use serde_json::Value;
 
 use crate::{SOON, scratch};
@@ -15,8 +15,7 @@ use crate::{SOON, scratch};
 fn processor_memory_network_and_block_devices_are_those_of_the_container() {
     let host = Host::new("stat");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["run", "-d", "--name", "busy", "-m", "64m", &image, "sh", "-c", "while :; do :; done"]);
@@ -91,8 +90,7 @@ fn processor_memory_network_and_block_devices_are_those_of_the_container() {
 fn rounds_go_on_until_they_are_interrupted() {
     let host = Host::new("stas");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["run", "-d", "--name", "web", &image, "sleep", "1000"]);

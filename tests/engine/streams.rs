@@ -3,7 +3,7 @@
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 
 use crate::{SOON, scratch};
 
@@ -23,8 +23,7 @@ fn lines(text: &str) -> Vec<&str> {
 fn streams_are_opened_by_name_whoever_the_program_has_become() {
     let host = Host::new("names");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let root = ["changed 65534"; 3];
@@ -54,8 +53,7 @@ fn streams_are_opened_by_name_whoever_the_program_has_become() {
 fn input_is_opened_by_name_too() {
     let host = Host::new("input");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let script = "/bin/busybox su -s /bin/sh nobody -c 'cat /dev/stdin'";

@@ -3,12 +3,9 @@
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, programs};
+use itest::{programs, suite};
 
 use crate::scratch;
-
-/// A race that is lost now and then shows within so many rounds.
-const ROUNDS: usize = 8;
 
 fn state(solo: &Solo<'_>) -> String {
     solo.json(&["inspect", "c"])[0]["state"]["status"].as_str().unwrap_or_default().to_owned()
@@ -18,15 +15,14 @@ fn state(solo: &Solo<'_>) -> String {
 fn every_verb_finds_done_what_the_last_one_answered() {
     let host = Host::new("next");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let run = |options: &[&str], command: &[&str]| {
         solo.ctl(&[&["run", "-d", "--name", "c"], options, &[&image], command].concat());
     };
     let asleep = ["sleep", "1000"];
-    for _ in 0..ROUNDS {
+    for _ in 0..suite::sized(2, 8) {
         // What ends it, then a start.
         run(&["--restart", "always"], &asleep);
         for ends in
@@ -68,7 +64,7 @@ fn a_container_that_keeps_failing_is_killed_between_two_starts() {
     let dir = scratch();
     let solo = Solo::start(&host, dir.path());
     solo.ctl(&["run", "-d", "--name", "c", "--restart", "always", "--env", "PORT=none", "roadstead/hello"]);
-    itest::wait::until("it waits for its next start", crate::SOON, || {
+    itest::wait::closely("it waits for its next start", crate::SOON, || {
         let state = state(&solo);
         if state == "restarting" { Ok(()) } else { Err(state) }
     });

@@ -4,7 +4,7 @@
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 
 use crate::{SOON, scratch};
 
@@ -45,8 +45,7 @@ fn weights(solo: &Solo<'_>) {
 fn limits_change_at_once_wholly_or_not_at_all_and_stay_changed() {
     let host = Host::new("updt");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     let script = "x=$(seq 1 4000000); echo ready; while :; do sleep 1000; done";

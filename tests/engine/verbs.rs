@@ -5,29 +5,11 @@ use std::path::Path;
 
 use itest::host::Host;
 use itest::programs;
-use itest::registry::{ADDRESS, Registry};
+use itest::registry::{BUSYBOX, Registry};
 use itest::solo::Solo;
-use itest::{image, wait};
+use itest::wait;
 
 use crate::{SOON, scratch};
-
-/// A host with an agent and an image of busybox.
-struct Lab {
-    host: Host,
-    image: String,
-}
-
-impl Lab {
-    fn new(name: &str) -> Self {
-        Self { host: Host::new(name), image: format!("{ADDRESS}/busybox:1") }
-    }
-
-    fn start(&self, root: &Path) -> (Registry<'_>, Solo<'_>) {
-        let registry = Registry::start(&self.host, root);
-        registry.push("busybox", "1", &image::busybox(&["sh"]));
-        (registry, Solo::start(&self.host, root))
-    }
-}
 
 /// Runs a script in the background and answers the container's id.
 fn run(solo: &Solo<'_>, image: &str, options: &[&str], script: &str) -> String {
@@ -44,25 +26,19 @@ fn state(solo: &Solo<'_>, name: &str) -> String {
     solo.json(&["container", "inspect", name])[0]["state"]["status"].as_str().unwrap_or_default().to_owned()
 }
 
-fn until_logged(solo: &Solo<'_>, name: &str, text: &str) {
-    wait::until("the container says so", SOON, || {
-        let log = solo.ctl(&["logs", name]);
-        if log.contains(text) { Ok(()) } else { Err(log) }
-    });
-}
-
 #[test]
 fn a_container_is_made_started_restarted_and_stopped() {
-    let lab = Lab::new("verb");
+    let host = Host::new("verb");
     let dir = scratch();
-    let (_registry, mut solo) = lab.start(dir.path());
-    let made = ["container", "create", "--name", "web", &lab.image, "sh", "-c"];
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let mut solo = Solo::start(&host, dir.path());
+    let made = ["container", "create", "--name", "web", BUSYBOX, "sh", "-c"];
     let script = "trap 'echo bye; exit 3' TERM; echo up; while :; do sleep 0.1; done";
     let id = solo.ctl(&[&made[..], &[script]].concat()).trim().to_owned();
     assert_eq!((state(&solo, "web").as_str(), status(&solo, "web").as_str()), ("created", "Created"));
     assert_eq!(solo.ctl(&["container", "stop", "web"]), "web\n", "what never ran is stopped");
     assert_eq!(solo.ctl(&["container", "start", &id[..8]]), format!("{}\n", &id[..8]));
-    until_logged(&solo, "web", "up");
+    solo.wait_for_output("logs web", "up");
     solo.kill_agent();
     solo.start_again();
     assert!(status(&solo, "web").starts_with("Up "), "{}", status(&solo, "web"));
@@ -70,7 +46,7 @@ fn a_container_is_made_started_restarted_and_stopped() {
     solo.ctl(&["container", "restart", "web"]);
     let second = solo.json(&["container", "inspect", "web"])[0]["state"]["pid"].clone();
     assert!(second.is_number() && first != second, "{first} {second}");
-    until_logged(&solo, "web", "up\nbye\nup");
+    solo.wait_for_output("logs web", "up\nbye\nup");
     assert_eq!(solo.ctl(&["container", "stop", "-t", "3600", "web"]), "web\n");
     assert_eq!(solo.ctl(&["container", "wait", "web"]), "3\n");
     assert!(status(&solo, "web").starts_with("Exited (3) "), "{}", status(&solo, "web"));
@@ -99,11 +75,12 @@ fn a_container_is_made_started_restarted_and_stopped() {
 
 #[test]
 fn a_paused_container_stays_so_when_the_agent_is_killed() {
-    let lab = Lab::new("paus");
+    let host = Host::new("paus");
     let dir = scratch();
-    let (_registry, mut solo) = lab.start(dir.path());
-    run(&solo, &lab.image, &["--name", "one"], "sleep 1000");
-    run(&solo, &lab.image, &["--name", "two"], "sleep 1000");
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let mut solo = Solo::start(&host, dir.path());
+    run(&solo, BUSYBOX, &["--name", "one"], "sleep 1000");
+    run(&solo, BUSYBOX, &["--name", "two"], "sleep 1000");
     assert_eq!(solo.ctl(&["container", "pause", "one", "two"]), "one\ntwo\n");
     solo.kill_agent();
     solo.start_again();
@@ -120,11 +97,12 @@ fn a_paused_container_stays_so_when_the_agent_is_killed() {
 
 #[test]
 fn several_containers_are_treated_each_for_itself() {
-    let lab = Lab::new("many");
+    let host = Host::new("many");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
-    let one = run(&solo, &lab.image, &["--name", "one"], "sleep 1000");
-    run(&solo, &lab.image, &["--name", "two"], "sleep 1000");
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
+    let one = run(&solo, BUSYBOX, &["--name", "one"], "sleep 1000");
+    run(&solo, BUSYBOX, &["--name", "two"], "sleep 1000");
     let output = solo.try_ctl(&["container", "kill", "one", "nobody", "two"]);
     assert_eq!((output.status.code(), &*output.stdout), (Some(1), &b"one\ntwo\n"[..]));
     assert!(programs::said(&output).contains("nobody"));
@@ -139,11 +117,12 @@ fn several_containers_are_treated_each_for_itself() {
 
 #[test]
 fn names_are_unique_and_are_kept_by_a_killed_agent() {
-    let lab = Lab::new("name");
+    let host = Host::new("name");
     let dir = scratch();
-    let (_registry, mut solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let mut solo = Solo::start(&host, dir.path());
     for name in ["one", "two"] {
-        solo.ctl(&["container", "create", "--name", name, &lab.image, "true"]);
+        solo.ctl(&["container", "create", "--name", name, BUSYBOX, "true"]);
     }
     assert_eq!(solo.refused(&["container", "rename", "one", "two"]).0, 4);
     assert_eq!(solo.refused(&["container", "rename", "one", "a/b"]).0, 6);
@@ -158,17 +137,18 @@ fn names_are_unique_and_are_kept_by_a_killed_agent() {
 
 #[test]
 fn lists_show_what_is_asked_for() {
-    let lab = Lab::new("list");
+    let host = Host::new("list");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
     run(
         &solo,
-        &lab.image,
+        BUSYBOX,
         &["--name", "web", "-p", "8080:80"],
         "dd if=/dev/zero of=/file bs=1000 count=100; sleep 1000",
     );
-    solo.ctl(&["container", "create", "--name", "job", &lab.image, "true"]);
-    run(&solo, &lab.image, &["--name", "done"], "exit 4");
+    solo.ctl(&["container", "create", "--name", "job", BUSYBOX, "true"]);
+    run(&solo, BUSYBOX, &["--name", "done"], "exit 4");
     assert_eq!(solo.ctl(&["container", "wait", "done"]), "4\n");
     let names = |arguments: &[&str]| -> Vec<String> {
         let listed = solo.json(&[&["ps"], arguments].concat());
@@ -204,11 +184,12 @@ fn lists_show_what_is_asked_for() {
 
 #[test]
 fn inspecting_and_top_tell_what_the_host_sees_and_no_container_can_steer_a_terminal() {
-    let lab = Lab::new("look");
+    let host = Host::new("look");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
     let options = ["--name", "web", "-e", "MINE=yes", "-m", "64m", "--hostname", "box"];
-    let id = run(&solo, &lab.image, &options, "sleep $(printf '1000\\033[2J') & sleep 1000");
+    let id = run(&solo, BUSYBOX, &options, "sleep $(printf '1000\\033[2J') & sleep 1000");
     let found = solo.json(&["container", "inspect", "web"])[0].clone();
     assert_eq!((&found["id"], &found["name"]), (&id.as_str().into(), &"web".into()));
     assert_eq!(found["limits"]["memory_bytes"], 64 << 20);
@@ -231,12 +212,13 @@ fn inspecting_and_top_tell_what_the_host_sees_and_no_container_can_steer_a_termi
 
 #[test]
 fn pruning_asks_first_and_takes_only_what_does_not_run() {
-    let lab = Lab::new("prun");
+    let host = Host::new("prun");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
-    run(&solo, &lab.image, &["--name", "runs"], "sleep 1000");
-    solo.ctl(&["container", "create", "--name", "made", &lab.image, "true"]);
-    run(&solo, &lab.image, &["--name", "done"], "dd if=/dev/zero of=/file bs=1000 count=100");
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
+    run(&solo, BUSYBOX, &["--name", "runs"], "sleep 1000");
+    solo.ctl(&["container", "create", "--name", "made", BUSYBOX, "true"]);
+    run(&solo, BUSYBOX, &["--name", "done"], "dd if=/dev/zero of=/file bs=1000 count=100");
     solo.ctl(&["container", "wait", "done"]);
     let (code, said) = solo.refused(&["container", "prune"]);
     assert!(code == 2 && said.contains("--force"), "{code}: {said}");
@@ -254,12 +236,13 @@ fn pruning_asks_first_and_takes_only_what_does_not_run() {
 /// What Docker's users bring along, and what they get wrong.
 #[test]
 fn habits_from_docker_work() {
-    let lab = Lab::new("habit");
+    let host = Host::new("habit");
     let dir = scratch();
-    let (_registry, solo) = lab.start(dir.path());
+    let _registry = Registry::with_busybox(&host, dir.path());
+    let solo = Solo::start(&host, dir.path());
     run(
         &solo,
-        &lab.image,
+        BUSYBOX,
         &["--name", "web", "-e", "NO_SUCH_VARIABLE", "-e", "PATH", "-e", "A=1"],
         "sleep 1000",
     );
@@ -275,7 +258,7 @@ fn habits_from_docker_work() {
     let tar = dir.path().join("web.tar");
     solo.ctl(&["container", "export", "-o", &tar.display().to_string(), "web"]);
     assert!(std::fs::metadata(&tar).is_ok_and(|file| file.len() > 10_000));
-    let image = lab.image.as_str();
+    let image = BUSYBOX;
     for (line, reason) in [
         (&["run", "--network", "lan", image][..], "no network \"lan\""),
         (&["run", "--pid", "other", image], "pid: \"other\" is not one of private, host and container:NAME"),

@@ -3,7 +3,7 @@
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
-use itest::{image, inventory, wait};
+use itest::{inventory, wait};
 
 use crate::{SOON, scratch};
 
@@ -28,8 +28,7 @@ fn what_a_throw_away_container_had_is_free_as_soon_as_it_has_ended() {
 fn volumes_are_made_shared_inspected_and_removed() {
     let host = Host::new("volumes");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let mut solo = Solo::start(&host, dir.path());
     let before = inventory::of(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
@@ -96,8 +95,7 @@ fn volumes_are_made_shared_inspected_and_removed() {
 fn wrong_mounts_are_refused_before_anything_is_made() {
     let host = Host::new("mounts");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let solo = Solo::start(&host, dir.path());
     let image = format!("{ADDRESS}/busybox:1");
     solo.ctl(&["image", "pull", &image]);

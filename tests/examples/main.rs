@@ -88,19 +88,19 @@ fn redis_cache() {
 #[test]
 fn global_service() {
     stack::run("global-service", &["busybox"], |stack| {
-        let second = stack.add_node("second", &["busybox"]);
-        stack.sh("./up.sh");
-        assert_eq!(stack.dev.running("node-metrics").len(), 2);
-        let here = stack.get("localhost:9101/metrics");
-        let there = stack.get(&format!("{}:9101/metrics", second.address()));
-        let node = |metric: &str| {
-            let (name, load) = metric.split_once(' ').unwrap_or_default();
-            assert!(load.parse::<f64>().is_ok(), "{metric}");
-            name.to_owned()
-        };
-        assert_ne!(node(&here), node(&there), "each node answers for itself");
-        stack.sh("./down.sh");
-        second.leave();
+        stack.with_second_node(|second| {
+            stack.sh("./up.sh");
+            assert_eq!(stack.dev.running("node-metrics").len(), 2);
+            let here = stack.get("localhost:9101/metrics");
+            let there = stack.get(&format!("{}:9101/metrics", second.address()));
+            let node = |metric: &str| {
+                let (name, load) = metric.split_once(' ').unwrap_or_default();
+                assert!(load.parse::<f64>().is_ok(), "{metric}");
+                name.to_owned()
+            };
+            assert_ne!(node(&here), node(&there), "each node answers for itself");
+            stack.sh("./down.sh");
+        });
     });
 }
 

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output};
+use std::process::{Command, Output};
 
 use itest::dev::Dev;
 use itest::host::{Host, Lan};
-use itest::{inventory, node, programs, stand_ins, wait};
+use itest::node::Node;
+use itest::{inventory, programs, stand_ins, wait};
 
 /// The directory of all examples.
 pub(crate) fn examples() -> PathBuf {
@@ -25,7 +26,7 @@ pub(crate) struct Stack<'h> {
 pub(crate) fn run(example: &str, images: &[&str], steps: impl FnOnce(&Stack<'_>)) {
     let lan = Lan::new();
     let host = lan.host("example");
-    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
+    let dir = itest::scratch();
     let controller = format!("{}:7443", host.address());
     let agent = format!("{}:7444", host.address());
     let dev = Dev::start(&host, dir.path(), &["--controller", &controller, "--agent", &agent]);
@@ -85,26 +86,15 @@ impl Stack<'_> {
         });
     }
 
-    /// Joins another host that has these images.
-    pub(crate) fn add_node(&self, name: &str, images: &[&str]) -> Node<'_> {
-        let host = self.lan.host(name);
-        let controller = format!("{}:7443", self.host.address());
-        let listen = format!("{}:7444", host.address());
-        let agent = node::agent(&host, self.dev.root(), name, &controller, &listen);
-        let node = Node { dev: &self.dev, name: name.to_owned(), host, agent };
-        wait::until("the node is ready", wait::SOON, || {
-            let nodes = self.dev.json(&["node", "ls"]);
-            let is_ready = |node: &serde_json::Value| node["name"] == name && node["status"] == "ready";
-            if nodes.as_array().is_some_and(|all| all.iter().any(is_ready)) {
-                Ok(())
-            } else {
-                Err(nodes.to_string())
-            }
-        });
-        for image in images {
-            stand_ins::provide(&self.dev, &["--node", name], image);
-        }
-        node
+    /// Runs a test while another host, which has busybox, is a node too. It must leave no container there.
+    pub(crate) fn with_second_node(&self, test: impl FnOnce(&Host)) {
+        let host = self.lan.host("second");
+        let _node = Node::new(&self.dev, &host, "second").start();
+        self.dev.wait_for_nodes(2);
+        stand_ins::provide(&self.dev, &["--node", "second"], "busybox");
+        test(&host);
+        assert_eq!(self.dev.json(&["container", "ls", "--all", "--node", "second"]), serde_json::json!([]));
+        self.dev.run("node rm --force second");
     }
 
     /// What `ctl` lists, and what is on the host.
@@ -118,33 +108,5 @@ impl Stack<'_> {
             found.extend(objects.map(|object| format!("{kind} {} {}", object["id"], object["name"])));
         }
         found
-    }
-}
-
-/// A further node, whose agent ends with it.
-pub(crate) struct Node<'s> {
-    dev: &'s Dev<'s>,
-    name: String,
-    host: Host,
-    agent: Child,
-}
-
-impl Node<'_> {
-    pub(crate) fn address(&self) -> &str {
-        self.host.address()
-    }
-
-    /// Takes it out of the cluster; it must have no container left.
-    pub(crate) fn leave(self) {
-        let containers = self.dev.json(&["container", "ls", "--all", "--node", &self.name]);
-        assert_eq!(containers, serde_json::json!([]));
-        self.dev.ctl(&["node", "rm", "--force", &self.name]);
-    }
-}
-
-impl Drop for Node<'_> {
-    fn drop(&mut self) {
-        // `wait` closes its standard input, which ends it.
-        let _ = self.agent.wait();
     }
 }

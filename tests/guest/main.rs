@@ -16,11 +16,6 @@ fn require_guest() {
     assert!(only.contains("pids"), "no version 2 of cgroups with its controllers: use tests/guest/run");
 }
 
-/// A directory for one test, short enough for unix sockets and gone afterwards.
-fn scratch() -> tempfile::TempDir {
-    tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable")
-}
-
 /// A host with an agent that has the image `busybox`.
 fn on_a_host(name: &str, test: impl FnOnce(&itest::solo::Solo<'_>, &str)) {
     let _shared = MACHINE.read();
@@ -32,3 +27,5 @@ fn on_a_host(name: &str, test: impl FnOnce(&itest::solo::Solo<'_>, &str)) {
     let solo = itest::solo::Solo::start(&host, dir.path());
     test(&solo, &format!("{}/busybox:1", itest::registry::ADDRESS));
 }
+
+use itest::scratch;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use itest::burst::Cluster;
+use itest::burst::Burst;
 use itest::host::Lan;
 use itest::wait;
 
@@ -15,23 +15,23 @@ fn a_node_stays_a_member_while_its_containers_use_all_cores_and_all_memory() {
     let lan = Lan::new();
     let dir = crate::scratch();
     let hosts = [lan.host("n0")];
-    let cluster = Cluster::start(&hosts, dir.path());
+    let burst = Burst::start(&hosts, dir.path());
     let oom_score = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/oom_score_adj")).unwrap();
-    assert_eq!(cluster.containers().into_iter().map(oom_score).collect::<String>(), "0\n");
+    assert_eq!(burst.containers().into_iter().map(oom_score).collect::<String>(), "0\n");
 
-    let bystander = cluster.bystander();
+    let bystander = burst.bystander();
     // Together they want twice the guest's memory, and each then computes for ever.
-    cluster.run_script(16, "exec /bin/busybox dd if=/dev/zero of=/dev/null bs=512M");
+    burst.run_script(16, "exec /bin/busybox dd if=/dev/zero of=/dev/null bs=512M");
     wait::until("the kernel has killed some of them", TIMEOUT, || {
         std::thread::sleep(Duration::from_secs(2));
-        let failures = cluster.failures();
+        let failures = burst.failures();
         if failures.contains("load") { Ok(()) } else { Err(failures) }
     });
     // Several heartbeat timeouts.
     std::thread::sleep(Duration::from_secs(30));
     println!("{:?}", bystander.finish());
 
-    let failures = cluster.failures();
+    let failures = burst.failures();
     assert!(failures.lines().all(|line| line.contains("load")), "{failures}");
-    assert_eq!(cluster.daemons().into_iter().map(oom_score).collect::<String>(), "-900\n-999\n");
+    assert_eq!(burst.daemons().into_iter().map(oom_score).collect::<String>(), "-900\n-999\n");
 }

@@ -30,9 +30,7 @@ impl Machine {
     /// A fresh Debian that has booted, with our packages in /root, and those of the next version in /root/new.
     pub(crate) fn new() -> Self {
         programs::need_root();
-        for (program, package) in [("systemd-nspawn", "systemd-container"), ("debootstrap", "debootstrap")] {
-            programs::need(program, package);
-        }
+        programs::need("systemd-nspawn", "systemd-container");
         // The first time it takes minutes, so it has no limit.
         let made = Command::new(root().join("tests/host/make")).stderr(Stdio::inherit()).output();
         let made = made.expect("a script");
@@ -55,7 +53,8 @@ impl Machine {
         let home = self.folder.path().join(to);
         fs::create_dir_all(&home).expect("a directory");
         for file in files {
-            fs::copy(file, home.join(file.file_name().expect("a file"))).expect("room for a file");
+            let copy = home.join(file.file_name().expect("a file"));
+            fs::hard_link(file, &copy).or_else(|_| fs::copy(file, &copy).map(drop)).expect("room for a file");
         }
     }
 
@@ -201,6 +200,12 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            let journal = self.try_run("journalctl --no-pager --lines 60 --unit 'roadstead*'");
+            eprintln!("journal of {}:\n{}", self.name, programs::said(&journal));
+            eprintln!("its disks are kept in {}", self.folder.path().display());
+            self.folder.disable_cleanup(true);
+        }
         let first = self.first_process();
         if let Some(process) = &mut self.process {
             // With process 1 all others go, and systemd-nspawn when they are gone.

@@ -1,6 +1,6 @@
 //! A second machine is added to a cluster, used and uninstalled over ssh, with Debian's `sshd` and `sudo`.
 
-use itest::programs;
+use itest::{programs, suite};
 
 use crate::machine::Machine;
 
@@ -75,6 +75,9 @@ impl Pair {
         assert!(planned.starts_with("would install roadstead-agent_"), "{planned}");
         assert!(planned.ends_with("would join the cluster at 192.0.2.1:7443 as node n2"), "{planned}");
         self.assert_unchanged(traces);
+    }
+
+    fn a_failed_installation_is_undone(&self, traces: &str) {
         // Something answers there, so this is noticed only after the installation.
         let wrong = "ctl node add second --packages . --controller 192.0.2.1:22 --timeout 5";
         self.refused(wrong, 9, &["cannot set up the agent on second", "the agent did not"]);
@@ -141,13 +144,15 @@ impl Pair {
         assert_eq!(self.second.until(state), before);
     }
 
-    fn a_node_is_uninstalled(&self, traces: &str) {
+    fn a_node_is_uninstalled(&self) {
         self.refused("ctl node rm --uninstall n2", 2, &["these volumes: orders", "--keep-data"]);
         self.refused("ctl node rm --uninstall --yes --ssh 192.0.2.1 n2", 4, &["is not the host of node n2"]);
         assert_eq!(self.first.run("ctl node rm --uninstall --keep-data n2"), "n2");
         self.second.run("test ! -e /usr/bin/agent -a ! -e /usr/bin/ctl");
+    }
 
-        // Back again, from a mirror and by way of an ssh context; then once more after a plain removal.
+    /// From a mirror and by way of an ssh context; then once more after a plain removal.
+    fn an_uninstalled_node_comes_back(&self, traces: &str) {
         self.second.run(MIRROR);
         assert_eq!(self.first.run("ctl --context boss node add second --name n2"), "n2");
         assert_eq!(self.second.run("ctl volume ls --quiet"), "orders");
@@ -193,9 +198,16 @@ fn a_host_is_added_used_and_uninstalled_over_ssh() {
     let pair = Pair::new();
     let traces = pair.second.run(TRACES);
     pair.a_host_that_does_not_fit_is_left_as_it_was(&traces);
+    // Each installation takes several seconds of CPU.
+    if suite::is_stress() {
+        pair.a_failed_installation_is_undone(&traces);
+    }
     pair.a_host_is_added_through_sudo();
     pair.contexts_go_through_ssh();
-    pair.a_node_is_uninstalled(&traces);
-    pair.an_agent_from_an_rpm_package_is_used_and_uninstalled(&traces);
-    pair.a_host_without_dpkg_gets_the_archive(&traces);
+    pair.a_node_is_uninstalled();
+    if suite::is_stress() {
+        pair.an_uninstalled_node_comes_back(&traces);
+        pair.an_agent_from_an_rpm_package_is_used_and_uninstalled(&traces);
+        pair.a_host_without_dpkg_gets_the_archive(&traces);
+    }
 }

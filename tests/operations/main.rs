@@ -22,7 +22,7 @@ fn setting<T: FromStr>(name: &str, default: T) -> T {
 
 fn under_load(operations: impl FnOnce(&mut Site<'_>)) {
     let lan = Lan::new();
-    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
+    let dir = itest::scratch();
     let hosts: Vec<Host> = (0..NODES.end).map(|place| lan.host(&format!("h{place}"))).collect();
     let clients = setting("ROADSTEAD_CLIENTS", 4);
     let rate = setting("ROADSTEAD_RATE", 40);

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
+use itest::node::Node;
 use itest::{dev, node, programs, wait};
 
 use super::load::{Clients, Request, TIMEOUT};
@@ -42,13 +43,13 @@ impl Outage {
 }
 
 pub(super) struct Site<'h> {
+    nodes: BTreeMap<usize, Node<'h>>,
     pub(super) group: Controllers<'h>,
     pub(super) root: &'h Path,
     lan: &'h Lan,
     hosts: &'h [Host],
     outside: Host,
     clients: Clients,
-    agents: BTreeMap<usize, Child>,
     outage: Option<Outage>,
     /// Requests that should not have failed.
     pub(super) faults: Vec<String>,
@@ -68,10 +69,12 @@ impl<'h> Site<'h> {
         let nodes = NODES.map(|place| (place, address(place))).collect();
         let clients = Clients::new(&outside, clients, nodes, per_second);
         let group = Controllers::start(&hosts[..3], root);
-        let agents = BTreeMap::new();
+        let nodes = NODES
+            .map(|place| (place, Node::new(&group, &hosts[place], &format!("n{place}")).start()))
+            .collect();
+        group.wait_for_nodes(NODES.len());
         let faults = Vec::new();
-        let mut site = Self { group, root, lan, hosts, outside, clients, agents, outage: None, faults };
-        NODES.for_each(|place| site.start_agent(place));
+        let mut site = Self { group, root, lan, hosts, outside, clients, nodes, outage: None, faults };
         let create = dev::create_web("4");
         site.group.ctl(&[&create[..2], &HEALTH_CHECK, &create[2..]].concat());
         println!("| operation | seconds | requests | failed | failed while a lost node was not yet missed |");
@@ -112,18 +115,13 @@ impl<'h> Site<'h> {
     }
 
     pub(super) fn start_agent(&mut self, place: usize) {
-        let host = &self.hosts[place];
-        let name = format!("n{place}");
-        let listen = format!("{}:7444", host.address());
-        self.agents.insert(place, node::agent(host, self.root, &name, &self.group.address(0), &listen));
-        wait::until("the agent answers", crate::SOON, || self.group.json(&["ps", "--node", &name]));
-        self.group.wait_for_nodes(self.agents.len());
+        self.nodes.get_mut(&place).expect("it is a node").start_agent();
+        self.group.wait_for_success(&format!("ps --node n{place}"));
+        self.group.wait_for_nodes(NODES.len());
     }
 
     pub(super) fn kill_agent(&mut self, place: usize) {
-        let mut agent = self.agents.remove(&place).expect("it runs");
-        dev::kill(agent.id(), "KILL");
-        agent.wait().expect("it was our child");
+        self.nodes.get_mut(&place).expect("it is a node").kill_agent();
     }
 
     /// Takes a node's cable out.
@@ -134,11 +132,11 @@ impl<'h> Site<'h> {
 
     /// Waits until the unplugged node counts as down, and its tasks run elsewhere.
     pub(super) fn wait_until_missed(&mut self) {
-        self.group.wait_for_nodes(NODES.len() - 1);
+        wait::closely("the node is down", crate::SOON, || self.group.has_ready_nodes(NODES.len() - 1));
         let outage = self.outage.as_mut().expect("a cable is out");
         outage.noticed = Some(Instant::now());
         println!("| (n{} counted as down) | {:.1} | | | |", outage.node, outage.cut.elapsed().as_secs_f32());
-        self.wait_for_tasks();
+        self.group.wait_for_tasks("web", 4);
     }
 
     /// Puts the cable back, and waits until the node has its share of the tasks again.
@@ -152,23 +150,7 @@ impl<'h> Site<'h> {
 
     pub(super) fn rebalance(&self) {
         self.group.wait_for_nodes(NODES.len());
-        self.wait_for_tasks();
+        self.group.wait_for_tasks("web", 4);
         self.ctl("service rebalance web");
-    }
-
-    fn wait_for_tasks(&self) {
-        wait::until("four tasks run", crate::SOON, || match self.group.running("web")?.len() {
-            4 => Ok(()),
-            count => Err(format!("{count} run")),
-        });
-    }
-}
-
-impl Drop for Site<'_> {
-    fn drop(&mut self) {
-        self.agents.values_mut().for_each(|agent| drop(agent.stdin.take()));
-        for agent in self.agents.values_mut() {
-            let _ = agent.wait();
-        }
     }
 }

@@ -42,7 +42,7 @@ ip tuntap add lan mode tap
 ip address add 192.0.2.1/24 dev lan
 ip link set lan up
 printf 'version: 0.1\nstorage: {filesystem: {rootdirectory: registry}}\nhttp: {addr: ":5000"}\n' >registry.yaml
-docker-registry serve registry.yaml >registry.txt 2>&1 &
+"${HOME:-/root}/.cache/roadstead/sandbox/root/usr/bin/docker-registry" serve registry.yaml >registry.txt 2>&1 &
 "$programs/controller" --data-dir controller --listen 192.0.2.1:7443 2>controller.log &
 eventually 60 ctl context create test --bundle controller/admin --controller 192.0.2.1:7443 --agent /none
 eventually 60 ctl cluster info

@@ -16,7 +16,8 @@
 //!
 //! `sim SEEDS [FIRST]` runs so many seeds and prints what came of them; a broken rule is told with its story.
 //! `sim story SEED` tells the story of one. `sim first SEEDS` ends with the first broken rule, in one line.
-//! `sim days SEEDS` plays a [`day`] of traffic for each seed, and `sim registry SEEDS` the life of a [`registry`].
+//! `sim days SEEDS [FIRST]` plays a [`day`] of traffic for each seed, and `sim registry SEEDS [FIRST]` the life of a
+//! [`registry`].
 
 #![expect(clippy::print_stdout, reason = "what came of the runs is what it is for")]
 
@@ -50,8 +51,8 @@ fn main() -> ExitCode {
     let number = |at: usize| words.get(at).and_then(|word| word.parse::<u64>().ok());
     match words.first().map(String::as_str) {
         Some("story") => tell(number(1).unwrap_or(1)),
-        Some("days") => days(number(1).unwrap_or(10)),
-        Some("registry") => registries(number(1).unwrap_or(100)),
+        Some("days") => days(number(1).unwrap_or(10), number(2).unwrap_or(1)),
+        Some("registry") => registries(number(1).unwrap_or(100), number(2).unwrap_or(1)),
         Some("first") => {
             let tally = campaign(1..1 + number(1).unwrap_or(1000), true);
             match tally.broken.first_key_value() {
@@ -66,8 +67,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn days(count: u64) -> ExitCode {
-    for seed in 1..=count {
+fn days(count: u64, first: u64) -> ExitCode {
+    for seed in first..first + count {
         match day::play(seed) {
             Ok(records) => records.iter().for_each(|record| println!("day {seed}, {record}")),
             Err(broken) => {
@@ -79,9 +80,9 @@ fn days(count: u64) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn registries(count: u64) -> ExitCode {
-    let played =
-        (1..=count).map(|seed| registry::play(seed).inspect_err(|broken| println!("{seed}\t{broken}")));
+fn registries(count: u64, first: u64) -> ExitCode {
+    let played = (first..first + count)
+        .map(|seed| registry::play(seed).inspect_err(|broken| println!("{seed}\t{broken}")));
     let Ok(replaced) = played.sum::<Result<usize, _>>() else { return ExitCode::FAILURE };
     println!("{count} registries kept their images; {replaced} copies were replaced");
     ExitCode::SUCCESS

@@ -1,6 +1,8 @@
-//! A few hundred clusters under faults, and the promise on which everything else there rests: a seed is a run.
+//! Simulated clusters under faults, and the promise on which everything else there rests: a seed is a run.
 
 use std::process::{Command, Output};
+
+use testkit::suite;
 
 fn sim(words: &[&str]) -> Output {
     Command::new(env!("CARGO_BIN_EXE_sim")).args(words).output().expect("the simulator starts")
@@ -11,44 +13,47 @@ fn text(output: &Output) -> String {
 }
 
 #[test]
-fn two_hundred_clusters_keep_every_rule() {
-    let output = sim(&["200"]);
+fn clusters_keep_every_rule() {
+    let output = sim(&[suite::sized("6", "200"), &suite::seed().to_string()]);
     assert!(output.status.success(), "{}", text(&output));
     let faults = text(&output).lines().filter(|line| line.contains("crash") || line.contains("disk")).count();
     assert!(faults >= 5, "too few kinds of faults:\n{}", text(&output));
-    for judged in [
+    let common = [
         "deploys completed",
         "deploys undone",
         "stacks removed",
         "starts on a volume",
         "one-off commands",
         "volumes moved",
+        "messages about alerts",
+    ];
+    let rare = [
         "failovers with a lease",
         "failovers by hand",
         "leases that ended",
-        "messages about alerts",
         "slow agents",
         "awaited nodes given up",
-    ] {
+    ];
+    for judged in common.iter().chain(suite::sized(&[][..], &rare)) {
         assert!(text(&output).contains(judged), "no {judged}:\n{}", text(&output));
     }
 }
 
 #[test]
 fn services_follow_a_day_of_traffic_without_flapping() {
-    let output = sim(&["days", "1"]);
+    let output = sim(&["days", "1", &suite::seed().to_string()]);
     assert!(output.status.success(), "{}", text(&output));
 }
 
 #[test]
 fn the_registry_keeps_its_images_while_nodes_fail() {
-    let output = sim(&["registry", "6"]);
+    let output = sim(&["registry", suite::sized("1", "6"), &suite::seed().to_string()]);
     assert!(output.status.success(), "{}", text(&output));
 }
 
 #[test]
 fn a_seed_replays_exactly() {
-    for seed in ["1", "2", "3"] {
+    for seed in &["1", "2", "3"][..suite::sized(1, 3)] {
         let one = text(&sim(&["story", seed]));
         let other = text(&sim(&["story", seed]));
         assert_eq!(one, other);

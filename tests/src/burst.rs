@@ -4,61 +4,43 @@ mod bystander;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Child, ExitStatus, Stdio};
+use std::path::Path;
+use std::process::{ExitStatus, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 pub use self::bystander::{Bystander, Slowest};
-use crate::controllers::Controllers;
+use crate::cluster::Cluster;
 use crate::host::Host;
-use crate::{dev, node, wait};
+use crate::node::Node;
+use crate::{dev, wait};
 
 const REPLICAS: usize = 5;
 /// Updating 5,000 tasks on one kernel takes minutes.
 const TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// One controller, an agent on each host, and the service that a [`Bystander`] asks.
+/// A cluster with the product's defaults, and the service that a [`Bystander`] asks.
 #[derive(Debug)]
-pub struct Cluster<'h> {
-    /// The controller, and the way to run `ctl`.
-    pub group: Controllers<'h>,
-    hosts: &'h [Host],
-    root: PathBuf,
-    agents: Vec<Child>,
+pub struct Burst<'h> {
+    /// It has one controller.
+    pub cluster: Cluster<'h>,
     keepers: Vec<u32>,
 }
 
-impl<'h> Cluster<'h> {
-    /// Starts it, with its data below `root`.
-    ///
-    /// # Panics
-    /// When it does not come up.
+impl<'h> Burst<'h> {
+    /// Starts a node on each host, with their data below `root`.
     pub fn start(hosts: &'h [Host], root: &Path) -> Self {
-        fs::create_dir_all(root).expect("the test's directory is writable");
-        let group = Controllers::start(&hosts[..1], root);
-        let start = |(number, host): (usize, &Host)| {
-            node::agent(
-                host,
-                root,
-                &format!("n{number}"),
-                &group.address(0),
-                &format!("{}:7444", host.address()),
-            )
-        };
-        let agents = hosts.iter().enumerate().map(start).collect();
-        let mut cluster = Self { group, hosts, root: root.to_owned(), agents, keepers: Vec::new() };
-        cluster.group.wait_for_nodes(hosts.len());
-        let programs = cluster.node_dirs().flat_map(|dir| dev::processes_of(&dir));
+        let cluster = Cluster::builder(hosts, root).network_pool().loses_nodes().start();
+        let programs = cluster.nodes.iter().flat_map(|node| dev::processes_of(&root.join(&node.name)));
         let keepers = programs.filter(|(_, line)| line.iter().any(|word| word == "keeper"));
-        cluster.keepers = keepers.map(|(pid, _)| pid).collect();
-        bystander::create_service(&cluster.group);
-        cluster
+        let keepers = keepers.map(|(pid, _)| pid).collect();
+        bystander::create_service(&cluster.controllers);
+        Self { cluster, keepers }
     }
 
     /// The processes of the agents and their keepers.
     pub fn daemons(&self) -> Vec<u32> {
-        self.agents.iter().map(Child::id).chain(self.keepers.iter().copied()).collect()
+        self.cluster.nodes.iter().map(Node::pid).chain(self.keepers.iter().copied()).collect()
     }
 
     /// The first processes of all containers. Asking the cluster instead would be a load of its own.
@@ -74,12 +56,12 @@ impl<'h> Cluster<'h> {
             "service create --detach --name load --replicas {replicas} --restart-condition none --stop-grace-period 0 \
              --mount type=bind,src=/bin/busybox,dst=/bin/busybox,ro --entrypoint /bin/busybox roadstead/hello sh -c"
         );
-        self.group.ctl(&line.split(' ').chain([script]).collect::<Vec<_>>());
+        self.cluster.ctl(&line.split(' ').chain([script]).collect::<Vec<_>>());
     }
 
     /// Starts asking on the first node.
     pub fn bystander(&self) -> Bystander {
-        Bystander::start(&self.hosts[0], self.root.join("n0/run/docker.sock"))
+        Bystander::start(self.cluster.host, self.cluster.root().join("n0/run/docker.sock"))
     }
 
     /// Deploys a version of the stack, and answers how long it took until all tasks of that version ran.
@@ -92,7 +74,7 @@ impl<'h> Cluster<'h> {
         );
         let services: Vec<_> =
             (0..tasks / REPLICAS).map(|number| format!("  s{number}: {service}\n")).collect();
-        let file = self.root.join("compose.yaml");
+        let file = self.cluster.root().join("compose.yaml");
         fs::write(&file, format!("name: burst\nservices:\n{}", services.concat())).expect("it is writable");
         let before: BTreeMap<_, _> =
             self.containers().into_iter().map(|pid| (pid, start_time(pid))).collect();
@@ -110,14 +92,15 @@ impl<'h> Cluster<'h> {
     /// # Panics
     /// When that fails.
     pub fn remove(&self) -> Duration {
-        let count = |dir: PathBuf| fs::read_dir(dir.join("data/containers")).expect("agents have it").count();
+        let count =
+            |node: &Node<'_>| fs::read_dir(node.data().join("containers")).expect("agents have it").count();
         // One is the bystander's.
-        self.time(&["stack", "rm", "burst"], || self.node_dirs().map(count).sum::<usize>() - 1)
+        self.time(&["stack", "rm", "burst"], || self.cluster.nodes.iter().map(count).sum::<usize>() - 1)
     }
 
     /// The cluster's events about nodes that went down and tasks that failed, one on each line.
     pub fn failures(&self) -> String {
-        self.group.ctl(&[
+        self.cluster.ctl(&[
             "events",
             "--cluster",
             "--since",
@@ -131,22 +114,18 @@ impl<'h> Cluster<'h> {
         ])
     }
 
-    fn node_dirs(&self) -> impl Iterator<Item = PathBuf> {
-        (0..self.hosts.len()).map(|number| self.root.join(format!("n{number}")))
-    }
-
     /// From the start of a command, which has to succeed, until no task is `left`.
     fn time(&self, command: &[&str], left: impl Fn() -> usize) -> Duration {
         let began = Instant::now();
-        let log = self.root.join("ctl.log");
-        let mut command = dev::ctl(&self.hosts[0], &self.root, command);
+        let log = self.cluster.root().join("ctl.log");
+        let mut command = self.cluster.command(command);
         command
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(fs::File::create(&log).expect("it is writable"));
         let mut ctl = command.spawn().expect("ctl starts");
         let check = |status: ExitStatus| assert!(status.success(), "{:?}", fs::read_to_string(&log));
-        let taken = wait::until("the burst is over", TIMEOUT, || {
+        let taken = wait::closely("the burst is over", TIMEOUT, || {
             ctl.try_wait().expect("it is our child").into_iter().for_each(check);
             let count = left();
             if count == 0 {
@@ -165,11 +144,4 @@ impl<'h> Cluster<'h> {
 fn start_time(pid: u32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
-}
-
-impl Drop for Cluster<'_> {
-    fn drop(&mut self) {
-        self.agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-        self.agents.iter_mut().for_each(|agent| drop(agent.wait()));
-    }
 }

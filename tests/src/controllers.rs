@@ -1,31 +1,23 @@
-//! A cluster with several controllers, each on a host of its own, and agents where a test wants them.
-//!
-//! ```no_run
-//! let lan = itest::host::Lan::new();
-//! let root = std::path::Path::new("/tmp/x");
-//! let hosts: Vec<_> = (0..3).map(|number| lan.host(&format!("c{number}"))).collect();
-//! let mut group = itest::controllers::Controllers::start(&hosts, root);
-//! let leader = group.leader();
-//! group.kill(leader, "KILL");
-//! group.ctl(&["cluster", "info"]); // Another one answers.
-//! group.restart(leader);
-//! ```
+//! The controllers of a cluster, each on a host of its own. Tests of the control plane start them without nodes.
 
 use std::fs::File;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Output, Stdio};
+use std::process::{Child, Stdio};
 
 use serde_json::{Value, json};
 
+use crate::ctl::Ctl;
 use crate::host::Host;
+use crate::node::Node;
 use crate::wait::SOON;
-use crate::{dev, node, programs, wait};
+use crate::{dev, programs, wait};
 
-/// The running controllers; they end with it.
+/// Running controllers, and `ctl` on the first one's host. Dropping it kills them.
 #[derive(Debug)]
 pub struct Controllers<'h> {
     hosts: &'h [Host],
-    root: PathBuf,
+    client: Ctl<'h>,
     children: Vec<Option<Child>>,
 }
 
@@ -38,9 +30,9 @@ impl<'h> Controllers<'h> {
     #[track_caller]
     pub fn start(hosts: &'h [Host], root: &Path) -> Self {
         let children = hosts.iter().map(|_| None).collect();
-        let mut group = Self { hosts, root: root.to_owned(), children };
+        let mut group = Self { hosts, client: Ctl::new(&hosts[0], root), children };
         group.ask_only(None);
-        group.run(0, &["init"], &[]);
+        group.spawn(0, &["init"], &[]);
         group.keep_admin();
         group.wait_for_voters(1);
         for place in 1..hosts.len() {
@@ -55,7 +47,8 @@ impl<'h> Controllers<'h> {
     /// # Panics
     /// When it cannot be started.
     pub fn found_again(hosts: &'h [Host], root: &Path) -> Self {
-        let mut group = Self { hosts, root: root.to_owned(), children: hosts.iter().map(|_| None).collect() };
+        let mut group =
+            Self { hosts, client: Ctl::new(&hosts[0], root), children: hosts.iter().map(|_| None).collect() };
         group.ask_only(None);
         // What the harness had copied may be gone with the power; what the controller wrote is not.
         group.keep_admin();
@@ -73,7 +66,7 @@ impl<'h> Controllers<'h> {
         let running = (0..self.hosts.len()).filter(|other| self.children[*other].is_some());
         let others: Vec<String> = running.map(|other| self.address(other)).collect();
         let others: Vec<&str> = others.iter().map(String::as_str).collect();
-        self.run(place, &["join", "--token", &token], &others);
+        self.spawn(place, &["join", "--token", &token], &others);
     }
 
     /// Starts the controller of a host from its data directory.
@@ -81,7 +74,7 @@ impl<'h> Controllers<'h> {
     /// # Panics
     /// When it cannot be started.
     pub fn restart(&mut self, place: usize) {
-        self.run(place, &[], &[]);
+        self.spawn(place, &[], &[]);
     }
 
     /// As [`Self::restart`], with more flags.
@@ -89,10 +82,10 @@ impl<'h> Controllers<'h> {
     /// # Panics
     /// When it cannot be started.
     pub fn restart_with(&mut self, place: usize, flags: &[&str]) {
-        self.run(place, &[], flags);
+        self.spawn(place, &[], flags);
     }
 
-    fn run(&mut self, place: usize, before: &[&str], after: &[&str]) {
+    fn spawn(&mut self, place: usize, before: &[&str], after: &[&str]) {
         let mut command = self.hosts[place].command(programs::ours("controller"));
         command.args(before).arg("--data-dir").arg(self.data(place));
         command.args(["--listen", &self.address(place), "--name", &format!("c{place}")]).args(after);
@@ -104,12 +97,12 @@ impl<'h> Controllers<'h> {
 
     /// The data directory of a controller.
     pub fn data(&self, place: usize) -> PathBuf {
-        self.root.join(format!("c{place}"))
+        self.root().join(format!("c{place}"))
     }
 
     /// Where a controller writes what it says.
     pub fn log(&self, place: usize) -> PathBuf {
-        self.root.join(format!("c{place}.log"))
+        self.root().join(format!("c{place}.log"))
     }
 
     /// `host:port` of a controller.
@@ -117,39 +110,25 @@ impl<'h> Controllers<'h> {
         format!("{}:7443", self.hosts[place].address())
     }
 
-    /// Starts the agent `n<place>` on the host of a controller, of which it hears about the others.
-    ///
-    /// # Panics
-    /// When the cluster gives no token.
+    /// Starts the node `n<place>` on the host of a controller, and does not wait for it.
     #[track_caller]
-    pub fn agent(&self, place: usize) -> Child {
-        let host = &self.hosts[place];
-        let name = format!("n{place}");
-        let listen = format!("{}:7444", host.address());
-        node::agent_with(host, &self.root, &name, &self.address(place), &listen, &["--network-pool", "0"])
+    pub fn node(&self, place: usize) -> Node<'h> {
+        let node = Node::new(self, &self.hosts[place], &format!("n{place}"));
+        node.via(self.address(place)).with_flags(&["--network-pool", "0"]).start()
     }
 
-    /// Waits until so many nodes are ready.
-    ///
-    /// # Panics
-    /// When they do not come to that.
+    /// As [`Self::restart`], and waits until the cluster answers.
     #[track_caller]
-    pub fn wait_for_nodes(&self, count: usize) {
-        wait::until(&format!("{count} nodes are ready"), SOON, || {
-            let nodes = self.json(&["node", "ls"])?;
-            let ready = nodes.as_array().into_iter().flatten().filter(|node| node["status"] == "ready");
-            if ready.count() == count { Ok(()) } else { Err(nodes.to_string()) }
-        });
+    pub fn restart_and_wait(&mut self, place: usize) {
+        self.restart(place);
+        self.wait_for_success("cluster info");
     }
 
-    /// The tasks of a service that run and are to.
-    ///
-    /// # Errors
-    /// With what `ctl` said.
-    pub fn running(&self, service: &str) -> Result<Vec<Value>, String> {
-        let tasks = self.json(&["service", "ps", service])?;
-        let runs = |task: &&Value| task["state"] == "running" && task["desired_state"] == "running";
-        Ok(tasks.as_array().into_iter().flatten().filter(runs).cloned().collect())
+    /// Waits until somebody else has killed a controller, and then does [`Self::restart_and_wait`].
+    #[track_caller]
+    pub fn revive(&mut self, place: usize) {
+        programs::wait_until_killed(self.children[place].take().expect("it was started"));
+        self.restart_and_wait(place);
     }
 
     /// Sends a signal to a controller and waits for its end.
@@ -172,10 +151,7 @@ impl<'h> Controllers<'h> {
     #[track_caller]
     pub fn wait_for_end(&mut self, place: usize) -> Option<i32> {
         let mut child = self.children[place].take().expect("it runs");
-        wait::until("the controller ends", SOON, || match child.try_wait() {
-            Ok(Some(status)) => Ok(status.code()),
-            other => Err(format!("{other:?}")),
-        })
+        programs::wait_for_exit(&mut child, || {}).code()
     }
 
     /// The process of a controller.
@@ -190,7 +166,7 @@ impl<'h> Controllers<'h> {
     #[track_caller]
     pub fn keep_admin(&self) {
         let from = self.data(0).join("admin");
-        let to = self.root.join("admin");
+        let to = self.root().join("admin");
         std::fs::create_dir_all(&to).expect("the test's directory is writable");
         wait::until("the founder writes the administrator's certificate", SOON, || {
             // The certificate comes last.
@@ -201,6 +177,14 @@ impl<'h> Controllers<'h> {
         });
     }
 
+    /// From now on `ctl` uses the certificates in the first controller's directory, which follow a change of the root.
+    pub(crate) fn follow_admin(&self) {
+        let admin = self.root().join("admin");
+        std::fs::remove_dir_all(&admin).expect("the certificates were copied");
+        std::os::unix::fs::symlink(self.data(0).join("admin"), admin)
+            .expect("the test's directory is writable");
+    }
+
     /// From now on `ctl` knows only this controller; `None`: all of them.
     ///
     /// # Panics
@@ -208,41 +192,15 @@ impl<'h> Controllers<'h> {
     pub fn ask_only(&self, place: Option<usize>) {
         let places = (0..self.hosts.len()).filter(|one| place.is_none_or(|place| place == *one));
         let addresses: Vec<String> = places.map(|place| self.address(place)).collect();
-        let admin = |file: &str| self.root.join("admin").join(file);
+        let admin = |file: &str| self.root().join("admin").join(file);
         let context = json!({ "current": "test", "contexts": { "test": {
             "controllers": addresses,
             "root": admin("root.pem"),
             "cert": admin("cert.pem"),
             "key": admin("key.pem"),
         } } });
-        let written = std::fs::write(self.root.join("config.json"), context.to_string());
+        let written = std::fs::write(self.root().join("config.json"), context.to_string());
         written.expect("the test's directory is writable");
-    }
-
-    /// Runs `ctl` on the first host.
-    ///
-    /// # Panics
-    /// When it can't be started.
-    pub fn try_ctl(&self, arguments: &[&str]) -> Output {
-        programs::output(&mut dev::ctl(&self.hosts[0], &self.root, arguments))
-    }
-
-    /// Runs `ctl`, which must succeed, and answers what it printed.
-    ///
-    /// # Panics
-    /// When it fails, with all that it said.
-    #[track_caller]
-    pub fn ctl(&self, arguments: &[&str]) -> String {
-        programs::succeed(&mut dev::ctl(&self.hosts[0], &self.root, arguments))
-    }
-
-    /// What `ctl --output json` printed.
-    ///
-    /// # Errors
-    /// With all that it said, when it fails.
-    pub fn json(&self, arguments: &[&str]) -> Result<Value, String> {
-        let output = self.try_ctl(&[arguments, &["--output", "json"]].concat());
-        serde_json::from_slice(&output.stdout).map_err(|_| programs::said(&output))
     }
 
     /// The controllers as the cluster lists them.
@@ -250,7 +208,7 @@ impl<'h> Controllers<'h> {
     /// # Errors
     /// With what `ctl` said.
     pub fn list(&self) -> Result<Vec<Value>, String> {
-        self.json(&["controller", "ls"]).map(|list| list.as_array().cloned().unwrap_or_default())
+        self.try_json(&["controller", "ls"]).map(|list| list.as_array().cloned().unwrap_or_default())
     }
 
     /// Waits until so many controllers vote and can be reached, and no others are there.
@@ -284,8 +242,19 @@ impl<'h> Controllers<'h> {
     }
 }
 
+impl<'h> Deref for Controllers<'h> {
+    type Target = Ctl<'h>;
+
+    fn deref(&self) -> &Ctl<'h> {
+        &self.client
+    }
+}
+
 impl Drop for Controllers<'_> {
     fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.print_events();
+        }
         for child in self.children.iter_mut().flatten() {
             dev::kill(child.id(), "KILL");
             let _ = child.wait();

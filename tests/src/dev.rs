@@ -1,18 +1,22 @@
 //! `ctl dev` on a host, and `ctl` beside it: the product as a user has it.
 
 use std::io::{BufRead, BufReader};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::ops::Deref;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 use std::sync::mpsc;
 
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+
+use crate::ctl::Ctl;
 use crate::host::Host;
 use crate::{inventory, programs, wait};
 
 /// A running `ctl dev`.
 #[derive(Debug)]
 pub struct Dev<'h> {
-    host: &'h Host,
-    root: PathBuf,
+    client: Ctl<'h>,
     child: Child,
     /// What it wrote to stderr, as lines.
     notes: mpsc::Receiver<String>,
@@ -57,8 +61,8 @@ impl<'h> Dev<'h> {
 
     /// The cluster's own network comes a moment after the node: whoever compares the host before and after needs it there.
     fn wait_for_network(&self) {
-        let log = self.root.join("data/logs/agent.log");
-        wait::until("the cluster's network is on the host", wait::SOON, || {
+        let log = self.root().join("data/logs/agent.log");
+        wait::closely("the cluster's network is on the host", wait::SOON, || {
             let text = std::fs::read_to_string(&log).map_err(|error| error.to_string())?;
             if text.contains("routes of the cluster's networks") { Ok(()) } else { Err(text) }
         });
@@ -88,7 +92,7 @@ impl<'h> Dev<'h> {
                 let _ = sender.send(line);
             }
         });
-        Self { host, root: root.to_owned(), child, notes }
+        Self { client: Ctl::new(host, root), child, notes }
     }
 
     /// Waits for a line on stderr that contains `text`.
@@ -106,71 +110,17 @@ impl<'h> Dev<'h> {
         Err(seen.join("\n"))
     }
 
-    /// Runs `ctl` with arguments and answers its output.
-    ///
-    /// # Panics
-    /// When it can't be started.
-    pub fn try_ctl(&self, arguments: &[&str]) -> Output {
-        programs::output(&mut ctl(self.host, &self.root, arguments))
-    }
-
-    /// Runs `ctl`, which must succeed, and answers its stdout.
-    ///
-    /// # Panics
-    /// When it fails, with all that it said.
-    #[track_caller]
-    pub fn ctl(&self, arguments: &[&str]) -> String {
-        programs::succeed(&mut ctl(self.host, &self.root, arguments))
-    }
-
-    /// Runs `ctl --output json` and parses what it printed.
-    ///
-    /// # Panics
-    /// When it fails or prints no JSON.
-    #[track_caller]
-    pub fn json(&self, arguments: &[&str]) -> serde_json::Value {
-        let text = self.ctl(&[arguments, &["--output", "json"]].concat());
-        serde_json::from_str(&text)
-            .unwrap_or_else(|error| panic!("{arguments:?} printed no JSON ({error}): {text}"))
-    }
-
-    /// The tasks of a service that are wanted running and do.
-    ///
-    /// # Panics
-    /// When the service can't be listed.
-    #[track_caller]
-    pub fn running(&self, service: &str) -> Vec<serde_json::Value> {
-        let tasks = self.json(&["service", "ps", service]);
-        let running =
-            |task: &&serde_json::Value| task["state"] == "running" && task["desired_state"] == "running";
-        tasks.as_array().map(|tasks| tasks.iter().filter(running).cloned().collect()).unwrap_or_default()
-    }
-
-    /// Asks `url` from this host.
-    ///
-    /// # Errors
-    /// With curl's words.
-    pub fn curl(&self, url: &str) -> Result<String, String> {
-        let output = programs::output(self.host.command("curl").args(["-sS", "--max-time", "30", url]));
-        if output.status.success() { Ok(programs::said(&output)) } else { Err(programs::said(&output)) }
-    }
-
     /// The process id of a program of this cluster.
     ///
     /// # Panics
     /// When it does not run.
     #[track_caller]
     pub fn pid_of(&self, program: &str, argument: &str) -> u32 {
-        let found = processes_of(&self.root).into_iter().find(|(_, line)| {
+        let found = processes_of(self.root()).into_iter().find(|(_, line)| {
             line.first().is_some_and(|first| first.ends_with(program))
                 && line.iter().any(|word| word == argument)
         });
         found.unwrap_or_else(|| panic!("{program} {argument} does not run")).0
-    }
-
-    /// The directory that holds everything of this cluster.
-    pub fn root(&self) -> &Path {
-        &self.root
     }
 
     /// Ends it as Ctrl-C does and waits for its end.
@@ -184,15 +134,17 @@ impl<'h> Dev<'h> {
     /// Calls `meanwhile` again and again until it has ended.
     fn end(&mut self, meanwhile: impl Fn()) {
         kill(self.child.id(), "INT");
-        wait::until("ctl dev ends after Ctrl-C", wait::SOON, || match self.child.try_wait() {
-            Ok(Some(_)) => Ok(()),
-            other => {
-                meanwhile();
-                Err(format!("{other:?}"))
-            }
-        });
-        let left = processes_of(&self.root);
+        programs::wait_for_exit(&mut self.child, meanwhile);
+        let left = processes_of(self.root());
         assert!(left.is_empty(), "ctl dev left {left:?}");
+    }
+}
+
+impl<'h> Deref for Dev<'h> {
+    type Target = Ctl<'h>;
+
+    fn deref(&self) -> &Ctl<'h> {
+        &self.client
     }
 }
 
@@ -200,19 +152,22 @@ impl Drop for Dev<'_> {
     fn drop(&mut self) {
         if matches!(self.child.try_wait(), Ok(None)) {
             if std::thread::panicking() {
+                self.print_events();
                 kill(self.child.id(), "INT");
                 let _ = self.child.wait();
             } else {
-                let root = self.root.clone();
-                self.end(|| inventory::hurry(&root));
+                let cgroups = inventory::cgroups(self.root());
+                self.end(|| _ = cgroups.kill());
             }
         }
     }
 }
 
-/// Sends a signal by name.
+/// Sends a signal by its name, such as `TERM`. The process may have exited.
 pub fn kill(pid: u32, signal: &str) {
-    let _ = Command::new("kill").args([&format!("-{signal}"), &pid.to_string()]).output();
+    let signal: Signal = format!("SIG{signal}").parse().expect("the name of a signal");
+    assert!(pid > 0, "0 would be the test's own process group");
+    let _ = nix::sys::signal::kill(Pid::from_raw(pid.cast_signed()), signal);
 }
 
 /// Whether a process has exited, reaped or not.

@@ -1,21 +1,14 @@
 //! A host: a network namespace with its own loopback, its own ports and, on a
-//! [`Lan`], an address that others reach. Everything else (files, processes,
-//! cgroups) is the machine's.
+//! [`Lan`], an address that others reach. The hosts of a test share the files and
+//! processes of its sandbox, and the machine's cgroups.
 
 use std::net::TcpListener;
 use std::process::Command;
-use std::sync::Once;
 use std::sync::atomic::{AtomicU32, Ordering};
-
-use nix::mount::MsFlags;
 
 use crate::programs;
 
 static COUNT: AtomicU32 = AtomicU32::new(0);
-
-/// Mounts show in all namespaces where systemd has started the machine. One without it is made so: software that forgets
-/// to shield itself from that works in no other place.
-static SHARED_MOUNTS: Once = Once::new();
 
 fn unique(label: &str) -> String {
     format!("rt{}-{}-{label}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed))
@@ -58,10 +51,6 @@ impl Host {
         programs::need_root();
         programs::need("ip", "iproute2");
         programs::need("nsenter", "util-linux");
-        SHARED_MOUNTS.call_once(|| {
-            let flags = MsFlags::MS_REC | MsFlags::MS_SHARED;
-            nix::mount::mount(None::<&str>, "/", None::<&str>, flags, None::<&str>).expect("we are root");
-        });
         let name = unique(label);
         ip(&format!("netns add {name}"));
         ip(&format!("-n {name} link set lo up"));
@@ -164,6 +153,11 @@ impl Lan {
         host.address = Some(format!("192.0.2.{number}"));
         self.connect(&host);
         host
+    }
+
+    /// So many new hosts on this network.
+    pub fn hosts(&self, count: usize) -> Vec<Host> {
+        (0..count).map(|number| self.host(&format!("n{number}"))).collect()
     }
 
     fn connect(&self, host: &Host) {

@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
+use crate::cgroups::Cgroups;
 use crate::host::Host;
 use crate::programs;
 
@@ -14,7 +15,7 @@ use crate::programs;
 /// When `ip` or `nft` can't be asked.
 pub fn of(host: &Host, root: &Path) -> BTreeSet<String> {
     let mut found = BTreeSet::new();
-    found.extend(cgroups(root));
+    found.extend(cgroups(root).paths().iter().map(|path| format!("cgroup {}", path.display())));
     found.extend(processes(root));
     found.extend(mounts(root));
     let below = |folder: &str| entries(&root.join("data").join(folder));
@@ -73,65 +74,13 @@ fn entries(folder: &Path) -> impl Iterator<Item = String> + use<> {
     entries.map(|entry| entry.file_name().to_string_lossy().into_owned())
 }
 
-/// The processes in cgroups of the agent below `root`.
-pub fn processes_in_cgroups(root: &Path) -> Vec<(u32, Vec<String>)> {
-    let ours = format!("/roadstead/{}/", instance(&root.join("data/agent")));
-    let is_ours = |pid: u32| {
-        std::fs::read_to_string(format!("/proc/{pid}/cgroup")).is_ok_and(|groups| groups.contains(&ours))
-    };
-    crate::dev::processes().filter(|(pid, _)| is_ours(*pid)).collect()
-}
-
-/// Kills what runs in containers of the agent below `root`, which waits for them to end: a program that does not listen to
-/// SIGTERM takes ten seconds.
-pub fn hurry(root: &Path) {
-    for (pid, _) in processes_in_cgroups(root) {
-        crate::dev::kill(pid, "KILL");
-    }
-}
-
-/// Resumes the paused containers of the agent below `root`: with cgroup version 1, SIGKILL waits for that.
-pub fn thaw(root: &Path) {
-    for line in cgroups(root).iter().filter(|line| line.contains("/freezer/")) {
-        // It may have been removed meanwhile.
-        let _ = std::fs::write(Path::new(line.trim_start_matches("cgroup ")).join("freezer.state"), "THAWED");
-    }
-}
-
-/// Removes the cgroups of the agent below `root`, which are empty, as a reboot does.
-///
-/// # Panics
-/// When one is not empty.
-pub fn remove_cgroups(root: &Path) {
-    // The deepest first.
-    for line in cgroups(root).iter().rev() {
-        let path = line.trim_start_matches("cgroup ");
-        std::fs::remove_dir(path).unwrap_or_else(|error| panic!("{path}: {error}"));
-    }
-}
-
-/// The cgroups of our containers: those of processes whose root lies in another
-/// cluster's directory don't count, so they are told apart by their instance.
-fn cgroups(root: &Path) -> BTreeSet<String> {
-    let instance = instance(&root.join("data/agent"));
-    let mut found = BTreeSet::new();
-    let mut folders = vec![std::path::PathBuf::from("/sys/fs/cgroup")];
-    while let Some(folder) = folders.pop() {
-        let children = std::fs::read_dir(&folder).into_iter().flatten().flatten();
-        for child in children.filter(|child| child.file_type().is_ok_and(|kind| kind.is_dir())) {
-            let path = child.path();
-            let text = path.display().to_string();
-            if text.contains(&format!("/roadstead/{instance}/")) {
-                found.insert(format!("cgroup {text}"));
-            }
-            folders.push(path);
-        }
-    }
-    found
+/// The cgroups of the agent below `root`.
+pub fn cgroups(root: &Path) -> Cgroups {
+    Cgroups::of(&root.join("data/agent"))
 }
 
 fn processes(root: &Path) -> impl Iterator<Item = String> + use<> {
-    processes_in_cgroups(root).into_iter().map(|(pid, line)| format!("process {pid} {}", line.join(" ")))
+    cgroups(root).processes().into_iter().map(|(pid, line)| format!("process {pid} {}", line.join(" ")))
 }
 
 /// Those that this process sees, and those that the agent sees: it may have a mount namespace of its own.
@@ -146,16 +95,4 @@ fn mounts(root: &Path) -> BTreeSet<String> {
     let text: String = tables.filter_map(|table| std::fs::read_to_string(table).ok()).collect();
     let points = text.lines().filter_map(|line| line.split(' ').nth(4));
     points.filter(|point| Path::new(point).starts_with(root)).map(|point| format!("mount {point}")).collect()
-}
-
-/// The part of cgroup names that is the agent's whose root this is.
-pub fn instance_of(root: &Path) -> String {
-    instance(&root.join("data/agent"))
-}
-
-/// The part of cgroup names that tells agents of one machine apart.
-fn instance(data_dir: &Path) -> String {
-    use sha2::{Digest, Sha256};
-    let digest = Sha256::digest(data_dir.as_os_str().as_encoded_bytes());
-    digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect()
 }

@@ -2,13 +2,19 @@
 //! network namespaces, the real programs on them, a real registry, and a list
 //! of everything that a container can leave behind on a host.
 //!
+//! A test starts a [`cluster::Cluster`], `ctl dev` ([`dev::Dev`]) or an agent alone ([`solo::Solo`]), and drives each as a
+//! [`ctl::Ctl`]. If the test fails they print the events, and `tests/sandbox/run` prints the logs in its [`scratch`] folder.
+//!
 //! Deliberately absent: any fake. What a test can't have (root, a package) it
 //! fails for, saying so.
 #![forbid(unsafe_code)]
 
 pub mod burst;
 pub mod calls;
+pub mod cgroups;
+pub mod cluster;
 pub mod controllers;
+pub mod ctl;
 pub mod databases;
 pub mod dev;
 pub mod disk;
@@ -22,10 +28,10 @@ pub mod programs;
 pub mod registry;
 pub mod relay;
 pub mod screen;
-pub mod seed;
 pub mod solo;
 pub mod stand_ins;
 pub mod trace;
 pub mod trap;
 pub mod user;
-pub mod wait;
+
+pub use testkit::{Scratch, scratch, suite, wait};

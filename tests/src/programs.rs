@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::io::Write;
+use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Child, Command, ExitStatus, Output, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+
+use crate::wait;
 
 /// No command of a test takes longer: it hangs, and the test must fail rather than wait with it.
 const LIMIT: Duration = Duration::from_secs(300);
@@ -121,6 +124,43 @@ pub fn succeed(command: &mut Command) -> String {
     // What it said comes first: it says more than the long line that follows, and reports are cut short.
     assert!(output.status.success(), "{}\n{}: {command:?}", said(&output).trim_end(), output.status);
     String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Runs a command, and returns all that it printed: as an error if it failed.
+#[track_caller]
+pub fn outcome(command: &mut Command) -> Result<String, String> {
+    let output = output(command);
+    if output.status.success() { Ok(said(&output)) } else { Err(said(&output)) }
+}
+
+/// Waits until a child has exited, and calls `meanwhile` at each poll.
+#[track_caller]
+pub fn wait_for_exit(child: &mut Child, meanwhile: impl Fn()) -> ExitStatus {
+    wait::closely(&format!("process {} exits", child.id()), wait::SOON, || match child.try_wait() {
+        Ok(Some(status)) => Ok(status),
+        other => {
+            meanwhile();
+            Err(format!("{other:?}"))
+        }
+    })
+}
+
+/// Waits for a child that somebody is about to kill.
+#[track_caller]
+pub(crate) fn wait_until_killed(mut child: Child) {
+    let status = wait_for_exit(&mut child, || {});
+    assert_eq!(status.signal(), Some(Signal::KILL.as_raw()), "{status}");
+}
+
+/// A server or client that is killed when this is dropped.
+#[derive(Debug)]
+pub struct Daemon(pub Child);
+
+impl Drop for Daemon {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 /// Both streams of a command, for messages.

@@ -1,5 +1,6 @@
 //! Debian's `docker-registry` on a host, and pushing images to it over HTTP.
 
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Stdio};
 
@@ -22,6 +23,8 @@ pub struct Registry<'h> {
 
 /// Where it listens on its host.
 pub const ADDRESS: &str = "localhost:5000";
+/// The image in a registry that was started [`Registry::with_busybox`].
+pub const BUSYBOX: &str = "localhost:5000/busybox:1";
 /// Who may use a guarded one.
 pub const USER: &str = "dora";
 /// That user's password.
@@ -36,6 +39,13 @@ impl<'h> Registry<'h> {
     /// Without the package docker-registry, or when it does not answer.
     pub fn start(host: &'h Host, root: &Path) -> Self {
         Self::start_at(host, root, ADDRESS)
+    }
+
+    /// As [`Registry::start`], with [`BUSYBOX`], whose command is `sh`.
+    pub fn with_busybox(host: &'h Host, root: &Path) -> Self {
+        let registry = Self::start(host, root);
+        registry.push("busybox", "1", &image::busybox(&["sh"]));
+        registry
     }
 
     /// As [`Registry::start`], where other hosts reach it.
@@ -74,7 +84,10 @@ impl<'h> Registry<'h> {
         command.arg("serve").arg(&config).stdout(requests).stderr(Stdio::null());
         let child = command.spawn().expect("nsenter starts");
         let registry = Self { host, child, address: address.to_owned(), guarded: !auth.is_empty(), log };
-        wait::until("the registry answers", wait::SOON, || registry.request(&[&registry.url("")]));
+        // Connecting is far cheaper than starting curl.
+        let address = address.to_owned();
+        let connect = move || TcpStream::connect(&address).map(drop).map_err(|error| error.to_string());
+        host.spawn(|| wait::closely("the registry listens", wait::SOON, connect)).join().expect("it starts");
         registry
     }
 

@@ -1,18 +1,22 @@
 //! An agent by itself on a host, without any controller, and `ctl` beside it:
 //! the container engine as its users have it.
 
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::ops::Deref;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
 
+use crate::ctl::Ctl;
 use crate::dev::{kill, processes_of};
 use crate::host::Host;
 use crate::{inventory, programs, wait};
 
+const SOCKET: &str = "data/run/agent.sock";
+
 /// A running agent; its data lies in `data` below its root.
 #[derive(Debug)]
 pub struct Solo<'h> {
-    host: &'h Host,
-    root: PathBuf,
+    client: Ctl<'h>,
     agent: Child,
     /// What the agent takes for the name of the host's boot, when not the machine's own.
     boot: Option<String>,
@@ -48,7 +52,7 @@ impl<'h> Solo<'h> {
         let variables: Vec<_> =
             variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let agent = spawn(host, root, None, &flags, &variables);
-        let solo = Self { host, root: root.to_owned(), agent, boot: None, flags, variables };
+        let solo = Self { client: client(host, root), agent, boot: None, flags, variables };
         solo.wait_until_it_answers();
         solo
     }
@@ -60,7 +64,7 @@ impl<'h> Solo<'h> {
     pub fn start_rootless(host: &'h Host, root: &Path) -> Self {
         let agent = run(crate::user::command(host, root, "agent"), root, &[], &[]);
         let solo =
-            Self { host, root: root.to_owned(), agent, boot: None, flags: Vec::new(), variables: Vec::new() };
+            Self { client: client(host, root), agent, boot: None, flags: Vec::new(), variables: Vec::new() };
         solo.wait_until_it_answers();
         solo
     }
@@ -75,7 +79,7 @@ impl<'h> Solo<'h> {
         let boot = Some(boot.to_owned());
         let flags = Vec::new();
         let variables = Vec::new();
-        let solo = Self { host, root: root.to_owned(), agent, boot, flags, variables };
+        let solo = Self { client: client(host, root), agent, boot, flags, variables };
         solo.wait_until_it_answers();
         solo
     }
@@ -85,74 +89,17 @@ impl<'h> Solo<'h> {
     /// # Panics
     /// When it does not answer in time.
     pub fn reboot(&mut self, host: &'h Host, boot: &str) {
-        (self.host, self.boot) = (host, Some(boot.to_owned()));
+        self.client.host = host;
+        self.boot = Some(boot.to_owned());
         self.start_again();
     }
 
     fn wait_until_it_answers(&self) {
-        wait::until("the agent answers", wait::SOON, || {
-            let output = self.try_ctl(&["container", "ls"]);
-            if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
+        // Connecting is far cheaper than starting `ctl`.
+        wait::closely("the agent listens", wait::SOON, || {
+            UnixStream::connect(self.root().join(SOCKET)).map_err(|error| error.to_string())
         });
-    }
-
-    /// `ctl` for this agent, on its host, without input.
-    pub fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = self.host.command(programs::ours("ctl"));
-        command
-            .arg("--agent-socket")
-            .arg(self.root.join("data/run/agent.sock"))
-            .args(arguments)
-            .env("ROADSTEAD_CONFIG", self.root.join("config.json"))
-            .env_remove("RUST_LOG")
-            .stdin(Stdio::null());
-        command
-    }
-
-    /// Runs `ctl` and answers its output.
-    ///
-    /// # Panics
-    /// When it can't be started.
-    #[track_caller]
-    pub fn try_ctl(&self, arguments: &[&str]) -> Output {
-        programs::output(&mut self.command(arguments))
-    }
-
-    /// Runs `ctl`, which must succeed, and answers its stdout.
-    ///
-    /// # Panics
-    /// When it fails, with all that it said.
-    #[track_caller]
-    pub fn ctl(&self, arguments: &[&str]) -> String {
-        programs::succeed(&mut self.command(arguments))
-    }
-
-    /// Runs `ctl`, which must fail, and answers its exit code and what it said.
-    ///
-    /// # Panics
-    /// When it succeeds.
-    #[track_caller]
-    pub fn refused(&self, arguments: &[&str]) -> (i32, String) {
-        let output = self.try_ctl(arguments);
-        let said = programs::said(&output);
-        assert!(!output.status.success(), "{arguments:?} should have failed: {said}");
-        (output.status.code().unwrap_or(-1), said)
-    }
-
-    /// Runs `ctl --output json` and parses what it printed.
-    ///
-    /// # Panics
-    /// When it fails or prints no JSON.
-    #[track_caller]
-    pub fn json(&self, arguments: &[&str]) -> serde_json::Value {
-        let text = self.ctl(&[arguments, &["--output", "json"]].concat());
-        serde_json::from_str(&text)
-            .unwrap_or_else(|error| panic!("{arguments:?} printed no JSON ({error}): {text}"))
-    }
-
-    /// The directory that holds everything of this agent.
-    pub fn root(&self) -> &Path {
-        &self.root
+        self.wait_for_success("container ls");
     }
 
     /// The agent's process.
@@ -176,11 +123,11 @@ impl<'h> Solo<'h> {
     #[track_caller]
     fn pid_where(&self, wanted: impl Fn(&[String]) -> bool) -> u32 {
         self.find(wanted)
-            .unwrap_or_else(|| panic!("it does not run; what runs: {:?}", processes_of(&self.root)))
+            .unwrap_or_else(|| panic!("it does not run; what runs: {:?}", processes_of(self.root())))
     }
 
     fn find(&self, wanted: impl Fn(&[String]) -> bool) -> Option<u32> {
-        let all = processes_of(&self.root);
+        let all = processes_of(self.root());
         let is_agent = |line: &[String]| line.first().is_some_and(|first| first.ends_with("/agent"));
         all.iter().find(|(_, line)| is_agent(line) && wanted(line)).map(|(pid, _)| *pid)
     }
@@ -222,22 +169,8 @@ impl<'h> Solo<'h> {
     pub fn launch(&mut self) -> u32 {
         // The one before has ended, and a tracer may have reaped it.
         let _ = self.agent.try_wait();
-        self.agent = spawn(self.host, &self.root, self.boot.as_deref(), &self.flags, &self.variables);
+        self.agent = spawn(self.host, self.root(), self.boot.as_deref(), &self.flags, &self.variables);
         self.agent.id()
-    }
-
-    /// Prints, for who looks for the reason of a failure, what agent and keeper complained of, and what the machine had left.
-    fn tell_troubles(&self) {
-        let is_complaint = |line: &&str| line.contains("WARN") || line.contains("ERROR");
-        for log in ["agent.log", "agent/keeper.log"] {
-            let text = std::fs::read_to_string(self.root.join("data").join(log)).unwrap_or_default();
-            let complaints: Vec<_> = text.lines().filter(is_complaint).collect();
-            let last = &complaints[complaints.len().saturating_sub(12)..];
-            eprintln!("{log}, {} complaints, the last:\n{}", complaints.len(), last.join("\n"));
-        }
-        let free = rustix::fs::statvfs(&self.root).map_or(0, |disk| (disk.f_bavail * disk.f_frsize) >> 20);
-        let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-        eprintln!("{free} MiB of disk free, load {}", load.trim());
     }
 
     /// Ends agent, containers and keeper.
@@ -252,15 +185,17 @@ impl<'h> Solo<'h> {
     fn end(&mut self, meanwhile: impl Fn()) {
         // The pipe on its standard input ends, and it stops its containers.
         drop(self.agent.stdin.take());
-        wait::until("the agent ends", wait::SOON, || match self.agent.try_wait() {
-            Ok(Some(_)) => Ok(()),
-            other => {
-                meanwhile();
-                Err(format!("{other:?}"))
-            }
-        });
-        let left = processes_of(&self.root);
+        programs::wait_for_exit(&mut self.agent, meanwhile);
+        let left = processes_of(self.root());
         assert!(left.is_empty(), "the agent left {left:?}");
+    }
+}
+
+impl<'h> Deref for Solo<'h> {
+    type Target = Ctl<'h>;
+
+    fn deref(&self) -> &Ctl<'h> {
+        &self.client
     }
 }
 
@@ -270,15 +205,19 @@ impl Drop for Solo<'_> {
             return;
         }
         if std::thread::panicking() {
-            self.tell_troubles();
+            self.print_events();
             drop(self.agent.stdin.take());
             // The test has failed already.
             let _ = self.agent.wait();
         } else {
-            let root = self.root.clone();
-            self.end(|| inventory::hurry(&root));
+            let cgroups = inventory::cgroups(self.root());
+            self.end(|| _ = cgroups.kill());
         }
     }
+}
+
+fn client<'h>(host: &'h Host, root: &Path) -> Ctl<'h> {
+    Ctl::new(host, root).for_agent(root.join(SOCKET))
 }
 
 fn spawn(

@@ -285,6 +285,7 @@ const BOUNDARIES: &[Boundary] = &[
         others: Others::Only(&["prost", "tonic", "tonic-prost"]),
     },
     Boundary { manifest: "tests", ours: OURS, others: Others::Never(&[]) },
+    Boundary { manifest: "tests/kit", ours: &[], others: Others::Only(&["tempfile", "tokio"]) },
     Boundary { manifest: "tests/reference", ours: &[], others: Others::Only(&["clap", "expect-test"]) },
     Boundary { manifest: "tests/tidy", ours: &[], others: Others::Only(&[]) },
 ];

@@ -9,6 +9,7 @@ use std::path::Path;
 use collector::{Collector, Span};
 use itest::dev::{self, Dev};
 use itest::host::Host;
+use itest::scratch;
 use itest::wait::SOON;
 use itest::{programs, wait};
 
@@ -16,11 +17,6 @@ use itest::{programs, wait};
 const PROMPT: u32 = 100;
 /// Spans are exported when there is no more time.
 const LATE: u32 = 600_000;
-
-/// A directory for one test, short enough for unix sockets and gone afterwards.
-fn scratch() -> tempfile::TempDir {
-    tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable")
-}
 
 /// Runs `ctl` with the variables of a collector.
 fn traced(host: &Host, root: &Path, collector: &Collector, arguments: &[&str]) -> std::process::Output {

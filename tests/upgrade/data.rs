@@ -26,8 +26,7 @@ pub(crate) fn words(line: &str) -> Vec<&str> {
 #[test]
 fn an_agent_has_its_images_volumes_networks_containers_and_logs() {
     let host = Host::new("data");
-    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
-    let dir = dir.expect("/tmp is writable");
+    let dir = itest::scratch();
     let registry = Registry::start(&host, dir.path());
     registry.push("busybox", "1", &image::busybox(&["sleep", "100000"]));
     // The first agents cannot unpack an image where mounts are shared.
@@ -93,12 +92,11 @@ fn upgrade_an_agent(host: &Host, root: &Path) {
 #[test]
 fn a_controller_has_its_services_secrets_users_and_backups() {
     let lan = Lan::new();
-    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
-    let dir = dir.expect("/tmp is writable");
+    let dir = itest::scratch();
     let hosts = [lan.host("d0"), lan.host("d1")];
     take_all(Some(&before()));
     let mut group = Controllers::start(&hosts, dir.path());
-    let mut agents: Vec<Child> = (0..2).map(|place| group.agent(place)).collect();
+    let mut agents: Vec<_> = (0..2).map(|place| group.node(place)).collect();
     group.wait_for_nodes(2);
     let root = dir.path().display();
     std::fs::write(dir.path().join("value"), "correct horse").expect("the test's directory is writable");
@@ -126,7 +124,7 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
         |group: &Controllers<'_>| lists.map(|line| group.ctl(&words(&format!("--output json {line}"))));
     let expected = stored(&group);
     let tasks = ids(&group, "web");
-    let audit = group.json(&["audit", "ls"]);
+    let audit = group.try_json(&["audit", "ls"]);
 
     take_all(None);
     (0..2).for_each(|place| replace_agent(&group, &mut agents, place));
@@ -140,7 +138,7 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
     let entries =
         |audit: Result<serde_json::Value, String>| audit.ok().and_then(|all| all.as_array().cloned());
     let then = entries(audit);
-    let now = entries(group.json(&["audit", "ls"]));
+    let now = entries(group.try_json(&["audit", "ls"]));
     assert!(then.zip(now).is_some_and(|(then, now)| !then.is_empty() && now.ends_with(&then)));
     let mut dora = dev::ctl(&hosts[0], dir.path(), &words("node inspect n0"));
     assert!(
@@ -159,6 +157,4 @@ fn a_controller_has_its_services_secrets_users_and_backups() {
     group.restart(0);
     group.wait_for_voters(1);
     assert_eq!(stored(&group), expected);
-    agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-    agents.iter_mut().for_each(|agent| drop(agent.wait()));
 }

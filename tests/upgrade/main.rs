@@ -9,6 +9,7 @@ use std::process::Child;
 
 use itest::controllers::Controllers;
 use itest::host::Lan;
+use itest::node::Node;
 use itest::wait::SOON;
 use itest::{dev, programs, wait};
 
@@ -68,7 +69,7 @@ fn works(group: &Controllers<'_>, step: &str) {
 
 fn ids(group: &Controllers<'_>, service: &str) -> Vec<String> {
     let mut ids: Vec<_> = group
-        .running(service)
+        .try_running(service)
         .unwrap_or_else(|said| panic!("{said}"))
         .iter()
         .map(|task| task["id"].to_string())
@@ -109,10 +110,9 @@ fn attempt(group: &Controllers<'_>, place: usize, line: &[&str], expected: Resul
 }
 
 /// Its containers go on meanwhile.
-fn replace_agent(group: &Controllers<'_>, agents: &mut [Child], place: usize) {
-    dev::kill(agents[place].id(), "KILL");
-    let _ = agents[place].wait();
-    agents[place] = group.agent(place);
+fn replace_agent(group: &Controllers<'_>, agents: &mut [Node<'_>], place: usize) {
+    agents[place].kill_agent();
+    agents[place].start_agent();
     group.wait_for_nodes(2);
 }
 
@@ -121,14 +121,14 @@ fn replace_agent(group: &Controllers<'_>, agents: &mut [Child], place: usize) {
 #[test]
 fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     let lan = Lan::new();
-    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
+    let dir = itest::scratch();
     let hosts: Vec<_> = (0..3).map(|number| lan.host(&format!("u{number}"))).collect();
     let old = before();
     for name in ["controller", "agent", "ctl"] {
         programs::take(name, Some(&old));
     }
     let mut group = Controllers::start(&hosts, dir.path());
-    let mut agents: Vec<_> = (0..2).map(|place| group.agent(place)).collect();
+    let mut agents: Vec<_> = (0..2).map(|place| group.node(place)).collect();
     group.wait_for_nodes(2);
     group.ctl(&["service", "create", "--name", "stays", "--replicas", "4", "roadstead/hello"]);
     let tasks = ids(&group, "stays");
@@ -197,12 +197,8 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
     replace_root(&group, first);
     wait::until("the administrator has a certificate of the new root", SOON, || {
         group.keep_admin();
-        group.json(&["service", "ps", "stays"]).map(drop)
+        group.try_json(&["service", "ps", "stays"]).map(drop)
     });
     assert_eq!(ids(&group, "stays"), tasks, "no container was replaced");
     group.ctl(&["service", "rm", "stays"]);
-    agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-    for mut agent in agents {
-        let _ = agent.wait();
-    }
 }

@@ -35,12 +35,11 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
         return;
     }
     let lan = Lan::new();
-    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
-    let dir = dir.expect("/tmp is writable");
+    let dir = itest::scratch();
     let hosts = [lan.host("s0"), lan.host("s1")];
     take_all(Some(&before()));
     let mut group = Controllers::start(&hosts, dir.path());
-    let mut agents: Vec<Child> = (0..2).map(|place| group.agent(place)).collect();
+    let mut agents: Vec<_> = (0..2).map(|place| group.node(place)).collect();
     group.wait_for_nodes(2);
     let project = dir.path().join("app");
     std::fs::create_dir(&project).expect("the test's directory is writable");
@@ -86,12 +85,10 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
     each_file(&group, "ls");
     assert!(project.join("data/c").exists());
     let moved =
-        group.json(&["node", "ls"]).expect("it answers").as_array().into_iter().flatten().any(|node| {
+        group.try_json(&["node", "ls"]).expect("it answers").as_array().into_iter().flatten().any(|node| {
             let line = ["volume", "move", "app_store", "--to", node["name"].as_str().unwrap_or_default()];
             programs::output(&mut dev::ctl(&hosts[0], dir.path(), &line)).status.success()
         });
     assert!(moved, "a volume of the earlier programs cannot move");
     group.ctl(&words("exec app_store.1 /bin/busybox ls /named/f"));
-    agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-    agents.iter_mut().for_each(|agent| drop(agent.wait()));
 }

@@ -4,10 +4,10 @@
 //! fields. `build` makes the archives, once. Each client then goes through all [`uses`] that apply, and a table at the end
 //! says how each went.
 //!
-//! `make test` takes the images that call themselves a sample. `ROADSTEAD_ZOO=all` takes every one, as `make zoo` does, and
-//! `ROADSTEAD_ZOO=redis,nginx` these. `ROADSTEAD_ZOO_CLIENT=ctl` leaves out the
-//! others, for slow machines. `ROADSTEAD_ZOO_DOCKERD=SOCKET` adds rows for Docker's engine behind that socket, which tell
-//! whether a recipe is wrong or Roadstead.
+//! `make test` takes Redis, and `make stress` the images that call themselves a sample. `ROADSTEAD_ZOO=all` takes every one, as
+//! `make zoo` does, and `ROADSTEAD_ZOO=redis,nginx` these. `ROADSTEAD_ZOO_CLIENT=ctl` leaves out the other clients, for slow
+//! machines. `ROADSTEAD_ZOO_DOCKERD=SOCKET` adds rows for Docker's engine behind that socket, which tell whether a recipe is
+//! wrong or Roadstead. The sandbox sees a socket below `~/.cache/roadstead`.
 
 mod client;
 mod software;
@@ -20,6 +20,7 @@ use std::process::{Command, Stdio};
 use itest::host::Host;
 use itest::programs;
 use itest::solo::Solo;
+use itest::suite;
 use parking_lot::Mutex;
 
 use crate::client::Client;
@@ -35,6 +36,7 @@ fn chosen(scratch: &Path) -> Vec<Software> {
     let mut all = software::all(scratch);
     match wanted.as_str() {
         "all" => {}
+        "" if !suite::is_stress() => all.retain(|one| one.name == "redis"),
         "" => all.retain(|one| one.sample),
         names => all.retain(|one| names.split(',').any(|name| name == one.name)),
     }
@@ -72,8 +74,7 @@ fn software_works_without_root() {
 fn visit(is_rootless: bool) {
     programs::need("docker", "docker.io");
     let host = Host::new("zoo");
-    let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp");
-    let dir = dir.expect("/tmp is writable");
+    let dir = itest::scratch();
     let mut all = chosen(dir.path());
     build(&mut all);
     let solo =

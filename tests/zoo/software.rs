@@ -15,7 +15,7 @@ pub(crate) struct Software {
     /// The archive with its image.
     #[serde(skip)]
     pub(crate) archive: String,
-    /// Whether `make test` has it.
+    /// Whether `make stress` has it.
     pub(crate) sample: bool,
     /// Options of every `run`. `{recipe}` is the folder of the recipe.
     pub(crate) options: Vec<String>,

@@ -312,7 +312,7 @@ fn advertised(address: &str, local: Option<SocketAddr>) -> String {
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_stuck_agent_stops_its_heartbeats() {
         let (up, sent) = mpsc::channel(QUEUE);
         let period = Duration::from_millis(10);

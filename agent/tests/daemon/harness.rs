@@ -11,7 +11,7 @@ use proto::v1::node_control_client::NodeControlClient;
 use proto::v1::{
     Container, ContainerSpec, CreateContainerRequest, ListContainersRequest, StartContainerRequest,
 };
-use tempfile::TempDir;
+use testkit::Scratch;
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 
@@ -24,7 +24,7 @@ pub(crate) type Client = NodeControlClient<Channel>;
 pub(crate) struct Agent {
     process: Child,
     pub(crate) home: PathBuf,
-    _directory: Option<TempDir>,
+    _directory: Option<Scratch>,
 }
 
 /// The agent's command line for directories below `home`.
@@ -50,7 +50,7 @@ fn is_root() -> bool {
 impl Agent {
     /// Starts one and waits until it is ready.
     pub(crate) async fn start() -> Self {
-        let directory = tempfile::Builder::new().prefix("agent-daemon-").tempdir().unwrap();
+        let directory = testkit::scratch();
         let home = directory.path().to_owned();
         Self { process: spawn(&home), home, _directory: Some(directory) }.ready().await
     }

@@ -7,12 +7,9 @@ use std::time::{Duration, Instant};
 use itest::controllers::Controllers;
 use itest::dev;
 use itest::host::{Host, Lan};
-use itest::{programs, wait};
+use itest::{programs, suite};
 
-use super::{Stopping, create, hosts};
-
-/// How long controllers and an agent are killed in a test run; `ROADSTEAD_KILL_SECONDS` makes it longer.
-const KILLING: u64 = 120;
+use super::{Stopping, create};
 
 /// Makes services until told to stop; answers the names of those that were acknowledged.
 fn write(host: &Host, root: &std::path::Path, writer: usize, stop: &AtomicBool) -> BTreeSet<String> {
@@ -33,13 +30,13 @@ fn write(host: &Host, root: &std::path::Path, writer: usize, stop: &AtomicBool) 
 fn nothing_acknowledged_is_lost_while_controllers_and_agents_are_killed() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
-    let mut agent = group.agent(1);
+    let mut agent = group.node(1);
     group.wait_for_nodes(1);
     group.ctl(&["service", "create", "--name", "kept", "--replicas", "2", "roadstead/hello"]);
-    let seconds = std::env::var("ROADSTEAD_KILL_SECONDS").ok().and_then(|text| text.parse().ok());
-    let until = Instant::now() + Duration::from_secs(seconds.unwrap_or(KILLING));
+    let seconds = suite::setting("ROADSTEAD_KILL_SECONDS", suite::sized(0, 120));
+    let until = Instant::now() + Duration::from_secs(seconds);
     let stop = AtomicBool::new(false);
     let acknowledged = std::thread::scope(|scope| {
         let writer = |number| {
@@ -50,15 +47,15 @@ fn nothing_acknowledged_is_lost_while_controllers_and_agents_are_killed() {
         };
         let writers: Vec<_> = (0..2).map(writer).collect();
         let stopping = Stopping(&stop);
+        group.wait_for_output("service ls", "w0-1");
         let mut round = 0;
-        while Instant::now() < until {
+        while round < 2 || Instant::now() < until {
             // The leader every other time: that is what costs most.
             let victim = if round % 2 == 0 { group.leader() } else { round % 3 };
             group.kill(victim, "KILL");
             if round % 3 == 0 {
-                dev::kill(agent.id(), "KILL");
-                let _ = agent.wait();
-                agent = group.agent(1);
+                agent.kill_agent();
+                agent.start_agent();
             }
             group.restart(victim);
             group.wait_for_voters(3);
@@ -68,41 +65,33 @@ fn nothing_acknowledged_is_lost_while_controllers_and_agents_are_killed() {
         let written = writers.into_iter().map(|writer| writer.join().expect("a writer does not panic"));
         written.flatten().collect::<BTreeSet<_>>()
     });
-    let list = group.json(&["service", "ls"]).expect("the cluster answers").to_string();
+    let list = group.try_json(&["service", "ls"]).expect("the cluster answers").to_string();
     let lost: Vec<_> = acknowledged.iter().filter(|name| !list.contains(&format!("\"{name}\""))).collect();
     assert!(lost.is_empty() && !acknowledged.is_empty(), "of {} were lost {lost:?}", acknowledged.len());
-    wait::until("its tasks run", crate::SOON, || {
-        let running = group.running("kept")?;
-        if running.len() == 2 { Ok(()) } else { Err(format!("{running:?}")) }
-    });
-    drop(agent.stdin.take());
-    let _ = agent.wait();
+    group.wait_for_tasks("kept", 2);
 }
 
 #[test]
 fn agents_change_over_and_no_node_is_lost() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
-    let mut agents: Vec<_> = (0..3).map(|place| group.agent(place)).collect();
+    let _nodes: Vec<_> = (0..3).map(|place| group.node(place)).collect();
     group.wait_for_nodes(3);
-    let since = group.json(&["node", "ls"]).expect("the cluster answers");
     for signal in ["KILL", "TERM"] {
         let leader = group.leader();
         group.kill(leader, signal);
         // Longer than a lease: who has not changed over by then is lost.
-        let until = Instant::now() + Duration::from_secs(18);
-        while Instant::now() < until {
-            let nodes = group.json(&["node", "ls"]).expect("another one answers");
-            assert!(!nodes.to_string().contains("\"down\""), "after {signal}: {nodes}, before: {since}");
-        }
+        std::thread::sleep(Duration::from_secs(18));
+        assert_eq!(group.has_ready_nodes(3), Ok(()), "after {signal}");
+        assert_eq!(
+            group.run("events --cluster --since 1h --filter type=node --filter event=down"),
+            "",
+            "after {signal}"
+        );
         group.restart(leader);
         group.wait_for_voters(3);
     }
     group.wait_for_nodes(3);
-    agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-    for mut agent in agents {
-        let _ = agent.wait();
-    }
 }

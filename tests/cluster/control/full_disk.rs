@@ -10,7 +10,7 @@ use itest::disk::Disk;
 use itest::host::Lan;
 use itest::{programs, wait};
 
-use super::{create, hosts};
+use super::create;
 use crate::SOON;
 
 /// What is left on the disk in each round, in KiB: it fills up at another write each time.
@@ -22,7 +22,7 @@ fn what_a_full_disk_interrupts_opens_again_with_all_that_was_acknowledged() {
     let dir = crate::scratch();
     // Too small for a reserve.
     let disk = Disk::make(&dir.path().join("image"), &dir.path().join("one"), 96);
-    let hosts = hosts(&lan, 1);
+    let hosts = lan.hosts(1);
     let mut group = Controllers::start(&hosts, &dir.path().join("one"));
     let mut acknowledged = BTreeSet::new();
     for left in LEFT {
@@ -43,7 +43,7 @@ fn what_a_full_disk_interrupts_opens_again_with_all_that_was_acknowledged() {
         disk.free();
         group.restart(0);
         let found =
-            wait::until("it answers when there is room again", SOON, || group.json(&["service", "ls"]));
+            wait::until("it answers when there is room again", SOON, || group.try_json(&["service", "ls"]));
         let found = found.to_string();
         let lost: Vec<_> =
             acknowledged.iter().filter(|name| !found.contains(&format!("\"{name}\""))).collect();
@@ -58,7 +58,7 @@ fn a_controller_works_on_a_disk_that_is_full() {
     let lan = Lan::new();
     let dir = crate::scratch();
     let disk = Disk::make(&dir.path().join("image"), &dir.path().join("one"), 512);
-    let hosts = hosts(&lan, 1);
+    let hosts = lan.hosts(1);
     let mut group = Controllers::start(&hosts, &dir.path().join("one"));
     group.ctl(&create("before"));
     for round in 0..3 {
@@ -72,6 +72,6 @@ fn a_controller_works_on_a_disk_that_is_full() {
             if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
         });
     }
-    assert_eq!(group.json(&["service", "ls"]).map(|list| list.as_array().map(Vec::len)), Ok(Some(1)));
+    assert_eq!(group.try_json(&["service", "ls"]).map(|list| list.as_array().map(Vec::len)), Ok(Some(1)));
     group.kill(0, "KILL");
 }

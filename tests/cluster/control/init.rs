@@ -5,13 +5,13 @@ use itest::dev;
 use itest::host::Lan;
 use itest::programs;
 
-use super::{create, hosts};
+use super::create;
 
 #[test]
 fn three_controllers_are_one_cluster_and_any_of_them_answers() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
     group.ctl(&create("one"));
     // A context that knows one of them only, whoever leads.
@@ -42,7 +42,7 @@ fn three_controllers_are_one_cluster_and_any_of_them_answers() {
 fn a_directory_that_has_a_cluster_founds_no_other() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 1);
+    let hosts = lan.hosts(1);
     let mut group = Controllers::start(&hosts, dir.path());
     group.kill(0, "TERM");
     let mut again = hosts[0].command(programs::ours("controller"));

@@ -8,7 +8,6 @@ use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::{programs, wait};
 
-use super::hosts;
 use crate::{SOON, scratch};
 
 /// Whether a file below a directory holds this text.
@@ -38,7 +37,7 @@ fn unlock(group: &Controllers<'_>, place: usize, key: &str) -> (Option<i32>, Str
 fn locked_keys_are_on_no_disk_and_who_starts_a_controller_brings_the_one_that_opens_them() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
     let files: Vec<_> = (0..3).map(|place| group.data(place).join("ca")).collect();
     let wait_for_change = |number: &str| {

@@ -4,14 +4,13 @@ use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::{programs, wait};
 
-use super::hosts;
 use crate::SOON;
 
 #[test]
 fn a_controller_is_demoted_promoted_removed_and_replaced() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
     let leader = group.leader();
     let second = (leader + 1) % 3;

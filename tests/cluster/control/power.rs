@@ -12,14 +12,12 @@ use itest::controllers::Controllers;
 use itest::dev;
 use itest::disk::Disk;
 use itest::host::Lan;
-use itest::{programs, wait};
+use itest::{programs, suite, wait};
 use parking_lot::Mutex;
 
-use super::{Stopping, create, hosts};
+use super::{Stopping, create};
 use crate::SOON;
 
-/// Cuts in a test run; `ROADSTEAD_POWER_CUTS` makes it more.
-const CUTS: usize = 10;
 /// Of the file system, in megabytes.
 const SIZE: u64 = 96;
 
@@ -32,10 +30,10 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
     let image = dir.path().join("image");
     std::fs::create_dir_all(&other).expect("the test's directory is writable");
     let _disk = Disk::make(&image, &one, SIZE);
-    let hosts = hosts(&lan, 2);
+    let hosts = lan.hosts(2);
     let mut group = Controllers::start(&hosts[..1], &one);
     let pid = group.pid(0).expect("it runs");
-    let cuts = std::env::var("ROADSTEAD_POWER_CUTS").ok().and_then(|text| text.parse().ok()).unwrap_or(CUTS);
+    let cuts = suite::setting("ROADSTEAD_POWER_CUTS", suite::sized(1, 10));
     let acknowledged = Mutex::new(BTreeSet::new());
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -54,11 +52,10 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
         for cut in 0..cuts {
             let have = || acknowledged.lock().clone();
             let before = have().len();
-            wait::until("more is written", SOON, || {
+            wait::closely("more is written", SOON, || {
                 if have().len() > before + 3 { Ok(()) } else { Err(String::new()) }
             });
-            // A new file each time: another test's mount namespace may keep the last one mounted, and mounting that
-            // again would show its cached contents.
+            // A new file each time: a loop device that still has the last one would show its cached contents.
             let copy = dir.path().join(format!("copy{cut}"));
             dev::kill(pid, "STOP");
             let expected = have();
@@ -82,7 +79,7 @@ fn nothing_acknowledged_is_lost_when_the_power_goes() {
 fn after_the_cut(host: &itest::host::Host, copy: &Path, at: &Path) -> BTreeSet<String> {
     let _disk = Disk::mount(copy, at);
     let mut group = Controllers::found_again(std::slice::from_ref(host), at);
-    let list = wait::until("the copy is a cluster", SOON, || group.json(&["service", "ls"]));
+    let list = wait::until("the copy is a cluster", SOON, || group.try_json(&["service", "ls"]));
     group.kill(0, "KILL");
     let names = list.as_array().into_iter().flatten().filter_map(|service| service["name"].as_str());
     names.map(str::to_owned).collect()

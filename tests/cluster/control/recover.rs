@@ -4,7 +4,7 @@ use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
 use itest::programs;
 
-use super::{create, hosts};
+use super::create;
 
 fn controller(host: &Host, arguments: &[&str]) -> (bool, String) {
     let output = programs::output(host.command(programs::ours("controller")).args(arguments));
@@ -15,7 +15,7 @@ fn controller(host: &Host, arguments: &[&str]) -> (bool, String) {
 fn one_of_three_goes_on_and_refuses_the_others() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
     group.ctl(&create("kept"));
     let data = group.data(0).display().to_string();
@@ -48,7 +48,7 @@ fn one_of_three_goes_on_and_refuses_the_others() {
 fn a_backup_is_a_cluster_for_who_has_the_passphrase() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 1);
+    let hosts = lan.hosts(1);
     let mut group = Controllers::start(&hosts, dir.path());
     group.ctl(&create("kept"));
     let file = |name: &str| dir.path().join(name).display().to_string();
@@ -81,7 +81,7 @@ fn a_backup_is_a_cluster_for_who_has_the_passphrase() {
 fn the_last_of_two_can_be_recovered() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 2);
+    let hosts = lan.hosts(2);
     let mut group = Controllers::start(&hosts, dir.path());
     group.ctl(&create("kept"));
     group.ctl(&["controller", "rm", "c1"]);

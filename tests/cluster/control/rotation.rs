@@ -1,12 +1,10 @@
 //! Replacing the root certificate: with a node or a controller away, and with all of them killed in the middle.
 
-use std::process::Child;
-
+use itest::cluster::Cluster;
 use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::{dev, programs, wait};
 
-use crate::two_nodes::{Controller, agent};
 use crate::{SOON, scratch};
 
 /// The root that a node's identity on disk ends with.
@@ -20,72 +18,54 @@ fn trusted(root: &std::path::Path, node: &str) -> usize {
 fn a_new_root_is_followed_by_all_who_are_there_and_by_who_comes_late() {
     let lan = Lan::new();
     let dir = scratch();
-    let first = lan.host("one");
-    let second = lan.host("two");
-    let address = format!("{}:7443", first.address());
-    let controller = Controller::start(&first, dir.path(), &address);
-    let start = |host: &itest::host::Host, name: &str| -> Child {
-        agent(host, dir.path(), name, &address, &format!("{}:7444", host.address()))
-    };
-    let mut one = start(&first, "one");
-    let mut two = start(&second, "two");
-    controller.wait_for_nodes(2);
-    controller.ctl(&["service", "create", "--name", "web", "--replicas", "2", "roadstead/hello"]);
-    let before = std::fs::read(dir.path().join("controller/admin/root.pem")).expect("the bundle is there");
+    let hosts = lan.hosts(2);
+    let mut cluster = Cluster::builder(&hosts, dir.path()).loses_nodes().start();
+    cluster.ctl(&["service", "create", "--name", "web", "--replicas", "2", "roadstead/hello"]);
+    let before = std::fs::read(dir.path().join("c0/admin/root.pem")).expect("the bundle is there");
 
     // One is away for all of it.
-    dev::kill(two.id(), "STOP");
-    controller.wait_for_nodes(1);
-    let output = programs::output(&mut dev::ctl(&first, dir.path(), &["cluster", "rotate-root"]));
+    dev::kill(cluster.nodes[1].pid(), "STOP");
+    cluster.wait_for_nodes(1);
+    let output = programs::output(&mut cluster.command(&["cluster", "rotate-root"]));
     let said = programs::said(&output);
     assert!(
-        output.status.success() && said.contains("have one day to renew their certificates: two"),
+        output.status.success() && said.contains("have one day to renew their certificates: n1"),
         "{said}"
     );
-    let after = std::fs::read(dir.path().join("controller/admin/root.pem")).expect("the bundle is there");
+    let after = std::fs::read(dir.path().join("c0/admin/root.pem")).expect("the bundle is there");
     assert_ne!(before, after);
     // Leaf, new root, and what leads from the old one to it.
     wait::until("the old root is forgotten", SOON, || {
-        let count = trusted(dir.path(), "one");
+        let count = trusted(dir.path(), "n0");
         if count == 3 { Ok(()) } else { Err(format!("{count} certificates")) }
     });
-    dev::kill(two.id(), "CONT");
-    controller.wait_for_nodes(2);
+    dev::kill(cluster.nodes[1].pid(), "CONT");
+    cluster.wait_for_nodes(2);
     wait::until("who was away has followed", SOON, || {
-        let count = trusted(dir.path(), "two");
+        let count = trusted(dir.path(), "n1");
         if count == 3 { Ok(()) } else { Err(format!("{count} certificates")) }
     });
 
     // Once more, with everything killed as soon as it has begun.
-    controller.ctl(&["cluster", "rotate-root", "--detach"]);
-    dev::kill(one.id(), "KILL");
-    let _ = one.wait();
-    let mut killed = controller.into_child();
-    dev::kill(killed.id(), "KILL");
-    let _ = killed.wait();
-    let controller = Controller::start(&first, dir.path(), &address);
-    one = start(&first, "one");
-    controller.wait_for_nodes(2);
+    cluster.ctl(&["cluster", "rotate-root", "--detach"]);
+    cluster.nodes[0].kill_agent();
+    cluster.controllers.kill(0, "KILL");
+    cluster.controllers.restart_and_wait(0);
+    cluster.nodes[0].start_agent();
+    cluster.wait_for_nodes(2);
     wait::until("the second replacement is complete", SOON, || {
-        let counts = ["one", "two"].map(|node| trusted(dir.path(), node));
+        let counts = ["n0", "n1"].map(|node| trusted(dir.path(), node));
         if counts == [4, 4] { Ok(()) } else { Err(format!("{counts:?}")) }
     });
     // A task of the one that was away may be in the middle of being replaced.
-    wait::until("both tasks run", SOON, || {
-        let spread = controller.spread("web");
-        if spread.values().sum::<usize>() == 2 { Ok(()) } else { Err(format!("{spread:?}")) }
-    });
-    for agent in [&mut one, &mut two] {
-        drop(agent.stdin.take());
-        let _ = agent.wait();
-    }
+    cluster.wait_for_tasks("web", 2);
 }
 
 #[test]
 fn a_controller_that_was_down_gets_the_new_root_when_it_is_back_and_the_old_one_waits_for_it() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts = super::hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
     let keys: Vec<_> = (0..3).map(|place| group.data(place).join("ca/root.key")).collect();
     let key = |place: usize| std::fs::read_to_string(&keys[place]).expect("a controller has its keys");

@@ -1,11 +1,10 @@
 //! Secrets and configs in the containers of services: where they are, where they are not, and what a new version does.
 
+use itest::cluster::Cluster;
 use itest::host::Lan;
-use itest::registry::Registry;
-use itest::{dev, image, programs, wait};
+use itest::{image, programs, wait};
 
 use crate::service_images::{files_with, memory_holds};
-use crate::two_nodes::{Controller, agent_with};
 use crate::{SOON, failure, scratch};
 
 const FIRST: &str = "correct-horse-battery-staple";
@@ -16,16 +15,16 @@ const TASK: &str = "ls -ln /run/secrets/key | cut -c1-10,11-40; cut -c1-4 /run/s
      echo x 2>/dev/null >>/run/secrets/key && echo written || echo kept; exec sleep 1000";
 
 /// What the newest task of the service has said.
-fn said(controller: &Controller<'_>, expected: &str) {
+fn said(cluster: &Cluster<'_>, expected: &str) {
     wait::until(&format!("a task says {expected:?}"), SOON, || {
-        let text = controller.ctl(&["service", "logs", "app"]);
+        let text = cluster.ctl(&["service", "logs", "app"]);
         if text.contains(expected) { Ok(()) } else { Err(text) }
     });
 }
 
 #[track_caller]
 fn no_disk_has(root: &std::path::Path, values: [&str; 2]) {
-    for place in ["controller", "controller.log", "one", "two"] {
+    for place in ["c0", "c0.log", "n0", "n1"] {
         for value in values {
             assert_eq!(files_with(&root.join(place), value), [""; 0]);
         }
@@ -36,71 +35,54 @@ fn no_disk_has(root: &std::path::Path, values: [&str; 2]) {
 fn a_secret_is_in_the_memory_of_its_tasks_and_nowhere_else_and_a_new_version_rolls_them() {
     let lan = Lan::new();
     let dir = scratch();
-    let first = lan.host("one");
-    let second = lan.host("two");
-    let address = format!("{}:7443", first.address());
-    let registry_address = format!("{}:5000", first.address());
-    let registry = Registry::start_at(&first, dir.path(), &registry_address);
-    registry.push("app", "1", &image::busybox(&["sh", "-c", TASK]));
-    let controller = Controller::start(&first, dir.path(), &address);
-    let agents = [(&first, "one"), (&second, "two")].map(|(host, name)| {
-        let listen = format!("{}:7444", host.address());
-        let options = ["--insecure-registry", &registry_address];
-        (name, agent_with(host, dir.path(), name, &address, &listen, &options))
-    });
-    controller.wait_for_nodes(2);
+    let hosts = lan.hosts(2);
+    let cluster = Cluster::start(&hosts, dir.path());
+    let image = cluster.push("app", &image::busybox(&["sh", "-c", TASK]));
     let keep = |arguments: &[&str], value: &str| {
-        let output = programs::output_of(&mut dev::ctl(&first, dir.path(), arguments), value.as_bytes());
+        let output = programs::output_of(&mut cluster.command(arguments), value.as_bytes());
         assert!(output.status.success(), "{}", programs::said(&output));
         programs::said(&output)
     };
     keep(&["secret", "create", "key"], FIRST);
     let template = "color=green, {{.Service.Name}} {{.Task.Slot}} on {{.Node.Hostname}}\n";
     keep(&["config", "create", "--template-driver", "golang", "conf", "-"], template);
-    assert_eq!(controller.json(&["config", "inspect", "conf"])[0]["value"], template);
-    let image = format!("{registry_address}/app:1");
+    assert_eq!(cluster.json(&["config", "inspect", "conf"])[0]["value"], template);
     let secret = "source=key,uid=7,gid=8,mode=0440";
     let create = ["service", "create", "--name", "app", "--stop-grace-period", "1", "--secret", secret];
     keep(&["config", "create", "greet", "-"], "#!/bin/sh\necho a config can be run\n");
     let configs =
         ["--config", "source=conf,target=/etc/app.conf", "--config", "source=greet,target=/greet,mode=0555"];
-    controller.ctl(&[&create[..], &configs, &[&image]].concat());
-    said(&controller, "a config can be run");
-    said(&controller, "-r--r-----");
-    said(&controller, "corr");
-    said(&controller, "kept");
-    let home: Vec<_> = controller.spread("app").into_keys().collect();
-    said(&controller, &format!("color=green, app 1 on {}", home[0]));
+    cluster.ctl(&[&create[..], &configs, &[&image]].concat());
+    said(&cluster, "a config can be run");
+    said(&cluster, "-r--r-----");
+    said(&cluster, "corr");
+    said(&cluster, "kept");
+    let home: Vec<_> = cluster.spread("app").into_keys().collect();
+    said(&cluster, &format!("color=green, app 1 on {}", home[0]));
     let knows = |text: &str| {
-        let known = agents.iter().filter(|(_, agent)| memory_holds(agent.id(), text));
-        known.map(|(name, _)| (*name).to_owned()).collect::<Vec<_>>()
+        let known = cluster.nodes.iter().filter(|node| memory_holds(node.pid(), text));
+        known.map(|node| node.name.clone()).collect::<Vec<_>>()
     };
     assert_eq!(knows(FIRST), home, "only the node that runs it was told");
 
     let told = keep(&["secret", "update", "key", "-"], SECOND);
     assert!(told.contains("updates service app"), "{told}");
-    said(&controller, "tr0u");
+    said(&cluster, "tr0u");
     assert_eq!(
         keep(&["secret", "update", "key", "-"], SECOND).trim(),
         "2",
         "the same value is no new version"
     );
     wait::until("the update has completed", SOON, || {
-        let shown = controller.json(&["service", "inspect", "app"]);
+        let shown = cluster.json(&["service", "inspect", "app"]);
         if shown["update"] == "completed" { Ok(()) } else { Err(shown.to_string()) }
     });
 
-    let (exit, words) =
-        failure(&programs::output(&mut dev::ctl(&first, dir.path(), &["secret", "rm", "key"])));
+    let (exit, words) = failure(&programs::output(&mut cluster.command(&["secret", "rm", "key"])));
     assert!(exit == 6 && words.contains("used by service app"), "{exit}: {words}");
-    let shown =
-        controller.ctl(&["secret", "inspect", "key"]) + &controller.ctl(&["service", "inspect", "app"]);
+    let shown = cluster.ctl(&["secret", "inspect", "key"]) + &cluster.ctl(&["service", "inspect", "app"]);
     assert!(!shown.contains(FIRST) && !shown.contains(SECOND), "{shown}");
     no_disk_has(dir.path(), [FIRST, SECOND]);
-    controller.ctl(&["service", "rm", "app"]);
-    controller.ctl(&["secret", "rm", "key"]);
-    for (_, mut agent) in agents {
-        drop(agent.stdin.take());
-        let _ = agent.wait();
-    }
+    cluster.ctl(&["service", "rm", "app"]);
+    cluster.ctl(&["secret", "rm", "key"]);
 }

@@ -2,11 +2,11 @@
 
 use std::process::Output;
 
+use itest::cluster::Cluster;
+use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::{dev, programs};
 
-use crate::net::hosts::Cluster;
-use crate::two_nodes::Controller;
 use crate::{failure, scratch};
 
 #[test]
@@ -14,7 +14,7 @@ fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
     let lan = Lan::new();
     let dir = scratch();
     let host = lan.host("one");
-    let controller = Controller::start(&host, dir.path(), &format!("{}:7443", host.address()));
+    let controller = Controllers::start(std::slice::from_ref(&host), dir.path());
     let bundle = dir.path().join("dora");
     let out = bundle.display().to_string();
     controller.ctl(&["user", "create", "dora", "--role", "viewer", "--out", &out]);
@@ -71,7 +71,7 @@ fn a_user_may_do_what_the_role_says_until_removed_and_everything_is_noted() {
 }
 
 /// An operator of some services asks for what would make root of the host.
-fn root_is_out_of_reach(controller: &Controller<'_>, dora: &dyn Fn(&[&str]) -> Output) {
+fn root_is_out_of_reach(controller: &Controllers<'_>, dora: &dyn Fn(&[&str]) -> Output) {
     let ways: [&[&str]; 8] = [
         &["--mount", "type=bind,source=/,target=/host"],
         &["--mount", "type=bind,source=/run/roadstead,target=/run/roadstead"],
@@ -96,7 +96,7 @@ fn root_is_out_of_reach(controller: &Controller<'_>, dora: &dyn Fn(&[&str]) -> O
     let allowed = dora(&more);
     assert!(allowed.status.success(), "{}", programs::said(&allowed));
     assert_eq!(controller.ctl(&["user", "can", "dora", "web-1"]), "user dora may change service web-1\n");
-    let (exit, said) = failure(&controller.attempt(&["user", "can", "dora", "db"]));
+    let (exit, said) = failure(&controller.try_ctl(&["user", "can", "dora", "db"]));
     assert!(exit == 8 && said.contains("only services web*"), "{exit}: {said}");
     // What it runs stays as it is, but its image, looked up again, may be another one.
     controller.ctl(&["user", "allow", "dora"]);
@@ -112,7 +112,7 @@ fn rollbacks_configs_and_node_labels_are_no_way_around_the_rules() {
     let dir = scratch();
     let hosts = [lan.host("n0")];
     let cluster = Cluster::start(&hosts, dir.path());
-    let admin = |line: &str| cluster.controller.ctl(&line.split(' ').collect::<Vec<_>>());
+    let admin = |line: &str| cluster.ctl(&line.split(' ').collect::<Vec<_>>());
     let bundle = dir.path().join("dora");
     let script = dir.path().join("script").display().to_string();
     let dora = |line: &str| {
@@ -150,7 +150,6 @@ fn rollbacks_configs_and_node_labels_are_no_way_around_the_rules() {
     is_refused("service update --detach --constraint-rm node.labels.zone==dmz api", "needs the constraint");
     is_refused("node update --label-add zone=dmz n0", "may not change labels");
     admin("service rm web api");
-    cluster.end();
 }
 
 #[test]
@@ -160,7 +159,7 @@ fn an_operator_enters_ordinary_containers_and_others_when_allowed() {
     let hosts = [lan.host("n0")];
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
-    let ctl = |line: &[&str]| cluster.controller.ctl(line);
+    let ctl = |line: &[&str]| cluster.ctl(line);
     ctl(&["service", "create", "--name", "plain", &image]);
     ctl(&["service", "create", "--name", "host", "--mount", "type=bind,source=/etc,target=/host", &image]);
     let bundle = dir.path().join("dora");
@@ -175,5 +174,4 @@ fn an_operator_enters_ordinary_containers_and_others_when_allowed() {
     ctl(&["user", "allow", "dora", "exec"]);
     assert!(enters("host").status.success(), "{}", programs::said(&enters("host")));
     ctl(&["service", "rm", "plain", "host"]);
-    cluster.end();
 }

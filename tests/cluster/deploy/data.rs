@@ -2,11 +2,10 @@
 
 mod one_off;
 
-use std::process::Child;
-
 use itest::dev::Dev;
 use itest::host::{Host, Lan};
-use itest::{node, stand_ins, wait};
+use itest::node::Node;
+use itest::{stand_ins, wait};
 
 use super::Project;
 use crate::SOON;
@@ -20,8 +19,8 @@ services:
 volumes: {html: , db: }
 ";
 
-/// Runs a test in a project on a cluster of two nodes. The test also gets the agent of the second one, `n1`.
-fn on_two_nodes(test: impl FnOnce(&Project<'_>, &mut Child)) {
+/// Runs a test in a project on a cluster of two nodes. The test also gets the second one, `n1`.
+fn on_two_nodes(test: impl FnOnce(&Project<'_>, &mut Node<'_>)) {
     let lan = Lan::new();
     let dir = crate::scratch();
     let hosts = ["n0", "n1"].map(|name| lan.host(name));
@@ -29,15 +28,11 @@ fn on_two_nodes(test: impl FnOnce(&Project<'_>, &mut Child)) {
     let controller = at(&hosts[0], 7443);
     let dev =
         Dev::start(&hosts[0], dir.path(), &["--controller", &controller, "--agent", &at(&hosts[0], 7444)]);
-    let mut agent = node::agent(&hosts[1], dir.path(), "n1", &controller, &at(&hosts[1], 7444));
+    let mut node = Node::new(&dev, &hosts[1], "n1").start();
     let project = Project::new(&dev, &hosts[0], "app");
-    wait::until("two nodes are ready", SOON, || match project.ctl("node ls") {
-        nodes if nodes.matches("ready").count() == 2 => Ok(()),
-        nodes => Err(nodes),
-    });
+    dev.wait_for_nodes(2);
     stand_ins::provide(&dev, &[], "busybox");
-    test(&project, &mut agent);
-    agent.wait().expect("it ends with its standard input");
+    test(&project, &mut node);
 }
 
 fn runs(project: &Project<'_>, service: &str) -> serde_json::Value {
@@ -117,9 +112,9 @@ fn data_is_found_again_after_updates_crashes_a_rename_and_a_drain() {
 
 #[test]
 fn a_service_whose_node_was_removed_starts_empty_only_when_told_to() {
-    on_two_nodes(|project, agent| {
+    on_two_nodes(|project, node| {
         deploy_with_db_on_n1(project);
-        drop(agent.stdin.take());
+        node.begin_stop();
         project.refused(
             "node rm --force n1",
             2,

@@ -4,13 +4,13 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 
+use itest::cluster::Cluster;
 use itest::dev::{self, Dev};
 use itest::host::{Host, Lan};
 use itest::{programs, stand_ins, wait};
 
 use super::Project;
 use crate::SOON;
-use crate::net::hosts::Cluster;
 
 const APP: &str = "\
 x-quick: &quick
@@ -150,20 +150,17 @@ fn a_deploy_outlives_its_client_and_the_controller() {
     let file = dir.path().join("compose.yaml");
     let after = format!("  after:\n    image: {image}\n    init: true\n    depends_on: [gpu]\n");
     std::fs::write(&file, format!("services:\n{}{after}", waiting(&image))).expect("/tmp is writable");
-    cluster.controller.ctl(&["deploy", "-y", "--detach", "-c", &file.display().to_string(), "app"]);
-    dev::kill(cluster.controller.id(), "KILL");
-    cluster.controller.revive();
-    cluster.controller.wait_for_nodes(1);
-    assert!(!cluster.controller.ctl(&["service", "ls"]).contains("app_after"), "it waits for gpu");
-    cluster.controller.ctl(&["node", "update", "--label-add", "gpu=yes", "n0"]);
-    wait::until("the deploy completes", SOON, || {
-        match cluster.controller.json(&["stack", "ls"])[0].clone() {
-            stack if stack["status"] == "deployed" && stack["running"] == 2 => Ok(()),
-            stack => Err(stack.to_string()),
-        }
+    cluster.ctl(&["deploy", "-y", "--detach", "-c", &file.display().to_string(), "app"]);
+    cluster.controllers.kill(0, "KILL");
+    cluster.controllers.restart_and_wait(0);
+    cluster.wait_for_nodes(1);
+    assert!(!cluster.ctl(&["service", "ls"]).contains("app_after"), "it waits for gpu");
+    cluster.ctl(&["node", "update", "--label-add", "gpu=yes", "n0"]);
+    wait::until("the deploy completes", SOON, || match cluster.json(&["stack", "ls"])[0].clone() {
+        stack if stack["status"] == "deployed" && stack["running"] == 2 => Ok(()),
+        stack => Err(stack.to_string()),
     });
-    cluster.controller.ctl(&["stack", "rm", "app"]);
-    cluster.end();
+    cluster.ctl(&["stack", "rm", "app"]);
 }
 
 #[test]

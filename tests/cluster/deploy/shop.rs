@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use itest::dev::Dev;
 use itest::host::{Host, Lan};
-use itest::{node, programs, stand_ins, wait};
+use itest::node::Node;
+use itest::{programs, stand_ins, wait};
 
 use super::Project;
 use crate::SOON;
@@ -68,10 +69,7 @@ fn a_shop_is_built_deployed_changed_broken_and_removed() {
     let controller = at(&hosts[0], 7443);
     let dev =
         Dev::start(&hosts[0], dir.path(), &["--controller", &controller, "--agent", &at(&hosts[0], 7444)]);
-    let join = |number: usize| {
-        node::agent(&hosts[number], dir.path(), &format!("n{number}"), &controller, &at(&hosts[number], 7444))
-    };
-    let agents = [join(1), join(2)];
+    let _nodes = [1, 2].map(|number| Node::new(&dev, &hosts[number], &format!("n{number}")).start());
     for image in ["busybox", "postgres:15", "redis:7"] {
         stand_ins::provide(&dev, &[], image);
     }
@@ -98,9 +96,6 @@ fn a_shop_is_built_deployed_changed_broken_and_removed() {
     }
     assert_eq!(shop.names("network"), networks);
     assert_eq!(on_nodes(&shop), before);
-    for mut agent in agents {
-        agent.wait().expect("it ends with its standard input");
-    }
 }
 
 /// The containers, volumes and images of the nodes that joined.

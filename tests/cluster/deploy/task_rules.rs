@@ -4,7 +4,8 @@ use std::process::Command;
 
 use itest::dev::Dev;
 use itest::host::{Host, Lan};
-use itest::{node, programs, stand_ins, wait};
+use itest::node::Node;
+use itest::{programs, stand_ins, wait};
 
 use super::Project;
 use crate::SOON;
@@ -152,13 +153,9 @@ fn a_secret_variable_reaches_the_program_its_check_and_exec_and_no_file() {
     let hosts = ["n0", "n1"].map(|name| lan.host(name));
     let at = |host: usize, port: u16| format!("{}:{port}", hosts[host].address());
     let dev = Dev::start(&hosts[0], dir.path(), &["--controller", &at(0, 7443), "--agent", &at(0, 7444)]);
-    let start_agent = || node::agent(&hosts[1], dir.path(), "n1", &at(0, 7443), &at(1, 7444));
-    let mut agent = start_agent();
+    let mut node = Node::new(&dev, &hosts[1], "n1").start();
     let app = Project::new(&dev, &hosts[0], "app");
-    wait::until("two nodes are ready", SOON, || match app.ctl("node ls") {
-        nodes if nodes.matches("ready").count() == 2 => Ok(()),
-        nodes => Err(nodes),
-    });
+    dev.wait_for_nodes(2);
     app.ctl("cluster update --lost-after 120s");
     stand_ins::provide(&dev, &["--node", "n1"], "busybox");
     app.write("key", "open-sesame");
@@ -175,11 +172,8 @@ fn a_secret_variable_reaches_the_program_its_check_and_exec_and_no_file() {
     let found = programs::output(grep.args(["-rls", "-D", "skip", "open-sesame"]).arg(dir.path().join("n1")));
     assert_eq!(String::from_utf8_lossy(&found.stdout), "");
 
-    agent.kill().expect("it runs");
-    agent.wait().expect("it was started");
-    let mut agent = start_agent();
+    node.kill_agent();
+    node.start_agent();
     has_it();
     assert_eq!(app.tasks("app_web"), tasks);
-    // It stops its containers and exits when its input is closed.
-    agent.wait().expect("it was started");
 }

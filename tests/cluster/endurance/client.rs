@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use itest::host::Host;
+use itest::suite;
 use itest::wait;
 use parking_lot::Mutex;
 
@@ -47,7 +48,7 @@ impl<'h> Client<'h> {
                 if response.is_ok_and(|response| response.ends_with(&format!("stored {id}\n"))) {
                     acknowledged.lock().push(id);
                 }
-                std::thread::sleep(Duration::from_millis(100));
+                std::thread::sleep(Duration::from_millis(suite::sized(400, 100)));
             }
         });
         client

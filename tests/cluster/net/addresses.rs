@@ -1,9 +1,9 @@
 //! Ports of services that are published on one address: they answer there, and nowhere else.
 
+use itest::cluster::Cluster;
 use itest::host::{Host, Lan};
 use itest::{programs, wait};
 
-use super::hosts::Cluster;
 use crate::{SOON, scratch};
 
 fn get(from: &Host, address: &str) -> Result<(), String> {
@@ -61,7 +61,7 @@ services:
 fn a_port_with_an_address_answers_there_and_nowhere_else() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(2);
     let outside = lan.host("outside");
     let cluster = Cluster::start(&hosts, dir.path());
     let first = hosts[0].address();
@@ -103,5 +103,4 @@ fn a_port_with_an_address_answers_there_and_nowhere_else() {
         assert_closed(&outside, "127.0.0.1:3000");
         assert_closed(&outside, "127.0.0.1:3002");
     }
-    cluster.end();
 }

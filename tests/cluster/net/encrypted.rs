@@ -8,12 +8,13 @@ use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use itest::host::{Host, Lan};
+use itest::cluster::Cluster;
+use itest::ctl::text;
+use itest::host::Lan;
 use itest::wait;
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with, sockopt};
 use serde_json::Value;
 
-use super::hosts::{Cluster, text};
 use crate::{SOON, scratch};
 
 /// What tasks say.
@@ -71,17 +72,16 @@ fn tell(from: &Value, to: SocketAddr) -> io::Result<()> {
 fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(2);
     let mut cluster = Cluster::start(&hosts, dir.path());
-    cluster.extend_timeouts();
     let image = cluster.image();
-    cluster.controller.ctl(&["network", "create", "--driver", "overlay", "--opt", "encrypted", "secret"]);
+    cluster.ctl(&["network", "create", "--driver", "overlay", "--opt", "encrypted", "secret"]);
     let create = ["service", "create", "--network", "secret", "--replicas", "2", "--name"];
     let echo = ["busybox", "nc", "-ll", "-p", "7", "-e", "cat"];
-    cluster.controller.ctl(&[&create[..], &["ears", &image], &echo].concat());
-    cluster.controller.ctl(&[&create[..], &["mouth", &image]].concat());
+    cluster.ctl(&[&create[..], &["ears", &image], &echo].concat());
+    cluster.ctl(&[&create[..], &["mouth", &image]].concat());
     let on = |service: &str, node: &str| {
-        let tasks = cluster.tasks(service);
+        let tasks = cluster.running(service);
         tasks.into_iter().find(|task| text(task, "node") == node).expect("one on each node")
     };
     let mouth = on("mouth", "n0");
@@ -95,14 +95,14 @@ fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
     assert!(encrypted > 0 && !is_open, "{encrypted} encrypted packets, canary seen: {is_open}");
 
     // Without its agent a host is cut off.
-    cluster.kill_agent(0);
+    cluster.nodes[0].kill_agent();
     tell(&mouth, to).expect_err("nobody encrypts it");
     assert!(!wire.seen().1, "nothing leaves the host in clear");
-    cluster.start_agent(0);
+    cluster.nodes[0].start_agent();
     wait::until("they hear each other again", SOON, heard);
     assert!(!wire.seen().1, "nor in clear afterwards");
 
-    cluster.controller.ctl(&["service", "rm", "ears"]);
+    cluster.ctl(&["service", "rm", "ears"]);
     wait::until("who is gone is known to be gone", SOON, || {
         let begun = Instant::now();
         match tell(&mouth, to) {
@@ -110,7 +110,6 @@ fn tasks_on_an_encrypted_network_are_heard_by_each_other_alone() {
             other => Err(format!("{other:?} after {:?}", begun.elapsed())),
         }
     });
-    cluster.controller.ctl(&["service", "rm", "mouth"]);
-    cluster.controller.ctl(&["network", "rm", "secret"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "mouth"]);
+    cluster.ctl(&["network", "rm", "secret"]);
 }

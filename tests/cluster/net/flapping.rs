@@ -6,11 +6,12 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use itest::host::{Host, Lan};
-use itest::{programs, wait};
+use itest::cluster::Cluster;
+use itest::ctl::text;
+use itest::host::Lan;
+use itest::{programs, suite, wait};
 use serde_json::Value;
 
-use super::hosts::{Cluster, text};
 use crate::{SOON, scratch};
 
 /// The addresses that a name has for a task.
@@ -29,8 +30,9 @@ fn addresses(cluster: &Cluster<'_>, task: &Value, name: &str) -> Result<BTreeSet
 fn names_are_right(cluster: &Cluster<'_>) -> Duration {
     let begun = Instant::now();
     wait::until("every name is right", SOON, || {
-        let real: BTreeSet<String> = cluster.tasks("web").iter().map(|task| text(task, "address")).collect();
-        let asking = cluster.tasks("asking");
+        let real: BTreeSet<String> =
+            cluster.running("web").iter().map(|task| text(task, "address")).collect();
+        let asking = cluster.running("asking");
         for task in &asking {
             let known = addresses(cluster, task, "tasks.web");
             if known.as_ref() != Ok(&real) {
@@ -45,29 +47,28 @@ fn names_are_right(cluster: &Cluster<'_>) -> Duration {
 fn names_are_right_after_a_host_was_cut_off_again_and_again() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
-    let cluster = Cluster::start(&hosts, dir.path());
+    let hosts = lan.hosts(3);
+    let cluster = Cluster::builder(&hosts, dir.path()).registry().loses_nodes().start();
     let image = cluster.image();
-    cluster.controller.ctl(&["service", "create", "--name", "asking", "--replicas", "3", &image]);
-    cluster.controller.ctl(&["service", "create", "--name", "web", "--replicas", "4", &image]);
-    let asking = cluster.tasks("asking");
+    cluster.ctl(&["service", "create", "--name", "asking", "--replicas", "3", &image]);
+    cluster.ctl(&["service", "create", "--name", "web", "--replicas", "4", &image]);
+    let asking = cluster.running("asking");
     assert_eq!(asking.iter().map(|task| text(task, "node")).collect::<BTreeSet<_>>().len(), 3);
     names_are_right(&cluster);
 
-    let flaps: usize = std::env::var("NET_FLAPS").ok().and_then(|text| text.parse().ok()).unwrap_or(10);
+    let flaps: usize = suite::setting("NET_FLAPS", suite::sized(2, 10));
     for flap in 0..flaps {
         lan.plug(&hosts[2], false);
         // What changes meanwhile is what the host has to learn afterwards.
         let replicas = format!("web={}", 3 + flap % 4);
-        cluster.controller.ctl(&["service", "scale", "--detach", &replicas]);
+        cluster.ctl(&["service", "scale", "--detach", &replicas]);
         std::thread::sleep(Duration::from_millis(500));
         lan.plug(&hosts[2], true);
         std::thread::sleep(Duration::from_millis(500));
     }
     // Until then nobody can tell it anything.
-    cluster.controller.wait_for_nodes(3);
+    cluster.wait_for_nodes(3);
     let settled = names_are_right(&cluster);
     eprintln!("every name was right {settled:?} after {flaps} flaps");
-    cluster.controller.ctl(&["service", "rm", "web", "asking"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web", "asking"]);
 }

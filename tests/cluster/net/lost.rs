@@ -4,12 +4,12 @@ use std::io::{self, ErrorKind, Read, Write};
 use std::net::{IpAddr, TcpListener, TcpStream};
 use std::path::{Path, PathBuf};
 
-use itest::host::{Host, Lan};
+use itest::cluster::Cluster;
+use itest::host::Lan;
 use itest::names::Asking;
 use itest::{programs, wait};
 use serde_json::Value;
 
-use super::hosts::Cluster;
 use crate::{SOON, scratch};
 
 /// Answers the first line with the start of a stream, then sends nothing. `/socket` gets a WebSocket, and `/never` nothing.
@@ -71,18 +71,18 @@ fn create_queue(cluster: &Cluster<'_>, others: &[&str]) -> Value {
          busybox nc -ll -p 7 -e sh -c",
         cluster.image()
     );
-    cluster.controller.ctl(&create.split(' ').chain([SERVER]).collect::<Vec<_>>());
+    cluster.ctl(&create.split(' ').chain([SERVER]).collect::<Vec<_>>());
     others.iter().for_each(|node| drop(cluster.run(&format!("node activate {node}"))));
-    cluster.tasks("queue").remove(0)
+    cluster.running("queue").remove(0)
 }
 
 #[test]
 fn idle_connections_of_a_lost_task_are_reset_and_no_others() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(2);
     let outside = lan.host("outside");
-    let cluster = Cluster::start(&hosts, dir.path());
+    let cluster = Cluster::builder(&hosts, dir.path()).registry().loses_nodes().start();
     let image = cluster.image();
     cluster.run("network create --driver overlay --attachable --ipv6 back");
     let queue = create_queue(&cluster, &["n0"]);
@@ -91,10 +91,9 @@ fn idle_connections_of_a_lost_task_are_reset_and_no_others() {
     ));
     cluster.run(&format!("container run --node n0 --detach --init --name attached --network back {image}"));
     cluster.run(&format!("container run --node n0 --detach --init --name bridged {image}"));
-    let plain = |name| {
-        namespace_of(&cluster.controller.json(&["container", "inspect", "--node", "n0", name])[0]["state"])
-    };
-    let worker = cluster.tasks("worker").remove(0);
+    let plain =
+        |name| namespace_of(&cluster.json(&["container", "inspect", "--node", "n0", name])[0]["state"]);
+    let worker = cluster.running("worker").remove(0);
     let names = Asking::from(&worker["pid"]);
     let address = |name| IpAddr::from(names.find(name).expect("an answer").expect("an address"));
     let ipv6 = programs::said(
@@ -119,7 +118,7 @@ fn idle_connections_of_a_lost_task_are_reset_and_no_others() {
         cases.iter().map(|(what, from, to)| (*what, request(from, to, "/stream"))).collect();
     waiting.push(("a WebSocket", request(&outside.namespace(), &format!("{node}:80"), "/socket")));
     let mut in_flight = request(&outside.namespace(), &format!("{node}:80"), "/never");
-    wait::until("the request has arrived", SOON, || {
+    wait::closely("the request has arrived", SOON, || {
         let output = cluster.inside(&queue, &["busybox", "ls", "/asked-never"]);
         if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
     });
@@ -142,23 +141,22 @@ fn idle_connections_of_a_lost_task_are_reset_and_no_others() {
     assert_eq!(&status, b"HTTP/1.1 502");
     client.write_all(b"x").and_then(|()| accepted.read_exact(&mut [0])).expect("other connections go on");
     lan.plug(&hosts[1], true);
-    cluster.end();
 }
 
 #[test]
 fn the_router_of_a_node_without_an_agent_refuses_connections_once_its_tasks_are_replaced() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(2);
     let outside = lan.host("outside");
-    let mut cluster = Cluster::start(&hosts, dir.path());
+    let mut cluster = Cluster::builder(&hosts, dir.path()).registry().loses_nodes().start();
     cluster.run("network create --driver overlay back");
     create_queue(&cluster, &["n1"]);
     let router = format!("{}:80", hosts[1].address());
     let mut stream = request(&outside.namespace(), &router, "/stream");
     stream.set_nonblocking(true).expect("it is a socket");
 
-    cluster.kill_agent(1);
+    cluster.nodes[1].kill_agent();
     let open = stream.read_to_end(&mut Vec::new()).map_err(|error| error.kind());
     assert_eq!(open, Err(ErrorKind::WouldBlock), "it serves without its agent");
     cluster.run("service update --force queue");
@@ -168,7 +166,6 @@ fn the_router_of_a_node_without_an_agent_refuses_connections_once_its_tasks_are_
         // Could not connect.
         if output.status.code() == Some(7) { Ok(()) } else { Err(programs::said(&output)) }
     });
-    cluster.start_agent(1);
+    cluster.nodes[1].start_agent();
     request(&outside.namespace(), &router, "/stream");
-    cluster.end();
 }

@@ -5,41 +5,41 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
+use itest::cluster::Cluster;
+use itest::ctl::text;
 use itest::dev::create_web;
-use itest::host::{Host, Lan};
+use itest::host::Lan;
 use itest::{programs, wait};
 use rustix::net::{AddressFamily, SocketType, bind, connect, socket, sockopt};
 
-use super::hosts::{Cluster, text};
 use crate::{SOON, scratch};
 
 #[test]
 fn every_node_serves_every_task_and_tasks_see_their_clients() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(3);
     let outside = lan.host("outside");
     let cluster = Cluster::start(&hosts, dir.path());
-    cluster.controller.ctl(&create_web("3"));
-    let tasks: BTreeSet<String> = cluster.tasks("web").iter().map(|task| text(task, "id")).collect();
+    cluster.ctl(&create_web("3"));
+    let tasks: BTreeSet<String> = cluster.running("web").iter().map(|task| text(task, "id")).collect();
     for host in &hosts {
         let url = format!("http://{}:8080", host.address());
         let mut seen = BTreeSet::new();
-        wait::until(&format!("all tasks answer on {url}"), SOON, || {
+        wait::closely(&format!("all tasks answer on {url}"), SOON, || {
             let said = programs::succeed(outside.command("curl").args(["-sS", "--max-time", "30", &url]));
             seen.extend(said.lines().filter_map(|line| line.strip_prefix("task ")).map(str::to_owned));
             if seen == tasks { Ok(()) } else { Err(format!("{seen:?} of {tasks:?}")) }
         });
     }
     // Each request is a line: GET / 200 0.2ms ADDRESS:PORT.
-    let logs = cluster.controller.ctl(&["service", "logs", "web"]);
+    let logs = cluster.ctl(&["service", "logs", "web"]);
     let client =
         |line: &str| line.rsplit(' ').next().and_then(|end| end.rsplit_once(':')).map(|end| end.0.to_owned());
     let clients: BTreeSet<String> =
         logs.lines().filter(|line| line.contains("GET /")).filter_map(client).collect();
     assert_eq!(clients, BTreeSet::from([outside.address().to_owned()]), "{logs}");
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }
 
 /// A connection from this port, which others may have too.
@@ -58,12 +58,10 @@ fn connection(from: u16, to: SocketAddr) -> std::io::Result<TcpStream> {
 fn a_client_may_use_one_port_towards_all_nodes_at_once() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..4).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(4);
     let outside = lan.host("outside");
     let cluster = Cluster::start(&hosts, dir.path());
-    cluster
-        .controller
-        .ctl(&[&create_web("1")[..8], &["--constraint", "node.hostname==n3", "roadstead/hello"]].concat());
+    cluster.ctl(&[&create_web("1")[..8], &["--constraint", "node.hostname==n3", "roadstead/hello"]].concat());
     let nodes: Vec<SocketAddr> =
         hosts.iter().map(|host| format!("{}:8080", host.address()).parse().expect("an address")).collect();
     let asked = outside.spawn(move || -> std::io::Result<()> {
@@ -80,6 +78,5 @@ fn a_client_may_use_one_port_towards_all_nodes_at_once() {
         Ok(())
     });
     asked.join().expect("it does not panic").expect("every node answers");
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }

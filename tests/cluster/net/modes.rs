@@ -1,16 +1,16 @@
 //! Tasks on their node's own network, and on none.
 
-use itest::host::{Host, Lan};
+use itest::cluster::Cluster;
+use itest::host::Lan;
 use itest::{programs, wait};
 
-use super::hosts::Cluster;
 use crate::{SOON, scratch};
 
 #[test]
 fn tasks_run_on_the_network_of_their_node_or_on_none() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(2);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
     let file = dir.path().join("compose.yaml");
@@ -43,9 +43,8 @@ services:
             if said.contains("task ") { Ok(()) } else { Err(said) }
         });
     }
-    let offline = cluster.tasks("modes_offline").remove(0);
+    let offline = cluster.running("modes_offline").remove(0);
     let interfaces = programs::said(&cluster.inside(&offline, &["busybox", "ip", "-4", "-o", "address"]));
     assert!(interfaces.trim().lines().count() == 1 && interfaces.contains("127.0.0.1"), "{interfaces}");
     cluster.run("stack rm --force modes");
-    cluster.end();
 }

@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use std::process::Output;
 use std::time::Duration;
 
+use itest::cluster::Cluster;
+use itest::ctl::text;
 use itest::host::{Host, Lan};
 use itest::{dev, programs, wait};
 
 use self::probe::{Kind, Oracle, Place, Question, serve};
-use super::hosts::{Cluster, text};
 use crate::SOON;
 
 /// Addresses of the host on its LAN, and of a peer that routes the containers' networks through it.
@@ -42,7 +43,6 @@ fn what_must_not_get_through_never_does() {
     let dir = crate::scratch();
     let hosts = [lan.host("n0"), lan.host("n1"), lan.host("peer")];
     let mut cluster = Cluster::start(&hosts[..2], dir.path());
-    cluster.extend_timeouts();
     address(&hosts);
     let ctl = |line: &str| {
         let output = run(&hosts[0], dir.path(), line);
@@ -58,8 +58,8 @@ fn what_must_not_get_through_never_does() {
     ctl(&format!("pull {image}"));
     let mut places =
         vec![Place::of("host", &hosts[0]), Place::of("node", &hosts[1]), Place::of("peer", &hosts[2])];
-    cluster.controller.ctl(&["service", "create", "--name", "far", "--replicas", "2", &image]);
-    let far = cluster.tasks("far").into_iter().find(|task| text(task, "node") == "n1");
+    cluster.ctl(&["service", "create", "--name", "far", "--replicas", "2", &image]);
+    let far = cluster.running("far").into_iter().find(|task| text(task, "node") == "n1");
     places.push(Place::new("task", namespace(&far.expect("one on each node")["pid"].to_string())));
     let first = places.len();
     places.extend(containers(&ctl, &image));
@@ -79,11 +79,11 @@ fn what_must_not_get_through_never_does() {
         });
     };
     oracle.phase("agent killed", || {
-        cluster.kill_agent(0);
+        cluster.nodes[0].kill_agent();
         std::thread::sleep(Duration::from_secs(2));
     });
     oracle.phase("next agent", || {
-        cluster.start_agent(0);
+        cluster.nodes[0].start_agent();
         answers();
         std::thread::sleep(Duration::from_secs(1));
     });
@@ -114,9 +114,8 @@ fn what_must_not_get_through_never_does() {
     oracle.end();
     drop((servers, forger));
     ctl("rm -f web friend stranger hermit forger");
-    cluster.controller.ctl(&["service", "rm", "far"]);
+    cluster.ctl(&["service", "rm", "far"]);
     ctl("network rm front other closed");
-    cluster.end();
 }
 
 fn pid(ctl: &dyn Fn(&str) -> String, name: &str) -> String {

@@ -8,11 +8,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use itest::cluster::Cluster;
 use itest::host::{Host, Lan};
 use itest::image::busybox_tree;
 use itest::wait;
-
-use super::hosts::Cluster;
 
 /// Answers requests of one connection. Once its task is to end it says so, and closes.
 const ANSWER: &str = r#"#!/bin/sh
@@ -86,7 +85,7 @@ fn request(
 #[track_caller]
 fn wait_for_answers(served: &AtomicUsize) {
     let before = served.load(Ordering::Relaxed);
-    wait::until("clients get answers", crate::SOON, || match served.load(Ordering::Relaxed) - before {
+    wait::closely("clients get answers", crate::SOON, || match served.load(Ordering::Relaxed) - before {
         100.. => Ok(()),
         few => Err(format!("{few} so far")),
     });
@@ -99,14 +98,14 @@ fn serve(cluster: &Cluster<'_>) {
     tree.file("bin/serve", 0o755, SERVE.as_bytes());
     let image = cluster.push("serve", &tree.image(&["/bin/serve"]));
     let create = ["service", "create", "--name", "web", "--replicas", "10", "--publish", "8080:80", &image];
-    cluster.controller.ctl(&create);
+    cluster.ctl(&create);
 }
 
 #[test]
 fn an_update_of_ten_tasks_fails_no_request() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(3);
     let outside = lan.host("client");
     let cluster = Cluster::start(&hosts, dir.path());
     serve(&cluster);
@@ -119,9 +118,9 @@ fn an_update_of_ten_tasks_fails_no_request() {
         })
         .collect();
     wait_for_answers(&served);
-    let before = cluster.tasks("web");
-    cluster.controller.ctl(&["service", "update", "--env-add", "VERSION=2", "web"]);
-    let after = cluster.tasks("web");
+    let before = cluster.running("web");
+    cluster.ctl(&["service", "update", "--env-add", "VERSION=2", "web"]);
+    let after = cluster.running("web");
     wait_for_answers(&served);
     stop.store(true, Ordering::Relaxed);
     let faults: Vec<String> =
@@ -129,19 +128,17 @@ fn an_update_of_ten_tasks_fails_no_request() {
     assert!(faults.is_empty(), "{} of {} failed: {faults:?}", faults.len(), served.load(Ordering::Relaxed));
     assert_eq!(after.len(), 10);
     assert!(after.iter().all(|task| !before.iter().any(|old| old["id"] == task["id"])), "all are new");
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }
 
 #[test]
 fn a_restart_of_an_agent_fails_no_request() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(2);
     let outside = lan.host("client");
     let mut cluster = Cluster::start(&hosts, dir.path());
     serve(&cluster);
-    cluster.extend_timeouts();
     let stop = Arc::new(AtomicBool::new(false));
     let served = Arc::new(AtomicUsize::new(0));
     let address = |number: usize| format!("{}:8080", hosts[number % 2].address());
@@ -149,15 +146,14 @@ fn a_restart_of_an_agent_fails_no_request() {
         (0..6).map(|number| client(&outside, address(number), false, &stop, &served)).collect();
     wait_for_answers(&served);
     for _ in 0..4 {
-        cluster.kill_agent(1);
-        cluster.start_agent(1);
-        cluster.wait_for_agent(1);
+        cluster.nodes[1].kill_agent();
+        cluster.nodes[1].start_agent();
+        cluster.nodes[1].wait_for_log("in session");
         wait_for_answers(&served);
     }
     stop.store(true, Ordering::Relaxed);
     let faults: Vec<String> =
         clients.into_iter().flat_map(|client| client.join().expect("a client ends")).collect();
     assert!(faults.is_empty(), "{} of {} failed: {faults:?}", faults.len(), served.load(Ordering::Relaxed));
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }

@@ -11,10 +11,12 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use itest::host::{Host, Lan};
+use itest::cluster::Cluster;
+use itest::ctl::text;
+use itest::host::Lan;
+use itest::suite;
 use itest::wait;
 
-use super::hosts::{Cluster, text};
 use crate::{SOON, scratch};
 
 /// Each kind has so many streams.
@@ -75,18 +77,17 @@ fn streams(course: &Arc<Course>, network: &Path, to: &str) -> Vec<JoinHandle<Res
 fn no_stream_notices_that_agents_are_killed_and_started_again() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(3);
     let outside = lan.host("outside");
     let mut cluster = Cluster::start(&hosts, dir.path());
-    cluster.extend_timeouts();
     let image = cluster.image();
     let echo = ["busybox", "nc", "-ll", "-p", "7", "-e", "cat"];
     let create = ["service", "create", "--name", "echo", "--replicas", "3", "--publish", "7007:7", &image];
-    cluster.controller.ctl(&[&create[..], &echo].concat());
-    cluster.controller.ctl(&["service", "create", "--name", "asking", &image]);
+    cluster.ctl(&[&create[..], &echo].concat());
+    cluster.ctl(&["service", "create", "--name", "asking", &image]);
 
     let course = Arc::new(Course::default());
-    let asking = &cluster.tasks("asking")[0];
+    let asking = &cluster.running("asking")[0];
     let name =
         String::from_utf8_lossy(&cluster.inside(asking, &["busybox", "nslookup", "-type=a", "echo"]).stdout)
             .into_owned();
@@ -100,18 +101,17 @@ fn no_stream_notices_that_agents_are_killed_and_started_again() {
         if answers > 10 * STREAMS { Ok(()) } else { Err(format!("{answers} answers")) }
     });
 
-    let restarts = std::env::var("NET_RESTARTS").ok().and_then(|text| text.parse().ok()).unwrap_or(9);
+    let restarts = suite::setting("NET_RESTARTS", suite::sized(3, 9));
     for restart in 0..restarts {
-        cluster.kill_agent(restart % 3);
-        cluster.start_agent(restart % 3);
-        cluster.wait_for_agent(restart % 3);
+        cluster.nodes[restart % 3].kill_agent();
+        cluster.nodes[restart % 3].start_agent();
+        cluster.nodes[restart % 3].wait_for_log("in session");
     }
     course.is_over.store(true, Ordering::Relaxed);
     let lost: Vec<String> =
         all.into_iter().filter_map(|stream| stream.join().expect("a thread").err()).collect();
     assert!(lost.is_empty(), "{} of {} streams: {lost:#?}", lost.len(), 2 * STREAMS);
     eprintln!("{restarts} restarts, {} answers, no stream lost", course.answers.load(Ordering::Relaxed));
-    assert_eq!(text(&cluster.tasks("asking")[0], "service"), "asking");
-    cluster.controller.ctl(&["service", "rm", "echo", "asking"]);
-    cluster.end();
+    assert_eq!(text(&cluster.running("asking")[0], "service"), "asking");
+    cluster.ctl(&["service", "rm", "echo", "asking"]);
 }

@@ -6,13 +6,15 @@ use std::process::Stdio;
 use std::sync::Arc;
 
 use itest::controllers::Controllers;
+use itest::ctl::words;
 use itest::host::{Host, Lan};
 use itest::programs;
+use itest::programs::Daemon;
 use itest::wait::{self, SOON};
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::fixture::{Running, ctl, fields, hosts, prometheus_program, stop, words};
+use super::fixture::{fields, prometheus_program};
 use crate::{failure, scratch};
 
 /// A web server that keeps each request as text.
@@ -65,58 +67,55 @@ fn wait_for_alertmanager(host: &Host, expected: &[&str]) {
     });
 }
 
-fn start_alertmanager(host: &Host, root: &std::path::Path) -> Running {
+fn start_alertmanager(host: &Host, root: &std::path::Path) -> Daemon {
     std::fs::write(root.join("am.yml"), "route: {receiver: none}\nreceivers: [{name: none}]\n").unwrap();
     // Debian's build wants its templates in /usr/share, so it gets a mount namespace of its own.
     let script = r#"mount --bind "${0%/bin/*}/share" /usr/share && exec "$0" "$@""#;
     let mut command = host.command("unshare");
     command.args(["--mount", "sh", "-c", script]).arg(prometheus_program("prometheus-alertmanager"));
     command.current_dir(root).args(words("--config.file=am.yml --storage.path=am --cluster.listen-address="));
-    Running(command.stdout(Stdio::null()).spawn().unwrap())
+    Daemon(command.stdout(Stdio::null()).spawn().unwrap())
 }
 
 #[test]
 fn an_alert_is_sent_once_when_it_begins_and_once_when_it_ends() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let outside = lan.host("outside");
     let inbox = Inbox::serve(outside.listen("0.0.0.0:8000"));
     let mut group = Controllers::start(&hosts, dir.path());
-    let agent = group.agent(1);
+    let mut agent = group.node(1);
     group.wait_for_nodes(1);
-    ctl(&group, "service create --name web roadstead/hello");
+    group.run("service create --name web roadstead/hello");
     let url = format!("http://{}", outside.address());
     for kind in ["webhook", "slack", "discord", "ntfy"] {
-        ctl(
-            &group,
-            &format!(
-                "alert receiver add {kind} --type {kind} --url {url}:8000/{kind}-sesame --header x-key=1"
-            ),
-        );
+        group.run(&format!(
+            "alert receiver add {kind} --type {kind} --url {url}:8000/{kind}-sesame --header x-key=1"
+        ));
     }
-    ctl(&group, &format!("alert receiver add beat --type heartbeat --interval 1s --url {url}:8000/beat"));
-    ctl(&group, &format!("alert receiver add am --type alertmanager --url {url}:9093"));
+    group.run(&format!("alert receiver add beat --type heartbeat --interval 1s --url {url}:8000/beat"));
+    group.run(&format!("alert receiver add am --type alertmanager --url {url}:9093"));
     let (_, said) = failure(&group.try_ctl(&words("alert test")));
     assert!(said.contains("am: failed") && said.contains("slack: delivered"), "{said}");
     inbox.wait_for_one_each("nothing is wrong");
     inbox.wait_for_one_each("x-key: 1");
-    assert!(!ctl(&group, "alert ls --output json").contains("sesame"));
+    assert!(!group.run("alert ls --output json").contains("sesame"));
     assert!(
         !programs::output(outside.command("grep").args(["-r", "sesame"]).arg(group.data(0))).status.success()
     );
 
-    let silence = ctl(&group, "alert silence --check node-down --for 1h");
-    stop(agent);
+    let silence = group.run("alert silence --check node-down --for 1h");
+    agent.stop();
     group.wait_for_nodes(0);
-    ctl(&group, "alert delay 2s");
+    group.run("alert delay 2s");
     let is_listed = |text: &str| {
         let listed = programs::said(&group.try_ctl(&words("alert ls")));
         if listed.contains(text) { Ok(()) } else { Err(listed) }
     };
     wait::until("the alert fires", SOON, || is_listed("node n1 is down"));
     assert_eq!(inbox.count("POST", "is down"), 0);
-    ctl(&group, &format!("alert unsilence {silence}"));
+    group.run(&format!("alert unsilence {silence}"));
     inbox.wait_for_one_each("CRITICAL: node n1 is down");
     wait::until("the receiver that is down is an alert too", SOON, || {
         is_listed("receiver am cannot be reached")
@@ -128,7 +127,7 @@ fn an_alert_is_sent_once_when_it_begins_and_once_when_it_ends() {
     let _alertmanager = start_alertmanager(&outside, dir.path());
     wait_for_alertmanager(&outside, &["critical n1"]);
     group.restart(leader);
-    let agent = group.agent(1);
+    agent.start_agent();
     inbox.wait_for_one_each("RESOLVED: node n1 is down");
     inbox.wait_for_one_each("CRITICAL: node n1 is down");
     wait_for_alertmanager(&outside, &[]);
@@ -137,7 +136,7 @@ fn an_alert_is_sent_once_when_it_begins_and_once_when_it_ends() {
     group.kill(1, "KILL");
     group.kill(2, "KILL");
     let is_leaderless = || {
-        let status = group.json(&["status"])?;
+        let status = group.try_json(&["status"])?;
         if status["findings"][0]["check"] == "no-leader" { Ok(()) } else { Err(status.to_string()) }
     };
     wait::until("the status says that there is no leader", SOON, is_leaderless);
@@ -145,5 +144,4 @@ fn an_alert_is_sent_once_when_it_begins_and_once_when_it_ends() {
     // This waits seconds for a leader.
     assert_eq!(group.try_ctl(&["status"]).status.code(), Some(12));
     assert!(beats > 2 && inbox.count("GET /beat", "") == beats);
-    stop(agent);
 }

@@ -1,10 +1,11 @@
 //! `ctl dashboard` in Chromium. The scenarios are in `tests/browser`; this starts what they look at.
 
 use std::path::Path;
-use std::process::{Child, Command};
+use std::process::Command;
 
 use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
+use itest::node::Node;
 use itest::solo::Solo;
 use itest::{image, programs};
 use serde_json::json;
@@ -35,20 +36,16 @@ fn on_a_cluster(script: &str) {
     group.kill(2, "TERM");
     group.restart_with(2, &["--dashboard", "team.test"]);
     group.wait_for_voters(hosts.len());
-    let agents = [0, 1].map(|place| group.agent(place));
+    let agents = [0, 1].map(|place| group.node(place));
     group.wait_for_nodes(agents.len());
     // A busy machine must not make tasks move.
     group.ctl(&["cluster", "update", "--lost-after", "120s"]);
 
     let status = scenario(&desk, root.path(), script)
         .env("CONTROLLER_PIDS", json!([0, 1, 2].map(|place| group.pid(place))).to_string())
-        .env("AGENT_PIDS", json!(agents.each_ref().map(Child::id)).to_string())
+        .env("AGENT_PIDS", json!(agents.each_ref().map(Node::pid)).to_string())
         .env("TEAM_ADDRESS", hosts[2].address())
         .status();
-    for mut agent in agents {
-        // This closes its input, which ends it.
-        agent.wait().unwrap();
-    }
     assert!(status.unwrap().success());
 }
 

@@ -3,12 +3,14 @@
 use std::fs::File;
 
 use itest::controllers::Controllers;
+use itest::ctl::words;
 use itest::host::Lan;
+use itest::programs::Daemon;
 use itest::wait::{self, SOON};
 use itest::{dev, programs};
 use serde_json::Value;
 
-use super::fixture::{Running, ctl, fields, hosts, stop, words};
+use super::fixture::fields;
 use crate::scratch;
 
 fn parse(lines: &str) -> Vec<Value> {
@@ -37,12 +39,12 @@ fn has(group: &Controllers<'_>, place: usize, expected: &[Value]) {
 fn no_event_is_lost_or_doubled_when_leaders_die() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let laptop = lan.host("laptop");
     let mut group = Controllers::start(&hosts, dir.path());
     let followed = dir.path().join("followed");
     let follow = words("events --cluster --since 1h --follow --filter type=service --output json");
-    let _follower = Running(
+    let _follower = Daemon(
         dev::ctl(&laptop, dir.path(), &follow).stdout(File::create(&followed).unwrap()).spawn().unwrap(),
     );
     let mut expected = Vec::new();
@@ -91,24 +93,24 @@ fn no_event_is_lost_or_doubled_when_leaders_die() {
 fn the_night_can_be_read_in_the_morning() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts = hosts(&lan, 1);
+    let hosts = lan.hosts(1);
     let group = Controllers::start(&hosts, dir.path());
-    let agent = group.agent(0);
+    let mut agent = group.node(0);
     group.wait_for_nodes(1);
     let bundle = dir.path().join("ops");
-    ctl(&group, &format!("user create ops --role operator --out {}", bundle.display()));
+    group.run(&format!("user create ops --role operator --out {}", bundle.display()));
     let as_ops = |line: &str| {
         let mut command = dev::ctl(&hosts[0], dir.path(), &words(line));
         programs::said(&programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json"))))
     };
-    ctl(&group, "service create --name web roadstead/hello");
+    group.run("service create --name web roadstead/hello");
     as_ops("service update --env PORT=sesame web");
     let events = past(&group, "--filter service=web");
     let seen: Vec<String> = events.iter().map(|event| fields(event, "name action user")).collect();
     assert_eq!(seen, ["web create admin", "web update ops", "web.1 fail", "web rollback", "web rolled-back"]);
     assert!(fields(&events[2], "cause").starts_with("exited with code"), "{events:?}");
 
-    stop(agent);
+    agent.stop();
     let down = wait::until("the node is down", SOON, || {
         past(&group, "--filter node=n0 --filter event=down --tail 1").pop().ok_or_else(String::new)
     });

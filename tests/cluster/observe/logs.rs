@@ -7,9 +7,10 @@ use std::process::{Command, Output};
 use itest::controllers::Controllers;
 use itest::dev::{self, Dev};
 use itest::host::{Host, Lan};
+use itest::node::Node;
+use itest::programs;
 use itest::registry::Registry;
 use itest::wait::{self, SOON};
-use itest::{image, node, programs};
 use serde_json::{Value, json};
 
 use crate::{failure, scratch};
@@ -20,13 +21,6 @@ const COUNT: &str = "i=0; while i=$((i+1)); do echo $RELEASE $i; sleep 0.2; done
 
 fn words(line: &str) -> Vec<&str> {
     line.split_whitespace().collect()
-}
-
-fn registry<'h>(host: &'h Host, dir: &Path) -> Registry<'h> {
-    std::fs::create_dir_all(dir).unwrap();
-    let registry = Registry::start(host, dir);
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
-    registry
 }
 
 /// Without a last line that is still being written.
@@ -83,14 +77,11 @@ fn logs_outlive_their_tasks_and_are_followed_through_failures() {
     let lan = Lan::new();
     let dir = scratch();
     let hosts = ["l0", "l1"].map(|name| lan.host(name));
-    let _registries = [0, 1].map(|place| registry(&hosts[place], &dir.path().join(format!("r{place}"))));
+    let _registries =
+        [0, 1].map(|place| Registry::with_busybox(&hosts[place], &dir.path().join(format!("r{place}"))));
     let mut group = Controllers::start(&hosts[..1], dir.path());
-    let controller = group.address(0);
-    let listen = format!("{}:7444", hosts[1].address());
-    let start_n1 =
-        |options| node::agent_with(&hosts[1], dir.path(), "n1", &controller, &listen, &words(options));
-    let mut n0 = group.agent(0);
-    let mut n1 = start_n1("");
+    let _n0 = group.node(0);
+    let mut n1 = Node::new(&group, &hosts[1], "n1").start();
     group.wait_for_nodes(2);
     deploy(&group, dir.path(), "first");
     let followed = dir.path().join("followed");
@@ -115,13 +106,12 @@ fn logs_outlive_their_tasks_and_are_followed_through_failures() {
         assert_eq!(failure(&group.try_ctl(&words(command))).0, code, "{command}");
     }
 
-    dev::kill(n1.id(), "STOP");
+    dev::kill(n1.pid(), "STOP");
     let without_n1 = group.try_ctl(&words("stack logs shop"));
-    n1.kill().unwrap();
-    n1.wait().unwrap();
+    n1.kill_agent();
     group.kill(0, "KILL");
     group.restart(0);
-    n1 = start_n1("");
+    n1.start_agent();
     wait::until("both nodes answer", SOON, || {
         let output = group.try_ctl(&words("stack logs --tail 0 shop"));
         output.stderr.is_empty().then_some(()).ok_or(programs::said(&output))
@@ -155,14 +145,12 @@ fn logs_outlive_their_tasks_and_are_followed_through_failures() {
     assert_eq!(logs(&group, &earlier), old);
 
     // Waiting closes an agent's standard input, which ends it.
-    n1.wait().unwrap();
-    n1 = start_n1("--task-logs-max-age 1s");
+    n1.stop();
+    n1.start_agent_with(&["--task-logs-max-age", "1s"]);
     wait::until("the logs expire", SOON, || {
         let left = std::fs::read_dir(dir.path().join("n1/data/task-logs")).unwrap().count();
         (left == 0).then_some(()).ok_or(left.to_string())
     });
-    n1.wait().unwrap();
-    n0.wait().unwrap();
 }
 
 fn docker(dev: &Dev<'_>, line: &str) -> Output {

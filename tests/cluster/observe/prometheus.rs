@@ -4,12 +4,14 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
+use itest::ctl::words;
 use itest::host::{Host, Lan};
+use itest::programs::Daemon;
 use itest::solo::Solo;
 use itest::{dev, programs, wait};
 use serde_json::Value;
 
-use super::fixture::{Running, prometheus_program, words};
+use super::fixture::prometheus_program;
 use crate::{SOON, failure, scratch};
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../charts/roadstead/files/prometheus-rules.yaml");
@@ -45,7 +47,7 @@ fn scrape(host: &Host, address: &str) -> String {
 
 struct Prometheus<'h> {
     host: &'h Host,
-    _process: Running,
+    _process: Daemon,
 }
 
 impl<'h> Prometheus<'h> {
@@ -59,7 +61,7 @@ impl<'h> Prometheus<'h> {
         fs::write(dir.join("prometheus.yml"), config).unwrap();
         let mut command = host.command(prometheus_program("prometheus"));
         command.args(words("--config.file=prometheus.yml --storage.tsdb.path=tsdb --log.level=warn"));
-        Self { host, _process: Running(command.current_dir(dir).stdout(Stdio::null()).spawn().unwrap()) }
+        Self { host, _process: Daemon(command.current_dir(dir).stdout(Stdio::null()).spawn().unwrap()) }
     }
 
     /// Waits until the query has this one result.
@@ -202,7 +204,7 @@ fn the_figures_of_a_standalone_agent_equal_the_cgroups_files() {
     agent.ctl(&words("pause web"));
     let pid = agent.json(&["ps"])[0]["pid"].clone();
     let file = |v1, v2| cgroup_number(&pid, v1, v2);
-    wait::until("the figures are equal", SOON, || {
+    wait::closely("the figures are equal", SOON, || {
         let text = scrape(&host, "127.0.0.1:7482");
         assert!(text.contains(r#"container_label_a_b="\"}\n\\""#) && !text.contains("sesame"), "{text}");
         let used = file("memory.usage_in_bytes", "memory.current");

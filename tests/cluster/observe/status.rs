@@ -1,12 +1,13 @@
 //! `ctl status` finds real trouble, and each command that it suggests is one.
 
+use itest::ctl::words;
 use itest::dev::Dev;
 use itest::host::Host;
 use itest::wait::{self, SOON};
 use itest::{programs, stand_ins};
 use serde_json::Value;
 
-use super::fixture::{fields, words};
+use super::fixture::fields;
 use crate::scratch;
 
 #[test]

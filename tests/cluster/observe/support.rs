@@ -57,7 +57,7 @@ fn an_archive_has_no_secrets_and_names_what_is_missing() {
     let registry = Registry::start(&hosts[0], dir.path());
     registry.push("box", "1", &image::busybox(&["sleep", "3600"]));
     let image = format!("{ADDRESS}/box:1");
-    let mut agent = group.agent(0);
+    let _node = group.node(0);
     group.wait_for_nodes(1);
     std::fs::write(dir.path().join("compose.yaml"), STACK.replace("IMAGE", &image)).unwrap();
     let ctl = |line: &str| {
@@ -89,9 +89,9 @@ fn an_archive_has_no_secrets_and_names_what_is_missing() {
     assert!(ctl("service ls").contains("last run failed"));
     assert!(std::fs::read_to_string(dir.path().join("n0/agent.log")).unwrap().contains(MARKER));
     std::fs::write(dir.path().join("token"), ctl("cluster token")).unwrap();
-    let mut leaving = group.agent(1);
+    let mut leaving = group.node(1);
     group.wait_for_nodes(2);
-    leaving.wait().expect("it ends when its input is closed");
+    leaving.stop();
 
     support(
         "--log n0/agent.log --log c0.log --log token",
@@ -118,5 +118,4 @@ fn an_archive_has_no_secrets_and_names_what_is_missing() {
         "--agent-socket n0/run/agent.sock",
         &[("host/containers.json", "shop_data"), ("summary.json", "cannot reach a controller")],
     );
-    agent.wait().expect("it ends when its input is closed");
 }

@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use itest::controllers::Controllers;
+use itest::ctl::words;
 use itest::host::{Host, Lan};
 use itest::wait::{self, SOON};
 use itest::{dev, programs};
 
-use super::fixture::{ctl, hosts, stop, words};
 use crate::{failure, scratch};
 
 const ORIGIN: &str = "https://ops.example.test:7480";
@@ -39,7 +39,7 @@ impl Browser<'_> {
 fn a_link_logs_one_user_in_once_and_any_controller_accepts_the_login() {
     let lan = Lan::new();
     let dir = scratch();
-    let hosts = hosts(&lan, 3);
+    let hosts = lan.hosts(3);
     let laptop = lan.host("laptop");
     let browser = Browser { host: &laptop, root: dir.path() };
     let mut group = Controllers::start(&hosts, dir.path());
@@ -50,19 +50,19 @@ fn a_link_logs_one_user_in_once_and_any_controller_accepts_the_login() {
         group.wait_for_voters(3);
     }
     assert!(failure(&group.try_ctl(&words("dashboard --link"))).1.contains("admin cannot log in"));
-    let agent = group.agent(0);
+    let _node = group.node(0);
     group.wait_for_nodes(1);
 
     // No service gets the requests for its host name, which carry the cookie.
-    ctl(&group, "service create --name web --route *.example.test=80 roadstead/hello");
+    group.run("service create --name web --route *.example.test=80 roadstead/hello");
     let taken =
         group.try_ctl(&words("service create --name other --route ops.example.test/x=80 roadstead/hello"));
     assert!(failure(&taken).1.contains("host name of the dashboard"));
-    std::fs::write(dir.path().join("ca.pem"), ctl(&group, "cluster routing --root-certificate")).unwrap();
+    std::fs::write(dir.path().join("ca.pem"), group.run("cluster routing --root-certificate")).unwrap();
     browser.wait_for(&hosts[0], "https://ops.example.test/nodes", &format!("{ORIGIN}/nodes"));
 
     let bundle = dir.path().join("viewer");
-    ctl(&group, &format!("user create viewer --role viewer --allow env --out {}", bundle.display()));
+    group.run(&format!("user create viewer --role viewer --allow env --out {}", bundle.display()));
     let as_viewer = |line: &str| {
         let mut command = dev::ctl(&laptop, dir.path(), &words(line));
         programs::output(command.env("ROADSTEAD_CONFIG", bundle.join("config.json")))
@@ -86,10 +86,9 @@ fn a_link_logs_one_user_in_once_and_any_controller_accepts_the_login() {
         Ok(format!("-X POST {ORIGIN}{}", path.replace("&amp;", "&")))
     });
     browser.wait_for(second, &apply, "role operator");
-    ctl(&group, "user role viewer operator");
+    group.run("user role viewer operator");
     browser.wait_for(second, &apply, "200 OK");
-    assert_eq!(group.json(&words("audit ls")).unwrap()[0]["user"], "viewer");
-    ctl(&group, "user rm viewer");
+    assert_eq!(group.try_json(&words("audit ls")).unwrap()[0]["user"], "viewer");
+    group.run("user rm viewer");
     browser.wait_for(second, &services, "401 Unauthorized");
-    stop(agent);
 }

@@ -66,7 +66,7 @@ fn top_shows_and_steers_a_cluster_that_loses_its_controllers() {
     let registry = Registry::start(&hosts[2], dir.path());
     let script = r"printf '\033]2;retitled\007\033[31mred\033[0m line\n'; exec sleep 3600";
     registry.push("web", "1", &image::busybox(&["sh", "-c", script]));
-    let mut agent = group.agent(2);
+    let _node = group.node(2);
     group.wait_for_nodes(1);
     group.ctl(&[
         "service",
@@ -109,5 +109,4 @@ fn top_shows_and_steers_a_cluster_that_loses_its_controllers() {
     let pid = std::fs::read_to_string(dir.path().join("pid")).expect("the shell wrote it");
     dev::kill(pid.trim().parse().expect("it is a number"), "TERM");
     tmux.expect_exit("", 143);
-    agent.wait().expect("it ends when its input is closed");
 }

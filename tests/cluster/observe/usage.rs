@@ -14,7 +14,7 @@ fn words(line: &str) -> Vec<&str> {
 }
 
 fn stats(group: &Controllers<'_>, arguments: &str) -> Result<Vec<Value>, String> {
-    let rows = group.json(&words(&format!("stats --no-stream {arguments}")))?;
+    let rows = group.try_json(&words(&format!("stats --no-stream {arguments}")))?;
     Ok(rows.as_array().expect("a list").clone())
 }
 
@@ -85,7 +85,7 @@ fn usage_is_summed_over_nodes_and_outlives_services_and_leaders() {
     let dir = crate::scratch();
     let hosts = ["c0", "c1", "c2"].map(|name| lan.host(name));
     let mut group = Controllers::start(&hosts, dir.path());
-    let [mut first, mut second] = [0, 1].map(|place| group.agent(place));
+    let [mut first, mut second] = [0, 1].map(|place| group.node(place));
     group.wait_for_nodes(2);
     let away = (group.leader() + 1) % 3;
     group.kill(away, "KILL");
@@ -110,8 +110,7 @@ fn usage_is_summed_over_nodes_and_outlives_services_and_leaders() {
 
     // The service, a node and the leader go. The controller that saw none of it comes back, and may lead.
     group.ctl(&words("service rm web"));
-    // Waiting closes its standard input, which ends it.
-    second.wait().unwrap();
+    second.stop();
     group.ask_only(Some(3 - leader - away));
     wait_for(&group, &format!("--stale {PAST}"), |rows| rows.starts_with(&past));
     group.kill(leader, "KILL");
@@ -122,7 +121,7 @@ fn usage_is_summed_over_nodes_and_outlives_services_and_leaders() {
     wait_for(&group, "--stale --since 7d --type route shut.test", |rows| {
         rows.iter().any(|row| is_positive(&row["max"], "errors_per_second"))
     });
-    first.wait().unwrap();
+    first.stop();
 
     // Alone, from its files.
     group.kill(3 - leader - away, "KILL");

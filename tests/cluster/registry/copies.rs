@@ -3,14 +3,18 @@
 use std::process::Stdio;
 use std::time::Instant;
 
-use super::with_cluster;
+use itest::cluster::Cluster;
+use itest::host::Lan;
+use itest::suite;
+
+use super::{Shell, hosts, with_cluster};
 
 /// `make crash` runs all 50.
 #[test]
 fn no_acknowledged_image_is_lost_when_a_holder_is_killed_during_or_after_its_push() {
-    let pushes: u32 = if std::env::var("ROADSTEAD_CRASH").is_ok_and(|it| it == "all") { 50 } else { 3 };
+    let pushes: u32 =
+        if std::env::var("ROADSTEAD_CRASH").is_ok_and(|it| it == "all") { 50 } else { suite::sized(1, 3) };
     with_cluster(3, |shell, cluster| {
-        cluster.extend_timeouts();
         shell.enable("");
         let push = |tag: u32| format!("oras push $R/data:{tag} file{tag}");
         let check =
@@ -27,8 +31,8 @@ fn no_acknowledged_image_is_lost_when_a_holder_is_killed_during_or_after_its_pus
             let mut pushing =
                 shell.command(&push(tag)).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
             std::thread::sleep(duration * tag / (pushes + 1));
-            cluster.kill_agent(victim);
-            cluster.start_agent(victim);
+            cluster.nodes[victim].kill_agent();
+            cluster.nodes[victim].start_agent();
             let is_acknowledged = pushing.wait().unwrap().success();
             shell.wait_for_router(victim);
             if !is_acknowledged {
@@ -37,10 +41,10 @@ fn no_acknowledged_image_is_lost_when_a_holder_is_killed_during_or_after_its_pus
             }
 
             let victim = shell.holders("data")[tag as usize % 2];
-            cluster.kill_agent(victim);
+            cluster.nodes[victim].kill_agent();
             shell.resolve_to((victim + 1) % 3);
             shell.run(&check(tag));
-            cluster.start_agent(victim);
+            cluster.nodes[victim].start_agent();
             shell.wait_for_router(victim);
         }
         (0..=pushes).for_each(|tag| drop(shell.run(&check(tag))));
@@ -50,56 +54,57 @@ fn no_acknowledged_image_is_lost_when_a_holder_is_killed_during_or_after_its_pus
 
 #[test]
 fn lost_copies_are_replaced_and_a_node_is_emptied_before_it_is_removed() {
-    with_cluster(3, |shell, cluster| {
-        shell.enable("--copies 1");
-        shell.run("image 1 $R/web:1");
-        let first = shell.holders("web")[0];
-        shell.fails(&format!("ctl node rm --force n{first}"), "no other ready node has 1 of its images");
-        shell.run(&format!("ctl node drain n{first}"));
-        assert!(shell.holders("web").iter().any(|holder| *holder != first), "the drain has waited");
-        shell.run(&format!("ctl node activate n{first}; ctl registry update --copies 2"));
-        let copies = "ctl registry ls -o json | jq -c 'map(.copies)'";
-        shell.until(copies, "[2]");
+    let lan = Lan::new();
+    let dir = crate::scratch();
+    let (nodes, client) = hosts(&lan, 3);
+    let mut cluster = Cluster::builder(&nodes, dir.path()).registry().loses_nodes().start();
+    let shell = Shell::new(&client, &nodes, dir.path());
+    shell.enable("--copies 1");
+    shell.run("image 1 $R/web:1");
+    let first = shell.holders("web")[0];
+    shell.fails(&format!("ctl node rm --force n{first}"), "no other ready node has 1 of its images");
+    shell.run(&format!("ctl node drain n{first}"));
+    assert!(shell.holders("web").iter().any(|holder| *holder != first), "the drain has waited");
+    shell.run(&format!("ctl node activate n{first}; ctl registry update --copies 2"));
+    let copies = "ctl registry ls -o json | jq -c 'map(.copies)'";
+    shell.until(copies, "[2]");
 
-        // Both holders go, one after the other.
-        let holders = shell.holders("web");
-        let last = 3 - holders[0] - holders[1];
-        shell.resolve_to(last);
-        cluster.kill_agent(holders[0]);
-        shell.until("ctl registry tags web", &format!("n{last}"));
-        cluster.kill_agent(holders[1]);
-        shell.until("ctl status", "1 of 2 copies");
-        assert_eq!(shell.run("crane export $R/web:1 - | tar -xO version"), "1");
-        shell.fails("crane tag $R/web:1 2", "only 1 of 2 copies");
+    // Both holders go, one after the other.
+    let holders = shell.holders("web");
+    let last = 3 - holders[0] - holders[1];
+    shell.resolve_to(last);
+    cluster.nodes[holders[0]].kill_agent();
+    shell.until("ctl registry tags web", &format!("n{last}"));
+    cluster.nodes[holders[1]].kill_agent();
+    shell.until("ctl status", "1 of 2 copies");
+    assert_eq!(shell.run("crane export $R/web:1 - | tar -xO version"), "1");
+    shell.fails("crane tag $R/web:1 2", "only 1 of 2 copies");
 
-        // One returns without its files, and gets them back.
-        shell.run(&format!(
-            "rm n{}/data/content/blobs/sha256/$(crane digest $R/web:1 | cut -d : -f 2)",
-            holders[0]
-        ));
-        cluster.start_agent(holders[0]);
-        let file =
-            format!("n{}/data/content/blobs/sha256/$(crane digest $R/web:1 | cut -d : -f 2)", holders[0]);
-        shell.until(&format!("cat {file}"), "schemaVersion");
-        cluster.start_agent(holders[1]);
-        cluster.controller.wait_for_nodes(3);
-        shell.until(copies, "[2]");
-    });
+    // One returns without its files, and gets them back.
+    shell.run(&format!(
+        "rm n{}/data/content/blobs/sha256/$(crane digest $R/web:1 | cut -d : -f 2)",
+        holders[0]
+    ));
+    cluster.nodes[holders[0]].start_agent();
+    let file = format!("n{}/data/content/blobs/sha256/$(crane digest $R/web:1 | cut -d : -f 2)", holders[0]);
+    shell.until(&format!("cat {file}"), "schemaVersion");
+    cluster.nodes[holders[1]].start_agent();
+    cluster.wait_for_nodes(3);
+    shell.until(copies, "[2]");
 }
 
 #[test]
 fn a_corrupt_file_is_replaced_from_another_holder_or_by_the_next_push() {
     with_cluster(2, |shell, cluster| {
-        cluster.extend_timeouts();
         shell.enable("");
         shell.run("head -c 1M /dev/urandom >file; oras push $R/data:1 file");
         let stored =
             |node: usize| format!("n{node}/data/content/blobs/sha256/$(sha256sum file | cut -c -64)");
         let corrupt =
             |node| shell.run(&format!("echo bit rot | dd of={} seek=1000 conv=notrunc", stored(node)));
-        let mut restart = |node| {
-            cluster.kill_agent(node);
-            cluster.start_agent(node);
+        let mut restart = |node: usize| {
+            cluster.nodes[node].kill_agent();
+            cluster.nodes[node].start_agent();
             shell.wait_for_router(node);
         };
         let copies = "ctl registry ls -o json | jq -c 'map(.copies)'";

@@ -2,13 +2,13 @@
 
 use std::cell::Cell;
 
+use itest::cluster::Cluster;
 use itest::disk::Disk;
 use itest::host::Lan;
 use itest::image::digest;
 use serde_json::json;
 
 use super::{Shell, hosts, with_cluster};
-use crate::net::hosts::Cluster;
 
 const MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
 
@@ -162,7 +162,7 @@ fn a_full_disk_refuses_pushes_serves_pulls_and_is_freed_by_retention() {
     let dir = crate::scratch();
     let (nodes, client) = hosts(&lan, 1);
     let disk = Disk::make(&dir.path().join("disk"), &dir.path().join("n0"), 700);
-    let cluster = Cluster::start(&nodes, dir.path());
+    let _cluster = Cluster::start(&nodes, dir.path());
     let shell = Shell::new(&client, &nodes, dir.path());
     shell.enable("--keep-untagged 0s");
     let curl = Curl::new(&shell, "token");
@@ -186,5 +186,4 @@ fn a_full_disk_refuses_pushes_serves_pulls_and_is_freed_by_retention() {
     curl.send("GET /v2/a/tags/list", r#"200 ["new"]"#);
     // This push was under way during the collection.
     curl.put_manifest("a/manifests/late", "waiting", 7, "201");
-    cluster.end();
 }

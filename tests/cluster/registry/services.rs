@@ -66,7 +66,7 @@ fn the_cluster_and_its_ci_cost_upstream_one_pull_and_outlast_it() {
         );
 
         shell.run("on n0 pull $UP/public:1");
-        cluster.stop_registry();
+        cluster.registry = None;
         assert_eq!(shell.run(from_cache), "v2");
         assert_eq!(shell.run("on n1 run --rm --pull always $UP/public:1 cat /version"), "v2");
     });
@@ -81,7 +81,7 @@ fn a_task_starts_without_its_registry_but_a_digest_opens_no_private_image() {
             )
         };
         shell.run(&create("public", "n0", "$UP/busybox:1"));
-        cluster.stop_registry();
+        cluster.registry = None;
         shell.says(&create("twin", "n1", "$UP/busybox:1"), "cannot resolve");
 
         let private = Registry::start_guarded(&shell.nodes[0], shell.root, &shell.run("echo $UP"));
@@ -105,6 +105,6 @@ fn a_task_starts_without_its_registry_but_a_digest_opens_no_private_image() {
         shell.run(
             "ctl service update --constraint-rm node.hostname==n0 --constraint-add node.hostname==n1 private",
         );
-        assert_eq!(cluster.tasks("private")[0]["node"], "n1");
+        assert_eq!(cluster.running("private")[0]["node"], "n1");
     });
 }

@@ -78,14 +78,14 @@ fn a_rule_fails_the_plan_stops_nothing_and_needs_no_registry_for_a_rollback() {
         shell.until("cat n0/agent.log", "although it violates a trust rule");
         shell.run("ctl trust require $UP/web --key ours.pub");
 
-        cluster.stop_registry();
+        cluster.registry = None;
         shell.run("ctl stack rollback --yes shop; ctl service update --force shop_web");
         shell.says("ctl exec shop_web.1 cat /version", "v1");
 
         // A node has its rules also when it starts without a controller.
-        cluster.controller.stop();
-        cluster.kill_agent(1);
-        cluster.start_agent(1);
+        cluster.controllers.kill(0, "TERM");
+        cluster.nodes[1].kill_agent();
+        cluster.nodes[1].start_agent();
         shell.until("on n1 create roadstead/hello", "violates the trust rule for * (deny)");
     });
 }

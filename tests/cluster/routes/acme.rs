@@ -2,15 +2,16 @@
 
 use std::os::unix::fs::PermissionsExt as _;
 
+use itest::cluster::Cluster;
 use itest::controllers::Controllers;
+use itest::ctl::text;
 use itest::host::Lan;
 use itest::{programs, wait};
 use serde_json::{Value, json};
 
 use super::authority::{Authority, EXTERNAL_KEY};
-use super::{Browser, HELLO, Server, certificate, ctl, refusal};
+use super::{Browser, HELLO, certificate, ctl, refusal};
 use crate::SOON;
-use crate::net::hosts::{Cluster, text};
 
 /// Sets and clears TXT records in pebble's DNS server, and notes its calls.
 const HOOK: &str = r#"#!/bin/sh
@@ -23,7 +24,7 @@ exec curl -fsS --noproxy '*' -d "{\"host\":\"$2\",\"value\":\"$3\"}" "http://127
 #[track_caller]
 fn setting(cluster: &Cluster<'_>, field: &str, part: &str) -> Value {
     wait::until(&format!("{field} contains {part}"), SOON, || {
-        let settings = cluster.controller.json(&["cluster", "routing"])[0].clone();
+        let settings = cluster.json(&["cluster", "routing"])[0].clone();
         if text(&settings, field).contains(part) { Ok(settings) } else { Err(settings.to_string()) }
     })
 }
@@ -36,7 +37,6 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     let outside = lan.host("client");
     let root = dir.path();
     let mut cluster = Cluster::start(&hosts, root);
-    cluster.extend_timeouts();
     let authority = Authority::start(&hosts[0], &hosts[1], root, &Value::Null);
     let browser = Browser { host: &outside, roots: root.join("acme.pem") };
     let everywhere = |url: &str| hosts.iter().for_each(|node| drop(browser.sees(node, url, "HTTP/2 200")));
@@ -44,12 +44,12 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     certificate(&cluster, "http.test", "valid", "internal");
 
     // The router of a node whose agent is away serves on, and would not know the challenge.
-    cluster.kill_agent(1);
+    cluster.nodes[1].kill_agent();
     ctl(&cluster, &authority.choice("/dir"));
     let failed = certificate(&cluster, "http.test", "failed", "internal");
     assert!(text(&failed, "error").contains("has not reached the router on node n1;"), "{failed}");
     assert_eq!(authority.requests("challenge "), 0);
-    cluster.start_agent(1);
+    cluster.nodes[1].start_agent();
     certificate(&cluster, "http.test", "valid", "acme");
     everywhere("https://http.test/");
     assert_eq!(authority.requests("new-order "), 1);
@@ -64,19 +64,16 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     let hook = root.join("hook");
     std::fs::write(&hook, HOOK).expect("the test's directory is writable");
     std::fs::set_permissions(&hook, std::fs::Permissions::from_mode(0o755)).expect("it is ours");
-    cluster.controller.stop();
+    cluster.controllers.kill(0, "TERM");
     everywhere("https://alpn.test/");
-    let mut controller = hosts[0].command(programs::ours("controller"));
-    controller.args(["--listen", &format!("{}:7443", hosts[0].address()), "--data-dir"]);
-    controller.arg(root.join("controller")).arg("--acme-dns-hook").arg(&hook);
-    let _controller = Server::start(&mut controller, &root.join("controller.log"));
+    cluster.controllers.restart_with(0, &["--acme-dns-hook", &hook.to_string_lossy()]);
     wait::until("a change of the settings makes the order due", SOON, || {
-        let output = cluster.attempt(&["cluster", "update", "--acme-challenge", "auto"]);
+        let output = cluster.try_ctl(&["cluster", "update", "--acme-challenge", "auto"]);
         if output.status.success() { Ok(()) } else { Err(programs::said(&output)) }
     });
     certificate(&cluster, "*.dns.test", "valid", "acme");
     everywhere("https://any.dns.test/");
-    wait::until("the hook has added and removed one record", SOON, || {
+    wait::closely("the hook has added and removed one record", SOON, || {
         let log = std::fs::read_to_string(root.join("hook.log")).unwrap_or_default();
         let calls = "present _acme-challenge.dns.test.\ncleanup _acme-challenge.dns.test.\n";
         if log == calls { Ok(()) } else { Err(log) }
@@ -85,7 +82,6 @@ fn one_order_serves_all_nodes_with_each_kind_of_challenge() {
     assert_eq!(certificate(&cluster, "api.dns.test", "valid", "acme")["certificate_host"], "*.dns.test");
     everywhere("https://api.dns.test/");
     authority.has_issued(3);
-    cluster.end();
 }
 
 #[test]
@@ -95,7 +91,6 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
     let hosts = [lan.host("n0")];
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.extend_timeouts();
     let authority = Authority::start(&hosts[0], &hosts[0], root, &json!({ "certificateValidityPeriod": 15 }));
     let mut curl = hosts[0].command("curl");
     curl.args(["-fsS", "--noproxy", "*", "-d", r#"{"host":"lost.test."}"#]);
@@ -114,7 +109,6 @@ fn a_certificate_is_renewed_and_a_failed_order_says_why() {
     );
     let error = text(&certificate(&cluster, "lost.test", "failed", "internal"), "error");
     assert!(error.contains("-01: ") && error.contains("lost.test"), "{error}");
-    cluster.end();
 }
 
 #[test]
@@ -123,7 +117,6 @@ fn a_challenge_that_fails_at_once_is_named_in_the_error() {
     let dir = crate::scratch();
     let hosts = [lan.host("n0")];
     let cluster = Cluster::start(&hosts, dir.path());
-    cluster.extend_timeouts();
     let authority = Authority::start(&hosts[0], &hosts[0], dir.path(), &Value::Null);
     authority.fail("challenge", &["invalid"; 20]);
     ctl(&cluster, &authority.choice("/dir"));
@@ -132,7 +125,6 @@ fn a_challenge_that_fails_at_once_is_named_in_the_error() {
         let error = text(&certificate(&cluster, "shop.test", "failed", "internal"), "error");
         if error.contains("-01: ") && error.ends_with("no such host") { Ok(()) } else { Err(error) }
     });
-    cluster.end();
 }
 
 #[test]
@@ -142,7 +134,6 @@ fn a_certificate_outlasts_faults_at_every_step_and_changes_of_the_settings() {
     let hosts = [lan.host("n0")];
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.extend_timeouts();
     let required = json!({ "externalAccountBindingRequired": true });
     let mut authority = Authority::start(&hosts[0], &hosts[0], root, &required);
     let browser = Browser { host: &hosts[0], roots: root.join("acme.pem") };
@@ -192,14 +183,13 @@ fn a_certificate_outlasts_faults_at_every_step_and_changes_of_the_settings() {
     authority.fail("new-order", &["429 122400"]);
     assert!(refusal(&cluster, "cluster renew-certificates shop.test").contains("429 Too Many Requests"));
     assert!(refusal(&cluster, "cluster renew-certificates shop.test").contains("Retry-After"));
-    assert!(programs::said(&cluster.attempt(&["cluster", "info"])).contains("shop.test cannot be renewed"));
+    assert!(programs::said(&cluster.try_ctl(&["cluster", "info"])).contains("shop.test cannot be renewed"));
     browser.sees(&hosts[0], "https://shop.test/", "HTTP/2 200");
 
     authority.reset(&required);
     ctl(&cluster, "service update --route-add blog.test=80 web");
     browser.sees(&hosts[0], "https://blog.test/", "HTTP/2 200");
     authority.has_issued(1);
-    cluster.end();
 }
 
 #[test]
@@ -210,8 +200,7 @@ fn the_next_leader_downloads_the_certificate_that_was_issued() {
     let root = dir.path();
     let mut group = Controllers::start(&hosts, root);
     let node = (group.leader() + 1) % 3;
-    let listen = format!("{}:7444", hosts[node].address());
-    let mut agent = itest::node::agent(&hosts[node], root, "n", &group.address(node), &listen);
+    let _node = group.node(node);
     group.wait_for_nodes(1);
     let authority = Authority::start(&hosts[0], &hosts[node], root, &Value::Null);
     let ctl = |line: &str| group.ctl(&line.split(' ').collect::<Vec<_>>());
@@ -223,6 +212,4 @@ fn the_next_leader_downloads_the_certificate_that_was_issued() {
     let browser = Browser { host: &hosts[0], roots: root.join("acme.pem") };
     browser.sees(&hosts[node], "https://shop.test/", "HTTP/2 200");
     authority.has_issued(1);
-    drop(agent.stdin.take());
-    agent.wait().expect("it was our child");
 }

@@ -112,7 +112,7 @@ impl<'h> Authority<'h> {
     /// Waits for such a request.
     #[track_caller]
     pub(super) fn gets(&self, text: &str) {
-        wait::until(&format!("the authority gets {text}"), SOON, || {
+        wait::closely(&format!("the authority gets {text}"), SOON, || {
             if self.requests(text) > 0 { Ok(()) } else { Err(self.log("requests.log")) }
         });
     }

@@ -3,12 +3,12 @@
 use std::path::Path;
 use std::process::Command;
 
+use itest::cluster::Cluster;
 use itest::host::{Host, Lan};
 use itest::{programs, wait};
 
 use super::{Browser, HELLO, Server, certificate, ctl};
 use crate::SOON;
-use crate::net::hosts::Cluster;
 
 /// Port 8080 passes requests on to a router, and trusts only Caddy's own CA for that.
 const CADDYFILE: &str = "{
@@ -71,7 +71,6 @@ fn caddy_issues_certificates_and_trusts_the_routers_that_have_them() {
     let hosts = [lan.host("n0"), lan.host("n1")];
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.extend_timeouts();
     let _caddy = caddy(&hosts[0], &hosts[1], root);
     let browser = Browser { host: &hosts[0], roots: root.join("root.pem") };
     let ca = browser.roots.display();
@@ -86,5 +85,4 @@ fn caddy_issues_certificates_and_trusts_the_routers_that_have_them() {
         browser.sees(node, "https://alpn.test/", "HTTP/2 200");
     }
     browser.sees(&hosts[0], "http://front.test:8080/", "service web");
-    cluster.end();
 }

@@ -4,12 +4,13 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
+use itest::controllers::Controllers;
 use itest::host::Lan;
-use itest::{dev, node, programs, wait};
+use itest::node::Node;
+use itest::{dev, programs, wait};
 
 use super::HELLO;
 use crate::SOON;
-use crate::two_nodes::Controller;
 
 #[test]
 fn limits_cookies_ports_and_the_access_log_are_as_asked() {
@@ -17,8 +18,7 @@ fn limits_cookies_ports_and_the_access_log_are_as_asked() {
     let dir = crate::scratch();
     let host = lan.host("one");
     let root = dir.path();
-    let address = format!("{}:7443", host.address());
-    let controller = Controller::start(&host, root, &address);
+    let controller = Controllers::start(std::slice::from_ref(&host), root);
     let read = |file: &str, text: &str| {
         wait::until(&format!("{file} says {text}"), SOON, || {
             let log = std::fs::read_to_string(root.join(file)).unwrap_or_default();
@@ -32,8 +32,7 @@ fn limits_cookies_ports_and_the_access_log_are_as_asked() {
         root.join("access.log").display()
     );
     let options = options.split(' ').collect::<Vec<_>>();
-    let listen = format!("{}:7444", host.address());
-    let mut agent = node::agent_with(&host, root, "n0", &address, &listen, &options);
+    let _node = Node::new(&controller, &host, "n0").with_flags(&options).start();
     controller.wait_for_nodes(1);
     let squatter = host.listen("127.0.0.1:8080");
     let create = format!(
@@ -73,8 +72,6 @@ fn limits_cookies_ports_and_the_access_log_are_as_asked() {
         stream.read_to_end(&mut Vec::new())
     });
     idle.join().expect("it does not panic").expect("the router closes an idle connection");
-    drop(agent.stdin.take());
-    agent.wait().expect("it was our child");
 }
 
 #[test]
@@ -82,7 +79,7 @@ fn a_cluster_refuses_more_routes_than_its_limit() {
     let lan = Lan::new();
     let dir = crate::scratch();
     let host = lan.host("one");
-    let controller = Controller::start(&host, dir.path(), &format!("{}:7443", host.address()));
+    let controller = Controllers::start(std::slice::from_ref(&host), dir.path());
     let create = |service: usize, count: usize| {
         let routes: Vec<String> =
             (0..count).map(|n| format!("--route=h{n}.s{service}.test=80,tls=off")).collect();

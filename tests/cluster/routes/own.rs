@@ -1,10 +1,12 @@
 //! Certificates from secrets, and what a user who may change only some services can do with routes.
 
+use itest::cluster::Cluster;
+use itest::controllers::Controllers;
+use itest::ctl::text;
 use itest::host::Lan;
 use itest::{dev, programs};
 
 use super::{Browser, HELLO, certificate, ctl, refusal, self_signed};
-use crate::net::hosts::{Cluster, text};
 
 #[test]
 fn a_certificate_from_secrets_is_served_until_a_good_one_replaces_it() {
@@ -14,7 +16,6 @@ fn a_certificate_from_secrets_is_served_until_a_good_one_replaces_it() {
     let outside = lan.host("client");
     let root = dir.path();
     let cluster = Cluster::start(&hosts, root);
-    cluster.extend_timeouts();
     let file = |name: &str| root.join(name).display().to_string();
     self_signed(root, "old", "DNS:*.shop.test");
     self_signed(root, "new", "DNS:www.shop.test");
@@ -50,7 +51,6 @@ fn a_certificate_from_secrets_is_served_until_a_good_one_replaces_it() {
     assert_eq!(certificate(&cluster, "api.shop.test", "valid", "secret")["certificate_host"], "*.shop.test");
     let browser = Browser { host: &outside, roots: root.join("old.crt") };
     browser.sees(&hosts[0], "https://api.shop.test/", "HTTP/2 200");
-    cluster.end();
 }
 
 #[test]
@@ -59,7 +59,7 @@ fn a_limited_user_gets_neither_the_host_nor_the_key_of_another_service() {
     let dir = crate::scratch();
     let host = lan.host("one");
     let root = dir.path();
-    let controller = crate::two_nodes::Controller::start(&host, root, &format!("{}:7443", host.address()));
+    let controller = Controllers::start(std::slice::from_ref(&host), root);
     let bundle = root.join("dora");
     let key = root.join("shop.key");
     self_signed(root, "shop", "DNS:www.shop.test");

@@ -3,12 +3,14 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use itest::cluster::Cluster;
+use itest::ctl::text;
 use itest::host::{Host, Lan};
+use itest::node::Node;
 use itest::{dev, programs, wait};
 
 use super::{Browser, HELLO, certificate, ctl, refusal};
 use crate::SOON;
-use crate::net::hosts::{Cluster, text};
 
 const SHOP: &str = "https://shop.test/";
 
@@ -56,7 +58,7 @@ fn under_load(browser: &Browser<'_>, hosts: &[Host], work: impl FnOnce()) {
 
 /// Puts a router of another executable in place on the last host, and has a new agent replace it.
 fn upgrade(cluster: &mut Cluster<'_>, host: &Host, root: &Path) {
-    cluster.kill_agent(2);
+    cluster.nodes[2].kill_agent();
     let copy = root.join("older");
     let before = routers(root);
     programs::succeed(std::process::Command::new("cp").arg(programs::ours("agent")).arg(&copy));
@@ -65,7 +67,7 @@ fn upgrade(cluster: &mut Cluster<'_>, host: &Host, root: &Path) {
     wait::until("it has taken over", SOON, || {
         if before.iter().any(|pid| dev::has_exited(*pid)) { Ok(()) } else { Err(format!("{before:?} run")) }
     });
-    cluster.start_agent(2);
+    cluster.nodes[2].start_agent();
     wait::until("it is replaced", SOON, || {
         if dev::has_exited(older.id()) { Ok(()) } else { Err("it runs".into()) }
     });
@@ -76,16 +78,16 @@ fn upgrade(cluster: &mut Cluster<'_>, host: &Host, root: &Path) {
 fn every_node_serves_a_route_through_updates_and_restarts() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(3);
     let outside = lan.host("client");
     let root = dir.path();
     let mut cluster = Cluster::start(&hosts, root);
-    cluster.extend_timeouts();
     // Two tasks on a network of their own: one node has nothing to do with it but the route.
     ctl(&cluster, "network create --driver overlay back");
     ctl(&cluster, &format!("service create --name web --replicas 2 --network back {HELLO}"));
-    let ids =
-        |cluster: &Cluster<'_>| cluster.tasks("web").iter().map(|task| text(task, "id")).collect::<Vec<_>>();
+    let ids = |cluster: &Cluster<'_>| {
+        cluster.running("web").iter().map(|task| text(task, "id")).collect::<Vec<_>>()
+    };
     let before = ids(&cluster);
     assert_eq!(routers(root), [0; 0]);
 
@@ -99,7 +101,7 @@ fn every_node_serves_a_route_through_updates_and_restarts() {
         browser.sees(node, "http://shop.test/a?b", "https://shop.test/a?b");
     }
     assert_eq!(ids(&cluster), before, "a route replaces no task");
-    let spec = &cluster.controller.json(&["service", "inspect", "web"])["spec"];
+    let spec = &cluster.json(&["service", "inspect", "web"])["spec"];
     assert_eq!(spec["route"][0], "shop.test=80,response-header=x-shop:open");
     let mut grep = std::process::Command::new("grep");
     grep.args(["-rl", "-D", "skip", "--exclude-dir=identity", "--exclude-dir=netns", "BEGIN PRIVATE KEY"]);
@@ -109,9 +111,9 @@ fn every_node_serves_a_route_through_updates_and_restarts() {
     assert!(ids(&cluster).iter().all(|id| !before.contains(id)));
     let running = routers(root);
     under_load(&browser, &hosts, || {
-        cluster.kill_agent(2);
-        cluster.start_agent(2);
-        cluster.wait_for_agent(2);
+        cluster.nodes[2].kill_agent();
+        cluster.nodes[2].start_agent();
+        cluster.nodes[2].wait_for_log("in session");
     });
     assert_eq!(routers(root), running, "routers outlive their agents");
     under_load(&browser, &hosts, || upgrade(&mut cluster, &hosts[2], root));
@@ -125,20 +127,18 @@ fn every_node_serves_a_route_through_updates_and_restarts() {
     ctl(&cluster, "service update --route-rm shop.test web");
     wait_for_routers(root, 0);
     ctl(&cluster, "service rm web");
-    cluster.end();
 }
 
 #[test]
 fn services_share_a_host_by_path_and_by_weight() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts: Vec<Host> = (0..2).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(2);
     let outside = lan.host("client");
     let root = dir.path();
-    let cluster = Cluster::start(&hosts, root);
-    cluster.extend_timeouts();
+    let mut cluster = Cluster::start(&hosts, root);
     let create = |name: &str, options: &str| format!("service create --name {name} {options} {HELLO}");
-    let task = |name: &str| text(&cluster.tasks(name)[0], "id")[..12].to_owned();
+    let task = |name: &str| text(&cluster.running(name)[0], "id")[..12].to_owned();
     ctl(
         &cluster,
         &create("web", "--route shop.test=80 --route www.test,redirect=https://shop.test --tls internal"),
@@ -171,6 +171,6 @@ fn services_share_a_host_by_path_and_by_weight() {
     };
     assert_eq!(count("web") + count("canary"), 200);
     assert!((10..=75).contains(&count("canary")), "{} of 200", count("canary"));
-    cluster.end();
+    cluster.nodes.iter_mut().for_each(Node::stop);
     wait_for_routers(root, 0);
 }

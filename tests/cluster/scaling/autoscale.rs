@@ -6,58 +6,63 @@ use itest::dev::Dev;
 use itest::host::Host;
 use itest::programs;
 
-use super::{QUICKLY, ROUTE, with_site};
+use super::{
+    QUICKLY, ROUTE, deploy, inspect, start_traffic, wait_for_event, wait_for_replicas, with_cluster,
+};
 
 #[test]
 fn a_service_follows_its_requests_but_does_not_shrink_while_a_router_is_silent() {
-    with_site(|site| {
+    with_cluster(|cluster| {
         let policy = format!("max=3,rps=0.2,{QUICKLY}");
-        site.cluster
+        cluster
             .run(&format!("service create --name web --route {ROUTE} --autoscale {policy} roadstead/hello"));
-        let traffic = site.traffic("/?a");
-        site.wait_for_replicas("web", 3);
-        site.wait_for_event("requests per second, with a target of 0.2 per task");
-        assert!(site.cluster.run("service ls").contains("(auto 1-3)"));
+        let traffic = start_traffic(cluster, "/?a");
+        wait_for_replicas(cluster, "web", 3);
+        wait_for_event(cluster, "requests per second, with a target of 0.2 per task");
+        assert!(cluster.run("service ls").contains("(auto 1-3)"));
 
-        site.cluster.kill_agent(1);
-        site.wait_for_output(
+        cluster.nodes[1].kill_agent();
+        cluster.wait_for_output(
             "service explain web",
             "does not scale down: the router of node n1 has not reported",
         );
         drop(traffic);
-        site.wait_for_output("service explain web", "\n0.0 requests per second");
-        assert_eq!(site.inspect("web")["replicas"], 3);
-        site.cluster.start_agent(1);
-        site.wait_for_replicas("web", 1);
+        cluster.wait_for_output("service explain web", "\n0.0 requests per second");
+        assert_eq!(inspect(cluster, "web")["replicas"], 3);
+        cluster.nodes[1].start_agent();
+        wait_for_replicas(cluster, "web", 1);
     });
 }
 
 #[test]
 fn a_stack_follows_its_requests_in_flight_and_deploys_keep_the_count() {
-    with_site(|site| {
+    with_cluster(|cluster| {
         let deploy = |version: u32, delay: &str| {
-            programs::succeed(&mut site.deploy(&format!(
-                "image: roadstead/hello, environment: [V={version}], deploy: {{ replicas: 1, update_config: {{ monitor: 1s }} }}, \
+            programs::succeed(&mut deploy(
+                cluster,
+                &format!(
+                    "image: roadstead/hello, environment: [V={version}], deploy: {{ replicas: 1, update_config: {{ monitor: 1s }} }}, \
                  x-autoscale: {{ max: 9, concurrency: 0.7, warm_up: 1s, scale_down_delay: {delay} }}"
-            )))
+                ),
+            ))
         };
         deploy(1, "20s");
         // One open request at each router: only their sum needs three tasks.
-        let traffic = site.traffic("/slow?ms=60000");
-        site.wait_for_replicas("app_web", 3);
+        let traffic = start_traffic(cluster, "/slow?ms=60000");
+        wait_for_replicas(cluster, "app_web", 3);
         deploy(1, "1h");
         drop(traffic);
         assert!(deploy(2, "1h").contains("web 3/3"));
-        assert!(site.cluster.run("stack rollback -y app").contains("web 3/3"));
+        assert!(cluster.run("stack rollback -y app").contains("web 3/3"));
         deploy(1, "5s");
-        site.wait_for_replicas("app_web", 1);
+        wait_for_replicas(cluster, "app_web", 1);
     });
 }
 
 #[test]
 fn a_worker_follows_its_cpu_usage_and_its_gauge() {
-    with_site(|site| {
-        let cluster = &site.cluster;
+    with_cluster(|cluster| {
+        let cluster = &cluster;
         let script = "echo jobs 0 > /tmp/metrics; httpd -p 9090 -h /tmp; mkfifo /tmp/work; \
                       while read line < /tmp/work; do while [ ! -e /tmp/done ]; do :; done; done";
         let create = format!(
@@ -65,24 +70,24 @@ fn a_worker_follows_its_cpu_usage_and_its_gauge() {
              max=3,cpu=10%,metric=jobs,metric-target=10,metric-port=9090,{QUICKLY} {} sh -c",
             cluster.image()
         );
-        cluster.controller.ctl(&create.split(' ').chain([script]).collect::<Vec<_>>());
-        site.wait_for_output("service explain worker", "jobs is 0");
-        let first = cluster.tasks("worker").remove(0);
+        cluster.ctl(&create.split(' ').chain([script]).collect::<Vec<_>>());
+        cluster.wait_for_output("service explain worker", "jobs is 0");
+        let first = cluster.running("worker").remove(0);
         let shell = |line: &str| assert!(cluster.inside(&first, &["sh", "-c", line]).status.success());
 
         shell("echo > /tmp/work");
-        site.wait_for_replicas("worker", 3);
-        site.wait_for_event("cores in use, with a target of 0.02 per task");
+        wait_for_replicas(cluster, "worker", 3);
+        wait_for_event(cluster, "cores in use, with a target of 0.02 per task");
         shell("touch /tmp/done");
-        site.wait_for_replicas("worker", 1);
+        wait_for_replicas(cluster, "worker", 1);
 
         shell("echo jobs 19 > /tmp/metrics");
-        site.wait_for_output("service explain worker", "jobs is 19, with a target of 10 per task");
-        site.wait_for_replicas("worker", 2);
+        cluster.wait_for_output("service explain worker", "jobs is 19, with a target of 10 per task");
+        wait_for_replicas(cluster, "worker", 2);
         shell("rm /tmp/metrics");
-        site.wait_for_output("service explain worker", "localhost:9090/metrics: the response is not HTTP");
+        cluster.wait_for_output("service explain worker", "localhost:9090/metrics: the response is not HTTP");
         shell("echo jobs 3 > /tmp/metrics");
-        site.wait_for_replicas("worker", 1);
+        wait_for_replicas(cluster, "worker", 1);
     });
 }
 

@@ -3,25 +3,25 @@
 use std::process::Stdio;
 
 use itest::controllers::Controllers;
-use itest::host::{Host, Lan};
+use itest::host::Lan;
 use itest::{programs, wait};
 
-use super::{QUICKLY, ROUTE, curl, wait_for_router, with_site};
+use super::{QUICKLY, ROUTE, curl, deploy, wait_for_event, wait_for_replicas, wait_for_router, with_cluster};
 use crate::SOON;
 
 #[test]
 fn two_hundred_requests_to_a_sleeping_service_succeed_with_one_wake_up() {
-    with_site(|site| {
+    with_cluster(|cluster| {
         let keys = |more: &str| format!("image: roadstead/hello, {more}");
         let sleepy = format!("x-autoscale: 'min=0,{QUICKLY}'");
-        programs::succeed(&mut site.deploy(&keys(&sleepy)));
-        site.wait_for_replicas("app_web", 0);
-        site.hosts.iter().for_each(wait_for_router);
-        assert!(site.cluster.run("service ls").contains("0/0 (asleep)"));
-        assert!(!programs::said(&site.cluster.attempt(&["status"])).contains("app_web"));
+        programs::succeed(&mut deploy(cluster, &keys(&sleepy)));
+        wait_for_replicas(cluster, "app_web", 0);
+        cluster.nodes.iter().map(|node| node.host).for_each(wait_for_router);
+        assert!(cluster.run("service ls").contains("0/0 (asleep)"));
+        assert!(!programs::said(&cluster.try_ctl(&["status"])).contains("app_web"));
         // So that a slow client cannot cause a second wake-up.
         let said =
-            programs::succeed(&mut site.deploy(&keys("x-autoscale: { min: 0, scale_down_delay: 1h }")));
+            programs::succeed(&mut deploy(cluster, &keys("x-autoscale: { min: 0, scale_down_delay: 1h }")));
         assert!(said.contains("web asleep"), "{said}");
 
         let start = |host| {
@@ -29,20 +29,20 @@ fn two_hundred_requests_to_a_sleeping_service_succeed_with_one_wake_up() {
             curl.args(["--parallel", "--parallel-immediate", "--parallel-max", "100", "--no-progress-meter"]);
             curl.stdout(Stdio::piped()).spawn().expect("curl starts")
         };
-        for client in site.hosts.iter().map(start).collect::<Vec<_>>() {
+        for client in cluster.nodes.iter().map(|node| node.host).map(start).collect::<Vec<_>>() {
             let responses = programs::said(&client.wait_with_output().expect("it was our child"));
             assert_eq!(responses.matches("hello from").count(), 100, "{responses}");
         }
-        assert_eq!(site.wait_for_event("a request arrived").matches("woke up").count(), 1);
+        assert_eq!(wait_for_event(cluster, "a request arrived").matches("woke up").count(), 1);
 
-        programs::succeed(&mut site.deploy(&keys(&sleepy)));
-        site.wait_for_replicas("app_web", 0);
+        programs::succeed(&mut deploy(cluster, &keys(&sleepy)));
+        wait_for_replicas(cluster, "app_web", 0);
         let broken = keys(&format!("{sleepy}, entrypoint: [/missing]"));
-        let said = crate::failure(&programs::output(&mut site.deploy(&broken))).1;
+        let said = crate::failure(&programs::output(&mut deploy(cluster, &broken))).1;
         assert!(said.contains("rolled back"), "{said}");
-        site.wait_for_replicas("app_web", 0);
+        wait_for_replicas(cluster, "app_web", 0);
         assert!(
-            programs::succeed(&mut site.deploy(&keys(""))).contains("web 1/1"),
+            programs::succeed(&mut deploy(cluster, &keys(""))).contains("web 1/1"),
             "without a policy it runs"
         );
     });
@@ -52,16 +52,16 @@ fn two_hundred_requests_to_a_sleeping_service_succeed_with_one_wake_up() {
 fn a_new_leader_wakes_a_service_and_lets_it_sleep_again() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts: Vec<Host> = (0..3).map(|number| lan.host(&format!("n{number}"))).collect();
+    let hosts = lan.hosts(3);
     let mut group = Controllers::start(&hosts, dir.path());
-    let mut agent = group.agent(1);
+    let _node = group.node(1);
     group.wait_for_nodes(1);
     let create =
         format!("service create -d --name web --route {ROUTE} --autoscale min=0,{QUICKLY} roadstead/hello");
     group.ctl(&create.split(' ').collect::<Vec<_>>());
     let wait_for_sleep = |group: &Controllers<'_>| {
         wait::until("it sleeps", SOON, || {
-            let web = group.json(&["service", "inspect", "web"])?;
+            let web = group.try_json(&["service", "inspect", "web"])?;
             if web["replicas"] == 0 && web["tasks"][0].is_null() { Ok(()) } else { Err(web.to_string()) }
         });
     };
@@ -73,6 +73,4 @@ fn a_new_leader_wakes_a_service_and_lets_it_sleep_again() {
         if said.contains("hello from") { Ok(()) } else { Err(said) }
     });
     wait_for_sleep(&group);
-    drop(agent.stdin.take());
-    agent.wait().expect("it was our child");
 }

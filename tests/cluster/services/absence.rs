@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use itest::cluster::Cluster;
 use itest::controllers::Controllers;
 use itest::disk::Disk;
 use itest::host::{Host, Lan};
 use itest::{dev, programs, wait};
 use serde_json::Value;
 
-use super::{Cluster, hosts, nodes, text};
+use super::{nodes, text};
 
 /// The containers that run on a host, as its own agent says.
 fn containers(host: &Host, root: &Path, node: &str) -> Result<usize, String> {
@@ -24,10 +25,10 @@ fn containers(host: &Host, root: &Path, node: &str) -> Result<usize, String> {
 fn a_node_that_is_removed_ends_its_tasks_and_keeps_what_is_its_own() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 2);
-    let mut cluster = Cluster::start(&hosts, dir.path());
+    let hosts = lan.hosts(2);
+    let mut cluster = Cluster::builder(&hosts, dir.path()).registry().loses_nodes().start();
     let image = cluster.image();
-    cluster.controller.ctl(&["service", "create", "--name", "web", "--replicas", "4", &image]);
+    cluster.ctl(&["service", "create", "--name", "web", "--replicas", "4", &image]);
     let socket = dir.path().join("n1/run/agent.sock").display().to_string();
     let own = ["--agent-socket", &socket, "run", "--detach", "--name", "own", &image];
     programs::succeed(&mut dev::ctl(&hosts[1], dir.path(), &own));
@@ -38,50 +39,48 @@ fn a_node_that_is_removed_ends_its_tasks_and_keeps_what_is_its_own() {
             count => Err(format!("{count} containers run")),
         });
     };
-    cluster.controller.ctl(&["node", "rm", "--force", "n1"]);
+    cluster.ctl(&["node", "rm", "--force", "n1"]);
     ended("it hears of it");
-    wait::until("all tasks run elsewhere", crate::SOON, || match cluster.tasks("web").len() {
+    wait::until("all tasks run elsewhere", crate::SOON, || match cluster.running("web").len() {
         4 => Ok(()),
         count => Err(format!("{count} tasks run")),
     });
-    cluster.kill_agent(1);
-    cluster.start_agent(1);
+    cluster.nodes[1].kill_agent();
+    cluster.nodes[1].start_agent();
     ended("nothing comes back with its agent");
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }
 
 #[test]
 fn after_a_break_of_all_nodes_each_has_its_own_tasks_again() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 3);
-    let mut cluster = Cluster::start(&hosts, dir.path());
+    let hosts = lan.hosts(3);
+    let mut cluster = Cluster::builder(&hosts, dir.path()).registry().loses_nodes().start();
     let image = cluster.image();
-    cluster.controller.ctl(&["service", "create", "--name", "web", "--replicas", "6", &image]);
-    cluster.controller.ctl(&["cluster", "update", "--lost-after", "3s"]);
+    cluster.ctl(&["service", "create", "--name", "web", "--replicas", "6", &image]);
+    cluster.ctl(&["cluster", "update", "--lost-after", "3s"]);
     let ids = |cluster: &Cluster<'_>| -> BTreeSet<String> {
-        cluster.tasks("web").iter().map(|task| text(task, "id")).collect()
+        cluster.running("web").iter().map(|task| text(task, "id")).collect()
     };
     let before = ids(&cluster);
-    (0..3).for_each(|number| cluster.kill_agent(number));
-    cluster.controller.wait_for_nodes(0);
+    (0..3).for_each(|number| cluster.nodes[number].kill_agent());
+    cluster.wait_for_nodes(0);
     for number in 0..3 {
-        cluster.start_agent(number);
-        cluster.controller.wait_for_nodes(number + 1);
+        cluster.nodes[number].start_agent();
+        cluster.wait_for_nodes(number + 1);
     }
     assert_eq!((ids(&cluster), nodes(&cluster, "web").len()), (before, 3), "none was replaced");
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }
 
 #[test]
 fn tasks_of_a_node_that_vanishes_with_the_leader_are_replaced() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 4);
+    let hosts = lan.hosts(4);
     let group = Controllers::start(&hosts[..3], dir.path());
-    let mut agents: Vec<_> = (0..3).map(|place| group.agent(place)).collect();
+    let _nodes: Vec<_> = (0..3).map(|place| group.node(place)).collect();
     group.wait_for_nodes(3);
     group.ctl(&["service", "create", "--name", "web", "--replicas", "6", "roadstead/hello"]);
     // From a host that stays.
@@ -110,37 +109,32 @@ fn tasks_of_a_node_that_vanishes_with_the_leader_are_replaced() {
     }
     lan.plug(&hosts[leader], true);
     group.wait_for_nodes(3);
-    agents.iter_mut().for_each(|agent| drop(agent.stdin.take()));
-    for mut agent in agents {
-        let _ = agent.wait();
-    }
 }
 
 #[test]
 fn a_node_whose_disk_fills_up_is_seen_and_gets_no_more_tasks() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 2);
+    let hosts = lan.hosts(2);
     let place = dir.path().join("n1");
     let disk = Disk::make(&dir.path().join("image"), &place, 700);
-    let cluster = Cluster::start(&hosts, dir.path());
+    let cluster = Cluster::builder(&hosts, dir.path()).registry().loses_nodes().start();
     let image = cluster.image();
-    cluster.controller.ctl(&["service", "create", "--name", "web", "--replicas", "2", &image]);
+    cluster.ctl(&["service", "create", "--name", "web", "--replicas", "2", &image]);
     disk.fill(0);
     wait::until("it is told", crate::SOON, || {
-        let nodes = cluster.controller.ctl(&["node", "ls"]);
+        let nodes = cluster.ctl(&["node", "ls"]);
         if nodes.contains("its disk is full") { Ok(()) } else { Err(nodes) }
     });
-    cluster.controller.ctl(&["service", "scale", "web=6"]);
-    let places: Vec<String> = cluster.tasks("web").iter().map(|task| text(task, "node")).collect();
+    cluster.ctl(&["service", "scale", "web=6"]);
+    let places: Vec<String> = cluster.running("web").iter().map(|task| text(task, "node")).collect();
     assert_eq!(places.iter().filter(|node| *node == "n1").count(), 1, "{places:?}");
-    let told = cluster.controller.ctl(&["service", "explain", "web"]);
+    let told = cluster.ctl(&["service", "explain", "web"]);
     assert!(told.contains("has a full disk"), "{told}");
     disk.free();
     wait::until("it is told that there is room again", crate::SOON, || {
-        let nodes = cluster.controller.ctl(&["node", "ls"]);
+        let nodes = cluster.ctl(&["node", "ls"]);
         if nodes.contains("its disk") { Err(nodes) } else { Ok(()) }
     });
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }

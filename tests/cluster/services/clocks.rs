@@ -1,22 +1,21 @@
 //! A host whose clock is wrong: people are told, and once it is right, so is everything else.
 
 use std::path::Path;
-use std::process::Child;
 
+use itest::controllers::Controllers;
 use itest::host::Lan;
-use itest::{node, programs, wait};
+use itest::node::Node;
+use itest::{programs, wait};
 
-use crate::two_nodes::Controller;
-
-/// Starts an agent that believes what `clock` says of the time, such as "-5h".
-fn agent(host: &itest::host::Host, root: &Path, controller: &str, clock: &Path) -> Child {
-    let listen = format!("{}:7444", host.address());
-    let mut command = node::command(host, root, "n1", controller, &listen, &["--network-pool", "0"]);
-    let architecture = std::env::consts::ARCH;
-    let library = format!("/usr/lib/{architecture}-linux-gnu/faketime/libfaketimeMT.so.1");
-    command.env("LD_PRELOAD", library).env("FAKETIME_TIMESTAMP_FILE", clock);
-    command.env("FAKETIME_NO_CACHE", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-    command.spawn().expect("nsenter starts")
+/// Starts a node that believes what `clock` says of the time, such as "-5h".
+fn start_with_clock<'h>(node: Node<'h>, clock: &Path) -> Node<'h> {
+    let library = format!("/usr/lib/{}-linux-gnu/faketime/libfaketimeMT.so.1", std::env::consts::ARCH);
+    node.with_flags(&["--network-pool", "0"])
+        .with_env("LD_PRELOAD", library)
+        .with_env("FAKETIME_TIMESTAMP_FILE", clock)
+        .with_env("FAKETIME_NO_CACHE", "1")
+        .with_env("FAKETIME_DONT_FAKE_MONOTONIC", "1")
+        .start()
 }
 
 #[test]
@@ -24,9 +23,8 @@ fn a_wrong_clock_is_told_and_a_corrected_one_heals_by_itself() {
     programs::need("faketime", "faketime");
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = super::hosts(&lan, 2);
-    let address = format!("{}:7443", hosts[0].address());
-    let controller = Controller::start(&hosts[0], dir.path(), &address);
+    let hosts = lan.hosts(2);
+    let controller = Controllers::start(&hosts[..1], dir.path());
     let clock = dir.path().join("clock");
     let set = |to: &str| std::fs::write(&clock, to).expect("the test's directory is writable");
     let shows = |what: &str, words: &str| {
@@ -36,7 +34,7 @@ fn a_wrong_clock_is_told_and_a_corrected_one_heals_by_itself() {
         });
     };
     set("-5h");
-    let mut first = agent(&hosts[1], dir.path(), &address, &clock);
+    let mut node = start_with_clock(Node::new(&controller, &hosts[1], "n1"), &clock);
     shows("a host joins whose clock is behind", "ready (its clock is 5 h behind)");
     set("+20h");
     shows("its clock was set", "ready (its clock is 20 h ahead)");
@@ -44,18 +42,11 @@ fn a_wrong_clock_is_told_and_a_corrected_one_heals_by_itself() {
     shows("its clock is right", "ready  ");
     set("-3d");
     shows("a session goes on whatever the clock says", "ready (its clock is 72 h behind)");
-    drop(first.stdin.take());
-    first.wait().expect("it was our child");
+    node.stop();
 
-    let mut second = agent(&hosts[1], dir.path(), &address, &clock);
-    let log = dir.path().join("n1/agent.log");
-    wait::until("it says why it does not connect", crate::SOON, || {
-        let said = std::fs::read_to_string(&log).map_err(|error| error.to_string())?;
-        if said.contains("clock") { Ok(()) } else { Err(said) }
-    });
+    node.start_agent();
+    node.wait_for_log("clock");
     shows("it cannot connect", "down");
     set("+0");
     shows("it is back", "ready  ");
-    drop(second.stdin.take());
-    second.wait().expect("it was our child");
 }

@@ -1,27 +1,26 @@
 //! Nodes that go down, one in order or many at once, and come back.
 
+use itest::cluster::Cluster;
+use itest::ctl::text;
 use itest::host::Lan;
 use itest::{dev, programs, wait};
 
-use super::{Cluster, hosts};
 use crate::SOON;
-use crate::net::hosts::text;
 
 #[test]
 fn nodes_that_are_cut_off_together_keep_their_tasks() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 3);
-    let cluster = Cluster::start(&hosts, dir.path());
+    let hosts = lan.hosts(3);
     // Long enough that a busy machine pulls both cables at what counts as the same time.
-    cluster.run("cluster update --lost-after 15s");
+    let cluster = Cluster::builder(&hosts, dir.path()).registry().lost_after("15s").start();
     cluster.run(&format!("service create --name web --replicas 3 {}", cluster.image()));
-    let ids = || cluster.tasks("web").iter().map(|task| text(task, "id")).collect::<Vec<_>>();
+    let ids = || cluster.running("web").iter().map(|task| text(task, "id")).collect::<Vec<_>>();
     let before = ids();
-    let status = || programs::said(&cluster.attempt(&["status"]));
+    let status = || programs::said(&cluster.try_ctl(&["status"]));
 
     hosts[1..].iter().for_each(|host| lan.plug(host, false));
-    wait::until("the status names both nodes", SOON, || {
+    wait::closely("the status names both nodes", SOON, || {
         let said = status();
         if said.matches("like many other nodes").count() == 2 { Ok(()) } else { Err(said) }
     });
@@ -35,21 +34,19 @@ fn nodes_that_are_cut_off_together_keep_their_tasks() {
         if said.contains("-down") { Err(said) } else { Ok(()) }
     });
     assert_eq!(ids(), before);
-    cluster.end();
 }
 
 #[test]
 fn tasks_are_stopped_with_their_host_and_there_again_after_its_boot() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 1);
-    let mut cluster = Cluster::start(&hosts, dir.path());
+    let hosts = lan.hosts(1);
+    let mut cluster = Cluster::builder(&hosts, dir.path()).registry().loses_nodes().start();
     let image = cluster.image();
-    cluster.extend_timeouts();
     let traps = "trap 'exit 0' TERM; while true; do sleep 0.1; done";
     let create = ["service", "create", "--name", "web", "--restart-max-attempts", "1", &image];
-    cluster.controller.ctl(&[&create[..], &["sh", "-c", traps]].concat());
-    let before = cluster.tasks("web");
+    cluster.ctl(&[&create[..], &["sh", "-c", traps]].concat());
+    let before = cluster.running("web");
     assert_eq!(before.len(), 1);
 
     let folder = dir.path().join("n0");
@@ -59,16 +56,16 @@ fn tasks_are_stopped_with_their_host_and_there_again_after_its_boot() {
     let containers = dev::processes().filter(|(_, line)| line.iter().any(|word| word == traps)).count();
     assert_eq!(containers, 0, "they have ended with it");
 
-    cluster.start_agent(0);
+    cluster.nodes[0].stop();
+    cluster.nodes[0].start_agent();
     wait::until("another task has taken its place", SOON, || {
-        let tasks = cluster.tasks("web");
+        let tasks = cluster.running("web");
         if tasks.len() == 1 && tasks[0]["id"] != before[0]["id"] { Ok(()) } else { Err(format!("{tasks:?}")) }
     });
-    let all = cluster.controller.json(&["service", "ps", "web"]);
+    let all = cluster.json(&["service", "ps", "web"]);
     let old = all.as_array().into_iter().flatten().find(|task| task["id"] == before[0]["id"]);
     if let Some(old) = old {
         assert_eq!(text(old, "state"), "shutdown", "that was no failure: {old}");
     }
-    cluster.controller.ctl(&["service", "rm", "web"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "web"]);
 }

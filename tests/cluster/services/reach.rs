@@ -4,19 +4,20 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::process::Stdio;
 
+use itest::cluster::Cluster;
 use itest::{dev, host::Lan};
 
-use super::{Cluster, hosts, text};
+use super::text;
 
 #[test]
 fn a_task_of_another_host_is_reached_by_its_name() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 2);
+    let hosts = lan.hosts(2);
     let cluster = Cluster::start(&hosts, dir.path());
-    let ctl = |line: &[&str]| cluster.controller.ctl(line);
+    let ctl = |line: &[&str]| cluster.ctl(line);
     ctl(&["service", "create", "--name", "web", "--replicas", "2", "roadstead/hello"]);
-    let tasks = cluster.tasks("web");
+    let tasks = cluster.running("web");
     let far = tasks.iter().find(|task| text(task, "node") == "n1").expect("one on each host");
     let name = format!("web.{}", far["slot"]);
 
@@ -46,5 +47,4 @@ fn a_task_of_another_host_is_reached_by_its_name() {
     assert!(ctl(&["logs", &name]).contains("GET / 200"));
 
     ctl(&["service", "rm", "web"]);
-    cluster.end();
 }

@@ -1,18 +1,17 @@
 //! The way back to an earlier revision, by itself and as asked.
 
+use itest::cluster::Cluster;
 use itest::host::Lan;
 use itest::programs;
-
-use super::{Cluster, hosts};
 
 #[test]
 fn a_service_returns_to_what_it_ran() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 1);
+    let hosts = lan.hosts(1);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
-    let ctl = |line: &[&str]| cluster.controller.ctl(line);
+    let ctl = |line: &[&str]| cluster.ctl(line);
     ctl(&[
         "service",
         "create",
@@ -34,11 +33,11 @@ fn a_service_returns_to_what_it_ran() {
     assert!(plan.contains("stops") && plan.contains("starts"), "{plan}");
     assert_eq!(version(), "2\n", "a plan does nothing");
 
-    let failed = cluster.attempt(&["service", "update", "--args", "false", "web"]);
+    let failed = cluster.try_ctl(&["service", "update", "--args", "false", "web"]);
     assert!(programs::said(&failed).contains("rolled back: the task in slot 1 failed"), "{failed:?}");
     assert_eq!(version(), "2\n");
 
-    let revisions = cluster.controller.json(&["service", "revisions", "web"]);
+    let revisions = cluster.json(&["service", "revisions", "web"]);
     let numbers: Vec<u64> =
         revisions.as_array().into_iter().flatten().filter_map(|row| row["revision"].as_u64()).collect();
     assert_eq!(numbers, [2, 3, 1], "{revisions}");
@@ -47,5 +46,4 @@ fn a_service_returns_to_what_it_ran() {
     ctl(&["service", "rollback", "web"]);
     assert_eq!(version(), "2\n", "the one before");
     ctl(&["service", "rm", "web"]);
-    cluster.end();
 }

@@ -1,17 +1,17 @@
 //! Updates that wait for health, and the options of containers on their way to the kernel.
 
+use itest::cluster::Cluster;
+use itest::ctl::text;
 use itest::host::Lan;
 use itest::{programs, wait};
 
-use super::{Cluster, hosts};
 use crate::SOON;
-use crate::net::hosts::text;
 
 #[test]
 fn a_task_serves_once_it_is_healthy_and_one_that_never_is_replaces_nothing() {
     let lan = Lan::new();
     let dir = crate::scratch();
-    let hosts = hosts(&lan, 2);
+    let hosts = lan.hosts(2);
     let cluster = Cluster::start(&hosts, dir.path());
     let image = cluster.image();
     let create = "service create --name db --replicas 2 --update-order start-first --allow-overlap --update-monitor 1s \
@@ -20,9 +20,9 @@ fn a_task_serves_once_it_is_healthy_and_one_that_never_is_replaces_nothing() {
                   --health-cmd 'test -e /data/good' --health-interval 200ms --health-retries 1000 --detach";
     let mut line: Vec<&str> = words(create);
     line.extend([image.as_str()]);
-    cluster.controller.ctl(&line);
-    let starting = wait::until("both wait for their health", SOON, || {
-        let tasks = cluster.controller.json(&["service", "ps", "db"]);
+    cluster.ctl(&line);
+    let starting = wait::closely("both wait for their health", SOON, || {
+        let tasks = cluster.json(&["service", "ps", "db"]);
         let tasks = tasks.as_array().cloned().unwrap_or_default();
         match tasks.len() == 2 && tasks.iter().all(|task| task["state"] == "starting") {
             true => Ok(tasks),
@@ -32,25 +32,23 @@ fn a_task_serves_once_it_is_healthy_and_one_that_never_is_replaces_nothing() {
     for task in &starting {
         let name = format!("db.{}", task["slot"]);
         // By the name of the task: wherever it runs.
-        let said =
-            cluster.controller.ctl(&["exec", &name, "sh", "-c", "echo > /data/good; hostname; echo $NODE"]);
+        let said = cluster.ctl(&["exec", &name, "sh", "-c", "echo > /data/good; hostname; echo $NODE"]);
         assert_eq!(said, format!("db-{}\n{}\n", task["slot"], text(task, "node")));
         let said = cluster.inside(task, &["busybox", "touch", "/file"]);
         assert!(programs::said(&said).contains("Read-only"), "{said:?}");
     }
-    wait::until("both run", SOON, || match cluster.tasks("db").len() {
+    wait::until("both run", SOON, || match cluster.running("db").len() {
         2 => Ok(()),
         count => Err(count.to_string()),
     });
 
-    let before = cluster.tasks("db");
+    let before = cluster.running("db");
     let line = words("service update --health-cmd false --health-retries 2 --update-failure-action pause db");
-    let refused = cluster.attempt(&line);
+    let refused = cluster.try_ctl(&line);
     assert!(programs::said(&refused).contains("paused: the task in slot 1 failed: unhealthy"), "{refused:?}");
-    let after = cluster.tasks("db");
+    let after = cluster.running("db");
     assert!(before.iter().zip(&after).all(|(old, new)| old["id"] == new["id"]), "{after:?}");
-    cluster.controller.ctl(&["service", "rm", "db"]);
-    cluster.end();
+    cluster.ctl(&["service", "rm", "db"]);
 }
 
 /// A line of a shell, as far as quotes go.

@@ -4,75 +4,73 @@ use std::process::Stdio;
 
 use itest::{programs, wait};
 
-use super::{Site, TIMEOUT, on_nodes};
+use super::{App, TIMEOUT, on_nodes};
 
 #[test]
 fn a_container_arrives_with_all_that_it_has_or_stays_where_it_is() {
-    on_nodes(2, |site| {
-        site.ctl("image rm --node n1 busybox");
+    on_nodes(2, |app| {
+        app.ctl("image rm --node n1 busybox");
         let run = "run -d --node n0 --name web --init --restart always -e COLOUR=red -p 8080:80 -v data:/data -v /anonymous busybox sh -c";
-        programs::succeed(site.command(run).arg("echo started; sleep 9999"));
-        site.sh(
+        programs::succeed(app.command(run).arg("echo started; sleep 9999"));
+        app.sh(
             "--node n0 web",
             "echo a >/layer; chown 70 /layer; rm /bin/yes; echo b >/data/file; echo c >/anonymous/file",
         );
-        let hostname = site.sh("--node n0 web", "hostname");
-        site.ctl("container move --node n0 web --to n1");
+        let hostname = app.sh("--node n0 web", "hostname");
+        app.ctl("container move --node n0 web --to n1");
         let script = "cat /layer /data/file /anonymous/file; stat -c %u /layer; test ! -e /bin/yes; echo $COLOUR; hostname";
         let expected = format!("a\nb\nc\n70\nred\n{hostname}");
-        assert_eq!(site.sh("--node n1 web", script), expected);
+        assert_eq!(app.sh("--node n1 web", script), expected);
         wait::until("it has its old log and its new one", TIMEOUT, || {
-            let log = site.ctl("logs --node n1 web");
+            let log = app.ctl("logs --node n1 web");
             (log == "started\nstarted\n").then_some(()).ok_or(log)
         });
-        assert_eq!(site.ctl("ps -aq --node n0") + &site.ctl("volume ls -q --node n0"), "");
+        assert_eq!(app.ctl("ps -aq --node n0") + &app.ctl("volume ls -q --node n0"), "");
 
         // It cannot start there, which shows only after it was stopped here.
-        site.ctl("run -d --node n0 --name other --init -p 8080:80 busybox sleep 9999");
-        site.refused("container move --node n1 web --to n0", "stays on node n1");
-        assert_eq!(site.sh("--node n1 web", script), expected);
-        assert!(site.ctl("inspect --node n1 web").contains("always"));
-        assert_eq!(site.ctl("volume ls -q --node n0"), "");
+        app.ctl("run -d --node n0 --name other --init -p 8080:80 busybox sleep 9999");
+        app.refused("container move --node n1 web --to n0", "stays on node n1");
+        assert_eq!(app.sh("--node n1 web", script), expected);
+        assert!(app.ctl("inspect --node n1 web").contains("always"));
+        assert_eq!(app.ctl("volume ls -q --node n0"), "");
 
-        site.ctl(&format!("create --node n0 --name bound -v {}:/data busybox true", site.root().display()));
-        site.refused("container move --node n0 bound --to n1", "stays on its host");
+        app.ctl(&format!("create --node n0 --name bound -v {}:/data busybox true", app.root().display()));
+        app.refused("container move --node n0 bound --to n1", "stays on its host");
     });
 }
 
 #[test]
 fn a_container_runs_on_one_node_with_its_data_whoever_is_killed() {
-    on_nodes(2, |site| {
+    on_nodes(2, |app| {
         let script = "trap 'echo stopping; sleep 2; echo stopped >>/data/log; exit' TERM; echo started >>/data/log; sleep 9999 & wait";
-        programs::succeed(
-            site.command("run -d --node n0 --name web -v data:/data busybox sh -c").arg(script),
-        );
-        site.sh("--node n0 web", "head -c 4194304 /dev/urandom >/data/big; md5sum /data/big >/sum");
-        let said = |site: &Site<'_>, line: &str| {
-            String::from_utf8(programs::output(&mut site.command(line)).stdout).expect("text")
+        programs::succeed(app.command("run -d --node n0 --name web -v data:/data busybox sh -c").arg(script));
+        app.sh("--node n0 web", "head -c 4194304 /dev/urandom >/data/big; md5sum /data/big >/sum");
+        let said = |app: &App<'_>, line: &str| {
+            String::from_utf8(programs::output(&mut app.command(line)).stdout).expect("text")
         };
         let mut from = 0;
         for (is_stopping, is_source) in [(false, true), (false, false), (true, true), (true, false)] {
             eprintln!("it is being stopped: {is_stopping}; killing the source: {is_source}");
             let log = format!("logs --node n{from} web");
-            let stops = said(site, &log).lines().count();
-            let written = site.sh(&format!("--node n{from} web"), "cat /data/log");
+            let stops = said(app, &log).lines().count();
+            let written = app.sh(&format!("--node n{from} web"), "cat /data/log");
             let mut command =
-                site.command(&format!("container move --node n{from} web --to n{} --rate 2m", 1 - from));
+                app.command(&format!("container move --node n{from} web --to n{} --rate 2m", 1 - from));
             let mut moving = command.stdout(Stdio::null()).spawn().expect("ctl starts");
-            let arriving = site.nodes[1 - from].data().join("volumes/all/data");
-            wait::until("the step has begun", TIMEOUT, || {
+            let arriving = app.cluster.nodes[1 - from].data().join("volumes/all/data");
+            wait::closely("the step has begun", TIMEOUT, || {
                 let has_begun =
-                    if is_stopping { said(site, &log).lines().count() != stops } else { arriving.exists() };
+                    if is_stopping { said(app, &log).lines().count() != stops } else { arriving.exists() };
                 has_begun.then_some(()).ok_or_else(String::new)
             });
-            let node = &mut site.nodes[if is_source { from } else { 1 - from }];
+            let node = &mut app.cluster.nodes[if is_source { from } else { 1 - from }];
             node.kill_agent();
             node.start_agent();
             moving.wait().expect("it is our child");
             from = wait::until("one node has it, and runs it", TIMEOUT, || {
                 let has = |node: usize| {
                     ["ps -q", "ps -aq", "volume ls -q"].map(|line| {
-                        let listed = programs::output(&mut site.command(&format!("{line} --node n{node}")));
+                        let listed = programs::output(&mut app.command(&format!("{line} --node n{node}")));
                         listed.status.success().then_some(!listed.stdout.is_empty())
                     })
                 };
@@ -80,11 +78,11 @@ fn a_container_runs_on_one_node_with_its_data_whoever_is_killed() {
                 let is_alone =
                     |node: &usize| all[*node] == [Some(true); 3] && all[1 - node] == [Some(false); 3];
                 let node = (0..2).find(is_alone).ok_or_else(|| format!("{all:?}"))?;
-                let log = said(site, &format!("exec --node n{node} web cat /data/log"));
+                let log = said(app, &format!("exec --node n{node} web cat /data/log"));
                 let is_running = log.ends_with("started\n") && (!is_stopping || log != written);
                 is_running.then_some(node).ok_or(log)
             });
-            let log = site.sh(&format!("--node n{from} web"), "md5sum -c /sum >&2; cat /data/log");
+            let log = app.sh(&format!("--node n{from} web"), "md5sum -c /sum >&2; cat /data/log");
             assert!(!log.contains("started\nstarted"), "{log}");
         }
     });
@@ -92,23 +90,28 @@ fn a_container_runs_on_one_node_with_its_data_whoever_is_killed() {
 
 #[test]
 fn what_takes_a_name_on_the_target_during_a_move_is_not_mistaken_for_what_moves() {
-    on_nodes(2, |site| {
-        site.ctl("run -d --node n0 --name web --init -v first:/first -v second:/second busybox sleep 9999");
-        site.sh("--node n0 web", "head -c 8388608 /dev/urandom >/first/big; echo kept >/second/file");
+    on_nodes(2, |app| {
+        app.ctl("run -d --node n0 --name web --init -v first:/first -v second:/second busybox sleep 9999");
+        app.sh("--node n0 web", "head -c 8388608 /dev/urandom >/first/big; echo kept >/second/file");
         let move_while = |line: &str| {
-            let mut command = site.command("container move --node n0 web --to n1 --rate 1m");
+            let mut command = app.command("container move --node n0 web --to n1 --rate 1m");
             let moving = command.stderr(Stdio::piped()).spawn().expect("ctl starts");
-            wait::until("the copy has begun", TIMEOUT, || {
-                site.nodes[1].data().join("volumes/all/first").exists().then_some(()).ok_or_else(String::new)
+            wait::closely("the copy has begun", TIMEOUT, || {
+                app.cluster.nodes[1]
+                    .data()
+                    .join("volumes/all/first")
+                    .exists()
+                    .then_some(())
+                    .ok_or_else(String::new)
             });
-            site.ctl(line);
+            app.ctl(line);
             let (_, said) = crate::failure(&moving.wait_with_output().expect("it is our child"));
-            assert_eq!(site.sh("--node n0 web", "cat /second/file"), "kept\n", "{said}");
+            assert_eq!(app.sh("--node n0 web", "cat /second/file"), "kept\n", "{said}");
         };
         move_while("volume create --node n1 second");
-        assert_eq!(site.ctl("volume ls -q --node n1"), "second\n");
-        site.ctl("volume rm --node n1 second");
+        assert_eq!(app.ctl("volume ls -q --node n1"), "second\n");
+        app.ctl("volume rm --node n1 second");
         move_while("run -d --node n1 --name web --init busybox sleep 9999");
-        site.sh("--node n1 web", "test ! -e /first");
+        app.sh("--node n1 web", "test ! -e /first");
     });
 }

@@ -3,39 +3,40 @@
 use std::collections::BTreeMap;
 use std::process::Stdio;
 
+use itest::programs::Daemon;
 use itest::{programs, wait};
 
-use super::backups::{Server, rclone};
+use super::backups::rclone;
 use super::{TIMEOUT, on_nodes};
 
 #[test]
 fn containers_and_services_mount_the_volumes_of_a_plugin() {
-    on_nodes(1, |site| {
-        let node = &site.nodes[0];
-        let plugins = node.data().join("../../plugins");
-        let remote = site.root().join("remote");
+    on_nodes(1, |app| {
+        let node = &app.cluster.nodes[0];
+        let plugins = app.cluster.root().join("plugins");
+        let remote = app.root().join("remote");
         [&plugins, &remote].iter().for_each(|dir| std::fs::create_dir_all(dir).expect("/tmp is writable"));
-        site.refused("volume create --node n0 --driver rclone data", "no volume plugin");
+        app.refused("volume create --node n0 --driver rclone data", "no volume plugin");
         let mut serve = node.command(rclone());
         serve.args(["serve", "docker", "--socket-addr"]).arg(plugins.join("rclone.sock"));
         serve
             .arg("--base-dir")
-            .arg(site.root().join("mounts"))
+            .arg(app.root().join("mounts"))
             .arg("--cache-dir")
-            .arg(site.root().join("cache"));
-        let _server = Server(
+            .arg(app.root().join("cache"));
+        let _server = Daemon(
             serve.args(["--no-spec", "--allow-other"]).stderr(Stdio::null()).spawn().expect("rclone starts"),
         );
         wait::until("it listens", TIMEOUT, || {
             plugins.join("rclone.sock").exists().then_some(()).ok_or_else(String::new)
         });
 
-        site.ctl(&format!("volume create --node n0 --driver rclone --opt remote={} data", remote.display()));
-        assert_eq!(site.volume("data")["driver"], "rclone");
-        site.on_volume("n0", "data", "echo one >file");
+        app.ctl(&format!("volume create --node n0 --driver rclone --opt remote={} data", remote.display()));
+        assert_eq!(app.volume("data")["driver"], "rclone");
+        app.on_volume("n0", "data", "echo one >file");
         // FUSE has no ID mapping, so only the host's user namespace shows the owner.
         assert_eq!(
-            site.ctl("run --rm --node n0 --userns host -v data:/data busybox stat -c %u /data/file"),
+            app.ctl("run --rm --node n0 --userns host -v data:/data busybox stat -c %u /data/file"),
             "0\n"
         );
         let socket = format!("unix://{}", node.data().join("../run/docker.sock").display());
@@ -47,10 +48,10 @@ fn containers_and_services_mount_the_volumes_of_a_plugin() {
         }
         let options = BTreeMap::from([("remote", remote.display().to_string())]);
         let options = serde_json::to_string(&options).expect("it is JSON");
-        site.deploy(&format!("services: {{db: {{<<: *task, volumes: ['data:/data']}}}}\nvolumes: {{data: {{driver: rclone, driver_opts: {options}}}}}"));
-        assert_eq!(site.sh("app_db.1", "cat /data/file"), "one\n");
-        site.ctl("stack rm --volumes --force app");
-        site.ctl("volume rm --node n0 data");
+        app.deploy(&format!("services: {{db: {{<<: *task, volumes: ['data:/data']}}}}\nvolumes: {{data: {{driver: rclone, driver_opts: {options}}}}}"));
+        assert_eq!(app.sh("app_db.1", "cat /data/file"), "one\n");
+        app.ctl("stack rm --volumes --force app");
+        app.ctl("volume rm --node n0 data");
         assert!(!programs::succeed(node.command("cat").arg("/proc/self/mounts")).contains("fuse.rclone"));
         assert_eq!(std::fs::read_to_string(remote.join("file")).expect("it has arrived"), "one\n");
     });

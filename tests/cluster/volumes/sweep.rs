@@ -5,9 +5,9 @@
 use std::fs;
 use std::path::PathBuf;
 
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 
-use super::{Site, TIMEOUT, on_disks};
+use super::{App, TIMEOUT, on_disks};
 
 /// Stands in front of the real program. Each call adds a line to `calls`, and the Nth waits while `hold-N` exists.
 /// It ends with its agent, or it would keep the disk of a node without power mounted.
@@ -36,7 +36,7 @@ const FAULTS: [Fault; 5] = [
 ];
 
 struct Sweep<'s, 'h> {
-    site: &'s mut Site<'h>,
+    app: &'s mut App<'h>,
     /// The directory through which the wrappers are steered.
     gate: PathBuf,
     writes: usize,
@@ -50,7 +50,7 @@ impl Sweep<'_, '_> {
         let script = r#"mkdir -p "$1"; cd "$1"
             for name in btrfs mkfs.btrfs losetup bwrap; do printf %s "$0" >$name; chmod +x $name; done
             mount --bind . /usr/local/sbin"#;
-        let mut sh = self.site.nodes[node].command("sh");
+        let mut sh = self.app.cluster.nodes[node].command("sh");
         programs::succeed(sh.args(["-ec", script, &wrapper]).arg(self.gate.join(node.to_string())));
     }
 
@@ -63,7 +63,7 @@ impl Sweep<'_, '_> {
     fn write(&mut self) -> Result<String, String> {
         self.writes += 1;
         let script = format!("echo {} >>/data/log; sync -f /data/log; cat /data/log", self.writes);
-        let output = programs::output(self.site.command("exec app_db.1 sh -ec").arg(script));
+        let output = programs::output(self.app.command("exec app_db.1 sh -ec").arg(script));
         if !output.status.success() {
             return Err(programs::said(&output));
         }
@@ -73,7 +73,7 @@ impl Sweep<'_, '_> {
 
     /// Whether the volume has left this node, with all its files.
     fn has_left(&self, node: usize) -> bool {
-        let node = &self.site.nodes[node];
+        let node = &self.app.cluster.nodes[node];
         let dir = node.data().join("volumes/all/app_data");
         !programs::output(node.command("test").arg("-e").arg(dir)).status.success()
     }
@@ -81,19 +81,19 @@ impl Sweep<'_, '_> {
     fn strike(&mut self, fault: Fault, source: usize) {
         let number =
             if matches!(fault, Fault::KillSource | Fault::PowerOffSource) { source } else { 1 - source };
-        let node = &mut self.site.nodes[number];
+        let node = &mut self.app.cluster.nodes[number];
         match fault {
             Fault::KillController => {
-                dev::kill(self.site.controller.id(), "KILL");
-                self.site.controller.revive();
+                self.app.cluster.controllers.kill(0, "KILL");
+                self.app.cluster.controllers.restart_and_wait(0);
             }
             Fault::KillSource | Fault::KillTarget => {
                 node.kill_agent();
                 node.start_agent();
             }
             Fault::PowerOffSource | Fault::PowerOffTarget => {
-                node.power_off(self.site.lan);
-                node.power_on(self.site.lan);
+                node.power_off(self.app.lan);
+                node.power_on(self.app.lan);
                 self.wrap_programs(number);
             }
         }
@@ -101,16 +101,16 @@ impl Sweep<'_, '_> {
 
     /// Moves the volume to the other node. Answers whether the move had so many steps, so that the fault has struck.
     fn move_with(&mut self, fault: Fault, step: usize) -> bool {
-        self.site.controller.wait_for_nodes(2);
-        let source = self.site.holder("app_data");
+        self.app.cluster.wait_for_nodes(2);
+        let source = self.app.holder("app_data");
         let hold = self.gate.join(format!("hold-{step}"));
         fs::write(self.gate.join("calls"), "").expect("/tmp is writable");
         fs::write(&hold, "").expect("/tmp is writable");
-        self.site.ctl(&format!("volume move -d app_data --to n{}", 1 - source));
-        let held = wait::until("the move is held, or over", TIMEOUT, || match self.calls().get(step - 1) {
+        self.app.ctl(&format!("volume move -d app_data --to n{}", 1 - source));
+        let held = wait::closely("the move is held, or over", TIMEOUT, || match self.calls().get(step - 1) {
             Some(call) => Ok(Some(call.clone())),
             None if self.has_left(source) => Ok(None),
-            None => Err(self.site.volume("app_data").to_string()),
+            None => Err(self.app.volume("app_data").to_string()),
         });
         if let Some(call) = &held {
             eprintln!("{fault:?} at step {step} of a move from n{source}: {call:.100}");
@@ -120,29 +120,29 @@ impl Sweep<'_, '_> {
         }
         fs::remove_file(hold).expect("nobody else removes it");
         wait::until("it has moved", TIMEOUT, || {
-            self.has_left(source).then_some(()).ok_or_else(|| self.site.volume("app_data").to_string())
+            self.has_left(source).then_some(()).ok_or_else(|| self.app.volume("app_data").to_string())
         });
         let log = wait::until("the task takes writes", TIMEOUT, || self.write());
-        assert_eq!(self.site.runs_on("app_db"), format!("n{}", 1 - source));
+        assert_eq!(self.app.runs_on("app_db"), format!("n{}", 1 - source));
         for number in &self.acknowledged {
             assert!(log.lines().any(|line| line == number.to_string()), "write {number} is lost");
         }
-        self.site.sh("app_db.1", "md5sum -c /data/sum");
+        self.app.sh("app_db.1", "md5sum -c /data/sum");
         held.is_some()
     }
 }
 
 fn sweep(volume: &str) {
-    on_disks(2, |site| {
-        site.deploy(&format!(
+    on_disks(2, |app| {
+        app.deploy(&format!(
             "services: {{db: {{<<: *task, restart: always, volumes: ['data:/data']}}}}\nvolumes: {{data: {volume}}}"
         ));
-        site.sh(
+        app.sh(
             "app_db.1",
             "head -c 1000000 /dev/urandom >/data/big; md5sum /data/big >/data/sum; sync -f /data",
         );
-        let gate = site.root().join("gate");
-        let mut sweep = Sweep { site, gate, writes: 0, acknowledged: Vec::new() };
+        let gate = app.root().join("gate");
+        let mut sweep = Sweep { app, gate, writes: 0, acknowledged: Vec::new() };
         (0..2).for_each(|node| sweep.wrap_programs(node));
         if std::env::var_os("ROADSTEAD_SWEEP").is_some() {
             for fault in FAULTS {

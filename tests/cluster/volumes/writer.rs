@@ -8,10 +8,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use itest::databases::{postgres, redis};
+use itest::node::Node;
 use itest::{programs, wait};
 use parking_lot::Mutex;
 
-use super::{Site, TIMEOUT};
+use super::{App, TIMEOUT};
 
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Database {
@@ -20,17 +21,17 @@ pub(super) enum Database {
 }
 
 /// Deploys both, with these definitions of their volumes `app_postgres` and `app_redis`.
-pub(super) fn deploy(site: &Site<'_>, postgres: &str, redis: &str) -> [Writer; 2] {
+pub(super) fn deploy(app: &App<'_>, postgres: &str, redis: &str) -> [Writer; 2] {
     let archives = programs::succeed(
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/zoo/build")).args(["postgres", "redis"]),
     );
-    for node in &site.nodes {
+    for node in &app.cluster.nodes {
         archives
             .lines()
-            .for_each(|archive| drop(site.ctl(&format!("image load -q --node {} -i {archive}", node.name))));
+            .for_each(|archive| drop(app.ctl(&format!("image load -q --node {} -i {archive}", node.name))));
     }
-    site.write("hba.conf", "local all all trust\nhost all all all trust\n");
-    site.deploy(&format!(
+    app.write("hba.conf", "local all all trust\nhost all all all trust\n");
+    app.deploy(&format!(
         "
 services:
   postgres:
@@ -51,7 +52,7 @@ volumes:
   redis: {redis}
 "
     ));
-    [Database::Postgres, Database::Redis].map(|database| Writer::start(site, database))
+    [Database::Postgres, Database::Redis].map(|database| Writer::start(app, database))
 }
 
 impl Database {
@@ -89,15 +90,18 @@ pub(super) struct Writer {
 }
 
 impl Writer {
-    fn start(site: &Site<'_>, database: Database) -> Self {
-        let address = |node: &super::Node<'_>| {
+    fn start(app: &App<'_>, database: Database) -> Self {
+        let address = |node: &Node<'_>| {
             format!("{}:{}", node.host.address(), database.port()).parse().expect("an address")
         };
-        let writer =
-            Self { database, nodes: site.nodes.iter().map(address).collect(), acknowledged: Arc::default() };
+        let writer = Self {
+            database,
+            nodes: app.cluster.nodes.iter().map(address).collect(),
+            acknowledged: Arc::default(),
+        };
         let nodes = writer.nodes.clone();
         let acknowledged = Arc::downgrade(&writer.acknowledged);
-        site.laptop.spawn(move || {
+        app.laptop.host.spawn(move || {
             for (id, node) in (1..).zip(nodes.iter().cycle()) {
                 let outcome = database.insert(*node, id);
                 let Some(acknowledged) = acknowledged.upgrade() else { return };
@@ -105,14 +109,14 @@ impl Writer {
                 std::thread::sleep(Duration::from_millis(100));
             }
         });
-        writer.verify(site, None);
+        writer.verify(app, None);
         writer
     }
 
     /// Waits for a new write, and then looks for all that were acknowledged. Those after `may_lose` may be missing, and are
     /// forgotten then.
     #[track_caller]
-    pub(super) fn verify(&self, site: &Site<'_>, may_lose: Option<Instant>) {
+    pub(super) fn verify(&self, app: &App<'_>, may_lose: Option<Instant>) {
         let database = self.database;
         let before = self.acknowledged.lock().len();
         wait::until(&format!("{database:?} takes writes"), TIMEOUT, || {
@@ -122,7 +126,7 @@ impl Writer {
         let found: BTreeSet<u32> = wait::until("it can be read", TIMEOUT, || {
             let nodes = self.nodes.clone();
             let rows =
-                site.laptop.spawn(move || nodes.iter().find_map(|node| database.read(*node).ok())).join();
+                app.laptop.host.spawn(move || nodes.iter().find_map(|node| database.read(*node).ok())).join();
             Ok(rows
                 .expect("it does not panic")
                 .ok_or("no node answers")?

@@ -15,13 +15,13 @@ pub(crate) struct Program {
     pub(crate) name: &'static str,
     path: PathBuf,
     /// Where it is called by another name.
-    _link: Option<std::sync::Arc<tempfile::TempDir>>,
+    _link: Option<std::sync::Arc<itest::Scratch>>,
 }
 
 impl Program {
     /// This engine's.
     pub(crate) fn ours() -> Program {
-        let folder = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
+        let folder = itest::scratch();
         let path = folder.path().join("agent-oci");
         symlink(programs::ours("agent"), &path).expect("a link");
         Program { name: "agent-oci", path, _link: Some(folder.into()) }
@@ -62,7 +62,7 @@ impl Ran {
 pub(crate) struct Lab {
     pub(crate) program: Program,
     pub(crate) id: String,
-    dir: tempfile::TempDir,
+    dir: itest::Scratch,
 }
 
 /// What a shell in the container is made of.
@@ -76,7 +76,7 @@ static COUNT: AtomicU32 = AtomicU32::new(0);
 
 impl Lab {
     pub(crate) fn new(program: &Program) -> Lab {
-        let dir = tempfile::Builder::new().prefix("rt-").tempdir_in("/tmp").expect("/tmp is writable");
+        let dir = itest::scratch();
         let id = format!("rt-{}-{}", std::process::id(), COUNT.fetch_add(1, Ordering::Relaxed));
         let lab = Lab { program: program.clone(), id, dir };
         let rootfs = lab.rootfs();
@@ -231,7 +231,7 @@ impl Lab {
     }
 
     pub(crate) fn wait_for(&self, status: &str) {
-        wait::until(&format!("the container is {status}"), wait::SOON, || {
+        wait::closely(&format!("the container is {status}"), wait::SOON, || {
             let now = self.status();
             if now == status { Ok(()) } else { Err(format!("it is {now}")) }
         });
@@ -240,7 +240,7 @@ impl Lab {
     /// The text of a file of the bundle, once there is one.
     pub(crate) fn appears(&self, name: &str) -> String {
         let path = self.path(name);
-        wait::until(&format!("{name} appears"), wait::SOON, || {
+        wait::closely(&format!("{name} appears"), wait::SOON, || {
             if path.exists() { Ok(()) } else { Err("it does not".to_owned()) }
         });
         fs::read_to_string(path).expect("it is text")

@@ -119,7 +119,7 @@ fn a_push_goes_on_after_the_registry_was_killed() {
         .stdout(std::process::Stdio::piped())
         .stderr(std::process::Stdio::piped());
     let push = command.spawn().expect("ctl starts");
-    wait::until("some of it is there", wait::SOON, || match lab.registry.uploading("big") {
+    wait::closely("some of it is there", wait::SOON, || match lab.registry.uploading("big") {
         bytes if bytes > 40_000_000 => Ok(()),
         bytes => Err(format!("{bytes} bytes")),
     });
@@ -158,7 +158,7 @@ fn a_pull_goes_on_after_the_registry_was_killed() {
         .stderr(std::process::Stdio::piped());
     let pull = command.spawn().expect("ctl starts");
     let arriving = dir.path().join("data/agent/content/partial");
-    wait::until("some of it is here", wait::SOON, || {
+    wait::closely("some of it is here", wait::SOON, || {
         let entries = std::fs::read_dir(&arriving).map_err(|error| error.to_string())?;
         let bytes: u64 = entries.flatten().filter_map(|entry| Some(entry.metadata().ok()?.len())).sum();
         if bytes > 10_000_000 { Ok(()) } else { Err(format!("{bytes} bytes")) }

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use itest::host::Host;
 use itest::registry::{ADDRESS, Registry};
-use itest::{image, programs, wait};
+use itest::{programs, wait};
 use serde_json::{Value, json};
 
 use super::{IDLE, client, with_cluster, words};
@@ -96,8 +96,7 @@ fn write_files(folder: &Path, image: &str) {
 fn the_same_commands_print_the_same_as_on_a_real_swarm() {
     let dir = scratch();
     let host = Host::new("swreal");
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let (_dockerd, engine) = Dockerd::start(&host, dir.path());
     let swarm = client(&engine.socket);
     swarm.line("swarm init --advertise-addr 127.0.0.1 --listen-addr 127.0.0.1");

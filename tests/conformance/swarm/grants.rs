@@ -1,26 +1,14 @@
 //! A node's Docker socket has no rights in the cluster until an administrator grants them, and then those of one user.
 
-use std::path::Path;
-use std::process::Child;
-
 use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
-use itest::{node, programs};
+use itest::node::Node;
+use itest::programs;
 
 use super::{client, words};
 use crate::scratch;
 
 const CREATE: &str = "service create -d --no-resolve-image --replicas 0";
-
-/// An agent that ends with the test.
-struct Agent(Child);
-
-impl Drop for Agent {
-    fn drop(&mut self) {
-        drop(self.0.stdin.take());
-        let _ = self.0.wait();
-    }
-}
 
 #[test]
 fn a_socket_acts_as_the_user_that_lists_its_node() {
@@ -37,16 +25,10 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
         let sockets =
             format!("--docker-socket {} --docker-socket {},scope=read", all.display(), read.display());
         let _ = std::fs::remove_dir_all(dir.path().join("n1/data/identity"));
-        let listen = format!("{}:7444", hosts[place].address());
-        let agent = node::agent_with(
-            &hosts[place],
-            dir.path(),
-            "n1",
-            &group.address(place),
-            &listen,
-            &words(&sockets),
-        );
-        let agent = Agent(agent);
+        let agent = Node::new(&group, &hosts[place], "n1")
+            .via(group.address(place))
+            .with_flags(&words(&sockets))
+            .start();
         group.wait_for_nodes(1);
         agent
     };
@@ -99,13 +81,12 @@ fn a_socket_acts_as_the_user_that_lists_its_node() {
     assert!(data(&docker).is_null());
     ctl("user docker-socket everywhere");
     docker.refuses("service ls", "ctl user docker-socket docker-n1 n1");
-    an_admin_removes_a_node(&group, &docker, &lan.host("swc"), dir.path());
+    an_admin_removes_a_node(&group, &docker, &lan.host("swc"));
 }
 
-fn an_admin_removes_a_node(group: &Controllers<'_>, docker: &crate::Docker, host: &Host, root: &Path) {
+fn an_admin_removes_a_node(group: &Controllers<'_>, docker: &crate::Docker, host: &Host) {
     group.ctl(&words("user create root --role operator --docker-socket n1"));
-    let listen = format!("{}:7444", host.address());
-    let _other = Agent(node::agent(host, root, "n2", &group.address(0), &listen));
+    let _other = Node::new(group, host, "n2").start();
     group.wait_for_nodes(2);
     docker.refuses("node rm --force n2", "needs the role admin");
     group.ctl(&words("user role root admin"));

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use itest::host::Host;
 use itest::image;
+use itest::suite;
 
 use super::Field;
 use crate::scratch;
@@ -192,7 +193,7 @@ fn accounts_that_a_container_changes_do_not_hang_and_show_nothing_of_the_host() 
              echo user:x:1:1::/:/bin/sh >passwd; done 2>/dev/null"
         );
         field.solo.ctl(&[&run[..], &[&script]].concat());
-        for round in 0..25 {
+        for round in 0..suite::sized(5, 25) {
             // A program that looks users up by itself, as `id` does, would open the pipe and wait for its writer.
             let ids = ["grep", "Uid:", "/proc/self/status"];
             let exec = [&["container", "exec", "-u", "user", "c"], &ids[..]].concat();

@@ -215,7 +215,7 @@ fn a_further_process_that_was_tampered_with_does_not_run() {
         let said = (0..100)
             .map(|_| itest::programs::said(&field.solo.try_ctl(&exec)))
             .find(|said| !said.starts_with("ran"));
-        wait::until("a health check meets the tampering", SOON, || {
+        wait::closely("a health check meets the tampering", SOON, || {
             let shown = field.solo.json(&["container", "inspect", "c"]);
             let log = shown[0]["state"]["health_checks"]["log"].to_string();
             if log.contains("asked for /roadstead") { Ok(()) } else { Err(log) }

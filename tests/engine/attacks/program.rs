@@ -2,7 +2,7 @@
 //! or opens it by `/proc/PID/exe`, must neither run it nor be able to write to it; and what it has open stays its own.
 
 use itest::host::Host;
-use itest::{image, wait};
+use itest::{image, suite, wait};
 
 use super::Field;
 use crate::{SOON, scratch};
@@ -44,7 +44,7 @@ fn the_agents_own_program_is_not_run_and_not_written() {
         let run = [&["container", "run", "-d"], users, &check, &[&image, "sh", "-c"]].concat();
         let watch = format!("while :; do {write}; done");
         field.solo.ctl(&[&run[..], &[&watch]].concat());
-        for (name, _) in PROGRAMS.iter().cycle().take(30) {
+        for (name, _) in PROGRAMS.iter().cycle().take(suite::sized(PROGRAMS.len(), 30)) {
             let program = format!("/bin/{name}");
             let output = field.solo.try_ctl(&["container", "exec", "c", &program, "--version"]);
             let said = itest::programs::said(&output);

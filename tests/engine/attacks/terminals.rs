@@ -4,7 +4,7 @@
 use std::os::unix::fs::MetadataExt;
 
 use itest::host::Host;
-use itest::{image, wait};
+use itest::{image, suite, wait};
 
 use super::Field;
 use crate::{SOON, scratch};
@@ -116,7 +116,7 @@ fn a_terminal_in_other_hands_holds_nobody_up() {
     let before = descriptors();
     // Left behind with the terminal open, out of reach of the hang-up.
     let leave = "trap '' HUP; (exec 3<>/dev/tty; sleep 1000) & (sleep 1000 </dev/tty >/dev/tty 2>&1) & sleep 0.2; echo left";
-    for round in 0..5 {
+    for round in 0..suite::sized(2, 5) {
         let (_, said) = field.in_terminal(&["container", "exec", "-t", "one", "sh", "-c", leave]);
         assert!(said.contains("left"), "round {round}: {said}");
     }

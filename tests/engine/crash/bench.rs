@@ -85,13 +85,13 @@ impl<'h> Bench<'h> {
     fn restart_host(&mut self) {
         let root = self.solo.root().to_owned();
         wait::until("nothing runs", crate::SOON, || {
-            let left = [processes_of(&root), inventory::processes_in_cgroups(&root)].concat();
+            let left = [processes_of(&root), inventory::cgroups(&root).processes()].concat();
             for (pid, _) in &left {
                 kill(*pid, "KILL");
             }
             if left.is_empty() { Ok(()) } else { Err(format!("{left:?}")) }
         });
-        inventory::remove_cgroups(&root);
+        inventory::cgroups(&root).remove();
         self.host.restart();
         // Mounts went with the mount namespace of the agent.
         std::fs::remove_dir_all(root.join("data/run")).expect("nothing is mounted there");
@@ -122,7 +122,7 @@ impl<'h> Bench<'h> {
             let mut wrong = whole::difference(&found, &self.nobody, &containers);
             wrong.extend(whole::unreaped(keeper));
             wrong.extend(verb.lost_or_left(&self.solo, containers[0].is_object()));
-            let processes = inventory::processes_in_cgroups(self.solo.root());
+            let processes = inventory::cgroups(self.solo.root()).processes();
             wrong.extend(verb.complaint(outcome, &containers[0], &processes));
             match (allowed.contains(&state.as_str()), wrong.is_empty()) {
                 (true, true) => Ok(()),

@@ -8,14 +8,12 @@ use itest::host::Host;
 use itest::image::{Tree, digest};
 use itest::solo::Solo;
 use itest::trace::Seen;
-use itest::{programs, wait};
+use itest::{programs, suite, wait};
 use serde_json::json;
 
 use super::Random;
 use crate::scratch;
 
-/// Calls of each verb that `make test` takes.
-const SAMPLES: usize = 4;
 const NAME: &str = "victim:1";
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -189,7 +187,7 @@ fn sweep(verb: Verb) {
             kills += 1;
         }
     } else {
-        for _ in 0..SAMPLES {
+        for _ in 0..suite::sized(1, 4) {
             bench.run(verb, Some(random.below(calls) + 1));
             kills += 1;
         }

@@ -35,7 +35,7 @@ pub(super) fn found(host: &Host, root: &Path) -> BTreeSet<String> {
             _ => {}
         }
     }
-    for (pid, _) in inventory::processes_in_cgroups(root) {
+    for (pid, _) in inventory::cgroups(root).processes() {
         let groups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap_or_default();
         let id = groups.lines().find_map(|line| line.split_once("/roadstead/")?.1.split('/').nth(1));
         found.insert(format!("process {}", short(id.unwrap_or("gone"))));

@@ -86,7 +86,7 @@ fn what_nobody_waits_for_ends_and_leaves_nothing() {
             [&["container", "commit", "c", "left/1"][..], &["image", "import", text(&exported), "left/2"]]
         {
             let mut ctl = solo.command(work).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-            wait::until("it has begun", crate::SOON, || match arriving() {
+            wait::closely("it has begun", crate::SOON, || match arriving() {
                 0 => Err("nothing arrives".to_owned()),
                 _ => Ok(()),
             });
@@ -99,7 +99,7 @@ fn what_nobody_waits_for_ends_and_leaves_nothing() {
         }
         assert!(!solo.ctl(&["image", "ls"]).contains("left/"));
         let mut ctl = solo.command(&["container", "cp", text(&large), "c:/in/half"]).spawn().unwrap();
-        wait::until("ctl has read a part of the file", crate::SOON, || {
+        wait::closely("ctl has read a part of the file", crate::SOON, || {
             let counts = std::fs::read_to_string(format!("/proc/{}/io", ctl.id())).unwrap();
             let read = counts.split_whitespace().nth(1).and_then(|bytes| bytes.parse::<u64>().ok());
             if read > Some(8 << 20) { Ok(()) } else { Err(counts) }

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use itest::programs;
 use itest::solo::Solo;
+use itest::suite;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use super::{container, text, with_agent};
@@ -116,7 +117,7 @@ fn copy(solo: &Solo<'_>, round: usize, name: &str, files: &Path) -> bool {
 
 #[test]
 fn exchanged_names_lead_no_copy_out() {
-    let copies: usize = std::env::var("RACE_COPIES").ok().and_then(|text| text.parse().ok()).unwrap_or(12);
+    let copies: usize = suite::setting("RACE_COPIES", 12);
     with_agent("exchg", |solo, image, files| {
         let canary = files.join("canary");
         std::fs::create_dir_all(canary.join("in/er")).unwrap();
@@ -162,10 +163,11 @@ fn exchanged_names_lead_no_copy_out() {
         let done = std::thread::scope(|scope| {
             scope.spawn(|| exchange(&pairs, &over, &exchanges));
             let _end = Over(&over);
-            let done: usize = (0..copies)
-                .map(|round| usize::from(copy(solo, round, ["running", "stopped"][round / 6 % 2], files)))
-                .sum();
-            done
+            let mut rounds =
+                (0..).map(|round| copy(solo, round, ["running", "stopped"][round / 6 % 2], files));
+            let done = rounds.by_ref().take(copies).filter(|is_done| *is_done).count();
+            // By chance, each of a few copies may lose its race.
+            if done > 0 { done } else { usize::from(rounds.take(200).any(|is_done| is_done)) }
         });
         assert_eq!(tree_of(&canary), before);
         let exchanged = exchanges.load(Ordering::Relaxed);

@@ -60,8 +60,7 @@ fn install(root: &Path) -> PathBuf {
 fn devices_come_from_specifications_and_from_requests_only() {
     let host = Host::new("flags-d");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let registry = Registry::with_busybox(&host, dir.path());
     registry.push("greedy", "1", &greedy());
     let specifications = install(dir.path());
     let flag = specifications.display().to_string();

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use itest::host::Host;
-use itest::image;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 use itest::wait;
@@ -69,8 +68,7 @@ fn install(root: &Path) -> (PathBuf, PathBuf) {
 fn hooks_of_devices_prepare_a_container_and_nothing_else() {
     let host = Host::new("flags-h");
     let dir = scratch();
-    let registry = Registry::start(&host, dir.path());
-    registry.push("busybox", "1", &image::busybox(&["sh"]));
+    let _registry = Registry::with_busybox(&host, dir.path());
     let (specifications, vendor) = install(dir.path());
     let solo =
         Solo::start_with(&host, dir.path(), &["--cdi-spec-dir", &specifications.display().to_string()]);
@@ -163,7 +161,7 @@ fn an_image_cannot_lead_them_out(bench: &Bench<'_>, vendor: &Path) {
 fn start_waiting(bench: &Bench<'_>, vendor: &Path) -> std::process::Child {
     let line = ["run", "--rm", "--device", "vendor.com/gpu=wait", &bench.image, "echo", "after"];
     let waiting = bench.solo.command(&line).stdout(std::process::Stdio::piped()).spawn().expect("ctl starts");
-    wait::until("the hook runs", wait::SOON, || {
+    wait::closely("the hook runs", wait::SOON, || {
         is_running(vendor).then_some(()).ok_or_else(|| "it does not".to_owned())
     });
     waiting

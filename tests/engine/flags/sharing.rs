@@ -1,5 +1,7 @@
 //! Containers among the processes of another one, or with its System V objects and `/dev/shm`.
 
+use itest::suite;
+
 use super::{Bench, on_a_host};
 
 #[test]
@@ -118,7 +120,7 @@ fn a_start_shows_nothing_to_the_others(bench: &Bench<'_>) {
     let line =
         ["run", "-d", "-q", "--name", "spy", "--cap-add", "SYS_PTRACE", &bench.image, "sh", "-c", &look];
     bench.solo.ctl(&line);
-    for _ in 0..15 {
+    for _ in 0..suite::sized(2, 15) {
         bench.sh(&["--pid", "container:spy"], "true");
     }
     assert_eq!(bench.solo.ctl(&["logs", "spy"]), "");

@@ -39,7 +39,7 @@ fn after_kill_9_in_the_middle_of_a_layer_the_registry_sends_the_rest_of_it() {
     let mut pulling = pulling.stderr(std::process::Stdio::null()).spawn().expect("ctl starts");
     let rest = dir.path().join("data/agent/content/partial").join(digest(&image.layer));
     let half = SIZE as u64 / 2;
-    let kept = wait::until("half of the layer is on the disk", SOON, || {
+    let kept = wait::closely("half of the layer is on the disk", SOON, || {
         let here = std::fs::metadata(&rest).map_or(0, |rest| rest.len());
         if here >= half { Ok(here) } else { Err(format!("{here} of {SIZE} bytes")) }
     });

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use agent_engine::{ContainerState, Engine, EngineError};
+use testkit::wait::eventually;
 
-use crate::host::{NEVER, log, on_a_host, run, script, until, until_async, until_logged};
+use crate::host::{NEVER, log, on_a_host, run, script, until_logged};
 use crate::recovery::{crash, reopen};
 
 pub(crate) const COUNTS: &str = "i=0; while :; do echo $i; i=$((i+1)); sleep 0.01; done";
@@ -39,7 +40,7 @@ fn a_paused_container_stands_still_also_after_a_crash_of_the_engine_and_goes_on(
         engine.pause(&id).await.unwrap();
         assert_eq!(state(&engine, &id), ContainerState::Paused);
         // What it wrote before the pause may still be on its way into the log.
-        until_async("it stands still", async || progress(&engine, &id).await == 0).await;
+        eventually("it stands still", async || progress(&engine, &id).await == 0).await;
         assert!(matches!(engine.pause(&id).await, Err(EngineError::State { .. })));
         assert!(matches!(engine.start(&id).await, Err(EngineError::State { .. })));
         let before = engine.inspect(&id).unwrap();
@@ -54,7 +55,7 @@ fn a_paused_container_stands_still_also_after_a_crash_of_the_engine_and_goes_on(
         assert_eq!(progress(&engine, &id).await, 0);
         engine.unpause(&id).await.unwrap();
         assert_eq!(state(&engine, &id), ContainerState::Running);
-        until_async("it counts again", async || progress(&engine, &id).await > 0).await;
+        eventually("it counts again", async || progress(&engine, &id).await > 0).await;
         assert!(matches!(engine.unpause(&id).await, Err(EngineError::State { .. })));
         engine.shutdown(true).await.unwrap();
     });
@@ -157,7 +158,8 @@ fn a_container_that_takes_too_much_memory_is_told_of_before_its_end() {
         let (_, exit) = run(&engine, config).await;
         assert!(exit.oom_killed, "{exit:?}");
         // Whoever waits may hear of the end before those who listen to events do.
-        until("the end is told", || actions(&engine).iter().any(|action| action == "disconnect")).await;
+        eventually("the end is told", async || actions(&engine).iter().any(|action| action == "disconnect"))
+            .await;
         let expected = ["import", "create", "connect", "start", "oom", "die", "disconnect"];
         assert_eq!(actions(&engine), expected);
         engine.shutdown(true).await.unwrap();

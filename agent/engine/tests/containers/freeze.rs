@@ -8,11 +8,12 @@ use agent_engine::container::exec::ExecConfig;
 use agent_engine::container::health::Healthcheck;
 use agent_engine::container::mount::{Kind, Mount};
 use agent_engine::{ContainerConfig, ContainerState, Engine};
+use testkit::wait::eventually;
 use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 use crate::control::{COUNTS, actions, progress, state};
-use crate::host::{NEVER, on_a_host, script, until, until_async, until_logged};
+use crate::host::{NEVER, on_a_host, script, until_logged};
 use crate::recovery::{crash, reopen};
 
 /// A container with the volumes `one` and `two`.
@@ -64,7 +65,7 @@ fn commands_wait_for_a_frozen_container_that_is_never_shown_as_paused() {
         let engine = host.open().await;
         let id = start(&engine, writer(COUNTS)).await;
         let look = async {
-            until_async("it stands still", async || progress(&engine, &id).await == 0).await;
+            eventually("it stands still", async || progress(&engine, &id).await == 0).await;
             state(&engine, &id)
         };
         assert_eq!(while_frozen(&engine, "one", look).await, Some(ContainerState::Running));
@@ -81,9 +82,9 @@ fn commands_wait_for_a_frozen_container_that_is_never_shown_as_paused() {
 
         after_freeze(&engine, engine.pause(&id)).await.unwrap();
         while_frozen(&engine, "one", async {}).await.unwrap();
-        until_async("it stays paused", async || progress(&engine, &id).await == 0).await;
+        eventually("it stays paused", async || progress(&engine, &id).await == 0).await;
         after_freeze(&engine, engine.unpause(&id)).await.unwrap();
-        until_async("it counts again", async || progress(&engine, &id).await > 0).await;
+        eventually("it counts again", async || progress(&engine, &id).await > 0).await;
         engine.shutdown(true).await.unwrap();
     });
 }
@@ -102,7 +103,7 @@ fn frozen_time_counts_neither_against_a_health_check_nor_against_a_stop() {
         };
         start(&engine, ContainerConfig { health: Some(health), ..writer(COUNTS) }).await;
         let reports = || actions(&engine).iter().filter(|action| action.starts_with("health_status")).count();
-        until("it is healthy", || reports() == 1).await;
+        eventually("it is healthy", async || reports() == 1).await;
 
         let slow = "trap 'echo stopping; sleep 3; exit 3' TERM; echo up; while :; do sleep 0.05; done";
         let slow = start(&engine, writer(slow)).await;
@@ -135,7 +136,7 @@ fn a_container_is_thawed_when_the_caller_goes_away_or_the_engine_crashes() {
         let engine = host.open().await;
         let id = start(&engine, writer(COUNTS)).await;
         abandon_freeze(&engine).await;
-        until_async("it counts again", async || progress(&engine, &id).await > 0).await;
+        eventually("it counts again", async || progress(&engine, &id).await > 0).await;
 
         // The task that would thaw it ends with this runtime.
         let doomed = engine.clone();
@@ -143,11 +144,11 @@ fn a_container_is_thawed_when_the_caller_goes_away_or_the_engine_crashes() {
             tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(abandon_freeze(&doomed));
         });
         freeze.await.unwrap();
-        until_async("it stands still", async || progress(&engine, &id).await == 0).await;
+        eventually("it stands still", async || progress(&engine, &id).await == 0).await;
         crash(engine).await;
         let engine = reopen(&host).await;
         assert_eq!(state(&engine, &id), ContainerState::Running);
-        until_async("it counts again", async || progress(&engine, &id).await > 0).await;
+        eventually("it counts again", async || progress(&engine, &id).await > 0).await;
         engine.shutdown(true).await.unwrap();
     });
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_engine::{ContainerConfig, Engine, EngineConfig, Exit, LogOptions};
 use futures::StreamExt;
 use nix::sched::{CloneFlags, unshare};
+use testkit::wait::eventually;
 
 pub(crate) const IMAGE: &str = "test/busybox:1";
 
@@ -14,7 +15,7 @@ pub(crate) const IMAGE: &str = "test/busybox:1";
 pub(crate) const NEVER: Duration = Duration::from_secs(3600);
 
 pub(crate) struct Host {
-    dir: tempfile::TempDir,
+    dir: testkit::Scratch,
 }
 
 /// Runs a test on a host of its own and checks that it leaves nothing there.
@@ -23,7 +24,7 @@ pub(crate) fn on_a_host<F: Future<Output = ()>>(test: impl FnOnce(Host) -> F + S
     let body = move || {
         unshare(CloneFlags::CLONE_NEWNET).expect("a new network namespace");
         command("ip", &["link", "set", "lo", "up"]);
-        let dir = tempfile::Builder::new().prefix("engine-").tempdir().unwrap();
+        let dir = testkit::scratch();
         let host = Host { dir };
         let config = host.config();
         let path = host.dir.path().to_path_buf();
@@ -128,22 +129,7 @@ pub(crate) async fn log(engine: &Engine, id: &str, follow: bool) -> String {
 
 /// Waits until the container's log has more than `lines` lines.
 pub(crate) async fn until_logged(engine: &Engine, id: &str, lines: usize) {
-    until_async("it writes", async || log(engine, id, false).await.lines().count() > lines).await;
-}
-
-pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    until_async(what, async || is_so()).await;
-}
-
-/// Polls a condition, for two minutes or more.
-pub(crate) async fn until_async(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
-    for _ in 0..6000 {
-        if is_so().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("never: {what}");
+    eventually("it writes", async || log(engine, id, false).await.lines().count() > lines).await;
 }
 
 pub(crate) fn command(program: &str, arguments: &[&str]) -> String {

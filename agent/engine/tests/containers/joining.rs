@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 
 use agent_engine::network::spec::{AddressPool, Driver, EndpointInfo, EndpointSpec, NetworkSpec};
 use agent_engine::{ContainerConfig, Engine, EngineConfig, EngineError};
+use testkit::wait::eventually;
 
-use crate::host::{command, on_a_host, script, until};
+use crate::host::{command, on_a_host, script};
 use crate::recovery::{crash, reopen};
 
 fn on(network: &str) -> EndpointSpec {
@@ -207,7 +208,7 @@ fn containers_are_on_a_network_of_the_host_itself_by_macvlan() {
             engine.remove_network(name).await.unwrap();
         }
         let links = || command("ip", &["-o", "link"]);
-        until("the parent of its own is gone", || !links().contains(&parent)).await;
+        eventually("the parent of its own is gone", async || !links().contains(&parent)).await;
         assert!(links().contains("lan0"), "the host's stays");
         command("ip", &["link", "delete", "lan0"]);
         engine.shutdown(true).await.unwrap();

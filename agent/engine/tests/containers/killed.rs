@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use agent_engine::network::spec::{EndpointSpec, NetworkSpec};
 use agent_engine::{Engine, PruneFilter};
+use testkit::wait::eventually;
 
-use crate::host::{command, config_in, on_a_host, script, until};
+use crate::host::{command, config_in, on_a_host, script};
 use crate::recovery::reopen;
 
 /// Says to the child process where its engine is; without it the test is the parent.
@@ -72,7 +73,7 @@ async fn kill_one(dir: &Path, container: &str, after: Duration) {
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    until("the engine changes networks", || begun.exists()).await;
+    eventually("the engine changes networks", async || begun.exists()).await;
     tokio::time::sleep(after).await;
     child.kill().unwrap();
     child.wait().unwrap();
@@ -117,6 +118,9 @@ async fn check(engine: &Engine, container: &str, round: u64) {
         let name = |line: &str| Some(line.split(": ").nth(1)?.split('@').next()?.to_owned());
         listed.lines().filter_map(name).collect()
     };
-    until("there are the bridges of networks and no others", || links("bridge") == known).await;
-    until("there is a pair for each endpoint and no other", || links("veth").len() == endpoints.len()).await;
+    eventually("there are the bridges of networks and no others", async || links("bridge") == known).await;
+    eventually("there is a pair for each endpoint and no other", async || {
+        links("veth").len() == endpoints.len()
+    })
+    .await;
 }

@@ -4,8 +4,9 @@ use std::time::{Duration, Instant};
 
 use agent_engine::{ContainerEventKind, ContainerState, EngineError, LogOptions, PortMapping, Protocol};
 use futures::StreamExt;
+use testkit::wait::eventually;
 
-use crate::host::{NEVER, cgroup_dir, command, log, on_a_host, run, script, until};
+use crate::host::{NEVER, cgroup_dir, command, log, on_a_host, run, script};
 
 #[test]
 fn a_container_runs_as_asked_and_leaves_nothing() {
@@ -188,7 +189,7 @@ fn many_containers_start_and_end_at_once() {
             }
         });
         futures::future::join_all(all).await;
-        until("the even ones are removed", || engine.list().len() == 6).await;
+        eventually("the even ones are removed", async || engine.list().len() == 6).await;
         engine.shutdown(true).await.unwrap();
     });
 }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use agent_engine::container::mount::{Bind, Kind, Mount, Spread};
 use agent_engine::volume::{VolumeConfig, VolumeError};
 use agent_engine::{ContainerConfig, Engine, EngineError};
+use testkit::wait::eventually;
 
 use crate::host::{IMAGE, command, log, on_a_host, run, script};
 
@@ -181,7 +182,7 @@ fn anonymous_volumes_go_with_their_container_and_named_ones_stay() {
         run(&engine, ContainerConfig { auto_remove: true, ..config() }).await;
         let is_alone =
             || engine.volumes().iter().all(|found| !found.volume.anonymous && found.containers.is_empty());
-        crate::host::until("its volumes go with it", is_alone).await;
+        eventually("its volumes go with it", async || is_alone()).await;
         assert_eq!(engine.prune_volumes(true).await.unwrap(), ["named"]);
         engine.shutdown(true).await.unwrap();
     });
@@ -330,11 +331,11 @@ fn memory_has_its_size_and_a_volume_in_memory_lives_as_long_as_it_is_used() {
         let fast = [mount(Kind::Volume, "fast", "/fast")];
         let id = engine.create(with(&fast, "echo here > /fast/x; sleep 1000")).await.unwrap();
         engine.start(&id).await.unwrap();
-        crate::host::until("the file is there", || data.join("x").exists()).await;
+        eventually("the file is there", async || data.join("x").exists()).await;
         assert_eq!(said(&engine, with(&fast, "cat /fast/x")).await, "here\n");
         assert!(is_mounted(&data));
         engine.remove(&id, true).await.unwrap();
-        crate::host::until("nothing is mounted any more", || !is_mounted(&data)).await;
+        eventually("nothing is mounted any more", async || !is_mounted(&data)).await;
         assert!(!data.join("x").exists());
         engine.shutdown(true).await.unwrap();
     });

@@ -7,8 +7,9 @@ use agent_engine::network::NetworkError;
 use agent_engine::network::spec::{Driver, NetworkSpec};
 use agent_engine::{ContainerConfig, EngineError, PortMapping, Protocol, PruneFilter};
 use futures::future::join_all;
+use testkit::wait::eventually;
 
-use crate::host::{command, on_a_host, script, until};
+use crate::host::{command, on_a_host, script};
 
 fn named(name: &str) -> NetworkSpec {
     NetworkSpec { name: name.to_owned(), ..NetworkSpec::default() }
@@ -49,7 +50,7 @@ fn a_network_is_a_bridge_with_addresses_until_it_is_removed() {
         engine.remove_network("web").await.unwrap();
         assert_eq!(names(&engine).len(), 3);
         assert!(!command("ip", &["-o", "address"]).contains(&interface), "its addresses are free at once");
-        until("its interface is gone", || bridges().is_empty()).await;
+        eventually("its interface is gone", async || bridges().is_empty()).await;
         let gone = engine.remove_network("web").await.unwrap_err();
         assert!(matches!(gone, EngineError::Network(NetworkError::NotFound(_))), "{gone}");
         engine.shutdown(true).await.unwrap();
@@ -72,7 +73,7 @@ fn networks_are_there_again_after_a_reboot_and_strangers_are_not() {
         command("ip", &["link", "add", "foreign0", "type", "bridge"]);
         let engine = host.open().await;
         assert_eq!(engine.network("web").unwrap(), made);
-        until("the stranger is gone", || !bridges().contains(&"rn-stranger".to_owned())).await;
+        eventually("the stranger is gone", async || !bridges().contains(&"rn-stranger".to_owned())).await;
         let mut found = bridges();
         found.sort();
         assert_eq!(found, ["foreign0".to_owned(), interface]);

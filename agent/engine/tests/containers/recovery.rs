@@ -4,8 +4,9 @@ use std::process::Command;
 use std::time::Duration;
 
 use agent_engine::{ContainerState, Engine};
+use testkit::wait::eventually;
 
-use crate::host::{Host, cgroup_dir, log, on_a_host, script, until, until_logged};
+use crate::host::{Host, cgroup_dir, log, on_a_host, script, until_logged};
 
 /// The engine goes without a word, as in a crash.
 pub(crate) async fn crash(engine: Engine) {
@@ -43,7 +44,7 @@ fn a_new_engine_adopts_containers_and_learns_what_ended_meanwhile() {
         // What is not synced yet may be lost with a killed process; here it is dropped.
         crash(engine).await;
         assert!(Command::new("kill").args(["-USR1", &pid]).status().unwrap().success());
-        until("it has ended", || !std::path::Path::new("/proc").join(&pid).exists()).await;
+        eventually("it has ended", async || !std::path::Path::new("/proc").join(&pid).exists()).await;
         let engine = reopen(&host).await;
         assert_eq!(engine.keeper_pid(), keeper);
         assert_eq!(engine.swept().removed, Vec::<String>::new());
@@ -94,7 +95,7 @@ fn a_shutdown_waits_for_a_keeper_that_is_slow_to_exit() {
         let status = || std::fs::read_to_string(format!("/proc/{keeper}/status"));
         let delay = ["-qq", "--trace=exit_group", "--inject=exit_group:delay_enter=2s", "-p", &keeper];
         let mut strace = Command::new("strace").args(delay).spawn().unwrap();
-        until("strace is attached", || !status().unwrap().contains("TracerPid:\t0\n")).await;
+        eventually("strace is attached", async || !status().unwrap().contains("TracerPid:\t0\n")).await;
         engine.shutdown(true).await.unwrap();
         let left = status();
         strace.wait().unwrap();
@@ -114,7 +115,8 @@ fn a_lost_keeper_is_replaced_and_its_containers_end() {
         let exit = engine.wait(&id).await.unwrap();
         assert_eq!((exit.code, exit.signal), (137, Some(9)));
         assert!(engine.inspect(&id).unwrap().error.unwrap().contains("keeper"));
-        until("its process is gone", || !std::path::Path::new(&format!("/proc/{pid}")).exists()).await;
+        eventually("its process is gone", async || !std::path::Path::new(&format!("/proc/{pid}")).exists())
+            .await;
         assert_ne!(engine.keeper_pid(), keeper);
         let again = engine.create(script("exit 4")).await.unwrap();
         engine.start(&again).await.unwrap();

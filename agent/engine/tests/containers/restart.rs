@@ -4,8 +4,9 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use agent_engine::{ContainerConfig, ContainerEventKind, ContainerState, Engine, Exit};
+use testkit::wait::eventually;
 
-use crate::host::{Host, cgroup_dir, on_a_host, script, until, until_logged};
+use crate::host::{Host, cgroup_dir, on_a_host, script, until_logged};
 
 fn with(policy: &str, text: &str) -> ContainerConfig {
     ContainerConfig { restart: policy.parse().unwrap(), ..script(text) }
@@ -33,7 +34,7 @@ fn failures_are_restarted_with_growing_pauses_up_to_the_limit() {
         let engine = host.open().await;
         let begun = Instant::now();
         let id = started(&engine, with("on-failure:3", "echo run >> /runs; exit 5")).await;
-        until("it is given up", || state(&engine, &id) == ContainerState::Exited).await;
+        eventually("it is given up", async || state(&engine, &id) == ContainerState::Exited).await;
         // 100, 200 and 400 ms.
         assert!(begun.elapsed() >= Duration::from_millis(700), "{:?}", begun.elapsed());
         let seen = engine.inspect(&id).unwrap();
@@ -56,7 +57,7 @@ fn a_stop_by_hand_holds_until_a_start_by_hand() {
     on_a_host(async |host| {
         let engine = host.open().await;
         let id = started(&engine, with("always", "sleep 0.1; exit 1")).await;
-        until("it waits for its next start", || {
+        eventually("it waits for its next start", async || {
             let container = engine.inspect(&id).unwrap();
             container.state == ContainerState::Restarting && container.restart_at_ms.is_some()
         })
@@ -71,7 +72,7 @@ fn a_stop_by_hand_holds_until_a_start_by_hand() {
             assert_eq!(state(&engine, stopped), ContainerState::Exited);
         }
         engine.start(&id).await.unwrap();
-        until("its policy holds again", || engine.inspect(&id).unwrap().restart_count >= 2).await;
+        eventually("its policy holds again", async || engine.inspect(&id).unwrap().restart_count >= 2).await;
         // In the middle of it.
         engine.remove(&id, true).await.unwrap();
         engine.remove(&running, false).await.unwrap();
@@ -97,20 +98,21 @@ fn policies_and_pending_restarts_outlive_the_engine() {
         }
         let never = engine.create(config("always")).await.unwrap();
         let pending = started(&engine, with("on-failure", "exit 1")).await;
-        until("its pause is long", || engine.inspect(&pending).unwrap().restart_count >= 4).await;
+        eventually("its pause is long", async || engine.inspect(&pending).unwrap().restart_count >= 4).await;
         // With all containers, as when the host goes down in order.
         engine.shutdown(true).await.unwrap();
         drop(engine);
         let engine = Engine::open(host.config()).await.unwrap();
         for (id, policy) in ids.iter().zip(["always", "unless-stopped", "on-failure"]) {
-            until(policy, || state(&engine, id) == ContainerState::Running).await;
+            eventually(policy, async || state(&engine, id) == ContainerState::Running).await;
         }
-        until("as with Docker", || state(&engine, &always) == ContainerState::Running).await;
+        eventually("as with Docker", async || state(&engine, &always) == ContainerState::Running).await;
         for id in ids[3..].iter().chain([&stopped]) {
             assert_eq!(state(&engine, id), ContainerState::Exited);
         }
         assert_eq!(state(&engine, &never), ContainerState::Created);
-        until("it goes on counting", || engine.inspect(&pending).unwrap().restart_count >= 5).await;
+        eventually("it goes on counting", async || engine.inspect(&pending).unwrap().restart_count >= 5)
+            .await;
         let engine = reopened(engine, &host).await;
         assert!(engine.inspect(&pending).unwrap().restart_count >= 5);
         engine.shutdown(true).await.unwrap();
@@ -129,9 +131,13 @@ fn a_keeper_that_is_killed_takes_its_containers_along_and_policy_brings_them_bac
         let cgroup = cgroup_dir(&engine.config().cgroup(&plain));
         assert!(Command::new("kill").args(["-9", &keeper.to_string()]).status().unwrap().success());
         assert_eq!(engine.wait(&plain).await.unwrap().code, 137);
-        until("it runs again", || engine.inspect(&kept).unwrap().pid.is_some_and(|now| now != pid)).await;
-        until("nothing of it lives", || !cgroup.exists()).await;
-        until("its process is gone", || !std::path::Path::new(&format!("/proc/{pid}")).exists()).await;
+        eventually("it runs again", async || {
+            engine.inspect(&kept).unwrap().pid.is_some_and(|now| now != pid)
+        })
+        .await;
+        eventually("nothing of it lives", async || !cgroup.exists()).await;
+        eventually("its process is gone", async || !std::path::Path::new(&format!("/proc/{pid}")).exists())
+            .await;
         let seen = engine.inspect(&plain).unwrap();
         assert_eq!(seen.error.unwrap(), "the keeper ended, and its containers with it");
         assert_eq!(engine.inspect(&kept).unwrap().restart_count, 1);
@@ -158,7 +164,7 @@ fn an_unhealthy_container_counts_as_failed_and_comes_back() {
                 .await;
         until_logged(&engine, &id, 0).await;
         engine.end_unhealthy(&id).await.unwrap();
-        until("it is back", || {
+        eventually("it is back", async || {
             engine.inspect(&id).unwrap().restart_count == 1 && state(&engine, &id) == ContainerState::Running
         })
         .await;

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use agent_runtime::container::LogPolicy;
 use rustix::mount::{MountFlags, UnmountFlags};
+use testkit::wait::until_true;
 
-use super::{Scratch, until, wait_for};
+use super::{Scratch, wait_for};
 
 const LINES: usize = 20_000;
 
@@ -60,17 +61,19 @@ fn write_to_a_full_disk(policy: LogPolicy) -> (bool, String) {
     let journal = || scratch.journal();
     // It waits with a full pipe, or it has come to its end.
     if spec.log.buffer.is_some() {
-        until("the program is through", || root.join("through").exists());
+        until_true("the program is through", || root.join("through").exists());
     } else {
         std::thread::sleep(Duration::from_secs(2));
     }
     let is_through = root.join("through").exists();
     disk.free();
-    until("the program is through", || root.join("through").exists());
+    until_true("the program is through", || root.join("through").exists());
     // Or what comes after could be missing too.
     if is_through {
         let log = spec.state_dir.join("full-json.log");
-        until("the log is written again", || std::fs::read_to_string(&log).unwrap().contains("missing here"));
+        until_true("the log is written again", || {
+            std::fs::read_to_string(&log).unwrap().contains("missing here")
+        });
     }
     std::fs::write(root.join("go"), "").unwrap();
     assert_eq!(wait_for(&mut events, "full").code, 0, "{}", journal());

@@ -4,7 +4,7 @@ use std::io::{Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use agent_runtime::cgroup::Cgroup;
 use agent_runtime::container::{
@@ -14,22 +14,13 @@ use agent_runtime::defaults;
 use agent_runtime::keeper::client::{Client, ClientError, Event};
 use agent_runtime::keeper::protocol::ErrorKind;
 use agent_runtime::keeper::{ContainerState, Exit};
+use testkit::wait::until_true;
 
 mod full_disk;
 
-/// Polls a condition; the deadline only bounds a hang.
-#[track_caller]
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < Duration::from_secs(120), "waited in vain until {what}");
-        std::thread::sleep(Duration::from_millis(10));
-    }
-}
-
 /// One keeper in a directory of its own. Dropping it ends it and its containers.
 struct Scratch {
-    dir: tempfile::TempDir,
+    dir: testkit::Scratch,
     keeper: Child,
     instance: String,
 }
@@ -42,7 +33,7 @@ impl Scratch {
     /// With something done in its directory before the keeper starts.
     fn prepared<T>(prepare: impl FnOnce(&Path) -> T) -> (Scratch, T) {
         assert!(rustix::process::geteuid().is_root(), "these tests make containers and must run as root");
-        let dir = tempfile::Builder::new().prefix("keeper-").tempdir().unwrap();
+        let dir = testkit::scratch();
         let prepared = prepare(dir.path());
         let bin = dir.path().join("rootfs/bin");
         std::fs::create_dir_all(&bin).unwrap();
@@ -343,7 +334,7 @@ fn garbage_and_vanishing_clients_leave_no_trace() {
         nonsense.write_all(b"\0\0\0\x02{}").unwrap();
     }
     assert!(client.list().unwrap().is_empty());
-    until("the keeper has closed their connections", || scratch.open_descriptors() <= before);
+    until_true("the keeper has closed their connections", || scratch.open_descriptors() <= before);
     // Requests that do not fit are refused one by one.
     let refused = |error: ClientError| match error {
         ClientError::Refused { kind, .. } => kind,
@@ -399,7 +390,7 @@ fn a_held_process_waits_for_its_client_and_ends_with_it() {
     drop(client);
     // Dead is not enough: the keeper knows of it once it has taken its exit status.
     let is_there = |pid: i32| Path::new(&format!("/proc/{pid}")).exists();
-    until("the held process is gone", || !is_there(lost));
+    until_true("the held process is gone", || !is_there(lost));
     assert!(runs(pid), "{}", program(pid));
     assert!(matches!(other.let_in("e2"), Err(ClientError::Refused { kind: ErrorKind::NotFound, .. })));
     assert!(matches!(
@@ -422,7 +413,7 @@ fn nothing_of_a_container_stays_in_the_keeper() {
         client.delete(&unstarted).unwrap();
     }
     assert!(scratch.client().list().unwrap().is_empty());
-    until("the keeper has closed our connections", || scratch.open_descriptors() <= before);
+    until_true("the keeper has closed our connections", || scratch.open_descriptors() <= before);
     let children = Command::new("ps")
         .args(["--no-headers", "--ppid"])
         .arg(scratch.keeper.id().to_string())

@@ -103,7 +103,7 @@ mod tests {
         outcome
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn work_is_done_once_for_all_who_ask_meanwhile_and_again_for_who_asks_later() {
         let shared = Shared::<usize, ()>::default();
         let count = AtomicUsize::new(0);
@@ -114,7 +114,7 @@ mod tests {
         assert_eq!(count.load(Ordering::SeqCst), 2);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn after_a_failure_or_a_drop_the_next_in_line_starts_anew() {
         let shared = Shared::<usize, ()>::default();
         let count = AtomicUsize::new(0);
@@ -134,7 +134,7 @@ mod tests {
         assert_eq!((failed, worked, count.load(Ordering::SeqCst)), (Err(()), Ok(3), 3));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn who_joins_hears_how_far_it_is_from_where_it_is() {
         let shared = Shared::<(), u32>::default();
         let heard = &tokio::sync::watch::Sender::new(Vec::new());

@@ -214,12 +214,8 @@ async fn a_pull_that_is_dropped_leaves_nothing_and_can_be_repeated() {
     }
     // A half-made layer goes through the trash, so that is looked at last.
     let temporary = ["content/ingest", "snapshots/incoming", "snapshots/trash"];
-    for _ in 0..12_000 {
-        if temporary.iter().all(|path| host.names(path).is_empty()) {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    let are_empty = async || temporary.iter().all(|path| host.names(path).is_empty());
+    testkit::wait::eventually("temporary files are removed", are_empty).await;
     host.assert_untouched().await;
     host.pull(&name).await.unwrap();
 }

@@ -43,13 +43,9 @@ impl Registry {
             .spawn()
             .unwrap();
         let registry = Self { process, address, _dir: dir };
-        for _ in 0..6000 {
-            if tokio::net::TcpStream::connect(&registry.address).await.is_ok() {
-                return registry;
-            }
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-        panic!("docker-registry did not start");
+        let listens = async || tokio::net::TcpStream::connect(&registry.address).await.is_ok();
+        testkit::wait::eventually("docker-registry listens", listens).await;
+        registry
     }
 
     async fn push(&self, image: &Pushed) {

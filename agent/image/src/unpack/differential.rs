@@ -271,17 +271,14 @@ pub(crate) fn is_taken(archive: &[u8]) -> bool {
     read(archive).is_ok()
 }
 
-/// How many archives the test run makes.
-#[cfg(test)]
-const ARCHIVES: u64 = 100_000;
-
 #[test]
 fn whatever_our_reader_takes_looks_the_same_to_everybody() {
-    let first: u64 = std::env::var("ROADSTEAD_SEED").ok().and_then(|text| text.parse().ok()).unwrap_or(0);
+    let count: u64 = testkit::suite::sized(10_000, 100_000);
+    let first = testkit::suite::seed();
     let part = |from: u64| {
         let mut taken = 0;
         let mut failures = Vec::new();
-        for seeds in (from..from + ARCHIVES / 2).collect::<Vec<_>>().chunks(5000) {
+        for seeds in (from..from + count / 2).collect::<Vec<_>>().chunks(5000) {
             let archives: Vec<Vec<u8>> = seeds.iter().map(|seed| archive(*seed)).collect();
             let (some, found) = compare(&archives);
             taken += some;
@@ -290,7 +287,7 @@ fn whatever_our_reader_takes_looks_the_same_to_everybody() {
         (taken, failures)
     };
     let (taken, failures) = std::thread::scope(|scope| {
-        let other = scope.spawn(|| part(first + ARCHIVES / 2));
+        let other = scope.spawn(|| part(first + count / 2));
         let (taken, failures) = part(first);
         let (more, others) = other.join().expect("no archive makes it panic");
         (taken + more, [failures, others].concat())
@@ -298,7 +295,7 @@ fn whatever_our_reader_takes_looks_the_same_to_everybody() {
     let some: Vec<&String> = failures.iter().take(20).collect();
     assert!(failures.is_empty(), "{} of {taken} are read differently: {some:#?}", failures.len());
     // Otherwise there was nothing to compare.
-    assert!(taken > 25_000, "only {taken} archives were taken");
+    assert!(taken as u64 > count / 4, "only {taken} archives were taken");
 }
 
 #[test]

@@ -4,9 +4,10 @@ use std::{collections::BTreeSet, net::Ipv4Addr, time::Instant};
 
 use agent_network::{Network, NetworkConfig, NetworkError};
 use rustix::mount::{MountPropagationFlags, UnmountFlags, mount_bind_recursive, mount_change, unmount};
+use testkit::wait::eventually;
 
 use crate::{
-    lab::{BRIDGE, id, inside, on_fresh_host, until, within},
+    lab::{BRIDGE, id, inside, on_fresh_host, within},
     wire::{Server, ask, ask_briefly, ping},
 };
 
@@ -52,8 +53,10 @@ fn what_is_retired_goes_soon_or_when_its_address_is_wanted() {
         assert_eq!(left, BTreeSet::from([id(1), id(6)]));
         network.retire(&id(1)).await.unwrap();
         network.retire(&id(6)).await.unwrap();
-        until("their links and namespaces are gone", || lab.links() == before && lab.namespaces().is_empty())
-            .await;
+        eventually("their links and namespaces are gone", async || {
+            lab.links() == before && lab.namespaces().is_empty()
+        })
+        .await;
         network.attach(&id(7)).await.unwrap();
         network.retire(&id(7)).await.unwrap();
         network.settle().await.unwrap();

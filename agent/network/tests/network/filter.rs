@@ -3,6 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use agent_network::{BridgeRules, Endpoint, OverlayRules, Sender};
+use testkit::wait::eventually;
 
 use crate::lab::{id, inside, on_fresh_host, published};
 use crate::wire::ping;
@@ -166,7 +167,7 @@ fn containers_reach_the_world_beside_docker() {
         crate::wire::ask(&inside(&one), (crate::lab::LAN_PEER, 80)).expect("Docker was there first");
         iptables();
         let is_reached = || crate::wire::ask_briefly(&inside(&one), (crate::lab::LAN_PEER, 80)).is_ok();
-        crate::lab::until("it gets out after Docker has started again", is_reached).await;
+        eventually("it gets out after Docker has started again", async || is_reached()).await;
         network.remove_all().await.unwrap();
         assert_eq!(listed(), theirs, "only their own rules stay");
     });

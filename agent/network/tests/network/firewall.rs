@@ -7,8 +7,10 @@ use std::{
     process::{Command, Stdio},
 };
 
+use testkit::wait::eventually;
+
 use crate::{
-    lab::{HOST_ON_LAN, LAN_PEER, Lab, id, inside, on_fresh_host, tcp, until},
+    lab::{HOST_ON_LAN, LAN_PEER, Lab, id, inside, on_fresh_host, tcp},
     wire::{Server, answer_one_datagram, ask, ask_briefly, ask_by_datagram},
 };
 
@@ -64,7 +66,7 @@ fn beside(firewall: fn()) {
         ask_briefly(&inside(&one), (one.gateway, 90)).expect_err("what the host has for itself");
         ask_briefly(&peer, (one.address, 80)).expect_err("a container's own address");
         firewall();
-        until("our jumps are back", || {
+        eventually("our jumps are back", async || {
             ["-in", "-fwd"].iter().all(|end| lab.rules().contains(&format!("jump roadstead{end}")))
         })
         .await;
@@ -101,7 +103,7 @@ fn what_a_firewall_says_in_particular_stands() {
         ask_briefly(&inside(&one), (LAN_PEER, 81)).expect_err("it is closed to all");
         // A rule that comes later is at the end, behind ours.
         load("nft -f -", "add rule inet filter forward tcp dport 80 reject\n");
-        until("the new rule holds", || ask_briefly(&inside(&one), (LAN_PEER, 80)).is_err()).await;
+        eventually("the new rule holds", async || ask_briefly(&inside(&one), (LAN_PEER, 80)).is_err()).await;
         drop(servers);
         network.remove_all().await.unwrap();
     });

@@ -7,9 +7,10 @@ use std::{
 };
 
 use agent_network::Protocol;
+use testkit::wait::eventually;
 
 use crate::{
-    lab::{HOST_ON_LAN, LAN_PEER, TIMEOUT, id, inside, on_fresh_host, published, tcp, until, within},
+    lab::{HOST_ON_LAN, LAN_PEER, TIMEOUT, id, inside, on_fresh_host, published, tcp, within},
     wire::{Server, ask},
 };
 
@@ -49,7 +50,7 @@ fn flushed(what: &'static str, restored: Restored) {
                 let ports = [8080, 8081].map(|port| tcp(port, &[(one.address, 80)]));
                 network.set_published(ports.into()).await.unwrap();
             }
-            Restored::ByItself => until("the rules are back", || lab.rules() == before).await,
+            Restored::ByItself => eventually("the rules are back", async || lab.rules() == before).await,
         }
         ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).unwrap();
         network.set_published(vec![tcp(8080, &[(one.address, 80)])]).await.unwrap();

@@ -8,7 +8,7 @@ use std::{
     path::Path,
     process::Command,
     sync::atomic::{AtomicU32, Ordering},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use agent_network::{Endpoint, Network, NetworkConfig, PoolConfig, Protocol, PublishedPort};
@@ -32,7 +32,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The host of one test.
 pub(crate) struct Lab {
-    pub(crate) run_dir: tempfile::TempDir,
+    pub(crate) run_dir: testkit::Scratch,
     pub(crate) host: OwnedFd,
     handle: Handle,
 }
@@ -48,21 +48,12 @@ pub(crate) fn on_fresh_host<F: Future<Output = ()>>(test: impl FnOnce(Lab) -> F 
             tokio::spawn(connection);
             let lo = LinkUnspec::new_with_name("lo").up().build();
             handle.link().set(lo).execute().await.unwrap();
-            let run_dir = tempfile::Builder::new().prefix("network-test-").tempdir().unwrap();
+            let run_dir = testkit::scratch();
             test(Lab { run_dir, host: own_namespace(), handle }).await;
         });
     };
     if let Err(panic) = std::thread::spawn(run).join() {
         std::panic::resume_unwind(panic);
-    }
-}
-
-/// Polls a condition; the network's own tasks go on meanwhile.
-pub(crate) async fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let since = Instant::now();
-    while !is_so() {
-        assert!(since.elapsed() < TIMEOUT, "waited in vain until {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 

@@ -15,6 +15,7 @@ use rtnetlink::{
     LinkBridge, LinkMessageBuilder, LinkUnspec, LinkVeth,
     packet_route::link::{InfoData, InfoKind, InfoVeth},
 };
+use testkit::wait::eventually;
 
 use super::lab::{Lab, TIMEOUT, on_fresh_host, own_namespace, within};
 use super::tunnel::Wire;
@@ -292,7 +293,7 @@ fn a_route_is_restored_even_if_the_notice_of_its_removal_was_dropped() {
             );
             let has_route = || ip("route get 10.9.1.2").contains("rsvx0");
             assert!(!has_route());
-            crate::lab::until("the route is back", has_route).await;
+            eventually("the route is back", async || has_route()).await;
         });
     });
 }

@@ -9,9 +9,10 @@ use std::{
 };
 
 use agent_network::{HostPorts, Network, NetworkConfig, NetworkError, Protocol, PublishedPort};
+use testkit::wait::eventually;
 
 use crate::{
-    lab::{HOST_ON_LAN, LAN_PEER, Lab, TIMEOUT, id, inside, on_fresh_host, published, tcp, until, within},
+    lab::{HOST_ON_LAN, LAN_PEER, Lab, TIMEOUT, id, inside, on_fresh_host, published, tcp, within},
     wire::{Server, answer_one_datagram, ask, ask_briefly, ask_by_datagram},
 };
 
@@ -76,15 +77,6 @@ fn ipv6_addresses_are_usable_at_once() {
         }
         network.remove_all().await.unwrap();
     });
-}
-
-/// A process that another test spawns has a copy of every socket until it executes its program.
-async fn until_free(mut is_free: impl AsyncFnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !is_free().await {
-        assert!(Instant::now() < deadline, "the port is not free again");
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
 }
 
 /// Aside: a task of the network may carry the connection.
@@ -204,7 +196,10 @@ fn a_client_of_a_target_that_vanished_gets_to_another_one_with_its_next_try() {
         let client = std::thread::spawn(move || ask(&from, (HOST_ON_LAN, 8080)));
         let sockets = || std::fs::read_to_string("/proc/thread-self/net/tcp").unwrap();
         // Port 8080, in the state SYN_SENT.
-        until("the client has sent its first packet", || within(&peer, sockets).contains(":1F90 02 ")).await;
+        eventually("the client has sent its first packet", async || {
+            within(&peer, sockets).contains(":1F90 02 ")
+        })
+        .await;
         network.set_published(vec![tcp(8080, &[(two.address, 80)])]).await.unwrap();
         let answer = client.join().unwrap();
 
@@ -256,7 +251,10 @@ fn a_port_of_another_process_is_named_and_the_others_are_served() {
         assert!(network.check_port(tcp(8081, &[]).host_ports()).is_ok(), "our own port is no conflict");
         assert_eq!(TcpListener::bind("0.0.0.0:8081").unwrap_err().kind(), ErrorKind::AddrInUse);
         drop(other);
-        until_free(async || network.set_published(wanted.clone()).await.unwrap().is_empty()).await;
+        eventually("the port is free again", async || {
+            network.set_published(wanted.clone()).await.unwrap().is_empty()
+        })
+        .await;
         ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).expect("served once the other process is gone");
         network.remove_all().await.unwrap();
     });
@@ -278,7 +276,7 @@ fn unpublishing_removes_every_element_and_gives_the_port_back() {
         assert_eq!(lab.rules(), bare);
         let error = ask(&lab.host, (Ipv4Addr::LOCALHOST, 8080)).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::ConnectionRefused);
-        until_free(async || TcpListener::bind("0.0.0.0:8080").is_ok()).await;
+        eventually("the port is free again", async || TcpListener::bind("0.0.0.0:8080").is_ok()).await;
         network.remove_all().await.unwrap();
     });
 }

@@ -9,6 +9,7 @@ use std::{
 
 use agent_network::tunnel::{Peer, PrivateKey, Tunnel};
 use rustix::net::{AddressFamily, Protocol, RecvFlags, SocketFlags, SocketType, recv, socket_with};
+use testkit::wait::{eventually, until_true};
 
 use crate::lab::{HOST_ON_LAN, LAN_PEER, Lab, on_fresh_host, own_namespace, within};
 
@@ -89,15 +90,6 @@ fn tell(from: &UdpSocket, to: &UdpSocket) {
     assert!(heard, "no packet from {from:?} to {to:?}");
 }
 
-#[track_caller]
-fn until_counted(is_counted: impl Fn() -> bool) {
-    let began = std::time::Instant::now();
-    while !is_counted() {
-        assert!(began.elapsed() < crate::lab::TIMEOUT, "the tunnel has not counted every packet");
-        std::thread::sleep(Duration::from_millis(1));
-    }
-}
-
 /// Both ends open, with an address each.
 async fn pair(lab: &Lab) -> (OwnedFd, [PrivateKey; 2], [Tunnel; 2]) {
     let far = lab.lan_peer().await;
@@ -132,7 +124,7 @@ fn nobody_between_two_hosts_can_read_repeat_or_forge() {
         assert!(seen.len() >= 100 && !has_canary(&frames), "{} packets seen", seen.len());
 
         // Counted a moment after it was delivered.
-        until_counted(|| far_tunnel.received().0 >= 100);
+        until_true("every packet is counted", || far_tunnel.received().0 >= 100);
         let before = far_tunnel.received().1;
         let enemy = UdpSocket::bind((HOST_ON_LAN, 0)).unwrap();
         let mut sent = 0;
@@ -148,7 +140,7 @@ fn nobody_between_two_hosts_can_read_repeat_or_forge() {
             }
             sent += seen.len();
             // All of them are looked at: none may be lost in a queue.
-            until_counted(|| far_tunnel.received().1 >= before + sent as u64);
+            until_true("every packet is counted", || far_tunnel.received().1 >= before + sent as u64);
         }
         assert_eq!(far_tunnel.received(), (100, before + sent as u64));
         receiver.set_nonblocking(true).unwrap();
@@ -157,7 +149,7 @@ fn nobody_between_two_hosts_can_read_repeat_or_forge() {
         // The near host itself cannot speak for an address that is not its own.
         let stray = listen(&own_namespace(), STRAY);
         stray.send_to(CANARY, (FAR, 7000)).unwrap();
-        until_counted(|| far_tunnel.received().1 > before + sent as u64);
+        until_true("every packet is counted", || far_tunnel.received().1 > before + sent as u64);
         assert_eq!(far_tunnel.received().0, 100);
     });
 }
@@ -189,7 +181,7 @@ fn without_its_process_the_interface_carries_nothing_and_the_next_one_takes_it_o
         // Address and route are still there, and the other side notices by itself that the sessions are new.
         let mut opened = None;
         // A child that another test is spawning has a copy of the descriptor until it executes its program.
-        crate::lab::until("the interface is free", || {
+        eventually("the interface is free", async || {
             opened = Tunnel::open(INTERFACE, PORT, keys[0].clone()).ok();
             opened.is_some()
         })

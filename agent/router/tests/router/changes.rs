@@ -8,11 +8,12 @@ use agent_router::{Certificate, Error, Route};
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper_util::rt::TokioIo;
+use testkit::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
 
 use crate::backends::{echo, refusing};
-use crate::harness::{HOST, Router, certificate, eventually, rest, route, spawn};
+use crate::harness::{HOST, Router, certificate, rest, route, spawn};
 use crate::protocols::{assert_echoes, websocket};
 
 #[derive(Default)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use agent_router::{Backend, Certificate, Client, Config, Error, Route, Status, Timeouts};
 use serde_json::Value;
+use testkit::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::process::Command;
@@ -14,7 +15,7 @@ use tokio::process::Command;
 pub(crate) const HOST: &str = "shop.test";
 
 pub(crate) struct Router {
-    pub(crate) dir: tempfile::TempDir,
+    pub(crate) dir: testkit::Scratch,
     pub(crate) client: Client,
     pub(crate) config: Config,
     pub(crate) http: SocketAddr,
@@ -36,23 +37,13 @@ pub(crate) fn certificate(name: &str) -> Certificate {
     Certificate { names: vec![name.into()], chain: made.cert.pem(), key: made.signing_key.serialize_pem() }
 }
 
-pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
-    for _ in 0..6000 {
-        if holds().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("never: {what}");
-}
-
 pub(crate) fn spawn(socket: PathBuf) -> JoinHandle<Result<(), Error>> {
     std::thread::spawn(move || agent_router::run(&socket))
 }
 
 impl Router {
     pub(crate) async fn start(routes: Vec<Route>) -> Self {
-        let dir = tempfile::tempdir().unwrap();
+        let dir = testkit::scratch();
         let socket = dir.path().join("router.sock");
         let client = Client::new(&socket);
         let thread = spawn(socket);

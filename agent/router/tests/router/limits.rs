@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use agent_router::{Protocol, RateLimit, Route, RouteTimeouts, Timeouts};
+use testkit::wait::eventually;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
 use crate::backends::{echo, listening};
-use crate::harness::{Router, eventually, head, rest, route};
+use crate::harness::{Router, head, rest, route};
 
 #[tokio::test]
 async fn a_body_over_the_limit_gets_413_whether_or_not_its_length_is_declared() {

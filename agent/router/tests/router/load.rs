@@ -3,10 +3,11 @@
 use std::net::SocketAddr;
 
 use agent_router::{Backend, Route};
+use testkit::wait::eventually;
 use tokio::io::AsyncWriteExt;
 
 use crate::backends::{echo, listening, refusing};
-use crate::harness::{Router, backend, eventually, head, route};
+use crate::harness::{Router, backend, head, route};
 
 const GET: &str = "GET / HTTP/1.1\r\nHost: shop.test\r\n\r\n";
 

@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use agent_router::{BackendTls, Protocol};
+use testkit::wait::eventually;
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
 use crate::backends::refusing;
-use crate::harness::{HOST, Router, certificate, eventually, route};
+use crate::harness::{HOST, Router, certificate, route};
 
 /// Starts a server in `dir`, and waits until it listens at `address`. It ends when the result is dropped.
 async fn start(dir: &Path, command: &[&str], address: SocketAddr) -> Child {

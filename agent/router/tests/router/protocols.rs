@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use agent_router::Protocol;
 use futures::{SinkExt, StreamExt};
+use testkit::wait::eventually;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_tungstenite::WebSocketStream;
@@ -99,7 +100,7 @@ async fn a_websocket_outlasts_the_timeouts_of_requests() {
     assert_echoes(&mut socket, "still here").await;
     drop(socket);
     let is_idle = async || router.client.status().await.unwrap().unwrap().connections == 0;
-    crate::harness::eventually("the tunnel ends", is_idle).await;
+    eventually("the tunnel ends", is_idle).await;
 }
 
 #[tokio::test]
@@ -235,5 +236,5 @@ async fn a_client_that_gives_up_in_http2_frees_its_task() {
     assert!(streaming.headers().contains_key("date"));
     drop((waiting, streaming));
     let have_ended = async || std::fs::read_to_string(&path).unwrap().lines().count() == 2;
-    crate::harness::eventually("both requests end", have_ended).await;
+    eventually("both requests end", have_ended).await;
 }

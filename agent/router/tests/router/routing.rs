@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use agent_router::{AccessLog, Redirect, Route};
 use serde_json::Value;
+use testkit::wait::eventually;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::backends::{echo, refusing};
-use crate::harness::{Router, backend, eventually, route};
+use crate::harness::{Router, backend, route};
 
 fn count(names: &str) -> BTreeMap<&str, usize> {
     let mut counts = BTreeMap::new();

@@ -1,9 +1,10 @@
 //! What the router counts.
 
 use agent_router::Route;
+use testkit::wait::eventually;
 
 use crate::backends::{echo, listening};
-use crate::harness::{Router, backend, eventually, head, route};
+use crate::harness::{Router, backend, head, route};
 
 #[tokio::test]
 async fn requests_are_counted_by_route_service_and_status() {

@@ -24,7 +24,7 @@ pub(crate) const BASE: u32 = 1_900_544;
 static TURN: Mutex<()> = Mutex::new(());
 
 pub(crate) struct Lab {
-    pub dir: tempfile::TempDir,
+    pub dir: testkit::Scratch,
     pub staging: Staging,
     pub id: String,
     _turn: MutexGuard<'static, ()>,
@@ -37,8 +37,7 @@ impl Lab {
         unshare(CloneFlags::CLONE_NEWNS).expect("a mount namespace");
         mount_change("/", MountPropagationFlags::PRIVATE | MountPropagationFlags::REC)
             .expect("private mounts");
-        let dir =
-            tempfile::Builder::new().prefix("runtime-").tempdir_in("/tmp").expect("a scratch directory");
+        let dir = testkit::scratch();
         fs::set_permissions(dir.path(), fs::Permissions::from_mode(0o755)).expect("it may be entered");
         for name in ["lower/bin", "lower/etc", "lower/tmp", "upper", "work"] {
             fs::create_dir_all(dir.path().join(name)).expect("a directory");

@@ -159,13 +159,8 @@ impl Bench {
         tokio::time::timeout(Duration::from_secs(120), wait).await.expect("reported in time")
     }
 
-    async fn until(&self, what: impl Fn(&Memory) -> bool) {
-        let wait = async {
-            while !what(&self.world) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(120), wait).await.expect("happens in time");
+    async fn until(&self, holds: impl Fn(&Memory) -> bool) {
+        testkit::wait::eventually("the containers are as expected", async || holds(&self.world)).await;
     }
 }
 
@@ -182,7 +177,7 @@ fn wanted(id: &str) -> TaskAssignment {
     task(id, TaskState::Running, TaskState::Assigned)
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_task_runs_and_its_exit_is_reported() {
     let mut bench = Bench::new(Memory::default());
     bench.whole(vec![wanted("a")]).await;
@@ -196,7 +191,7 @@ async fn a_task_runs_and_its_exit_is_reported() {
     assert_eq!((status.exit_code, status.at_ms, status.error.as_str()), (Some(3), 77, "exited with code 3"));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_task_with_a_route_says_at_once_that_its_port_is_closed_and_later_that_it_is_open() {
     let mut bench = Bench::new(Memory::default());
     bench
@@ -212,7 +207,7 @@ async fn a_task_with_a_route_says_at_once_that_its_port_is_closed_and_later_that
     assert_eq!(second.route_ports.unwrap().open, [80]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_rejection_says_why() {
     let mut bench = Bench::new(Memory::default());
     let mut bad = wanted("a");
@@ -221,7 +216,7 @@ async fn a_rejection_says_why() {
     assert_eq!(bench.reported("a", TaskState::Rejected).await.error, "image bad not found");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_defect_in_one_preparation_rejects_that_task_alone() {
     let mut bench = Bench::new(Memory::default());
     let broken = TaskAssignment { service_name: "broken".into(), ..wanted("a") };
@@ -230,7 +225,7 @@ async fn a_defect_in_one_preparation_rejects_that_task_alone() {
     bench.reported("b", TaskState::Running).await;
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn adopted_containers_are_left_alone_until_the_controller_was_heard() {
     let world = Memory::default();
     world.set("a", Seen::Running { address: None, pid: 1, health: Health::Good });
@@ -252,7 +247,7 @@ async fn adopted_containers_are_left_alone_until_the_controller_was_heard() {
     assert_eq!(bench.world.see("a"), Seen::Running { address: None, pid: 1, health: Health::Good });
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_the_controller_has_not_heard_is_reported_again() {
     let mut bench = Bench::new(Memory::default());
     bench.whole(vec![wanted("a")]).await;
@@ -267,7 +262,7 @@ async fn what_the_controller_has_not_heard_is_reported_again() {
     assert!(silence.is_err(), "{silence:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_pull_that_is_not_wanted_any_more_is_given_up() {
     let mut bench = Bench::new(Memory { pull: Duration::from_secs(3600), ..Memory::default() });
     bench.whole(vec![wanted("a")]).await;
@@ -277,7 +272,7 @@ async fn a_pull_that_is_not_wanted_any_more_is_given_up() {
     assert_eq!(*bench.world.done.lock(), ["cancel a"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_removal_that_fails_is_tried_again_before_it_is_reported() {
     let world = Memory { stuck: AtomicUsize::new(1), ..Memory::default() };
     world.set("a", Seen::Running { address: None, pid: 1, health: Health::Good });
@@ -287,7 +282,7 @@ async fn a_removal_that_fails_is_tried_again_before_it_is_reported() {
     assert_eq!(*bench.world.done.lock(), ["stop a", "remove a"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn preparations_are_bounded() {
     let world = Memory { pull: Duration::from_millis(20), ..Memory::default() };
     let mut bench = Bench::new(world);
@@ -300,7 +295,7 @@ async fn preparations_are_bounded() {
     assert!(most > 1 && most <= 12, "{most}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_removed_assignment_leaves_nothing() {
     let mut bench = Bench::new(Memory::default());
     bench.whole(vec![wanted("a"), wanted("b")]).await;
@@ -319,7 +314,7 @@ fn handover() -> Memory {
     world
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_renamed_service_starts_after_the_old_one_whatever_the_order_in_the_message() {
     let new = |desired| TaskAssignment {
         service_name: "postgres".into(),
@@ -336,7 +331,7 @@ async fn a_renamed_service_starts_after_the_old_one_whatever_the_order_in_the_me
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn of_two_prepared_tasks_of_a_slot_one_starts_and_the_other_says_what_it_waits_for() {
     let world = handover();
     world.set("old", Seen::Created);
@@ -351,7 +346,7 @@ async fn of_two_prepared_tasks_of_a_slot_one_starts_and_the_other_says_what_it_w
     assert_eq!(bench.world.done.lock()[..2], ["start old", "stop old"]);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn volumes_are_adopted_before_anything_is_removed_and_reported_for_a_running_task() {
     let mut bench = Bench::new(handover());
     let old = TaskAssignment {

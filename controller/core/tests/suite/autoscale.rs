@@ -181,7 +181,7 @@ fn a_policy_that_cannot_work_for_its_service_is_refused() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(16))]
+    #![proptest_config(ProptestConfig::with_cases(testkit::suite::sized(4, 16)))]
 
     #[test]
     fn any_load_keeps_the_limits_and_a_steady_one_gets_its_replicas(

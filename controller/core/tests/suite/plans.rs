@@ -86,7 +86,7 @@ impl Wild {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: testkit::suite::sized(32, 256), failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn no_plan_however_wrong_breaks_an_invariant(wild in prop::collection::vec(prop::collection::vec(wild(), 1..12), 1..12)) {

@@ -257,7 +257,7 @@ fn observed(state: &State) -> BTreeMap<TaskId, TaskState> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / 4, max_shrink_iters: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: ProptestConfig::default().cases / testkit::suite::sized(16, 4), max_shrink_iters: 400, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
     fn check_finds_nothing_after_any_sequence_of_commands(acts in prop::collection::vec(act(), 1..25)) {

@@ -13,7 +13,7 @@ use itest::trace::{Seen, Trace};
 use itest::{dev, programs, wait};
 
 use crate::SOON;
-use crate::control::{create, hosts};
+use crate::control::create;
 
 /// One controller, on a disk that is too small for a reserve.
 struct Bench<'h> {
@@ -28,7 +28,7 @@ fn on_bench(test: impl FnOnce(&mut Bench<'_>)) {
     let disk = Disk::make(&dir.path().join("image"), &dir.path().join("one"), 200);
     // What the controller says is read here, so it goes to a disk with room.
     symlink(dir.path().join("log"), dir.path().join("one/c0.log")).expect("the disk is writable");
-    let hosts = hosts(&lan, 1);
+    let hosts = lan.hosts(1);
     let group = Controllers::start(&hosts, &dir.path().join("one"));
     let mut bench = Bench { group, disk: &disk, acknowledged: BTreeSet::new() };
     bench.create("before");
@@ -81,7 +81,7 @@ impl Bench<'_> {
         let found = wait::until("it answers when there is room again", SOON * 4, || {
             // A first start makes the administrator's certificate.
             self.group.keep_admin();
-            self.group.json(&["service", "ls"])
+            self.group.try_json(&["service", "ls"])
         });
         let found = found.to_string();
         let lost: Vec<_> =

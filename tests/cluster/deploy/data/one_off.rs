@@ -118,7 +118,7 @@ fn a_command_has_the_settings_and_data_of_its_service_and_leaves_nothing() {
 
 #[test]
 fn a_command_needs_the_node_of_the_data_and_the_right_to_change_the_service() {
-    on_two_nodes(|project, agent| {
+    on_two_nodes(|project, node| {
         deploy(project);
         project.ctl("service scale app_db=0");
         let as_user = |name: &str, options: &str| {
@@ -148,7 +148,7 @@ fn a_command_needs_the_node_of_the_data_and_the_right_to_change_the_service() {
         project.refused(&format!("service update --force {job}"), 6, "one-off command");
         project.ctl(&format!("service rm {job}"));
 
-        drop(agent.stdin.take());
+        node.begin_stop();
         wait::until("n1 is down", SOON, || match project.ctl("node ls") {
             nodes if nodes.contains("down") => Ok(()),
             nodes => Err(nodes),

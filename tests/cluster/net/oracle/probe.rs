@@ -206,7 +206,7 @@ impl Oracle {
     fn finish_round(&self) {
         let rounds = || self.shared.rounds.iter().map(|count| count.load(Ordering::SeqCst));
         let before: Vec<usize> = rounds().collect();
-        wait::until("all questions are asked", SOON * 2, || {
+        wait::closely("all questions are asked", SOON * 2, || {
             match rounds().zip(&before).filter(|(now, before)| now == *before).count() {
                 0 => Ok(()),
                 open => Err(format!("{open} are open")),

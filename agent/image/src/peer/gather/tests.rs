@@ -99,14 +99,14 @@ async fn gathered(hosts: &[(&'static str, &[Does])]) -> (Gathered, Vec<Vec<u64>>
     (gathered, hosts.iter().map(|host| host.offsets.lock().clone()).collect())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_is_busy_is_asked_again_and_who_lost_the_layer_is_not() {
     let script = [Does::Refuses, Does::Refuses, Does::Sends(40), Does::Sends(90)];
     let (gathered, offsets) = gathered(&[("a", &script)]).await;
     assert_eq!((gathered.done, offsets), (40, vec![vec![0, 0, 0]]));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn who_hangs_promises_trickles_or_stays_busy_is_left_in_the_end() {
     for does in [Does::Hangs, Does::Promises, Does::Trickles] {
         let (gathered, offsets) = gathered(&[("a", &[does])]).await;
@@ -116,7 +116,7 @@ async fn who_hangs_promises_trickles_or_stays_busy_is_left_in_the_end() {
     assert!(gathered.done == 0 && offsets[0].len() > 2, "{offsets:?}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn one_host_goes_on_where_another_one_stopped() {
     let (gathered, offsets) = gathered(&[("a", &[Does::Sends(60)]), ("b", &[Does::Sends(60)])]).await;
     let mut offsets = offsets.concat();

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use oci_spec::runtime::Mount;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use testkit::suite;
 
 use super::canary::Canary;
 use crate::lab::{Lab, Running};
@@ -20,7 +21,7 @@ const NAMES: [&str; 6] = ["proc", "sys", "dev", "data", "etc", "work"];
 fn exchanging_names_while_containers_start_changes_nothing_outside() {
     let lab = Lab::new();
     let canary = Canary::new(&lab);
-    let starts: u32 = std::env::var("RACE_STARTS").ok().and_then(|text| text.parse().ok()).unwrap_or(100);
+    let starts: u32 = suite::setting("RACE_STARTS", suite::sized(20, 100));
     let volume = lab.dir.path().join("volume");
     fs::create_dir_all(volume.join("in/deep")).expect("a directory");
     let mut pairs: Vec<(PathBuf, PathBuf)> = Vec::new();
