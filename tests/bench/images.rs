@@ -7,11 +7,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use itest::host::Host;
-use itest::programs;
 use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 
 use self::side::Side;
+use crate::before::Before;
 use crate::docker::Docker;
 use crate::measure::Samples;
 use crate::podman::Podman;
@@ -32,16 +32,11 @@ pub(crate) fn print(dir: &Path, ours: &Host, theirs: &Host, docker: &Docker<'_>,
     fill(dir, &solo);
     // The same files, where the others reach them.
     let _registry = Registry::start(theirs, dir);
-    let earlier = std::env::var_os("ROADSTEAD_BEFORE").map(|folder| {
-        programs::take("agent", Some(Path::new(&folder)));
-        let solo = Solo::start(theirs, &dir.join("before"));
-        programs::take("agent", None);
-        (Path::new(&folder).join("ctl"), solo)
-    });
+    let earlier = Before::start(theirs, &dir.join("before"), &[]);
     let mut sides = match &earlier {
-        Some((ctl, earlier)) => vec![
+        Some(earlier) => vec![
             Side::ours("ctl", &crate::ctl(), ours, &solo, dir),
-            Side::ours("ctl before", ctl, theirs, earlier, dir),
+            Side::ours("ctl before", &earlier.ctl, theirs, &earlier.solo, dir),
         ],
         None => side::all(dir, ours, theirs, &solo, docker, podman),
     };
@@ -90,7 +85,7 @@ fn pulls(what: &str, sides: &mut [Side], image: &str) {
 /// Every side does it, as often as there are turns.
 fn turns(sides: &mut [Side], mut job: impl FnMut(&mut Side) -> (Duration, Duration)) -> Vec<Samples> {
     let mut taken = vec![Samples::default(); sides.len()];
-    for _ in 0..TURNS {
+    for _ in 0..itest::suite::setting("ROADSTEAD_BENCH_TURNS", TURNS) {
         for (side, samples) in sides.iter_mut().zip(&mut taken) {
             let (wall, cpu) = job(side);
             samples.wall.push(wall);

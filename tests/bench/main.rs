@@ -7,6 +7,7 @@
 //! `lists`, `layer`, `raft`, `volumes`, `observe`, `fleet`, `burst`, `registry`.
 #![expect(clippy::print_stdout, reason = "the table is what it is for")]
 
+mod before;
 mod build;
 mod burst;
 mod docker;
@@ -41,6 +42,9 @@ use itest::solo::Solo;
 
 /// What every row runs: a static busybox, whose own command waits.
 pub(crate) const IMAGE: &str = "bench:1";
+
+/// Networks that an agent keeps ready, as it does by default.
+pub(crate) const NETWORK_POOL: [&str; 2] = ["--network-pool", "8"];
 
 /// Turns of one client after the other, and at a time.
 const LIVES: usize = 400;
@@ -88,7 +92,7 @@ fn beside_docker(dir: &Path, is_wanted: impl Fn(&str) -> bool) {
     println!("{}", docker.version());
 
     if ["run", "rate", "memory", "lists", "dns"].into_iter().any(&is_wanted) {
-        let solo = Solo::start_with(&ours, &dir.join("solo"), &["--network-pool", "8"]);
+        let solo = Solo::start_with(&ours, &dir.join("solo"), &NETWORK_POOL);
         solo.ctl(&["container", "run", "--rm", &format!("{ADDRESS}/{IMAGE}"), "true"]);
         println!("{}", solo.ctl(&["--version"]).trim());
         if is_wanted("run") {

@@ -78,7 +78,7 @@ pub(crate) fn print_side(name: &str, side: &Samples, reference: &Samples, calls:
     let of_cpu = least_and_middle(&reference.cpu);
     let per_life = |count: u64| count as f64 / lives as f64;
     println!(
-        "{:<24} {:>9} {:>9} {:>6.1}x {:>6.1}x   {:>9} {:>6.1}x   {:>7.0} {:>6.1} {:>5.1} {:>6.1}",
+        "{:<24} {:>9} {:>9} {:>6.2}x {:>6.2}x   {:>9} {:>6.2}x   {:>7.0} {:>6.1} {:>5.1} {:>6.1}",
         name,
         shown(wall.0),
         shown(wall.1),

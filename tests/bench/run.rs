@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use itest::calls::{self, Attached, Calls};
 use itest::host::Host;
-use itest::registry::ADDRESS;
+use itest::registry::{ADDRESS, Registry};
 use itest::solo::Solo;
 
+use crate::before::Before;
 use crate::docker::Docker;
 use crate::floor::Floor;
 use crate::group::Group;
@@ -19,6 +20,8 @@ use crate::shell::Shell;
 
 /// Turns of each side.
 const TIMES: usize = 30;
+/// Turns beside an earlier build, which differs by a few percent.
+const TIMES_BESIDE_BEFORE: usize = 500;
 /// Lives under strace.
 const TRACED: u64 = 10;
 
@@ -51,6 +54,19 @@ impl Side {
             side.shell.run(&side.line);
         }
         side
+    }
+
+    /// This `ctl` with that agent.
+    fn ours(name: &'static str, ctl: &Path, host: &Host, solo: &Solo<'_>) -> Self {
+        let line = format!(
+            "{} --agent-socket {} container run --rm {ADDRESS}/{} true",
+            ctl.display(),
+            crate::socket(solo).display(),
+            crate::IMAGE
+        );
+        let mut group = Group::new(&name.replace(' ', "-"));
+        group.count_also(&format!("/roadstead/{}", itest::inventory::cgroups(solo.root()).instance));
+        Self::new(name, line, host, group, vec![solo.agent_pid(), solo.keeper_pid()])
     }
 
     fn turn(&mut self) {
@@ -87,42 +103,41 @@ pub(crate) struct Sides<'a> {
     pub(crate) floor: &'a Floor,
 }
 
-/// Measures and prints.
+/// Measures and prints. An earlier build takes the place of the peers.
 pub(crate) fn print(sides: &Sides<'_>) {
-    let Sides { ours, theirs, .. } = *sides;
-    let ctl = format!("{} --agent-socket {}", crate::ctl().display(), crate::socket(sides.solo).display());
-    let image = format!("{ADDRESS}/{}", crate::IMAGE);
-    let mut own = Group::new("ours");
-    own.count_also(&format!("/roadstead/{}", itest::inventory::cgroups(sides.solo.root()).instance));
+    let Sides { dir, ours, theirs, .. } = *sides;
+    let own = Side::ours("ctl container run --rm", &crate::ctl(), ours, sides.solo);
+    // Not the peers' host, where Docker's firewall rules would slow it.
+    let host = Host::new("before");
+    if let Some(before) = Before::start(&host, &dir.join("solo-before"), &crate::NETWORK_POOL) {
+        let _registry = Registry::start(&host, dir);
+        let earlier = Side::ours("ctl before", &before.ctl, &host, &before.solo);
+        return compare(dir, &mut [own, earlier], TIMES_BESIDE_BEFORE);
+    }
     let podmans = Group::new("podman");
     let podman = sides.podman.line(&podmans);
     let mut dockers = Group::new("docker");
     dockers.count_also("/docker");
     let docker = sides.docker.line(&format!("run --rm {} true", crate::IMAGE));
     let floor = sides.floor.line(&sides.runc.layer());
-    let programs = vec![sides.solo.agent_pid(), sides.solo.keeper_pid()];
     let mut all = [
-        Side::new(
-            "ctl container run --rm",
-            format!("{ctl} container run --rm {image} true"),
-            ours,
-            own,
-            programs,
-        ),
+        own,
         Side::new("bare system calls", floor, theirs, Group::new("floor"), Vec::new()),
         Side::new("runc run", sides.runc.line(), theirs, Group::new("runc"), Vec::new()),
         Side::new("docker run --rm", docker, theirs, dockers, sides.docker.daemons()),
         Side::new("podman run --rm", podman, theirs, podmans, Vec::new()),
     ];
-    for _ in 0..TIMES {
-        for side in &mut all {
-            side.turn();
-        }
+    compare(dir, &mut all, TIMES);
+}
+
+fn compare(dir: &Path, all: &mut [Side], times: usize) {
+    for _ in 0..times {
+        all.iter_mut().for_each(Side::turn);
     }
     measure::head_of_sides();
     let reference = all[0].samples.clone();
-    for side in &mut all {
-        let (counted, lives) = side.count(sides.dir);
+    for side in all {
+        let (counted, lives) = side.count(dir);
         measure::print_side(side.name, &side.samples, &reference, &counted, lives);
     }
 }

@@ -136,7 +136,7 @@ pub(super) fn print(what: &str, sides: &[Side], taken: &[Samples]) {
         let wall = least_and_middle(&samples.wall);
         let cpu = least_and_middle(&samples.cpu);
         println!(
-            "  {:<12} least {:>12}   middle {:>12} {:>6.1}x   processors {:>12} {:>6.1}x",
+            "  {:<12} least {:>12}   middle {:>12} {:>6.2}x   processors {:>12} {:>6.2}x",
             side.name,
             shown(wall.0),
             shown(wall.1),
