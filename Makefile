@@ -11,6 +11,7 @@ TARGET := aarch64-unknown-linux-gnu
 RELEASE := target/$(TARGET)/release
 BUILD := tests/platforms/cargo $(TARGET) build
 endif
+PROGRAMS := $(RELEASE)/controller $(RELEASE)/agent $(RELEASE)/ctl
 CACHE := $(or $(HOME),/root)/.cache/roadstead
 LINTERS := $(CACHE)/lint/bin
 
@@ -26,10 +27,11 @@ dev: ## Start a one-node cluster with a demo service, until Ctrl-C
 	@tests/dev
 
 .PHONY: build
-build: ## Build the three programs as they are released
+build: ## Build the three programs as they are released, with their symbols in separate files
 	@tests/install release
 	@lib/dashboard/fetch
 	@$(BUILD) --release --workspace --exclude testkit --features controller/jemalloc --bin controller --bin agent --bin ctl
+	@packaging/split-symbols $(PROGRAMS)
 
 .PHONY: check
 check: ## Run lints and the quick tests, before each commit; needs no root
@@ -164,7 +166,7 @@ pictures: ## Make the pictures of the dashboard and of `ctl top` in docs/images;
 deb: build ## Build Debian packages, in target/debian
 	@tests/install deb
 	@debian/man $(RELEASE)/man
-	@for crate in controller agent ctl; do $(CACHE)/cargo-deb/bin/cargo-deb --no-build --compress-system --locked $(TARGET:%=--target %) --package $$crate || exit 1; done
+	@for crate in controller agent ctl; do $(CACHE)/cargo-deb/bin/cargo-deb --no-build --no-strip --compress-system --locked $(TARGET:%=--target %) --package $$crate || exit 1; done
 
 .PHONY: dist
 dist: ## Build a release in target/dist: archives, Debian and RPM packages, checksums (TARGETS selects); five optimised builds
@@ -177,4 +179,4 @@ image: build ## Pack the programs for `ctl image import`, into target/roadstead-
 
 .PHONY: install
 install: build ## Install the programs to /usr/local/bin
-	@install -m 0755 $(RELEASE)/controller $(RELEASE)/agent $(RELEASE)/ctl /usr/local/bin/
+	@install -m 0755 $(PROGRAMS) /usr/local/bin/

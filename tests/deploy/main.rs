@@ -6,6 +6,7 @@
 mod chart;
 mod commands;
 mod guide;
+mod linking;
 mod packages;
 mod workstation;
 

@@ -104,6 +104,7 @@ mod tests {
     const DEBS: &str =
         "roadstead-agent_1-1_amd64.deb roadstead-agent_1-1_arm64.deb roadstead-ctl_1-1_arm64.deb";
     const OTHERS: &str = "roadstead_1_darwin_arm64.tar.gz roadstead_1_linux_amd64.tar.gz roadstead_1_linux_arm64.tar.gz \
+                          roadstead-symbols_1_linux_amd64.tar.gz \
                           roadstead-agent-1-1.x86_64.rpm SHA256SUMS";
 
     fn chosen(files: &str, architecture: &str, dpkg: &str) -> String {
