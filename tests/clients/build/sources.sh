@@ -3,7 +3,9 @@
 . "$(dirname "$0")/common.sh"
 steps 'COPY . /all'
 mkdir many was-directory
-(cd many && seq 10000 | split -l 1 -a 4)
+files=1000
+[ "${ROADSTEAD_STRESS:-}" != 1 ] || files=10000
+(cd many && seq $files | split -l 1 -a 4)
 echo 1 > was-directory/file
 echo 1 > was-file
 build .
