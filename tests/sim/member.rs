@@ -54,6 +54,8 @@ pub(crate) struct Process {
     pub(crate) standing: Standing,
     pub(crate) control: Control,
     pub(crate) alert_timers: Timers,
+    /// The record of the last message about alerts, until it is applied.
+    pub(crate) unrecorded_message: Option<Command>,
     pub(crate) ids: Ids,
     pub(crate) clock: Clock,
     /// The clock of deploys.

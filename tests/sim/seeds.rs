@@ -39,6 +39,13 @@ fn clusters_keep_every_rule() {
     }
 }
 
+/// In this run the leader is removed from the group just before it sends an alert.
+#[test]
+fn an_alert_is_sent_once_although_its_record_is_refused() {
+    let output = sim(&["1", "75402523"]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
 #[test]
 fn services_follow_a_day_of_traffic_without_flapping() {
     let output = sim(&["days", "1", &suite::seed().to_string()]);

@@ -37,6 +37,10 @@ impl World {
         if process.proposals.values().any(|(purpose, _)| matches!(purpose, Purpose::Alerts)) {
             return Ok(());
         }
+        // Proposals are refused during a handover. The real leader then repeats the record, not the message.
+        if let Some(sent) = process.unrecorded_message.clone() {
+            return self.propose(member, &sent, Purpose::Alerts);
+        }
         let findings = health::findings(&process.state, &Observed::default(), at);
         let uptime = Duration::from_micros(self.now);
         let mut commands = Vec::from_iter(process.alert_timers.step(&process.state, &findings, uptime, at));
@@ -49,7 +53,9 @@ impl World {
             unsent.iter().try_for_each(|alert| self.judge.messages.receive(alert, process.standing.term))?;
             if !unsent.is_empty() {
                 self.judge.stacks.count("messages about alerts");
-                commands.push(Command::ChangeAlerts { change: AlertChange::sent(receiver, &unsent), at });
+                let sent = Command::ChangeAlerts { change: AlertChange::sent(receiver, &unsent), at };
+                process.unrecorded_message = Some(sent.clone());
+                commands.push(sent);
             }
         }
         commands.iter().try_for_each(|command| self.propose(member, command, Purpose::Alerts))

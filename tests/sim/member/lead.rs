@@ -26,6 +26,7 @@ impl World {
         let Some(process) = &mut self.members[member].process else { return Ok(()) };
         process.reports.clear();
         process.alert_timers = Default::default();
+        process.unrecorded_message = None;
         process.leads_since = self.now;
         let term = process.standing.term;
         if leading {

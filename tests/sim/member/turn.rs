@@ -68,6 +68,7 @@ impl World {
             heard: Default::default(),
             leads_since: 0,
             alert_timers: Default::default(),
+            unrecorded_message: None,
         });
         self.tell(|| format!("controller {} starts at entry {kept}", member + 1));
         self.feed(member, RaftInput::Start)?;
@@ -183,6 +184,7 @@ impl World {
         let events = command.as_ref().map(apply).unwrap_or_default();
         process.applied = index;
         process.since_snapshot += 1;
+        process.unrecorded_message.take_if(|sent| command.as_ref() == Some(sent));
         self.judge.applied(member, index, term, bytes, command.as_ref(), &process.state)?;
         self.judge.messages.record(index, &records)?;
         let purpose = id.and_then(|id| process.proposals.remove(&id)).map(|(purpose, _)| purpose);
