@@ -27,16 +27,27 @@ fn clusters_keep_every_rule() {
         "volumes moved",
         "messages about alerts",
     ];
-    let rare = [
+    for judged in common {
+        assert!(text(&output).contains(judged), "no {judged}:\n{}", text(&output));
+    }
+}
+
+/// With fixed seeds: 200 new ones may lack one of these by chance.
+#[test]
+fn the_simulator_reaches_rare_events() {
+    let mut missing = vec![
         "failovers with a lease",
         "failovers by hand",
         "leases that ended",
         "slow agents",
         "awaited nodes given up",
     ];
-    for judged in common.iter().chain(suite::sized(&[][..], &rare)) {
-        assert!(text(&output).contains(judged), "no {judged}:\n{}", text(&output));
-    }
+    let has_reached_all = (1..1000).step_by(20).any(|first| {
+        let counts = text(&sim(&["20", &first.to_string()]));
+        missing.retain(|event| !counts.contains(event));
+        missing.is_empty()
+    });
+    assert!(has_reached_all, "1,000 seeds have no {missing:?}");
 }
 
 /// In this run the leader is removed from the group just before it sends an alert.
