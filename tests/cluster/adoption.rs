@@ -119,10 +119,7 @@ fn a_dev_cluster_starts_what_was_killed_again() {
         assert!(said.contains("starting it again"), "{said}");
         answers_from(&dev, "localhost:8080", 1);
     }
-    wait::until("the node is back", SOON, || {
-        let nodes = dev.json(&["node", "ls"]);
-        if nodes[0]["status"] == "ready" { Ok(()) } else { Err(nodes.to_string()) }
-    });
+    dev.wait_for_nodes(1);
     assert_eq!(dev.running("web")[0]["id"], served_by, "the container was replaced");
     dev.stop();
 }
