@@ -16,6 +16,8 @@ use crate::lab::{Lab, Running};
 
 /// Names that the racers exchange, in a volume that two containers share and in the image.
 const NAMES: [&str; 6] = ["proc", "sys", "dev", "data", "etc", "work"];
+/// Most starts lose their race and are refused, so the test goes on until one has won, or this many have lost.
+const MAX_REFUSALS: u32 = 2000;
 
 #[test]
 fn exchanging_names_while_containers_start_changes_nothing_outside() {
@@ -54,7 +56,7 @@ fn exchanging_names_while_containers_start_changes_nothing_outside() {
         .collect();
     let mut started = 0;
     let mut refused = 0;
-    for _ in 0..starts {
+    while started + refused < starts || (started == 0 && refused < MAX_REFUSALS) {
         let mut spec = lab.spec(&["sh", "-c", "echo evil >/data/deep/evil; echo evil >/data/evil; exit 0"]);
         let mounts = spec.oci.mounts_mut().as_mut().expect("mounts");
         for (at, from) in [("/data", "in"), ("/data/deep", "in/deep"), ("/etc/hosts", "in/etc")] {
