@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use proto::v1;
 use tonic::Code;
 
-use crate::rig::{Rig, TIMEOUT, create, spec};
+use crate::rig::{Rig, TIMEOUT, create, spec, update};
 
 fn port(published: u32) -> v1::PublishedPort {
     v1::PublishedPort { published, target: 80, ..v1::PublishedPort::default() }
@@ -31,15 +31,15 @@ async fn a_service_lives_from_creation_to_removal() {
         .await
         .unwrap_err();
     assert_eq!(meant.message(), "there is no network ingres: did you mean \"ingress\"?");
-    let update = |version: u64, replicas: u32| v1::UpdateServiceRequest {
+    let newer = update(&mut admin, "web", |request| request.spec = Some(spec("web", 3))).await.unwrap();
+    assert_eq!(newer.service.unwrap().spec.unwrap().replicas, 3);
+    let request = v1::UpdateServiceRequest {
         service: "web".to_owned(),
-        version,
-        spec: Some(spec("web", replicas)),
+        version: read.version,
+        spec: Some(spec("web", 4)),
         ..Default::default()
     };
-    let newer = admin.update_service(update(read.version, 3)).await.unwrap().into_inner().service.unwrap();
-    assert_eq!(newer.spec.unwrap().replicas, 3);
-    let stale = admin.update_service(update(read.version, 4)).await.unwrap_err();
+    let stale = admin.update_service(request.clone()).await.unwrap_err();
     assert_eq!(stale.code(), Code::Aborted);
     let cluster = admin.get_cluster(v1::GetClusterRequest {}).await.unwrap().into_inner();
     assert_eq!((cluster.id.as_str(), cluster.services), (rig.ca.cluster_id(), 1));
@@ -48,7 +48,7 @@ async fn a_service_lives_from_creation_to_removal() {
     for status in [
         admin.get_service(by_name).await.unwrap_err(),
         admin.remove_service(remove).await.unwrap_err(),
-        admin.update_service(update(1, 1)).await.unwrap_err(),
+        admin.update_service(request).await.unwrap_err(),
     ] {
         assert_eq!(status.code(), Code::NotFound);
         assert!(status.message().contains("\"web\""), "{status}");
@@ -112,17 +112,11 @@ async fn a_watcher_sees_merged_snapshots_and_the_end() {
     let first = watch.message().await.unwrap().unwrap();
     assert_eq!(first.service.unwrap().id, made.id);
     let began = Instant::now();
-    let mut version = made.version;
     let mut snapshots = 0_u32;
     for replicas in 1..=50 {
-        let spec = Some(spec("web", replicas % 3 + 1));
-        let read = v1::GetServiceRequest { service: "web".to_owned() };
-        let have = admin.get_service(read).await.unwrap().into_inner().service.unwrap().version;
-        version = have.max(version);
-        let update =
-            v1::UpdateServiceRequest { service: "web".to_owned(), version, spec, ..Default::default() };
-        // The leader writes the service too, now and then.
-        let _ = admin.update_service(update).await;
+        update(&mut admin, "web", |request| request.spec = Some(spec("web", replicas % 3 + 1)))
+            .await
+            .unwrap();
     }
     admin
         .remove_service(v1::RemoveServiceRequest { service: "web".to_owned(), unless_it_ran: false })

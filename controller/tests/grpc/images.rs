@@ -7,7 +7,7 @@ use tonic::transport::Channel;
 
 use crate::dispatch::Agent;
 use crate::node_api::NodeApi;
-use crate::rig::{Rig, spec};
+use crate::rig::{self, Rig, spec};
 
 const IMAGE: &str = "registry.example/app:1";
 const PASSWORD: &str = "open-sesame";
@@ -49,14 +49,13 @@ fn says(node: &NodeApi, digest: &str, reason: &str) {
 async fn update(
     admin: &mut ControlClient<Channel>,
     spec: v1::ServiceSpec,
-    change: impl FnOnce(&mut v1::UpdateServiceRequest),
+    change: impl Fn(&mut v1::UpdateServiceRequest),
 ) -> v1::UpdateServiceResponse {
-    let request = v1::GetServiceRequest { service: spec.name.clone() };
-    let version = admin.get_service(request).await.unwrap().into_inner().service.unwrap().version;
-    let service = spec.name.clone();
-    let mut request = v1::UpdateServiceRequest { service, version, spec: Some(spec), ..Default::default() };
-    change(&mut request);
-    admin.update_service(request).await.unwrap().into_inner()
+    let updated = rig::update(admin, &spec.name, |request| {
+        request.spec = Some(spec.clone());
+        change(request);
+    });
+    updated.await.unwrap()
 }
 
 #[tokio::test]

@@ -7,7 +7,7 @@ use tonic::{Code, Status, Streaming};
 
 use crate::dispatch::Agent;
 use crate::node_api::{CUT, NodeApi};
-use crate::rig::{Rig, TIMEOUT, create, spec};
+use crate::rig::{Rig, TIMEOUT, create, spec, update};
 
 const MS: u64 = 1_000_000;
 
@@ -90,15 +90,7 @@ async fn the_logs_of_all_tasks_are_merged_also_of_those_that_appear_later() {
     node.write(&ids[0], 2 * MS + 1, "after");
     assert_eq!(next(&mut follow).await.unwrap().unwrap().1, "after");
     assert!(node.asked.lock().iter().any(|request| request.follow && request.since_ms == 2));
-    let read = admin.get_service(v1::GetServiceRequest { service: made.id }).await.unwrap().into_inner();
-    let version = read.service.unwrap().version;
-    let update = v1::UpdateServiceRequest {
-        service: "web".to_owned(),
-        version,
-        spec: Some(spec("web", 3)),
-        ..Default::default()
-    };
-    admin.update_service(update).await.unwrap();
+    update(&mut admin, &made.id, |request| request.spec = Some(spec("web", 3))).await.unwrap();
     let late = run_tasks(&mut agent, 1).await;
     node.write(&late[0], 4 * MS, "late");
     assert_eq!(next(&mut follow).await.unwrap().unwrap(), (3, "late".to_owned()));

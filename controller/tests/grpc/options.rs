@@ -7,7 +7,7 @@ use proto::v1;
 use tonic::{Code, Status};
 
 use crate::dispatch::Agent;
-use crate::rig::{Rig, create, spec};
+use crate::rig::{self, Rig, create, spec};
 
 fn isolated(change: impl FnOnce(&mut v1::Isolation)) -> v1::TaskOptions {
     let mut isolation = Box::default();
@@ -24,19 +24,8 @@ fn mounted(text: &str) -> v1::TaskOptions {
     v1::TaskOptions { mounts: vec![mount.into()], ..Default::default() }
 }
 
-/// Reads the service, changes it and writes it back, as `ctl` does.
-async fn update(rig: &Rig, change: impl FnOnce(&mut v1::ServiceSpec)) -> Result<(), Status> {
-    let get = v1::GetServiceRequest { service: "web".to_owned() };
-    let service = rig.admin().get_service(get).await?.into_inner().service.unwrap();
-    let mut spec = service.spec.unwrap();
-    change(&mut spec);
-    let request = v1::UpdateServiceRequest {
-        service: service.id,
-        version: service.version,
-        spec: Some(spec),
-        ..Default::default()
-    };
-    rig.admin().update_service(request).await.map(drop)
+async fn update(rig: &Rig, change: impl Fn(&mut v1::ServiceSpec)) -> Result<(), Status> {
+    rig::update(&mut rig.admin(), "web", |request| change(request.spec.as_mut().unwrap())).await.map(drop)
 }
 
 /// Makes the service `web` with this text as its options, past the API.
@@ -90,7 +79,7 @@ async fn a_wrong_option_is_refused_by_create_and_update() {
         let wanted = v1::ServiceSpec { options: Some(options.clone()), ..spec("other", 0) };
         let request = v1::CreateServiceRequest { spec: Some(wanted), ..Default::default() };
         let created = rig.admin().create_service(request).await.unwrap_err();
-        let updated = update(&rig, |spec| spec.options = Some(options)).await.unwrap_err();
+        let updated = update(&rig, |spec| spec.options = Some(options.clone())).await.unwrap_err();
         for status in [created, updated] {
             assert_eq!(status.code(), Code::InvalidArgument, "{status}");
             assert!(status.message().contains(words), "{status}");
@@ -99,7 +88,7 @@ async fn a_wrong_option_is_refused_by_create_and_update() {
     let state = rig.store.state();
     assert_eq!(state.services().map(|service| service.spec_version).collect::<Vec<_>>(), [made.spec_version]);
     for good in [capability("cap_net_admin"), mounted("source=data-{{.Task.Slot}},target=/data")] {
-        update(&rig, |spec| spec.options = Some(good)).await.unwrap();
+        update(&rig, |spec| spec.options = Some(good.clone())).await.unwrap();
     }
     rig.stop().await;
 }

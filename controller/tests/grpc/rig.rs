@@ -19,6 +19,7 @@ use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::{Code, Status};
 
 /// The deadline for what must happen; it only bounds a hang.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
@@ -162,4 +163,34 @@ pub(crate) fn spec(name: &str, replicas: u32) -> v1::ServiceSpec {
 pub(crate) async fn create(admin: &mut ControlClient<Channel>, spec: v1::ServiceSpec) -> v1::Service {
     let request = v1::CreateServiceRequest { spec: Some(spec), ..Default::default() };
     admin.create_service(request).await.unwrap().into_inner().service.unwrap()
+}
+
+/// Reads a service and sends it back with a change. The leader raises its version too, as when a rollout completes, so a
+/// conflict means reading it again.
+pub(crate) async fn update(
+    admin: &mut ControlClient<Channel>,
+    name: &str,
+    mut change: impl FnMut(&mut v1::UpdateServiceRequest),
+) -> Result<v1::UpdateServiceResponse, Status> {
+    let mut tried_version = None;
+    loop {
+        let get = v1::GetServiceRequest { service: name.to_owned() };
+        let service = admin.get_service(get).await?.into_inner().service.unwrap();
+        assert_ne!(
+            tried_version.replace(service.version),
+            Some(service.version),
+            "a conflict without a change"
+        );
+        let mut request = v1::UpdateServiceRequest {
+            service: service.id,
+            version: service.version,
+            spec: service.spec,
+            ..Default::default()
+        };
+        change(&mut request);
+        match admin.update_service(request).await {
+            Err(status) if status.code() == Code::Aborted => {}
+            outcome => return outcome.map(tonic::Response::into_inner),
+        }
+    }
 }
