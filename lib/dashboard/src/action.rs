@@ -11,7 +11,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use maud::{Markup, html};
 use proto::v1::User;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::url::Url;
 use crate::view::{View, has_service};
@@ -19,6 +19,7 @@ use crate::{Result, ui};
 
 /// A change may wait for a registry, or for a container to stop.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(600);
+const MAX_ATTEMPTS: usize = 5;
 
 /// What an action changes, which decides who may take it.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -182,21 +183,59 @@ pub(crate) async fn dialog(view: &View) -> Markup {
 
 /// Returns what to tell the user.
 pub(crate) async fn apply(view: &View) -> Result<String> {
-    let mut plan = Plan::default();
-    match (find(view)?.plan)(view, &mut plan).await? {
-        Step::Call(call) if plan.basis == view.url.get("basis") => {
-            let warnings = call.await?.into_iter().map(|warning| format!("\nWarning: {warning}"));
-            Ok(format!("Applied: {}{}", plan.command, String::from_iter(warnings)))
+    let action = find(view)?;
+    apply_if_unchanged(view.url.get("basis"), || async {
+        let mut plan = Plan::default();
+        let step = (action.plan)(view, &mut plan).await?;
+        Ok((plan, step))
+    })
+    .await
+}
+
+/// Plans again after a conflict: the controllers raise an object's version too, as when a rollout completes.
+async fn apply_if_unchanged<F>(shown_basis: &str, mut make_plan: impl FnMut() -> F) -> Result<String>
+where
+    F: Future<Output = Result<(Plan, Step)>>,
+{
+    for attempt in 1..=MAX_ATTEMPTS {
+        let (plan, Step::Call(call)) = make_plan().await? else { break };
+        if plan.basis != shown_basis {
+            break;
         }
-        _ => Err(Status::aborted(
-            "it has changed since the plan was made, so nothing was done. Check the new plan",
-        )),
+        match call.await {
+            Err(status) if status.code() == Code::Aborted && attempt < MAX_ATTEMPTS => {}
+            outcome => {
+                let warnings = outcome?.into_iter().map(|warning| format!("\nWarning: {warning}"));
+                return Ok(format!("Applied: {}{}", plan.command, String::from_iter(warnings)));
+            }
+        }
     }
+    Err(Status::aborted("it has changed since the plan was made, so nothing was done. Check the new plan"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Applies a plan with the basis `shown`. Each attempt finds the next basis, and its call has the next outcome.
+    async fn outcome(attempts: &[(&str, Result<()>)]) -> String {
+        let mut attempts = attempts.iter().cloned();
+        let applied = apply_if_unchanged("shown", || {
+            let (basis, outcome) = attempts.next().expect("no further attempt");
+            let plan = Plan { basis: basis.to_owned(), ..Plan::default() };
+            async { Ok((plan, Step::call(async { outcome }))) }
+        });
+        applied.await.unwrap_or_else(|status| status.message().to_owned())
+    }
+
+    #[tokio::test]
+    async fn a_conflict_is_retried_only_while_the_plan_is_the_one_that_was_shown() {
+        let conflict = || ("shown", Err(Status::aborted("stale")));
+        assert!(outcome(&[conflict(), ("shown", Ok(()))]).await.starts_with("Applied"));
+        assert!(outcome(&[conflict(), ("changed", Ok(()))]).await.contains("nothing was done"));
+        assert_eq!(outcome(&vec![conflict(); MAX_ATTEMPTS]).await, "stale");
+        assert_eq!(outcome(&[("shown", Err(Status::unavailable("no leader")))]).await, "no leader");
+    }
 
     #[test]
     fn role_and_services_decide_what_is_offered() {
