@@ -15,6 +15,11 @@ PROGRAMS := $(RELEASE)/controller $(RELEASE)/agent $(RELEASE)/ctl
 CACHE := $(or $(HOME),/root)/.cache/roadstead
 LINTERS := $(CACHE)/lint/bin
 
+# All targets build as `make test` does, or each would compile the workspace again.
+ifeq ($(shell . tests/environment && echo $$CARGO_INCREMENTAL),0)
+export CARGO_INCREMENTAL = 0
+endif
+
 # The long checks build on the rounds and load of `make stress`.
 clients crash full-disk mutants soak: export ROADSTEAD_STRESS = 1
 
