@@ -1,7 +1,6 @@
 //! Everything that the earlier programs stored is there, and works, when these have taken their place.
 
 use std::path::Path;
-use std::process::Child;
 
 use itest::controllers::Controllers;
 use itest::host::{Host, Lan};

@@ -5,13 +5,12 @@ mod data;
 mod stacks;
 
 use std::path::PathBuf;
-use std::process::Child;
 
 use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::node::Node;
 use itest::wait::SOON;
-use itest::{dev, programs, wait};
+use itest::{programs, wait};
 
 fn before() -> PathBuf {
     let folder = std::env::var_os("ROADSTEAD_BEFORE");

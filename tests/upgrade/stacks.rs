@@ -1,7 +1,5 @@
 //! Stacks that the earlier programs deployed: no task moves in an upgrade, and afterwards their data stays with them.
 
-use std::process::Child;
-
 use itest::controllers::Controllers;
 use itest::host::Lan;
 use itest::{dev, programs, wait};
@@ -54,6 +52,8 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
         }
     };
     each_file(&group, "touch");
+    // The first programs with stacks mount the project's folder itself; later ones copy it into a volume.
+    let mounts_the_project = project.join("data/c").exists();
     group.ctl(&words("exec app_store.1 /bin/busybox touch /named/f"));
     let tasks = [ids(&group, "app_db"), ids(&group, "app_web")];
 
@@ -83,7 +83,10 @@ fn deployed_stacks_keep_their_tasks_and_their_data() {
     }
     group.ctl(&words("stack rollback --yes --to 1 app"));
     each_file(&group, "ls");
-    assert!(project.join("data/c").exists());
+    group.ctl(&words("exec app_db.1 /bin/busybox touch /folder/later"));
+    for file in ["data/c", "data/later"] {
+        assert_eq!(project.join(file).exists(), mounts_the_project, "{file}");
+    }
     let moved =
         group.try_json(&["node", "ls"]).expect("it answers").as_array().into_iter().flatten().any(|node| {
             let line = ["volume", "move", "app_store", "--to", node["name"].as_str().unwrap_or_default()];
