@@ -4,13 +4,12 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::Path;
-use std::process::Child;
 use std::time::{Duration, Instant};
 
 use itest::controllers::Controllers;
 use itest::host::{Host, Lan};
 use itest::node::Node;
-use itest::{dev, node, programs, wait};
+use itest::{dev, programs, wait};
 
 use super::load::{Clients, Request, TIMEOUT};
 
@@ -74,7 +73,7 @@ impl<'h> Site<'h> {
             .collect();
         group.wait_for_nodes(NODES.len());
         let faults = Vec::new();
-        let mut site = Self { group, root, lan, hosts, outside, clients, nodes, outage: None, faults };
+        let site = Self { group, root, lan, hosts, outside, clients, nodes, outage: None, faults };
         let create = dev::create_web("4");
         site.group.ctl(&[&create[..2], &HEALTH_CHECK, &create[2..]].concat());
         println!("| operation | seconds | requests | failed | failed while a lost node was not yet missed |");
