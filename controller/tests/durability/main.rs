@@ -79,13 +79,9 @@ async fn a_restart_rebuilds_the_state_from_snapshot_and_log() -> Outcome {
             store.propose_checked(token(number)).await?;
         }
         versions.push(serde_json::to_string(&store.state())?);
-        // The snapshot is written beside the proposals.
-        let snapshot_due = async {
-            while log.load().is_ok_and(|contents| contents.snapshot.0 == 0) {
-                tokio::time::sleep(Duration::from_millis(5)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(120), snapshot_due).await?;
+        // The snapshot is written beside the proposals, and the log is compacted after that.
+        let is_compacted = async || log.load().is_ok_and(|contents| contents.first > round * 60 + 1);
+        testkit::wait::eventually("the entries of earlier rounds are gone", is_compacted).await;
         thread.stop(&store).await?;
         drop(store);
     }
