@@ -1,7 +1,8 @@
 //! Compiles the .proto files in Rust (protox), so that a build needs no `protoc`.
 
-const FILES: [&str; 38] = [
+const FILES: [&str; 39] = [
     "alert",
+    "backup",
     "build",
     "catalog",
     "cluster_registry",
@@ -68,6 +69,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .btree_map(".roadstead.v1.Route")
         .btree_map(".roadstead.v1.Routing")
         .btree_map(".roadstead.v1.VolumeAssignment")
+        .btree_map(".roadstead.v1.VolumeAssignments")
+        .btree_map(".roadstead.v1.VolumeReport")
+        .btree_map(".roadstead.v1.DiskVolume")
         .btree_map(".roadstead.v1.ClusterEvent")
         .btree_map(".roadstead.v1.CommitManifestRequest")
         .btree_map(".roadstead.v1.ImageSignature")

@@ -94,7 +94,9 @@ fn volume_code(error: &VolumeError) -> Code {
     match error {
         VolumeError::NotFound(_) => Code::NotFound,
         VolumeError::Exists { .. } => Code::AlreadyExists,
-        VolumeError::InUse { .. } | VolumeError::NoQuota { .. } => Code::FailedPrecondition,
+        VolumeError::InUse { .. } | VolumeError::OfService { .. } | VolumeError::NoQuota { .. } => {
+            Code::FailedPrecondition
+        }
         VolumeError::Name(_) | VolumeError::Option { .. } | VolumeError::Subpath { .. } => {
             Code::InvalidArgument
         }

@@ -20,6 +20,7 @@ use proto::v1::exec_server::ExecServer;
 use proto::v1::image_trust_server::ImageTrustServer;
 use proto::v1::images_server::ImagesServer;
 use proto::v1::networks_server::NetworksServer;
+use proto::v1::node_backups_server::NodeBackupsServer;
 use proto::v1::node_control_server::NodeControlServer;
 use proto::v1::registries_server::RegistriesServer;
 use proto::v1::task_logs_server::TaskLogsServer;
@@ -118,6 +119,7 @@ pub fn services(api: &Api) -> Routes {
         .add_service(RegistriesServer::new(api.clone()))
         .add_service(VolumesServer::new(api.clone()))
         .add_service(VolumeDataServer::new(api.volumes.clone()))
+        .add_service(NodeBackupsServer::new(api.volumes.clone()).max_decoding_message_size(64 << 20))
         .add_service(NetworksServer::new(api.clone()))
         .add_service(ImagesServer::new(api.clone()))
         .add_service(ImageTrustServer::new(api.clone()))

@@ -1,4 +1,4 @@
-//! This node's part in cluster volumes. `agent_task::volume` decides each step; one worker per volume performs them.
+//! This node's part in the volumes that have an ID of the cluster. `agent_task::volume` decides each step; one worker per volume performs them.
 //!
 //! ```text
 //! session ── assignments ──► worker ─┬─ holder: create, promote, seal, grow; leases and backups
@@ -9,14 +9,21 @@
 //! Nothing is stored here but the engine's mark on each volume, so an agent that was killed goes on from what it finds.
 
 mod api;
+mod archive;
 mod backup;
+mod backup_api;
 mod container_move;
 mod controllers;
+mod copy_age;
+mod fill;
 mod holder;
+mod inventory;
 mod pull;
+mod repository;
 mod round;
 mod serve;
 mod snapshot_name;
+mod trash;
 mod worker;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,11 +32,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_engine::storage::{self, rsync::Directory};
-use agent_engine::volume::{Role, Slot, Stored, VolumeError, Volumes};
+use agent_engine::volume::{Mark, Role, Slot, Stored, VolumeError, Volumes};
 use agent_engine::{Engine, EngineError, boot_ms, container::mount::Mount};
 use agent_task::volume::{self as rules, OnDisk};
 use container_spec::task::SLOT_LABEL;
 use parking_lot::Mutex;
+use proto::v1::volume_assignment::Role as AssignedRole;
 use proto::v1::{VolumeAssignment, VolumeAssignments};
 use tokio::sync::{RwLock, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
@@ -49,7 +57,7 @@ type Assigned = Arc<VolumeAssignment>;
 
 /// Why work on a volume failed.
 #[derive(Debug, thiserror::Error)]
-enum Fault {
+pub(crate) enum Fault {
     /// The other node is not ready for it yet.
     #[error("{0}")]
     Busy(String),
@@ -86,7 +94,12 @@ impl From<Fault> for Status {
         match fault {
             Fault::Busy(why) => Self::aborted(why),
             Fault::NotFound(why) => Self::not_found(why),
-            Fault::Engine(error @ EngineError::NoSuchContainer(_)) => crate::error::engine(&error),
+            Fault::Engine(
+                error @ (EngineError::NoSuchContainer(_)
+                | EngineError::Volume(
+                    VolumeError::NotFound(_) | VolumeError::Exists { .. } | VolumeError::Name(_),
+                )),
+            ) => crate::error::engine(&error),
             fault if fault.is_interruption() => Self::unavailable(fault.to_string()),
             fault => Self::failed_precondition(fault.to_string()),
         }
@@ -116,7 +129,7 @@ struct Memory {
     backup: Arc<tokio::sync::Mutex<()>>,
     /// Why its worker is stuck.
     error: Option<String>,
-    /// When this copy was last known to be current.
+    /// When this copy was last known to be current, while this agent ran.
     current_at: Option<Instant>,
     progress: Arc<pull::Progress>,
     /// By node, the snapshots that it is fetching or builds on.
@@ -133,6 +146,8 @@ struct Shared {
     fetcher: Fetcher,
     /// `None` until a controller has said.
     assigned: watch::Sender<Option<BTreeMap<String, Assigned>>>,
+    /// Whether the controllers want to hear what this disk has and lacks. Fires with each session.
+    knows_disks: watch::Sender<bool>,
     identity: Mutex<Option<watch::Receiver<Arc<Identity>>>>,
     controller: Mutex<Option<Channel>>,
     memory: Mutex<BTreeMap<String, Memory>>,
@@ -159,6 +174,7 @@ impl ClusterVolumes {
             engine,
             fetcher,
             assigned: watch::Sender::default(),
+            knows_disks: watch::Sender::default(),
             identity: Mutex::default(),
             controller: Mutex::default(),
             memory: Mutex::default(),
@@ -177,6 +193,11 @@ impl ClusterVolumes {
     /// Takes what the controller said. Without a list, a complete set of assignments has no volumes.
     pub fn tell(&self, told: Option<VolumeAssignments>, is_complete: bool) {
         let Some(told) = told.or_else(|| is_complete.then(VolumeAssignments::default)) else { return };
+        self.0
+            .knows_disks
+            .send_if_modified(|known| std::mem::replace(known, told.knows_disks) != *known || is_complete);
+        self.store()
+            .set_services(told.users.into_iter().map(|(name, users)| (name, users.services)).collect());
         let valid =
             told.volumes.into_iter().filter(|volume| container_spec::mount::is_volume_name(&volume.name));
         self.0
@@ -186,8 +207,16 @@ impl ClusterVolumes {
 
     /// Finishes what a crash has left, and then keeps a worker for each assigned volume.
     pub async fn run(self, stop: CancellationToken) {
-        let all =
-            async { tokio::join!(self.keep_workers(), self.keep_leases(), self.recover_container_moves()) };
+        let all = async {
+            tokio::join!(
+                self.keep_workers(),
+                self.keep_leases(),
+                self.recover_container_moves(),
+                self.store().save_services(),
+                self.keep_trash(),
+                self.report_trash()
+            )
+        };
         stop.run_until_cancelled(Box::pin(all)).await;
     }
 
@@ -267,17 +296,33 @@ impl ClusterVolumes {
         assigned: &VolumeAssignment,
         work: impl Future<Output = Result<T, Fault>>,
     ) -> Result<T, Fault> {
-        let data = self.remember(&assigned.name, |memory| Arc::clone(&memory.data));
+        self.using_all(&[assigned], work).await
+    }
+
+    /// As [`ClusterVolumes::using`], for at least one volume.
+    async fn using_all<T>(
+        &self,
+        all: &[&VolumeAssignment],
+        work: impl Future<Output = Result<T, Fault>>,
+    ) -> Result<T, Fault> {
+        let changes: Vec<_> =
+            all.iter().map(|assigned| Box::pin(self.changed(assigned, rules::is_same_part))).collect();
         let work = Box::pin(work);
+        let locked = async {
+            let mut reading = Vec::new();
+            for assigned in all {
+                reading.push(
+                    self.remember(&assigned.name, |memory| Arc::clone(&memory.data)).read_owned().await,
+                );
+            }
+            work.await
+        };
         tokio::select! {
             biased;
-            () = self.changed(assigned, rules::is_same_part) => {
-                Err(Fault::interrupted(format!("volume {} has changed its node", assigned.name)))
+            ((), index, _) = futures::future::select_all(changes) => {
+                Err(Fault::interrupted(format!("volume {} has changed its node", all[index].name)))
             }
-            done = async {
-                let _reading = data.read().await;
-                work.await
-            } => done,
+            done = locked => done,
         }
     }
 
@@ -298,29 +343,40 @@ impl ClusterVolumes {
     }
 
     /// Waits until a task's container can be created on the cluster volumes among its mounts, and those of its slot.
+    /// None of the `needed` ones is ever created for it.
     ///
     /// # Errors
     /// Why this node cannot serve one of them.
-    pub async fn ready_for(&self, mounts: &[Mount], slot: Option<&Slot>) -> Result<(), String> {
+    pub async fn ready_for(
+        &self,
+        needed: &[String],
+        mounts: &[Mount],
+        slot: Option<&Slot>,
+    ) -> Result<(), String> {
         let is_of_slot = |stored: &Stored| {
             let owner = stored.config.labels.get(SLOT_LABEL).and_then(|label| label.split_once(':'));
             owner.zip(slot).is_some_and(|((owner, _), slot)| owner == slot.name)
         };
         loop {
+            let is_held =
+                |name: &&String| self.assignment(name).is_some_and(|it| it.role() == AssignedRole::Holder);
+            if let Some(name) = needed.iter().find(|name| !is_held(name)) {
+                return Err(format!("volume {name} is not on this node"));
+            }
             let mut is_ready = true;
-            for assigned in self
-                .assignments()
-                .into_iter()
-                .filter(|it| it.role() == proto::v1::volume_assignment::Role::Holder)
-            {
+            for assigned in self.assignments().into_iter().filter(|it| it.role() != AssignedRole::Copy) {
                 let name = &assigned.name;
                 let stored = self.store().stored(name);
-                if !mounts.iter().any(|mount| mount.is_of_volume(name))
+                if !needed.contains(name)
+                    && !mounts.iter().any(|mount| mount.is_of_volume(name))
                     && !stored.as_ref().is_some_and(is_of_slot)
                 {
                     continue;
                 }
-                let is_usable = rules::is_usable(on_disk(stored.as_ref()), &assigned);
+                let disk = on_disk(stored.as_ref());
+                let has_left = assigned.role() == AssignedRole::Remove
+                    && rules::step(disk, &assigned) == rules::Step::Done;
+                let is_usable = has_left || rules::is_usable(disk, &assigned);
                 if let Some(error) = self.remember(name, |memory| memory.error.clone()).filter(|_| !is_usable)
                 {
                     return Err(format!("volume {name}: {error}"));
@@ -379,7 +435,10 @@ impl ClusterVolumes {
         let is_orphan =
             self.0.assigned.borrow().as_ref().map_or(!is_in_cluster, |all| !all.contains_key(name));
         match self.store().stored(name).and_then(|stored| stored.mark) {
-            Some(_) if is_orphan => self.store().set_mark(name, None).await,
+            Some(mark) if is_orphan && !mark.is_plain => {
+                let plain = (mark.role != Role::Copy).then_some(Mark { is_plain: true, ..mark });
+                self.store().set_mark(name, plain).await
+            }
             _ => Ok(()),
         }
     }

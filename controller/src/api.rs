@@ -3,6 +3,7 @@
 //! before (`server/access.rs`), conversion and errors have modules of their own.
 
 mod access;
+mod backup;
 mod cluster;
 mod cluster_volume;
 mod controller;
@@ -34,6 +35,7 @@ pub(crate) mod usage;
 mod user;
 mod watch;
 
+pub(crate) use self::backup::BackupsApi;
 pub(crate) use self::cluster_volume::ClusterVolumesApi;
 pub(crate) use self::controller::ControllersApi;
 pub(crate) use self::file::SecretsApi;

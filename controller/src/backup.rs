@@ -19,6 +19,8 @@ const MAGIC: &[u8] = b"roadstead backup 1\n";
 const SALT: usize = 16;
 /// What OWASP asks for since 2023; half a second.
 const ROUNDS: u32 = 600_000;
+/// The shortest passphrase.
+pub const MIN_PASSPHRASE_CHARS: usize = 8;
 
 /// What a cluster can go on from.
 #[derive(Debug, Serialize, Deserialize)]
@@ -58,7 +60,7 @@ pub enum BackupError {
 /// # Errors
 /// When the passphrase is too short, or there are no random numbers.
 pub fn seal(saved: &Saved, passphrase: &str) -> Result<Vec<u8>, BackupError> {
-    if passphrase.chars().count() < 8 {
+    if passphrase.chars().count() < MIN_PASSPHRASE_CHARS {
         return Err(BackupError::Short);
     }
     let mut open = [0; SALT + NONCE_LEN];

@@ -160,6 +160,11 @@ impl Ca {
         Ok(opened)
     }
 
+    /// The keys of a backup, to open what it has encrypted. They have no directory.
+    pub(crate) fn in_memory(keys: &Authority) -> Result<Self, CaError> {
+        Self::of(Path::new(""), keys)
+    }
+
     fn new(dir: &Path, cluster_id: String, root: Root, sealing: SealingKey) -> Self {
         let root = RwLock::new(Arc::new(root));
         let dir = dir.to_owned();

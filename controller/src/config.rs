@@ -90,12 +90,21 @@ pub struct Recover {
 /// What to restore.
 #[derive(Debug, Clone, Args)]
 pub struct Restore {
-    /// Backup file, or a directory to restore the newest backup from
+    /// Backup file, a directory to restore the newest backup from, or the destination of `ctl backup enable`
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// File containing the backup's passphrase
+    /// File containing the backup's passphrase; with --secret-file, the password that it had before `ctl backup password`
+    #[arg(long, value_name = "FILE", required_unless_present = "secret_file")]
+    pub passphrase_file: Option<PathBuf>,
+    /// The secret file of `ctl backup enable`: restore the whole cluster, with its images and volumes, for new hosts
     #[arg(long, value_name = "FILE")]
-    pub passphrase_file: PathBuf,
+    pub secret_file: Option<PathBuf>,
+    /// With --secret-file: restore this backup instead of the latest; --dry-run lists them
+    #[arg(long, value_name = "ID", requires = "secret_file")]
+    pub backup: Option<String>,
+    /// With --secret-file: read and check all that a restore needs, and change nothing
+    #[arg(long, requires = "secret_file")]
+    pub dry_run: bool,
     /// Succeed without changes if the data directory already contains a cluster; for deployments that run
     /// restore before every start
     #[arg(long)]

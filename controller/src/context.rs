@@ -40,6 +40,8 @@ pub(crate) struct Context {
     pub(crate) events: Events,
     pub(crate) receiver_errors: ReceiverErrors,
     pub(crate) follow_problems: crate::images::FollowProblems,
+    /// Held while nodes are kept in step for a backup, or passwords change.
+    pub(crate) backup_lock: Arc<tokio::sync::Mutex<()>>,
     pub(crate) usage: Usage,
     pub(crate) steering: Steering,
     pub(crate) closing: Closing,

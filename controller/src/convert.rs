@@ -9,6 +9,7 @@ pub(crate) mod cluster_volume;
 mod fabric;
 mod file;
 mod generic;
+pub mod inventory;
 mod load;
 mod network;
 mod node;

@@ -50,6 +50,7 @@ pub mod node_client;
 pub mod own;
 mod pace;
 mod prometheus;
+mod protection;
 pub mod recovery;
 mod registry_login;
 mod rotation;

@@ -36,7 +36,7 @@ use controller::ingress::ensure_ingress;
 use controller::keys::{self, Keys};
 use controller::member_id::{FOUNDER, MemberId};
 use controller::own::{Exile, Own};
-use controller::recovery::{self, Recovered, RecoveryError};
+use controller::recovery::{self, Recovered, RecoveryError, Source};
 use controller::server::{self, DashboardListener, Services};
 use controller::store::{ProposeError, Store};
 use controller::tls::Limits;
@@ -110,10 +110,24 @@ async fn perform(cli: Cli, begun: Instant) -> anyhow::Result<()> {
 
 fn restore(wanted: &Restore) -> anyhow::Result<()> {
     let directory = &wanted.place.data_dir;
+    let read = |path: &std::path::PathBuf| {
+        std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))
+    };
+    let secret = wanted.secret_file.as_ref().map(read).transpose()?.unwrap_or_default();
+    let passphrase = wanted.passphrase_file.as_ref().map(read).transpose()?;
+    let passphrase = passphrase.as_deref().map(|text| text.trim_end_matches('\n'));
+    let source = || {
+        Source::open(&wanted.file.to_string_lossy(), secret.as_bytes(), wanted.backup.as_deref(), passphrase)
+    };
+    if wanted.dry_run {
+        return Ok(source()?.verify(|line| eprintln!("{line}"))?);
+    }
     let _held = DataDir::hold(directory)?;
-    let passphrase = std::fs::read_to_string(&wanted.passphrase_file)
-        .with_context(|| format!("cannot read {}", wanted.passphrase_file.display()))?;
-    match recovery::restore(directory, &wanted.file, passphrase.trim_end_matches('\n')) {
+    let restored = match wanted.secret_file {
+        Some(_) => recovery::restore_on_new_hosts(directory, source),
+        None => recovery::restore(directory, &wanted.file, passphrase.unwrap_or_default()),
+    };
+    match restored {
         Err(occupied @ RecoveryError::Occupied(_)) if wanted.if_empty => {
             eprintln!("cannot restore: {occupied}");
         }
@@ -126,6 +140,9 @@ fn print_recovered(kept: &Recovered) {
     eprintln!("kept: the log up to entry {}", kept.index);
     eprintln!("      {} services, {} tasks, {} nodes", kept.services, kept.tasks, kept.nodes);
     eprintln!("this is now controller {} and the only one; start it, then let others join", kept.number);
+    if !kept.hosts.is_empty() {
+        eprintln!("images and volumes are restored as new hosts join; name them {}", kept.hosts.join(", "));
+    }
 }
 
 #[expect(clippy::too_many_lines, reason = "starts every part of a controller, and shows how each ends")]

@@ -4,16 +4,20 @@
 //! Either way it goes on as a cluster of one, under a number that no controller had and in a new incarnation, so that
 //! controllers of the old one are refused when they come back. The old log is kept beside the new one.
 
+mod source;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use controller_core::command::protection::ProtectionChange;
 use controller_core::{Command, NodeId, Refusal, Release, State, apply};
 use proto::v1::GetPositionRequest;
 use proto::v1::controller_entry_client::ControllerEntryClient;
 use tokio::time::timeout;
 
+pub use self::source::Source;
 use crate::backup::{BackupError, Saved};
 use crate::ca::{Ca, CaError};
 use crate::clock::clock;
@@ -69,6 +73,9 @@ pub enum RecoveryError {
         /// Why.
         error: BackupError,
     },
+    /// The destination of the cluster's backups cannot be read, or lacks something.
+    #[error("{0}")]
+    Source(String),
     /// A file could not be moved or read.
     #[error("{}: {source}", path.display())]
     File {
@@ -115,6 +122,8 @@ pub struct Recovered {
     pub services: usize,
     /// Tasks in the State.
     pub tasks: usize,
+    /// The names of the nodes that new hosts are to replace.
+    pub hosts: Vec<String>,
 }
 
 /// Makes a cluster of one of a controller whose majority is lost for good.
@@ -137,7 +146,8 @@ pub async fn recover(data_dir: &Path, unlock_key_file: Option<&Path>) -> Result<
     let (state, term, index) = replay(&EngineLog::open(&raft)?)?;
     ask_others(&ca, number, &state, term, index).await?;
     let node = state.controller(number).and_then(|controller| controller.node);
-    write_new_log(data_dir, state, node, term, index)
+    // The lost majority may have decided more than this log has.
+    write_new_log(data_dir, state, node, term, index, ProtectionChange::Restored)
 }
 
 /// Fills an empty data directory from a backup.
@@ -145,15 +155,34 @@ pub async fn recover(data_dir: &Path, unlock_key_file: Option<&Path>) -> Result<
 /// # Errors
 /// When the directory is not empty, or the backup cannot be opened.
 pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recovered, RecoveryError> {
-    // The log comes last: keys alone are what an interrupted attempt left, or of another cluster, which is refused below.
-    if data_dir.join("raft").exists() {
-        return Err(RecoveryError::Occupied(data_dir.to_owned()));
-    }
+    check_empty(data_dir)?;
     let unreadable = |source| RecoveryError::File { path: file.to_owned(), source };
     let file = &if file.is_dir() { newest(file).map_err(unreadable)? } else { file.to_owned() };
     let bytes = fs::read(file).map_err(|source| RecoveryError::File { path: file.clone(), source })?;
     let opened = crate::backup::open(&bytes, passphrase);
     let saved = opened.map_err(|error| RecoveryError::Backup { path: file.clone(), error })?;
+    install(data_dir, saved, ProtectionChange::Restored)
+}
+
+/// Fills an empty data directory from the backup of a whole cluster. The leader restores the rest when hosts join.
+///
+/// # Errors
+/// As [`restore`].
+pub fn restore_on_new_hosts(
+    data_dir: &Path,
+    open: impl FnOnce() -> Result<Source, RecoveryError>,
+) -> Result<Recovered, RecoveryError> {
+    check_empty(data_dir)?;
+    let Source { saved, is_latest, .. } = open()?;
+    install(data_dir, saved, ProtectionChange::RestoredOnNewHosts { is_latest })
+}
+
+fn check_empty(data_dir: &Path) -> Result<(), RecoveryError> {
+    // The log comes last: keys alone are what an interrupted attempt left, or of another cluster, which is refused later.
+    if data_dir.join("raft").exists() { Err(RecoveryError::Occupied(data_dir.to_owned())) } else { Ok(()) }
+}
+
+fn install(data_dir: &Path, saved: Saved, change: ProtectionChange) -> Result<Recovered, RecoveryError> {
     let Saved { authority, state, term, index } = saved;
     Ca::import(&data_dir.join("ca"), &authority)?;
     // Events from after the backup would hold the positions of those to come.
@@ -161,7 +190,7 @@ pub fn restore(data_dir: &Path, file: &Path, passphrase: &str) -> Result<Recover
     if history.exists() {
         fs::remove_dir_all(&history).map_err(|source| RecoveryError::File { path: history, source })?;
     }
-    write_new_log(data_dir, state, None, term, index)
+    write_new_log(data_dir, state, None, term, index, change)
 }
 
 /// The last backup of a directory by name, and so by time, as `ctl cluster backup` names them.
@@ -215,6 +244,7 @@ fn write_new_log(
     node: Option<NodeId>,
     term: u64,
     index: u64,
+    change: ProtectionChange,
 ) -> Result<Recovered, RecoveryError> {
     let number =
         (FOUNDER..).find(|n| state.controller(*n).is_none() && !state.controller_left(*n)).unwrap_or(FOUNDER);
@@ -230,7 +260,10 @@ fn write_new_log(
         at,
     };
     let stay = node.map(|id| Command::PromoteNode { id, controller: Some(number) });
-    let commands = std::iter::once(describe).chain(stay).chain(leave);
+    let commands = std::iter::once(describe)
+        .chain(stay)
+        .chain(leave)
+        .chain([Command::ChangeProtection { change: Box::new(change), at }]);
     for command in commands.collect::<Vec<_>>() {
         if let Some(controller_core::Event::Refused(refusal)) = apply(&mut state, &command).pop() {
             return Err(RecoveryError::Refused(refusal));
@@ -252,7 +285,13 @@ fn write_new_log(
     rename(&next, &raft)?;
     let nodes = state.nodes().count();
     let services = state.services().count();
-    Ok(Recovered { number, index, term, nodes, services, tasks: state.tasks().count() })
+    let hosts = state
+        .protection()
+        .recovery
+        .iter()
+        .flat_map(|recovery| recovery.former_nodes.keys().cloned())
+        .collect();
+    Ok(Recovered { hosts, number, index, term, nodes, services, tasks: state.tasks().count() })
 }
 
 fn rename(from: &Path, to: &Path) -> Result<(), RecoveryError> {

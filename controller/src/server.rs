@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use controller_core::NetworkPools;
+use proto::v1::backups_server::BackupsServer;
 use proto::v1::catalog_server::CatalogServer;
 use proto::v1::cluster_registry_server::ClusterRegistryServer;
 use proto::v1::cluster_volumes_server::ClusterVolumesServer;
@@ -182,6 +183,7 @@ pub async fn serve(
         events: watch::Sender::default(),
         receiver_errors: Arc::default(),
         follow_problems: Arc::default(),
+        backup_lock: Arc::default(),
         usage: Usage::open(&history_dir.join("usage")),
         steering: Steering::new(),
         closing: closing.clone(),
@@ -193,6 +195,7 @@ pub async fn serve(
     let alerts = crate::alerts::run(context.clone());
     let steering = Box::pin(crate::steering::run(context.clone()));
     let images = Box::pin(crate::images::run(context.clone()));
+    let backups = Box::pin(crate::protection::run(context.clone()));
     let usage = crate::usage::run(context.clone());
     let metrics = crate::prometheus::serve(metrics, context.clone());
     let logins = LoginApi::new(context.clone(), dashboard.as_ref().map(|dashboard| dashboard.url.clone()));
@@ -223,6 +226,7 @@ pub async fn serve(
         () = alerts => {}
         () = steering => {}
         () = images => {}
+        () = backups => {}
         () = usage => {}
         () = metrics => {}
         () = dashboard => {}
@@ -247,6 +251,7 @@ fn routes(context: Context) -> Routes {
         .add_service(DispatchServer::new(agents.clone()).max_decoding_message_size(REPORT_MAX))
         .add_service(LoadServer::new(agents.clone()))
         .add_service(VolumeReportsServer::new(agents.clone()))
+        .add_service(BackupsServer::new(crate::api::BackupsApi(context.clone())))
         .add_service(ClusterVolumesServer::new(ClusterVolumesApi(context.clone())))
         .add_service(CatalogServer::new(CatalogApi(context.clone())).max_decoding_message_size(REPORT_MAX))
         .add_service(ClusterRegistryServer::new(RegistryApi(context.clone())))

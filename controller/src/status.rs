@@ -33,7 +33,7 @@ pub(crate) fn observe(context: &Context, state: &State) -> Observed {
     });
     let volumes = context.usage.recent(v1::UsageKind::Volume, WINDOW).into_iter().filter_map(|usage| {
         let figures = usage.figures?;
-        Some((usage.name, 100.0 * figures.disk_bytes? / figures.disk_limit_bytes?.max(1.0)))
+        Some((usage.name, (100.0 * figures.disk_bytes? / figures.disk_limit_bytes?.max(1.0)).min(100.0)))
     });
     let mut receiver_errors = context.receiver_errors.lock().clone();
     receiver_errors.retain(|name, _| state.alerting().receivers.contains_key(name));

@@ -241,6 +241,9 @@ pub enum Command {
     /// Manage the rules for which images may run
     #[command(subcommand)]
     Trust(cmd::trust::Command),
+    /// Back up the whole cluster: its state, images and volumes
+    #[command(subcommand)]
+    Backup(cmd::backup::Command),
     /// Watch and manage the cluster in the terminal, or list a container's processes
     Top(Short<cmd::top::Args>),
     /// Open the dashboard in a browser

@@ -7,9 +7,9 @@ use proto::v1::FileKind;
 use crate::cli::shortcuts::Shortcut;
 use crate::cli::{Cli, Command, Deferred};
 use crate::cmd::{
-    alert, audit, builder, cluster, completion, container, context, controller, dashboard, dev, events,
-    image, import, info, inspect, login, network, node, registry, secret, service, stack, status, support,
-    system, top, trust, user, version, volume,
+    alert, audit, backup, builder, cluster, completion, container, context, controller, dashboard, dev,
+    events, image, import, info, inspect, login, network, node, registry, secret, service, stack, status,
+    support, system, top, trust, user, version, volume,
 };
 use crate::error::CommandError;
 
@@ -51,6 +51,7 @@ pub(crate) async fn run(cli: Cli) -> Result<ExitCode, CommandError> {
         Command::Status(args) => status::run(&global, args).await,
         Command::Alert(command) => alert::run(&global, command).await,
         Command::Registry(command) => Box::pin(registry::run(&global, command)).await,
+        Command::Backup(command) => backup::run(&global, command).await,
         Command::Trust(command) => trust::run(&global, command).await,
         Command::Top(short) => Box::pin(top::run(short.scope(&mut global), short.args)).await,
         Command::Dashboard(args) => Box::pin(dashboard::run(&global, args)).await,

@@ -136,7 +136,7 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary {
         manifest: "agent/volume",
-        ours: &["agent-base"],
+        ours: &["agent-base", "container-spec"],
         others: Others::Never(&["tonic", "prost", "sled"]),
     },
     Boundary {

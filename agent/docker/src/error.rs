@@ -149,6 +149,7 @@ impl ApiError {
                 | EngineError::Volume(
                     VolumeError::InUse { .. }
                     | VolumeError::Exists { .. }
+                    | VolumeError::OfService { .. }
                     | VolumeError::OfCluster(_)
                     | VolumeError::OnlyCopy(_)
                     | VolumeError::Moving(_)

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use agent_engine::volume::Removal;
 use agent_engine::volume::{VolumeConfig, VolumeError};
 use agent_engine::{Engine, EngineError, VolumeInUse, storage};
 use axum::Json;
@@ -40,7 +41,7 @@ pub(crate) async fn list(State(engine): State<Engine>, params: Params) -> Result
     let filters = Filters::of(&params, &["dangling", "driver", "label", "name"])?;
     let dangling = filters.boolean("dangling")?;
     let is_wanted = |found: &VolumeInUse| {
-        dangling.is_none_or(|wanted| found.containers.is_empty() == wanted)
+        dangling.is_none_or(|wanted| found.is_dangling() == wanted)
             && filters.admits("driver", |wanted| wanted == found.volume.driver)
             && filters.admits("name", |wanted| matches(wanted, &found.volume.name))
             && filters.admits_labels(&found.volume.labels)
@@ -97,7 +98,7 @@ pub(crate) async fn remove(
     Path(name): Path<String>,
     params: Params,
 ) -> Result<StatusCode, ApiError> {
-    match engine.remove_volume(&name).await.map_err(ApiError::from) {
+    match engine.remove_volume(&name, Removal::ToTrash).await.map_err(ApiError::from) {
         Err(error) if flag(&params, "force") && error.is_missing() => {}
         removed => removed?,
     }
@@ -113,19 +114,19 @@ pub(crate) async fn prune(
     let filters = Filters::of(&params, &["all", "label", "label!"])?;
     let all = filters.values("all").iter().any(|value| is_true(value)) || version < PRUNE_SPARES_NAMED_SINCE;
     if filters.values("label").is_empty() && filters.values("label!").is_empty() {
-        let names = engine.prune_volumes(all).await?;
+        let names = engine.prune_volumes(all, Removal::ToTrash).await?;
         return Ok(Json(json!({ "VolumesDeleted": names, "SpaceReclaimed": 0 })));
     }
     let mut names = Vec::new();
     for found in engine.volumes() {
         let volume = &found.volume;
-        let is_meant = found.containers.is_empty()
+        let is_meant = found.is_dangling()
             && volume.driver == "local"
             && (all || volume.anonymous)
             && filters.admits_labels(&volume.labels)
             && !filters.refuses_labels(&volume.labels);
         // A volume that a container has begun to use meanwhile stays.
-        if is_meant && engine.remove_volume(&volume.name).await.is_ok() {
+        if is_meant && engine.remove_volume(&volume.name, Removal::ToTrash).await.is_ok() {
             names.push(volume.name.clone());
         }
     }

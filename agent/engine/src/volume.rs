@@ -16,15 +16,16 @@
 //! it in when it is whole; the record says `filling` meanwhile, and of a volume found so a whole copy is moved in and
 //! another one deleted. What containers have written there is never touched. [`Volumes::remove`] asks who uses it, marks
 //! the record, deletes the data and then forgets the record: a crash in between is finished by the next open.
+//! One with an ID of the cluster goes to the [`trash`] instead.
 //!
 //! # Example
 //! ```no_run
-//! # use agent_engine::volume::{VolumeConfig, Volumes};
+//! # use agent_engine::volume::{Removal, VolumeConfig, Volumes};
 //! # async fn example(volumes: Volumes) -> Result<(), Box<dyn std::error::Error>> {
 //! let config = VolumeConfig { name: "data".to_owned(), ..VolumeConfig::default() };
 //! let volume = volumes.create(config).await?;
 //! println!("{}", volume.mountpoint.display());
-//! volumes.remove("data", || Vec::new()).await?;
+//! volumes.remove("data", Removal::Now, || Vec::new()).await?;
 //! # Ok(()) }
 //! ```
 //!
@@ -35,9 +36,10 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use agent_volume::{Driver as _, image::Image};
+use agent_volume::image::Image;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
 
 use crate::records::{Durability, Records, Table};
 use agent_base::events::{Events, Subject};
@@ -52,13 +54,19 @@ mod fill;
 mod limit;
 mod open;
 mod options;
+mod removal;
+mod rename;
 mod slot;
+mod trash;
 
 pub use self::cluster::{Mark, Role, Stored};
-use self::driver::{Local, Store};
+use self::driver::Store;
 pub use self::error::VolumeError;
 pub(crate) use self::open::{create_subpath, subpath};
+pub use self::removal::Removal;
 pub use self::slot::Slot;
+use self::trash::Trashed;
+pub use self::trash::{TrashEntry, is_set_aside};
 
 /// What is asked for.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -92,6 +100,8 @@ pub struct Volume {
     pub mountpoint: PathBuf,
     /// Milliseconds since 1970.
     pub created_at_ms: u64,
+    /// Given by the cluster; 0: it has none.
+    pub id: u64,
 }
 
 /// How far a volume has come.
@@ -123,6 +133,11 @@ struct Record {
     store: Store,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     mark: Option<Mark>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    trashed: Option<Trashed>,
+    /// Its directory may still have this name: finished when found at start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    renamed_from: Option<String>,
 }
 
 #[derive(Debug)]
@@ -154,9 +169,11 @@ impl Entry {
         self.record().clone().filter(|record| matches!(record.phase, Phase::Ready | Phase::Filling))
     }
 
-    /// The same, unless it is only a copy.
+    /// The same, unless it is only a copy or in the trash.
     fn visible(&self) -> Option<Record> {
-        self.usable().filter(|record| record.mark.is_none_or(|mark| mark.role != Role::Copy))
+        self.usable().filter(|record| {
+            record.trashed.is_none() && record.mark.is_none_or(|mark| mark.role != Role::Copy)
+        })
     }
 }
 
@@ -181,6 +198,9 @@ struct Inner {
     plugin_dirs: Vec<PathBuf>,
     /// When the lease of each volume ends.
     leases: Mutex<BTreeMap<String, u64>>,
+    services: removal::Services,
+    /// Fires when a volume is removed or renamed.
+    changes: watch::Sender<()>,
 }
 
 impl Volumes {
@@ -206,6 +226,8 @@ impl Volumes {
             told: OnceLock::new(),
             plugin_dirs,
             leases: Mutex::default(),
+            services: removal::Services::open(records).await?,
+            changes: watch::Sender::default(),
         };
         let volumes = Volumes { inner: Arc::new(inner) };
         let this = volumes.clone();
@@ -215,9 +237,13 @@ impl Volumes {
     }
 
     async fn recover(&self) -> Result<(), VolumeError> {
+        self.finish_renames().await?;
         for (name, entry) in self.snapshot() {
             let Some(mut record) = entry.record().clone() else { continue };
             match record.phase {
+                _ if record.trashed.as_ref().is_some_and(Trashed::is_partial) => {
+                    self.erase(&name, &entry, Durability::Volatile).await?;
+                }
                 Phase::Ready => {}
                 Phase::Making | Phase::Removing => self.erase(&name, &entry, Durability::Volatile).await?,
                 // It is not mounted yet; the next container finishes it.
@@ -288,6 +314,15 @@ impl Volumes {
                     || !["", "local", record.driver()].contains(&config.driver.as_str());
                 return match record.mark {
                     Some(Mark { role: Role::Copy, .. }) => Err(VolumeError::OnlyCopy(config.name)),
+                    _ if record.trashed.is_some() => Err(VolumeError::Exists { name: config.name }),
+                    // One that was restored has no quota.
+                    Some(Mark { is_plain: true, .. })
+                        if is_other
+                            && !config.options.contains_key("size")
+                            && config.driver != container_spec::mount::cluster::DRIVER =>
+                    {
+                        Err(VolumeError::Exists { name: config.name })
+                    }
                     None if is_other || mark.is_some() => Err(VolumeError::Exists { name: config.name }),
                     _ => Ok(self.show(&config.name, record)),
                 };
@@ -329,6 +364,8 @@ impl Volumes {
             project: size.map(|_| self.free_project()),
             store,
             mark,
+            trashed: None,
+            renamed_from: None,
         };
         // Losing this one loses nothing: what it announces is then found to be in no record.
         self.store(&config.name, entry, record.clone(), Durability::Volatile).await?;
@@ -344,48 +381,6 @@ impl Volumes {
             entries.iter().filter_map(|(_, entry)| entry.record().as_ref().and_then(|r| r.project)).collect();
         let first = self.inner.first_project;
         (first..=first | 0x7fff).find(|project| !taken.contains(project)).unwrap_or(first)
-    }
-
-    /// Removes a volume, unless `users` names somebody who uses it.
-    ///
-    /// # Errors
-    /// [`VolumeError::InUse`], [`VolumeError::NotFound`], or the host's.
-    pub async fn remove(&self, name: &str, users: impl Fn() -> Vec<String>) -> Result<(), VolumeError> {
-        let entry = self.entry(name)?;
-        let _work = entry.work.lock().await;
-        let record = entry.visible().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
-        if record.mark.is_some() {
-            return Err(VolumeError::OfCluster(name.to_owned()));
-        }
-        let containers = users();
-        if !containers.is_empty() {
-            return Err(VolumeError::InUse { name: name.to_owned(), containers });
-        }
-        // Only when asked for: a creation that failed here may have found the plugin's volume with data in it.
-        if matches!(record.store, Store::Plugin(_)) {
-            self.remove_data(name, &record).await?;
-        }
-        self.erase(name, &entry, Durability::Synced).await?;
-        self.tell("destroy", name, record.driver());
-        Ok(())
-    }
-
-    /// Takes away all that this host has of a volume. The caller holds its `work` lock.
-    async fn erase(&self, name: &str, entry: &Entry, durability: Durability) -> Result<(), VolumeError> {
-        let record = entry.record().clone();
-        if let Some(mut record) = record {
-            record.phase = Phase::Removing;
-            self.store(name, entry, record.clone(), Durability::Volatile).await?;
-            // Also one that was being filled to take the directory's place.
-            Image::at(&self.of(name)).delete().await?;
-            Local { volumes: self.clone(), project: record.project }
-                .remove(&self.spec(name, &record))
-                .await?;
-            self.inner.table.delete(name, durability).await?;
-        }
-        self.entries().remove(name);
-        *entry.record() = None;
-        Ok(())
     }
 
     async fn store(
@@ -424,6 +419,7 @@ impl Volumes {
             anonymous: record.anonymous,
             mountpoint: self.data(name),
             created_at_ms: record.created_at_ms,
+            id: record.mark.map_or(0, |mark| mark.id),
         }
     }
 
@@ -453,6 +449,7 @@ impl Volumes {
         }
     }
 
+    /// Where directories lie while they are being deleted.
     fn trash(&self) -> PathBuf {
         self.inner.root.join("trash")
     }

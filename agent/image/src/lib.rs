@@ -75,6 +75,7 @@ pub use self::unpack::{ArchiveEntry, ArchiveName, ArchiveReader, EntryKind, attr
 pub use self::unpack::{Limits, UnpackError, Unpacked, unpack, unpack_main};
 pub use self::variant::VariantKind;
 
+mod backup;
 mod build_cache;
 mod cache;
 mod catalogue;
@@ -190,6 +191,8 @@ struct Parts {
     waits_for_containers: AtomicBool,
     /// Wakes who collects when that may have changed.
     container_gone: Arc<Notify>,
+    /// Copies of the registry were restored from a backup since the registry last asked.
+    has_restored_copies: std::sync::atomic::AtomicBool,
     /// Held by the one collection that runs.
     collecting: tokio::sync::Mutex<()>,
     /// Held for reading by who makes a container, or a blob whose digest nobody knows before; for writing by a
@@ -231,6 +234,7 @@ impl Images {
             used: Mutex::default(),
             waits_for_containers: AtomicBool::new(false),
             container_gone: Arc::default(),
+            has_restored_copies: false.into(),
             collecting: tokio::sync::Mutex::default(),
             gate: RwLock::new(()),
             told: OnceLock::new(),

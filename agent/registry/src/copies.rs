@@ -99,7 +99,7 @@ pub(crate) async fn keep(registry: &Arc<Registry>) {
     let mut checked: Option<Instant> = None;
     let mut failed: BTreeMap<String, Instant> = BTreeMap::new();
     loop {
-        if checked.is_none_or(|at| at.elapsed() > CHECK_INTERVAL) {
+        if registry.images.take_restored_copies() || checked.is_none_or(|at| at.elapsed() > CHECK_INTERVAL) {
             let outcome = registry.copies.check(&registry.images).await;
             checked = outcome
                 .map_err(|error| warn!(error.message, "cannot read the registry's records"))

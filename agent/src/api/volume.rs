@@ -1,11 +1,12 @@
 //! The gRPC service `Volumes`.
 
-use agent_engine::volume::VolumeConfig;
+use agent_engine::volume::{Removal, VolumeConfig, is_set_aside};
 use agent_engine::{FoundData, VolumeInUse};
 use agent_task::overlap::{Data, Writer};
 use proto::v1;
 use proto::v1::volumes_server::Volumes;
-use tonic::{Request, Response, Status};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
 
 use super::{Api, traced};
 use crate::error;
@@ -16,6 +17,8 @@ const MAX_SOURCES: usize = 10_000;
 
 #[tonic::async_trait]
 impl Volumes for Api {
+    type ExportVolumeStream = ReceiverStream<Result<v1::ExportVolumeResponse, Status>>;
+
     async fn create_volume(
         &self,
         request: Request<v1::CreateVolumeRequest>,
@@ -54,7 +57,10 @@ impl Volumes for Api {
             let is_in_cluster = !self.link.borrow().node_id.is_empty();
             let released = self.volumes.release(&request.name, is_in_cluster).await;
             released.map_err(|fault| error::engine(&fault.into()))?;
-            self.engine.remove_volume(&request.name).await.map_err(|fault| error::engine(&fault))?;
+            self.engine
+                .remove_volume(&request.name, removal(request.now))
+                .await
+                .map_err(|fault| error::engine(&fault))?;
             Ok(v1::RemoveVolumeResponse {})
         })
         .await
@@ -72,12 +78,66 @@ impl Volumes for Api {
         request: Request<v1::PruneVolumesRequest>,
     ) -> Result<Response<v1::PruneVolumesResponse>, Status> {
         traced("PruneVolumes", request, async |request| {
-            let names =
-                self.engine.prune_volumes(request.all).await.map_err(|fault| error::engine(&fault))?;
+            let names = self
+                .engine
+                .prune_volumes(request.all, removal(request.now))
+                .await
+                .map_err(|fault| error::engine(&fault))?;
             Ok(v1::PruneVolumesResponse { names })
         })
         .await
     }
+
+    async fn list_trash(
+        &self,
+        request: Request<v1::ListTrashRequest>,
+    ) -> Result<Response<v1::ListTrashResponse>, Status> {
+        traced("ListTrash", request, async |_| Ok(v1::ListTrashResponse { entries: self.volumes.trash() }))
+            .await
+    }
+
+    async fn empty_trash(
+        &self,
+        request: Request<v1::EmptyTrashRequest>,
+    ) -> Result<Response<v1::EmptyTrashResponse>, Status> {
+        let volumes = self.volumes.clone();
+        to_its_end(async move { Ok(volumes.empty_trash(&request.get_ref().keys).await?) }).await?;
+        Ok(Response::new(v1::EmptyTrashResponse {}))
+    }
+
+    async fn rename_volume(
+        &self,
+        request: Request<v1::RenameVolumeRequest>,
+    ) -> Result<Response<v1::RenameVolumeResponse>, Status> {
+        let volumes = self.volumes.clone();
+        to_its_end(async move { Ok(volumes.rename(request.into_inner()).await?) }).await?;
+        Ok(Response::new(v1::RenameVolumeResponse {}))
+    }
+
+    async fn import_volume(
+        &self,
+        request: Request<Streaming<v1::ImportVolumeRequest>>,
+    ) -> Result<Response<v1::ImportVolumeResponse>, Status> {
+        Ok(Response::new(v1::ImportVolumeResponse {
+            key: Box::pin(self.volumes.import(request.into_inner())).await?,
+        }))
+    }
+
+    async fn export_volume(
+        &self,
+        request: Request<v1::ExportVolumeRequest>,
+    ) -> Result<Response<Self::ExportVolumeStream>, Status> {
+        Ok(Response::new(self.volumes.export(&request.get_ref().name)?))
+    }
+}
+
+/// For work that must not stop half-way when its caller hangs up.
+async fn to_its_end(work: impl Future<Output = Result<(), Status>> + Send + 'static) -> Result<(), Status> {
+    tokio::spawn(work).await.map_err(|error| Status::internal(error.to_string()))?
+}
+
+fn removal(now: bool) -> Removal {
+    if now { Removal::Now } else { Removal::ToTrash }
 }
 
 async fn create(api: &Api, request: v1::CreateVolumeRequest) -> Result<v1::CreateVolumeResponse, Status> {
@@ -104,7 +164,7 @@ async fn find_data(api: &Api, request: v1::FindDataRequest) -> Result<v1::FindDa
         .map_err(|fault| error::engine(&fault))?;
     let mut writers = writers(&api.engine);
     writers.retain(|writer| writer.is_running && writer.task.is_none());
-    let to_wire = |FoundData { source, is_shared, is_special }| {
+    let to_wire = |FoundData { source, is_shared, is_special, is_empty }| {
         let data = if source.starts_with('/') {
             Data::Path(source.clone().into())
         } else {
@@ -115,14 +175,17 @@ async fn find_data(api: &Api, request: v1::FindDataRequest) -> Result<v1::FindDa
             container: writer.name.clone(),
             compose_project: writer.compose_project.clone().unwrap_or_default(),
         };
-        v1::FoundData { source, is_shared, is_special, writers: writers.map(writer).collect() }
+        v1::FoundData { source, is_shared, is_special, is_empty, writers: writers.map(writer).collect() }
     };
     Ok(v1::FindDataResponse { found: found.into_iter().map(to_wire).collect() })
 }
 
 fn volume(found: VolumeInUse) -> v1::Volume {
-    let VolumeInUse { volume, containers } = found;
+    let VolumeInUse { volume, containers, services } = found;
     v1::Volume {
+        id: volume.id,
+        services,
+        is_set_aside: is_set_aside(&volume.name),
         name: volume.name,
         driver: volume.driver,
         labels: volume.labels.into_iter().collect(),

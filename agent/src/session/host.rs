@@ -10,7 +10,7 @@ use proto::v1::{Register, Resources};
 use super::Node;
 
 /// The newest generation of specifications that this agent runs as they are meant.
-const GENERATION: u32 = 12;
+const GENERATION: u32 = 13;
 
 /// The host's name, reduced to what a node may be called.
 pub fn name() -> String {
@@ -59,6 +59,7 @@ pub fn register(node: &Node, address: String, data_address: Option<IpAddr>) -> R
         generation: GENERATION,
         max_tasks: node.max_tasks,
         runs_32_bit: agent_engine::image::Platform::compat().is_some(),
+        lacks_btrfs: agent_engine::storage::image::check_host().is_err(),
         ..Register::default()
     }
 }

@@ -24,6 +24,7 @@ use crate::identity::Identity;
 use crate::router::Router;
 use crate::tls::{self, DialError};
 use crate::usage::load;
+use crate::volume::ClusterVolumes;
 use agent_task::assignment::{AssignmentSet, ChainError};
 
 /// Messages that may wait to go up; a session that does not take them has ended.
@@ -93,6 +94,7 @@ pub(super) async fn hold(session: &Session, workers: &Handle) -> Result<(), Sess
     let disk = register.disk_percent;
     register.roots = identity.root_hashes().map(hex::encode).collect();
     register.tunnel_key = session.duties.fabric.as_ref().map(Fabric::tunnel_key).unwrap_or_default();
+    register.inventory = session.duties.volumes.as_ref().map(ClusterVolumes::inventory);
     send(&up, Up::Register(register)).await?;
     let call = client.session(ReceiverStream::new(waiting));
     let mut down = within(call).await??.into_inner();

@@ -279,7 +279,11 @@ impl World for Containers {
             fetched = Box::pin(fetching) => fetched.map_err(|error| of_service_image(&error))?,
             () = cancel.cancelled() => return Err("not wanted any more".to_owned()),
         }
-        let ready = cancel.run_until_cancelled(self.volumes.ready_for(&config.mounts, config.slot.as_ref()));
+        let ready = cancel.run_until_cancelled(self.volumes.ready_for(
+            &task.volumes,
+            &config.mounts,
+            config.slot.as_ref(),
+        ));
         ready.await.ok_or("not wanted any more")??;
         self.create(config).await
     }

@@ -31,6 +31,7 @@ fn shown(name: &str) -> Option<v1::Snapshot> {
     Some(v1::Snapshot {
         name: snapshot_name::label(name)?.to_owned(),
         created_at_ms: snapshot_name::time(name),
+        ..v1::Snapshot::default()
     })
 }
 
@@ -70,14 +71,15 @@ impl ClusterVolumes {
             }
         }
         let has = stored.and_then(|stored| stored.image.size()).map_or(0, |has| has + image::RESERVE);
-        let needed = (size + image::RESERVE).saturating_sub(has);
+        self.check_free_space((size + image::RESERVE).saturating_sub(has)).await
+    }
+
+    pub(super) async fn check_free_space(&self, needed: u64) -> Result<(), Fault> {
         let dir = &self.0.engine.config().data_dir;
         match disk::Room::on(dir).map_err(Error::host("examine", dir))?.free {
-            free if free < needed => Err(Fault::refused(format!(
-                "it needs {}, and {} are free",
-                mebibytes(needed),
-                mebibytes(free)
-            ))),
+            free if free < needed && free + self.trash_bytes().await < needed => Err(Fault::refused(
+                format!("it needs {}, and {} are free", mebibytes(needed), mebibytes(free)),
+            )),
             _ => Ok(()),
         }
     }
@@ -121,6 +123,9 @@ impl ClusterVolumes {
                 mebibytes(has),
                 mebibytes(stored.image.used().unwrap_or_default())
             )));
+        }
+        if self.check_free_space(size - has).await.is_ok() {
+            self.reclaim(size - has).await;
         }
         self.using(&assigned, async { Ok(stored.image.grow(size).await?) }).await
     }
@@ -172,7 +177,8 @@ impl VolumeData for ClusterVolumes {
             let age = known
                 .and_then(|known| known.current_at)
                 .filter(|_| mark.role == Role::Copy)
-                .map(|at| at.elapsed());
+                .map(|at| at.elapsed())
+                .or_else(|| Some(super::copy_age::read(&stored)?.age));
             Some(v1::VolumeStatus {
                 id: mark.id,
                 epoch: mark.epoch,
@@ -252,7 +258,7 @@ impl VolumeData for ClusterVolumes {
         let backup = tokio::spawn(async move { Box::pin(this.back_up(&request.get_ref().volume)).await });
         let name = backup.await.map_err(|error| Status::internal(error.to_string()))??;
         Ok(Response::new(v1::CreateBackupResponse {
-            backup: Some(v1::Snapshot { name, created_at_ms: now_ms() }),
+            backup: Some(v1::Snapshot { name, created_at_ms: now_ms(), ..v1::Snapshot::default() }),
         }))
     }
 
@@ -262,9 +268,7 @@ impl VolumeData for ClusterVolumes {
     ) -> Result<Response<v1::ListBackupsResponse>, Status> {
         let (assigned, _) = self.held(&request.get_ref().volume).await?;
         let all = self.backups_of(&assigned, false).await?.list().await.map_err(Fault::from)?;
-        let backups = all
-            .into_iter()
-            .map(|backup| v1::Snapshot { created_at_ms: backup.created_at_ms(), name: backup.id });
+        let backups = all.iter().map(super::repository::shown);
         Ok(Response::new(v1::ListBackupsResponse { backups: backups.collect() }))
     }
 

@@ -1,19 +1,22 @@
 //! Backups of the volumes that this node holds: when they are due, what they read, and the hooks around them.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use agent_engine::ExecConfig;
 use agent_engine::storage::Error;
-use agent_engine::storage::restic::{Keep, Repository};
+use agent_engine::storage::restic::{NewBackup, Repository};
 use agent_engine::volume::Stored;
+use futures::{StreamExt as _, TryStreamExt as _};
 use proto::v1::volume_report::Kind;
-use proto::v1::{AssignedBackup, FileValue, VolumeAssignment, VolumeOrigin, VolumeReport};
+use proto::v1::{AssignedBackup, VolumeReport};
 use tokio::io::AsyncReadExt;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::backup_api::Coordinator;
 use super::controllers::report;
+use super::repository::{clean_up, owner};
 use super::{Assigned, ClusterVolumes, Fault};
 use crate::clock::now_ms;
 
@@ -25,6 +28,8 @@ const HOOK_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
 /// The containers of a directory stay frozen for at least this long before a store that hangs is given up.
 const MIN_FREEZE_LIMIT: Duration = Duration::from_secs(30);
 const MAX_HOOK_OUTPUT: usize = 400;
+/// Directories that are read at a time while their containers are frozen.
+const MAX_PARALLEL: usize = 4;
 
 /// The scheduled backups of one volume.
 #[derive(Default)]
@@ -34,38 +39,34 @@ pub(super) struct Schedule {
     last: Option<(Instant, AssignedBackup)>,
 }
 
-/// Tells the backups of this volume from those of an earlier one of its name, which retention must not touch.
-fn owner(assigned: &VolumeAssignment) -> String {
-    format!("roadstead-{}", assigned.id)
+/// One volume's part in a backup.
+struct Part {
+    stored: Stored,
+    settings: AssignedBackup,
+    repository: Repository,
+    new: NewBackup,
+    /// Of a directory: files that have changed since then are read again.
+    drafted_at_ms: u64,
+    /// Of the finished backup.
+    id: String,
+}
+
+impl Part {
+    /// Of an image: the directory in which its snapshot is `data`.
+    fn snapshot_parent(&self) -> PathBuf {
+        self.stored.image.root().join("backup")
+    }
+
+    async fn delete_snapshot(&self) -> Result<(), Error> {
+        self.stored.image.delete_subvolumes(&[self.snapshot_parent().join("data")]).await
+    }
 }
 
 impl ClusterVolumes {
-    fn repository(
-        &self,
-        location: &str,
-        name: &str,
-        secret: Option<&FileValue>,
-    ) -> Result<Repository, Fault> {
-        let secret = secret.ok_or_else(|| Fault::refused(format!("there is no secret {name}")))?;
-        Ok(Repository::new(location, &secret.data, self.0.engine.config().data_dir.join("restic-cache"))?)
-    }
-
-    /// The repository of a volume, opened.
-    pub(super) async fn backups_of(
-        &self,
-        assigned: &VolumeAssignment,
-        create: bool,
-    ) -> Result<Repository, Fault> {
-        let none = || Fault::refused(format!("volume {} has no backups; give it x-backup", assigned.name));
-        let backup = assigned.backup.as_ref().ok_or_else(none)?;
-        let repository = self.repository(&backup.repository, &backup.secret_name, backup.secret.as_ref())?;
-        repository.open(create).await?;
-        Ok(repository)
-    }
-
     /// Starts a backup if one is due; answers when to look again.
     pub(super) fn schedule_backup(&self, assigned: &Assigned, schedule: &mut Schedule) -> Option<Duration> {
-        let backup = assigned.backup.as_ref().filter(|_| assigned.is_applied)?;
+        let backup =
+            assigned.backup.as_ref().filter(|backup| assigned.is_applied && backup.interval_ms != 0)?;
         if schedule.running.as_ref().is_some_and(|running| !running.is_finished()) {
             return Some(LOOK);
         }
@@ -94,76 +95,156 @@ impl ClusterVolumes {
 
     /// Makes a backup, tells the controllers how that went, and answers its ID.
     pub(super) async fn back_up(&self, name: &str) -> Result<String, Fault> {
-        let _alone = self.remember(name, |memory| Arc::clone(&memory.backup)).lock_owned().await;
-        let (assigned, stored) = self.held(name).await?;
-        let outcome = self.using(&assigned, self.run_backup(&assigned, &stored)).await;
-        let error = outcome.as_ref().err().map(Fault::to_string).unwrap_or_default();
-        if assigned.backup.is_some() {
-            let snapshot = outcome.as_ref().cloned().unwrap_or_default();
-            self.report(vec![VolumeReport { snapshot, error, ..report(&assigned, Kind::BackedUp) }]).await;
-        }
-        outcome
+        Ok(Box::pin(self.back_up_all(&[name.to_owned()], None)).await?.pop().unwrap_or_default())
     }
 
-    async fn run_backup(&self, assigned: &VolumeAssignment, stored: &Stored) -> Result<String, Fault> {
-        let repository = self.backups_of(assigned, true).await?;
-        let settings = assigned.backup.clone().unwrap_or_default();
-        let owner = owner(assigned);
-        self.hook(&assigned.name, &settings.service, &settings.before).await?;
-        let saved = Box::pin(self.save(&repository, &owner, stored)).await;
-        let after = self.hook(&assigned.name, &settings.service, &settings.after).await;
-        let id = saved?;
+    /// As [`ClusterVolumes::back_up`], for some volumes at one instant. `names` is sorted, and not empty.
+    pub(super) async fn back_up_all(
+        &self,
+        names: &[String],
+        coordinator: Option<&mut Coordinator>,
+    ) -> Result<Vec<String>, Fault> {
+        let mut alone = Vec::new();
+        let mut held = Vec::new();
+        for name in names {
+            alone.push(self.remember(name, |memory| Arc::clone(&memory.backup)).lock_owned().await);
+            held.push(self.held(name).await?);
+        }
+        let is_coordinated = coordinator.is_some();
+        let assigned: Vec<_> = held.iter().map(|(assigned, _)| assigned.as_ref()).collect();
+        let outcome = self.using_all(&assigned, self.run_backup(&held, coordinator)).await;
+        let mut reports: Vec<VolumeReport> =
+            assigned.iter().filter(|it| it.backup.is_some()).map(|it| report(it, Kind::BackedUp)).collect();
+        match &outcome {
+            Ok(parts) => {
+                reports.iter_mut().zip(parts).for_each(|(report, part)| report.snapshot.clone_from(&part.id));
+            }
+            // It may be another volume's fault, and the coordinator tells of it.
+            Err(_) if is_coordinated => reports.clear(),
+            Err(fault) => reports.iter_mut().for_each(|report| report.error = fault.to_string()),
+        }
         // Before retention, which may delete the backup that the controllers know as the latest.
-        after?;
-        let by_number = (settings.keep_last != 0).then_some(Keep::Last(settings.keep_last));
-        repository
-            .forget(
-                &owner,
-                by_number.or((settings.keep_hours != 0).then_some(Keep::Hours(settings.keep_hours))),
-            )
-            .await?;
-        Ok(id)
+        self.report(reports).await;
+        let parts = outcome?;
+        for part in &parts {
+            clean_up(&part.repository, &part.new.owner, &part.settings).await;
+        }
+        Ok(parts.into_iter().map(|part| part.id).collect())
     }
 
-    async fn save(&self, repository: &Repository, owner: &str, stored: &Stored) -> Result<String, Fault> {
-        if stored.is_image {
-            // Always the same path, by which restic finds the backup before.
-            let parent = stored.image.root().join("backup");
-            std::fs::create_dir_all(&parent).map_err(Error::host("create", &parent))?;
-            let instant = [parent.join("data")];
-            stored.image.delete_subvolumes(&instant).await?;
-            stored.image.snapshot_to(&instant[0]).await?;
-            let saved = repository.back_up(owner, &parent, false).await;
-            stored.image.delete_subvolumes(&instant).await?;
-            return Ok(saved?);
+    async fn run_backup(
+        &self,
+        held: &[(Assigned, Stored)],
+        coordinator: Option<&mut Coordinator>,
+    ) -> Result<Vec<Part>, Fault> {
+        let mut parts = Vec::new();
+        for (assigned, stored) in held {
+            super::archive::check_here(stored)?;
+            let repository = self.backups_of(assigned, true).await?;
+            let settings = assigned.backup.clone().unwrap_or_default();
+            let owner = owner(assigned);
+            let parent = repository
+                .list()
+                .await?
+                .into_iter()
+                .rfind(|backup| backup.owner == owner)
+                .map(|backup| backup.id);
+            let new = NewBackup { owner, parent, is_restored: settings.is_restored, ..NewBackup::default() };
+            parts.push(Part {
+                stored: stored.clone(),
+                settings,
+                repository,
+                new,
+                drafted_at_ms: 0,
+                id: String::new(),
+            });
         }
-        if !stored.is_movable() {
-            return Err(Fault::refused("its data is with a plugin or a device"));
+        let mut hooked = 0;
+        let mut outcome = async {
+            for part in &parts {
+                self.hook(part, &part.settings.before).await?;
+                hooked += 1;
+            }
+            Box::pin(self.save(&mut parts, coordinator)).await
         }
-        // A draft that an interrupted backup has left may lack changes that no ctime tells of.
-        repository.forget(owner, None).await?;
-        let directory = self.directory(stored.data.clone());
-        let since_ms = directory.clock_ms().await?;
+        .await;
+        for part in &parts[..hooked] {
+            outcome = outcome
+                .and(self.hook(part, &part.settings.after).await)
+                .and(part.delete_snapshot().await.map_err(Fault::from));
+        }
+        outcome.map(|()| parts)
+    }
+
+    async fn save(&self, parts: &mut [Part], mut coordinator: Option<&mut Coordinator>) -> Result<(), Fault> {
         let began = Instant::now();
-        repository.back_up(owner, &stored.dir, true).await?;
+        for part in parts.iter_mut() {
+            self.prepare(part).await?;
+        }
         let limit = MIN_FREEZE_LIMIT.max(2 * began.elapsed());
-        let rest = async {
-            directory.touch_changed_since(since_ms).await?;
-            repository.back_up(owner, &stored.dir, false).await
-        };
-        let limited = Box::pin(async { tokio::time::timeout(limit, rest).await });
-        let saved = self.while_frozen(std::slice::from_ref(&stored.config.name), limited).await?;
-        Ok(saved.map_err(|_| {
-            Fault::refused(format!("its containers were frozen for {limit:?}, and the store was not done"))
-        })??)
+        if let Some(coordinator) = &mut coordinator {
+            let instant_ms = coordinator.next_step().await?.instant_ms;
+            parts.iter_mut().for_each(|part| part.new.instant_ms = Some(instant_ms));
+        }
+        match parts {
+            [only] if only.stored.is_image && coordinator.is_none() => self.capture(only).await?,
+            _ => {
+                let names: Vec<String> = parts.iter().map(|part| part.stored.config.name.clone()).collect();
+                let captures: Vec<_> = parts.iter_mut().map(|part| self.capture(part)).collect();
+                let captured =
+                    futures::stream::iter(captures).buffer_unordered(MAX_PARALLEL).try_collect::<()>();
+                let others_frozen = async {
+                    futures::future::OptionFuture::from(coordinator.map(Coordinator::next_step))
+                        .await
+                        .transpose()
+                };
+                let limited = Box::pin(async {
+                    tokio::time::timeout(limit, futures::future::try_join(captured, others_frozen)).await
+                });
+                let too_long = |_| {
+                    Fault::refused(format!(
+                        "its containers were frozen for {limit:?}, and the store was not done"
+                    ))
+                };
+                self.while_frozen(&names, limited).await?.map_err(too_long)??;
+            }
+        }
+        for part in parts.iter_mut().filter(|part| part.stored.is_image) {
+            part.id = part.repository.back_up(&part.snapshot_parent(), &part.new).await?;
+        }
+        Ok(())
     }
 
-    async fn hook(&self, volume: &str, service: &str, command: &str) -> Result<(), Fault> {
-        if command.is_empty() {
+    /// All that can be done while the containers run.
+    async fn prepare(&self, part: &mut Part) -> Result<(), Fault> {
+        if part.stored.is_image {
+            let parent = part.snapshot_parent();
+            std::fs::create_dir_all(&parent).map_err(Error::host("create", &parent))?;
+            return Ok(part.delete_snapshot().await?);
+        }
+        part.drafted_at_ms = self.directory(part.stored.data.clone()).clock_ms().await?;
+        let draft = NewBackup { is_draft: true, ..part.new.clone() };
+        part.new.parent = Some(part.repository.back_up(&part.stored.dir, &draft).await?);
+        Ok(())
+    }
+
+    /// Fixes the state that is backed up: of an image by a snapshot, of a directory by reading what has changed.
+    async fn capture(&self, part: &mut Part) -> Result<(), Fault> {
+        if part.stored.is_image {
+            return Ok(part.stored.image.snapshot_to(&part.snapshot_parent().join("data")).await?);
+        }
+        self.directory(part.stored.data.clone()).touch_changed_since(part.drafted_at_ms).await?;
+        part.id = part.repository.back_up(&part.stored.dir, &part.new).await?;
+        Ok(())
+    }
+
+    async fn hook(&self, part: &Part, command: &str) -> Result<(), Fault> {
+        if command.is_empty() || part.settings.is_idle {
             return Ok(());
         }
+        let volume = &part.stored.config.name;
         let engine = &self.0.engine;
-        let suits = |container: &agent_engine::Container| match service {
+        let suits = |container: &agent_engine::Container| match part.settings.service.as_str() {
             "" => container.config.mounts.iter().any(|mount| mount.is_of_volume(volume) && !mount.read_only),
             service => container.name.split('.').next() == Some(service),
         };
@@ -193,18 +274,5 @@ impl ClusterVolumes {
                 Err(Fault::refused(format!("the backup's hook exited with code {code}: {}", said.trim())))
             }
         }
-    }
-
-    /// Fills the directory `data`, which has that name.
-    pub(super) async fn restore(
-        &self,
-        assigned: &VolumeAssignment,
-        origin: &VolumeOrigin,
-        data: &Path,
-    ) -> Result<(), Fault> {
-        let repository =
-            self.repository(&origin.repository, &origin.secret, assigned.origin_secret.as_ref())?;
-        repository.open(false).await?;
-        Ok(repository.restore(&origin.snapshot, data.parent().unwrap_or(data)).await?)
     }
 }

@@ -14,7 +14,7 @@ use tracing::{debug, warn};
 
 use super::{Assigned, ClusterVolumes, Fault};
 
-const TIMEOUT: Duration = Duration::from_secs(5);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY: Duration = Duration::from_millis(250);
 /// A lease is renewed this many times within its length.
 const RENEWALS: u64 = 6;
@@ -33,7 +33,7 @@ pub(super) fn report(assigned: &VolumeAssignment, kind: Kind) -> VolumeReport {
 }
 
 impl ClusterVolumes {
-    async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
+    pub(super) async fn call<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         timeout: Duration,
         call: impl FnOnce(VolumeReportsClient<Channel>) -> F,

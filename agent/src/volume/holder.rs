@@ -1,14 +1,14 @@
 //! The part of the node that has a volume's live data: creating it, and keeping its mark and size as assigned.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use agent_engine::boot_ms;
-use agent_engine::storage::rsync::{self, Mirror};
+use agent_engine::storage::rsync::Mirror;
 use agent_engine::volume::{Mark, Role, Stored, VolumeConfig};
 use agent_task::volume as rules;
 use proto::v1::volume_report::Kind;
-use proto::v1::{VolumeAssignment, VolumeOrigin};
+use proto::v1::{VolumeAssignment, VolumeReport};
 
 use super::backup::Schedule;
 use super::controllers::report;
@@ -32,48 +32,15 @@ impl ClusterVolumes {
             VolumeConfig { name: name.clone(), labels: assigned.labels.clone(), ..VolumeConfig::default() };
         let stored =
             store.create_marked(config, mark(assigned, Role::Copy), assigned.origin.is_some()).await?;
-        let filled = async {
-            if assigned.size_bytes != 0 {
-                stored.image.format(assigned.size_bytes).await?;
-                stored.image.create_live().await?;
-                store.switch_to_image(name).await?;
-            }
-            let data = store.stored(name).unwrap_or_else(|| stored.clone()).data;
-            match &assigned.origin {
-                Some(origin) if origin.is_backup => self.restore(assigned, origin, &data).await?,
-                Some(origin) => self.clone_into(origin, &data).await?,
-                None => {}
-            }
-            Ok::<_, Fault>(agent_engine::storage::tool::sync(&data).await?)
+        let fill = async |data: PathBuf| match &assigned.origin {
+            Some(origin) => self.fill_from(origin, assigned.origin_secret.as_ref(), &stored, &data).await,
+            None => Ok(()),
         };
-        if let Err(fault) = Box::pin(filled).await {
+        if let Err(fault) = Box::pin(self.fill(&stored, assigned.size_bytes, fill)).await {
             store.remove_marked(name).await?;
-            return Err(too_small(fault, assigned.size_bytes));
+            return Err(fault);
         }
         Ok(store.set_mark(name, Some(mark(assigned, Role::Live))).await?)
-    }
-
-    async fn clone_into(&self, origin: &VolumeOrigin, target: &Path) -> Result<(), Fault> {
-        let (assigned, source) = self.held(&origin.volume).await?;
-        let work = async {
-            if !origin.snapshot.is_empty() {
-                let path = source.image.snapshot_path(&self.find_snapshot(&source, &origin.snapshot).await?);
-                return Ok(rsync::copy(&self.directory(path), target).await?);
-            }
-            if source.is_image {
-                let instant = [source.image.root().join(format!("clone-{}", boot_ms()))];
-                source.image.snapshot_to(&instant[0]).await?;
-                let copied = rsync::copy(&self.directory(instant[0].clone()), target).await;
-                return Ok(copied.and(source.image.delete_subvolumes(&instant).await)?);
-            }
-            let live = self.directory(source.data.clone());
-            let mut mirror = Mirror::new(target.to_owned());
-            mirror.pass(&live, live.clock_ms().await?, false).await?;
-            self.while_frozen(std::slice::from_ref(&origin.volume), Box::pin(mirror.pass(&live, 0, true)))
-                .await??;
-            Ok(())
-        };
-        self.using(&assigned, work).await
     }
 
     /// The name on the disk of a snapshot that a user took.
@@ -102,8 +69,20 @@ impl ClusterVolumes {
             // Only once the controllers know that it is here, so that a new task can be prepared and the old one stops.
             self.convert(assigned, &stored).await.map_err(|fault| too_small(fault, assigned.size_bytes))?;
         }
-        if !assigned.is_applied || self.assignment(name).is_some_and(|now| !now.error.is_empty()) {
-            self.report(vec![report(assigned, Kind::Held)]).await;
+        let is_undescribed = *self.0.knows_disks.borrow()
+            && assigned.labels.is_empty()
+            && !super::inventory::labels(&stored).is_empty();
+        if !assigned.is_applied
+            || is_undescribed
+            || self.assignment(name).is_some_and(|now| !now.error.is_empty())
+        {
+            let described = VolumeReport {
+                labels: super::inventory::labels(&stored),
+                is_elsewhere: !stored.is_movable(),
+                ..report(assigned, Kind::Described)
+            };
+            let described = self.0.knows_disks.borrow().then_some(described);
+            self.report(described.into_iter().chain([report(assigned, Kind::Held)]).collect()).await;
         }
         let next_check = self.check_empty(assigned, &stored).await;
         Ok(self.schedule_backup(assigned, backups).into_iter().chain(next_check).min())
@@ -153,7 +132,7 @@ impl ClusterVolumes {
             if !stored.is_movable() {
                 return Err(Fault::refused("its data is with a plugin or a device, and cannot get a size"));
             }
-            stored.image.format(assigned.size_bytes).await?;
+            self.format(stored, assigned.size_bytes).await?;
             stored.image.create_live().await?;
             let mut mirror = Mirror::new(stored.image.live());
             mirror.pass(&source, source.clock_ms().await?, false).await?;
@@ -212,7 +191,7 @@ fn is_empty(directory: PathBuf) -> std::io::Result<bool> {
     Ok(true)
 }
 
-fn too_small(fault: Fault, size: u64) -> Fault {
+pub(super) fn too_small(fault: Fault, size: u64) -> Fault {
     match fault {
         Fault::Storage(error) if error.is_full() && size != 0 => {
             Fault::refused(format!("its data does not fit into {} MiB; choose a larger size", size >> 20))

@@ -286,7 +286,7 @@ impl ClusterVolumes {
             store.set_mark(name, Some(mark)).await?;
         }
         if opened.size_bytes != 0 && !stored.is_image {
-            stored.image.format(opened.size_bytes).await?;
+            self.format(&stored, opened.size_bytes).await?;
             store.switch_to_image(name).await?;
         } else if opened.size_bytes != 0 {
             stored.image.delete_subvolumes(&[stored.image.live()]).await?;

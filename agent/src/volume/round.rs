@@ -13,9 +13,11 @@ use agent_engine::volume::{Role as MarkRole, Stored};
 use agent_task::volume::{self as rules, Step};
 use proto::v1::volume_assignment::Role;
 use proto::v1::volume_report::Kind;
-use proto::v1::{OpenVolumesRequest, OpenedVolume, PeerNode, VolumeReport};
+use proto::v1::{MoveImage, OpenVolumesRequest, OpenedVolume, PeerNode, VolumeReport};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::controllers::report;
+use super::copy_age::{self, Current};
 use super::pull::{Client, Remote};
 use super::worker::mark;
 use super::{Assigned, ClusterVolumes, Fault, on_disk, snapshot_name};
@@ -30,6 +32,10 @@ const MAX_SILENCE: Duration = Duration::from_secs(15);
 /// A pass that is quicker is short enough to stop the tasks for.
 const SHORT_PASS: Duration = Duration::from_millis(500);
 const MAX_PASSES: u32 = 8;
+/// A round gets this long to catch up before its copy counts as behind.
+const MIN_ROUND: Duration = Duration::from_secs(5);
+/// Until an image that a copy lacks is asked for again. Registries count pulls.
+const IMAGE_RETRY: Duration = Duration::from_secs(300);
 /// The file that says which attempt of a move is complete on this disk. Another pass could only damage it.
 const SYNCED: &str = "synced";
 
@@ -45,6 +51,8 @@ pub(super) struct Puller {
     /// The snapshot that it brought.
     newest: String,
     failing_since: Option<Instant>,
+    /// Fetches the images that the tasks would need after a failover.
+    images: Option<AbortOnDropHandle<()>>,
 }
 
 fn reports(group: &[Assigned], kind: Kind, fill: impl Fn(&mut VolumeReport)) -> Vec<VolumeReport> {
@@ -53,8 +61,19 @@ fn reports(group: &[Assigned], kind: Kind, fill: impl Fn(&mut VolumeReport)) -> 
     reports
 }
 
-fn age_ms(at: Instant) -> u64 {
-    u64::try_from(at.elapsed().as_millis()).unwrap_or(u64::MAX)
+fn copied(assigned: &Assigned, current: &Current) -> VolumeReport {
+    let age_ms = u64::try_from(current.age.as_millis()).unwrap_or(u64::MAX);
+    VolumeReport { snapshot: current.snapshot.clone(), age_ms, ..report(assigned, Kind::Copied) }
+}
+
+fn max_age(assigned: &Assigned) -> Option<Duration> {
+    Some(Duration::from_millis(assigned.max_copy_age_ms)).filter(|limit| !limit.is_zero())
+}
+
+fn behind(assigned: &Assigned, limit: Duration) -> VolumeReport {
+    let error =
+        format!("it is more than {} s behind: the link or a disk is slower than the writes", limit.as_secs());
+    VolumeReport { error, ..report(assigned, Kind::Copied) }
 }
 
 impl ClusterVolumes {
@@ -71,7 +90,7 @@ impl ClusterVolumes {
         }
         let turn = async {
             match &assigned.r#move {
-                _ if !assigned.is_holder_ready => Ok(self.tell_age(&group, puller).await),
+                _ if !assigned.is_holder_ready => self.tell_age(&group).await.map(|()| None),
                 None => self.update_copy(&group, puller).await,
                 Some(moving) if moving.is_finishing => self.finish(&group, puller).await.map(|()| None),
                 Some(moving) if moving.is_precopied => Ok(None),
@@ -117,20 +136,61 @@ impl ClusterVolumes {
     }
 
     /// An unchanged volume is not reported, so only this node knows how little a failover would lose.
-    async fn tell_age(&self, group: &[Assigned], puller: &Puller) -> Option<Duration> {
-        let at = self
-            .remember(&group[0].name, |memory| memory.current_at)
-            .filter(|_| !puller.newest.is_empty())?;
-        self.tell_copied(group, &puller.newest, at).await;
-        None
+    async fn tell_age(&self, group: &[Assigned]) -> Result<(), Fault> {
+        let mut all = Vec::new();
+        for member in group {
+            let Some(stored) = self.store().stored(&member.name).filter(|stored| stored.is_image) else {
+                continue;
+            };
+            self.store().mount_image(&member.name).await?;
+            let snapshots = stored.image.snapshots().await?;
+            // After a failover to another copy, this one may have what is no part of the volume any more.
+            let is_of_this_epoch = stored.mark.is_some_and(|mark| mark.epoch == member.epoch);
+            let by_name = |snapshot: &String| Current {
+                snapshot: snapshot.clone(),
+                age: Duration::from_millis(
+                    crate::clock::now_ms().saturating_sub(snapshot_name::time(snapshot)),
+                ),
+            };
+            let noted = copy_age::read(&stored).filter(|noted| snapshots.contains(&noted.snapshot));
+            let current =
+                noted.or_else(|| snapshots.last().filter(|_| member.snapshot.is_empty()).map(by_name));
+            let counts = |current: &Current| {
+                is_of_this_epoch
+                    && (snapshot_name::epoch(&current.snapshot) >= member.epoch
+                        || current.snapshot == member.snapshot)
+            };
+            all.extend(current.filter(counts).map(|current| copied(member, &current)));
+        }
+        self.report(all).await;
+        Ok(())
     }
 
-    async fn tell_copied(&self, group: &[Assigned], snapshot: &str, at: Instant) {
-        let fill = |report: &mut VolumeReport| {
-            snapshot.clone_into(&mut report.snapshot);
-            report.age_ms = age_ms(at);
-        };
-        self.report(reports(group, Kind::Copied, fill)).await;
+    /// Tells the controllers once a copy is too old, and never returns.
+    async fn watch_age(&self, group: &[Assigned]) -> std::convert::Infallible {
+        if let Some(limit) = group.iter().filter_map(max_age).min() {
+            let current_at =
+                self.remember(&group[0].name, |memory| memory.current_at).unwrap_or_else(Instant::now);
+            tokio::time::sleep(limit.saturating_sub(current_at.elapsed()).max(MIN_ROUND)).await;
+            self.report(group.iter().map(|member| behind(member, limit)).collect()).await;
+        }
+        std::future::pending().await
+    }
+
+    /// In the background, since a registry that hangs must not hold the copy back.
+    fn keep_images(&self, group: &[Assigned], puller: &mut Puller) {
+        if puller.images.as_ref().is_some_and(|fetching| !fetching.is_finished()) {
+            return;
+        }
+        let this = self.clone();
+        let group = group.to_vec();
+        puller.images = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            let images: Vec<&MoveImage> = group.iter().flat_map(|member| &member.images).collect();
+            if let Err(fault) = this.fetch_images(&group[0], &images).await {
+                tracing::warn!(volume = group[0].name, %fault, "the tasks of a volume could not start on this copy");
+                tokio::time::sleep(IMAGE_RETRY).await;
+            }
+        })));
     }
 
     async fn update_copy(&self, group: &[Assigned], puller: &mut Puller) -> Result<Option<Duration>, Fault> {
@@ -138,16 +198,22 @@ impl ClusterVolumes {
             group.iter().map(|member| member.copy_interval_ms).min().unwrap_or_default(),
         );
         puller.mirrors.clear();
+        self.keep_images(group, puller);
         if puller.began.is_none_or(|began| began.elapsed() >= interval) {
             let began = Instant::now();
-            self.round(group, puller, false).await?;
+            tokio::select! {
+                done = Box::pin(self.round(group, puller, false)) => done?,
+                never = self.watch_age(group) => match never {},
+            };
             puller.began = Some(began);
         }
         Ok(Some(puller.began.map_or(Duration::ZERO, |began| interval.saturating_sub(began.elapsed()))))
     }
 
     async fn precopy(&self, group: &[Assigned], puller: &mut Puller) -> Result<(), Fault> {
-        self.fetch_images(group).await?;
+        let images: Vec<&MoveImage> =
+            group.iter().flat_map(|member| &member.r#move).flat_map(|moving| &moving.images).collect();
+        self.fetch_images(&group[0], &images).await?;
         // What an earlier move has left may have been deleted since.
         puller.mirrors.retain(|name, _| self.store().stored(name).is_some());
         let mut before = Duration::MAX;
@@ -165,14 +231,13 @@ impl ClusterVolumes {
     }
 
     /// A volume must not go where its tasks cannot follow.
-    async fn fetch_images(&self, group: &[Assigned]) -> Result<(), Fault> {
-        let first = &group[0];
+    async fn fetch_images(&self, first: &Assigned, images: &[&MoveImage]) -> Result<(), Fault> {
         let source = [PeerNode {
             node_id: first.holder_id.clone(),
             address: first.holder_address.clone(),
             has_image: true,
         }];
-        for wanted in group.iter().flat_map(|member| &member.r#move).flat_map(|moving| &moving.images) {
+        for wanted in images {
             let image: Reference =
                 wanted.image.parse().map_err(|error| Fault::refused(format!("{error}")))?;
             let fetched = Box::pin(self.0.fetcher.ensure_for_task(
@@ -243,7 +308,7 @@ impl ClusterVolumes {
             progress.received.store(0, Ordering::Relaxed);
             progress.expected.store(opened.expected_bytes, Ordering::Relaxed);
             let remote = Remote { client: client.clone(), claim: rules::claim(member, is_final), progress };
-            self.using(member, self.fetch(member, opened, &remote, puller, is_final)).await?;
+            self.using(member, Box::pin(self.fetch(member, opened, &remote, puller, is_final))).await?;
         }
         if opened.iter().any(|volume| volume.is_resumed) {
             return Err(Fault::Busy(String::new()));
@@ -257,8 +322,19 @@ impl ClusterVolumes {
         });
         copies.iter().for_each(|copy| self.remember(&copy.name, |memory| memory.current_at = Some(began)));
         let is_news = copies.iter().any(|copy| copy.snapshot != puller.newest || !copy.error.is_empty());
-        if is_news && !is_final && !puller.newest.is_empty() {
-            self.tell_copied(&copies, &puller.newest, began).await;
+        if !is_final && !puller.newest.is_empty() {
+            let current = Current { snapshot: puller.newest.clone(), age: began.elapsed() };
+            copies
+                .iter()
+                .filter_map(|copy| self.store().stored(&copy.name))
+                .for_each(|stored| copy_age::write(&stored, &current));
+            let late = copies
+                .iter()
+                .filter_map(|copy| Some(behind(copy, max_age(copy).filter(|limit| current.age > *limit)?)));
+            let all = copies.iter().map(|copy| copied(copy, &current)).chain(late).collect();
+            if is_news {
+                self.report(all).await;
+            }
         }
         Ok(puller.newest.clone())
     }

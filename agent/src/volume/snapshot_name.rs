@@ -5,6 +5,10 @@ pub(super) fn new(epoch: u64, at_ms: u64, label: &str) -> String {
     format!("{epoch:08}-{at_ms:014}{}{label}", if label.is_empty() { "" } else { "-" })
 }
 
+pub(super) fn epoch(name: &str) -> u64 {
+    name.split('-').next().and_then(|epoch| epoch.parse().ok()).unwrap_or_default()
+}
+
 /// When it was taken, in milliseconds since 1970.
 pub(super) fn time(name: &str) -> u64 {
     name.split('-').nth(1).and_then(|time| time.parse().ok()).unwrap_or_default()

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use agent_engine::volume::{Mark, Role as MarkRole, Stored};
 use agent_task::volume::{self as rules, Step};
-use proto::v1::volume_assignment::Role;
+use proto::v1::volume_assignment::{Pending, Role};
 use proto::v1::volume_report::Kind;
 use proto::v1::{VolumeAssignment, VolumeReport};
 use tracing::{info, warn};
@@ -16,11 +16,9 @@ use super::{ClusterVolumes, Fault, POLL, on_disk};
 
 /// Until a step that has failed is tried again.
 const RETRY: Duration = Duration::from_secs(10);
-/// Characters of a volume's name that stay in the name under which its data is set aside.
-const MAX_KEPT_NAME: usize = 160;
 
 pub(super) fn mark(assigned: &VolumeAssignment, role: MarkRole) -> Mark {
-    Mark { id: assigned.id, epoch: assigned.epoch, role, needs_lease: false }
+    Mark { id: assigned.id, epoch: assigned.epoch, role, needs_lease: false, is_plain: assigned.is_plain }
 }
 
 impl ClusterVolumes {
@@ -59,8 +57,19 @@ impl ClusterVolumes {
             let is_same = |now: &VolumeAssignment, was: &VolumeAssignment| {
                 VolumeAssignment { error: was.error.clone(), ..now.clone() } == *was
             };
-            let _ = tokio::time::timeout(pause, self.changed(&assigned, is_same)).await;
+            tokio::select! {
+                _ = tokio::time::timeout(pause, self.changed(&assigned, is_same)) => {}
+                () = self.removed_here(name), if outcome.is_ok() && assigned.role() == Role::Holder => {}
+            }
         }
+    }
+
+    /// Returns when somebody has removed a volume on this node.
+    async fn removed_here(&self, name: &str) {
+        let mut changes = self.store().changes();
+        while self.store().stored(name).is_some_and(|stored| stored.mark.is_some())
+            && changes.changed().await.is_ok()
+        {}
     }
 
     async fn take_steps(&self, assigned: &VolumeAssignment) -> Result<(), Fault> {
@@ -71,11 +80,25 @@ impl ClusterVolumes {
         }
         let data = self.remember(name, |memory| Arc::clone(&memory.data));
         let _alone = data.write().await;
+        if assigned.pending() == Pending::Replace {
+            // Before anything makes way for it.
+            self.store().stored(&assigned.replacement).ok_or_else(|| {
+                Fault::refused("the data that was to replace it is gone; see `ctl volume adopt`")
+            })?;
+            self.check_unused(&assigned.replacement).await?;
+        }
         loop {
             let step = next();
             match (step, self.store().stored(name)) {
                 (Step::Done, _) => return Ok(()),
                 (Step::Refuse(why), _) => return Err(Fault::refused(why)),
+                (Step::Missing, _) => {
+                    if *self.0.knows_disks.borrow() {
+                        self.report(vec![report(assigned, Kind::Missing)]).await;
+                    }
+                    return Err(Fault::refused("its data is missing on the node"));
+                }
+                (Step::Replace, _) => self.replace(assigned).await?,
                 (Step::Create, _) => tokio::select! {
                     created = Box::pin(self.create(assigned)) => created?,
                     () = self.changed(assigned, rules::is_same_part) => return Err(Fault::Busy(String::new())),
@@ -110,6 +133,7 @@ impl ClusterVolumes {
                 stored.image.delete_subvolumes(&[stored.image.live()]).await?;
             }
             Step::SetAside => self.set_aside(&stored).await?,
+            Step::Trash => self.discard(&stored).await?,
             _ => store.remove_marked(name).await?,
         }
         Ok(())
@@ -136,19 +160,36 @@ impl ClusterVolumes {
         }
     }
 
-    async fn set_aside(&self, stored: &Stored) -> Result<(), Fault> {
+    async fn replace(&self, assigned: &VolumeAssignment) -> Result<(), Fault> {
+        let mut labels =
+            self.store().stored(&assigned.replacement).map(|stored| stored.config.labels).unwrap_or_default();
+        labels.remove(container_spec::task::SLOT_LABEL);
+        labels.extend(assigned.labels.clone());
+        let mark = Mark { needs_lease: assigned.lease_ms != 0, ..mark(assigned, MarkRole::Live) };
+        Ok(self.store().rename(&assigned.replacement, &assigned.name, Some(mark), Some(labels)).await?)
+    }
+
+    /// A copy goes to the trash in its newest complete state, if it has one.
+    async fn discard(&self, stored: &Stored) -> Result<(), Fault> {
         let name = &stored.config.name;
-        let Some(mark) = stored.mark else { return Ok(()) };
-        // A copy of an earlier volume of that name may be all that is left of it.
-        if mark.role == MarkRole::Copy && stored.dir.exists() {
-            let snapshots = if stored.is_image { stored.image.snapshots().await? } else { Vec::new() };
+        if stored.mark.is_some_and(|mark| mark.role == MarkRole::Copy) {
+            let snapshots = if stored.is_image && stored.dir.exists() {
+                stored.image.snapshots().await?
+            } else {
+                Vec::new()
+            };
             match snapshots.last() {
                 Some(newest) => stored.image.promote(newest).await?,
                 None => return Ok(self.store().remove_marked(name).await?),
             }
         }
-        let kept = format!("{name:.MAX_KEPT_NAME$}.kept-{}-{}", mark.id / 1000, mark.epoch);
-        self.store().set_aside(name, &kept).await?;
+        Ok(self.store().move_to_trash(name).await?)
+    }
+
+    async fn set_aside(&self, stored: &Stored) -> Result<(), Fault> {
+        let name = &stored.config.name;
+        let Some(mark) = stored.mark else { return Ok(()) };
+        let kept = self.store().set_aside(name, mark).await?;
         warn!(
             volume = name,
             kept, "another node has taken a volume over; what this one had is kept under another name"

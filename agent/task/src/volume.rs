@@ -40,6 +40,12 @@ pub enum Step {
     Demote,
     /// Keep the data under another name.
     SetAside,
+    /// Move the data to the trash.
+    Trash,
+    /// Give the name to the data that is to replace it.
+    Replace,
+    /// Tell the controllers that the node does not have it.
+    Missing,
     /// Delete the data.
     Delete,
     /// Touch nothing, for this reason.
@@ -51,12 +57,15 @@ pub fn step(disk: OnDisk, assigned: &VolumeAssignment) -> Step {
     let role = assigned.role();
     let pending = assigned.pending();
     // A stack's volume that is yet to become the cluster's does not exist if its first task was stopped early.
-    let may_create = pending == Pending::Create || pending == Pending::Adopt && assigned.epoch == 1;
+    let may_create =
+        pending == Pending::Create || pending == Pending::Adopt && assigned.epoch == 1 && !assigned.is_plain;
     let OnDisk::Cluster { id, epoch, is_live } = disk else {
         return match (role, pending, disk) {
             (Role::Holder, _, OnDisk::Nothing) if may_create => Step::Create,
             (Role::Holder, Pending::Adopt, OnDisk::Own) => Step::Adopt,
-            (Role::Holder, _, OnDisk::Nothing) => Step::Refuse("its data is missing on the node"),
+            (Role::Holder, Pending::Replace, OnDisk::Nothing) => Step::Replace,
+            (Role::Holder, Pending::Replace, _) => Step::Trash,
+            (Role::Holder, _, OnDisk::Nothing) | (Role::Holder, Pending::None, _) => Step::Missing,
             (Role::Holder | Role::Copy, _, OnDisk::Own) => {
                 Step::Refuse("the node has another volume of that name")
             }
@@ -71,13 +80,15 @@ pub fn step(disk: OnDisk, assigned: &VolumeAssignment) -> Step {
         return Step::Adopt;
     }
     if !is_same {
-        return Step::SetAside;
+        // A copy of an earlier volume of that name may be all that is left of it.
+        return if is_live { Step::SetAside } else { Step::Trash };
     }
     if epoch > assigned.epoch {
         return Step::Refuse("the node has newer data than the controllers know of; see `ctl volume adopt`");
     }
     match (role, is_live) {
         (_, true) if epoch != assigned.handed_over_epoch => Step::SetAside,
+        _ if epoch < assigned.trash_before_epoch => Step::Trash,
         (Role::Remove, _) => Step::Delete,
         (_, true) => Step::Demote,
         (Role::Copy, false) => Step::Done,
@@ -176,11 +187,21 @@ mod tests {
     }
 
     #[test]
+    fn what_is_removed_or_replaced_goes_to_the_trash() {
+        for (role, pending) in
+            [(Role::Remove, Pending::None), (Role::Copy, Pending::None), (Role::Holder, Pending::Replace)]
+        {
+            let assigned = VolumeAssignment { trash_before_epoch: 3, ..assigned(role, pending, 2) };
+            assert_eq!([true, false].map(|is_live| step(disk(2, is_live), &assigned)), [Step::Trash; 2]);
+        }
+    }
+
+    #[test]
     fn a_holder_never_starts_with_empty_old_or_foreign_data() {
         let holder = assigned(Role::Holder, Pending::None, 0);
         for wrong in [OnDisk::Nothing, OnDisk::Own, disk(3, false), disk(4, true), disk(4, false)] {
             assert!(
-                matches!(step(wrong, &holder), Step::Refuse(_)) && !is_usable(wrong, &holder),
+                matches!(step(wrong, &holder), Step::Refuse(_) | Step::Missing) && !is_usable(wrong, &holder),
                 "{wrong:?}"
             );
         }

@@ -53,7 +53,7 @@ impl Error {
     /// Whether a file system is full.
     pub fn is_full(&self) -> bool {
         match self {
-            Self::Tool { said, .. } => said.contains("No space left on device"),
+            Self::Tool { said, .. } => said.to_ascii_lowercase().contains("no space left on device"),
             Self::Host { source, .. } => source.kind() == io::ErrorKind::StorageFull,
             _ => false,
         }

@@ -47,9 +47,17 @@ pub fn check_host() -> Result<(), Error> {
     let why = match rustix::fs::access("/dev/loop-control", rustix::fs::Access::WRITE_OK) {
         Err(rustix::io::Errno::NOENT) => "this node has no loop devices: run `modprobe loop`",
         Err(rustix::io::Errno::ACCESS) => "a volume with a size needs an agent that runs as root",
+        _ if kernel_lacks_btrfs() => "this node's kernel has no btrfs, which a volume with a size needs",
         _ => return Ok(()),
     };
     Err(Error::Refused(why.to_owned()))
+}
+
+/// In a container the modules cannot be seen, and the kernel may still load one.
+fn kernel_lacks_btrfs() -> bool {
+    let lacks = |path: &str| fs::read_to_string(path).is_ok_and(|list| !list.contains("btrfs"));
+    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
+    lacks("/proc/filesystems") && lacks(&format!("/lib/modules/{}/modules.dep", release.trim()))
 }
 
 impl Image {

@@ -9,6 +9,7 @@
 //! Deliberately absent: records, who uses a volume, and anything about a cluster.
 #![forbid(unsafe_code)]
 
+pub mod archive;
 mod driver;
 mod error;
 pub mod image;

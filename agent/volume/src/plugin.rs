@@ -18,6 +18,8 @@ const CONTENT_TYPE: &str = "application/vnd.docker.plugins.v1.2+json";
 /// As in Docker: attaching a cloud disk takes long.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(120);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// As in Docker.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
 const MAX_ANSWER_BYTES: usize = 16 << 20;
 
 /// A plugin that has a socket or an address on this host.
@@ -124,14 +126,14 @@ impl Plugin {
     /// # Errors
     /// The plugin's.
     pub async fn list(&self) -> Result<Vec<String>, Error> {
-        let answer = self.call("VolumeDriver.List", json!({}), QUERY_TIMEOUT).await?;
+        let answer = self.call("VolumeDriver.List", json!({}), LOOKUP_TIMEOUT).await?;
         let volumes = answer["Volumes"].as_array().into_iter().flatten();
         Ok(volumes.filter_map(|volume| Some(volume["Name"].as_str()?.to_owned())).collect())
     }
 
     /// The protocol has no code for a missing volume.
     async fn has(&self, name: &str) -> Result<bool, Error> {
-        match self.call("VolumeDriver.Get", json!({ "Name": name }), QUERY_TIMEOUT).await {
+        match self.call("VolumeDriver.Get", json!({ "Name": name }), LOOKUP_TIMEOUT).await {
             Ok(answer) => Ok(answer["Volume"].is_object()),
             Err(Error::Refused(_)) => Ok(false),
             Err(error) => Err(error),
@@ -147,7 +149,11 @@ impl Plugin {
             .and_then(|()| fs::File::options().create(true).append(true).open(&ids));
         opened.and_then(|mut file| writeln!(file, "{id}")).map_err(Error::host("write", &ids))?;
         let answer =
-            self.call("VolumeDriver.Mount", json!({ "Name": volume.name, "ID": id }), CHANGE_TIMEOUT).await?;
+            self.call("VolumeDriver.Mount", json!({ "Name": volume.name, "ID": id }), CHANGE_TIMEOUT).await;
+        if matches!(answer, Err(Error::Refused(_))) {
+            forget_mount(&ids, &id)?;
+        }
+        let answer = answer?;
         let path = answer["Mountpoint"].as_str().filter(|path| path.starts_with('/'));
         path.map(PathBuf::from)
             .ok_or_else(|| Error::Refused(format!("volume plugin {} named no mount point", self.name)))
@@ -156,20 +162,47 @@ impl Plugin {
     async fn unmount_volume(&self, volume: &Spec) -> Result<(), Error> {
         let path = mount_ids(volume);
         let Ok(ids) = fs::read_to_string(&path) else { return Ok(()) };
+        let mut outcome = Ok(());
         for id in ids.lines() {
-            match self
-                .call("VolumeDriver.Unmount", json!({ "Name": volume.name, "ID": id }), CHANGE_TIMEOUT)
-                .await
-            {
-                // The mount had failed, or the plugin was restarted since.
-                Err(Error::Refused(said)) => {
-                    tracing::debug!(volume = volume.name, said, "a mount was gone already");
-                }
-                other => drop(other?),
+            let request = json!({ "Name": volume.name, "ID": id });
+            match self.call("VolumeDriver.Unmount", request, CHANGE_TIMEOUT).await {
+                Ok(_) => forget_mount(&path, id)?,
+                // The plugin was restarted since.
+                Err(Error::Refused(said)) if says_missing(&said) => forget_mount(&path, id)?,
+                Err(error @ Error::Refused(_)) => outcome = Err(error),
+                Err(error) => return Err(error),
             }
         }
-        fs::remove_file(&path).map_err(Error::host("delete", &path))
+        outcome
     }
+
+    async fn remove_volume(&self, volume: &Spec) -> Result<(), Error> {
+        match self.unmount_volume(volume).await {
+            // If it is still mounted, the plugin refuses the removal too.
+            Ok(()) | Err(Error::Refused(_)) => {}
+            Err(error) => return Err(error),
+        }
+        match self.call("VolumeDriver.Remove", json!({ "Name": volume.name }), CHANGE_TIMEOUT).await {
+            Err(Error::Refused(_)) if self.list().await.is_ok_and(|names| !names.contains(&volume.name)) => {
+                Ok(())
+            }
+            removed => removed.map(drop),
+        }
+    }
+}
+
+/// The protocol has no codes for errors, only each plugin's words.
+fn says_missing(said: &str) -> bool {
+    let said = said.to_ascii_lowercase();
+    ["not mounted", "not found", "no such", "not exist", "unknown mount"]
+        .iter()
+        .any(|words| said.contains(words))
+}
+
+fn forget_mount(path: &Path, id: &str) -> Result<(), Error> {
+    let others = fs::read_to_string(path).map_err(Error::host("read", path))?.replace(&format!("{id}\n"), "");
+    let written = if others.is_empty() { fs::remove_file(path) } else { fs::write(path, others) };
+    written.map_err(Error::host("write", path))
 }
 
 fn mount_ids(volume: &Spec) -> PathBuf {
@@ -200,14 +233,7 @@ impl Driver for Plugin {
     }
 
     fn remove<'a>(&'a self, volume: &'a Spec) -> BoxFuture<'a, Result<(), Error>> {
-        async move {
-            self.unmount_volume(volume).await?;
-            if self.has(&volume.name).await? {
-                self.call("VolumeDriver.Remove", json!({ "Name": volume.name }), CHANGE_TIMEOUT).await?;
-            }
-            Ok(())
-        }
-        .boxed()
+        self.remove_volume(volume).boxed()
     }
 }
 

@@ -1,26 +1,33 @@
 //! Backups, as plain restic repositories. Each backup holds one directory, `data`, so that its owner and mode are kept.
 
-use std::collections::BTreeMap;
-use std::fmt;
-use std::path::{Path, PathBuf};
-use std::time::Duration;
+mod open;
 
-use rustix::fs::FsWord;
+use std::io::{PipeReader, PipeWriter};
+use std::path::{Path, PathBuf};
+
+use container_spec::mount::backup::{Keys, Retention};
 use serde::Deserialize;
 
 use crate::Error;
-use crate::tool::{BWRAP, RESTIC, Run, SETPRIV};
+use crate::tool::{BWRAP, RESTIC, Run, Running, SETPRIV};
 
-const PASSWORD: &str = "RESTIC_PASSWORD";
-/// What else a secret may set. Other variables of restic's would run programs or read files of the host.
-const VARIABLES: [&str; 4] =
-    ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN", "AWS_DEFAULT_REGION"];
-/// restic itself tries an unreachable store for many minutes.
-const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
+/// What restic needs of the agent's environment to reach a store.
+const NETWORK_VARIABLES: [&str; 8] = [
+    "HTTPS_PROXY",
+    "HTTP_PROXY",
+    "NO_PROXY",
+    "https_proxy",
+    "http_proxy",
+    "no_proxy",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+];
 /// Marks a backup of files that were being written. It only makes the next one quick.
 const DRAFT: &str = "draft";
-const TMPFS_MAGIC: FsWord = 0x0102_1994;
-const OVERLAYFS_MAGIC: FsWord = 0x794c_7630;
+/// Marks the backups of a volume that went on from earlier data.
+const RESTORED: &str = "restored";
+/// Before the time, in milliseconds, that the backups of several volumes share.
+const INSTANT: &str = "instant=";
 
 /// Fails unless this host has the programs.
 ///
@@ -47,67 +54,53 @@ pub struct Backup {
 impl Backup {
     /// When it was made, in milliseconds since 1970.
     pub fn created_at_ms(&self) -> u64 {
-        let time = self.time.parse::<jiff::Timestamp>().ok();
-        time.and_then(|time| u64::try_from(time.as_millisecond()).ok()).unwrap_or_default()
+        let time = || u64::try_from(self.time.parse::<jiff::Timestamp>().ok()?.as_millisecond()).ok();
+        self.instant_ms().or_else(time).unwrap_or_default()
+    }
+
+    /// The time that it shares with backups of other volumes.
+    pub fn instant_ms(&self) -> Option<u64> {
+        self.tags.iter().find_map(|tag| tag.strip_prefix(INSTANT)?.parse().ok())
+    }
+
+    /// Whether its volume went on from earlier data, and did not start empty.
+    pub fn is_restored(&self) -> bool {
+        self.tags.iter().any(|tag| tag == RESTORED)
     }
 }
 
-/// Which backups stay.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Keep {
-    /// The newest so many.
-    Last(u32),
-    /// Those that are at most so many hours older than the newest.
-    Hours(u32),
+/// What is noted about a new backup.
+#[derive(Debug, Clone, Default)]
+pub struct NewBackup {
+    /// As [`Backup::owner`].
+    pub owner: String,
+    /// The backup whose unchanged files are not read again.
+    pub parent: Option<String>,
+    /// It is never listed or restored.
+    pub is_draft: bool,
+    /// As [`Backup::is_restored`].
+    pub is_restored: bool,
+    /// As [`Backup::instant_ms`].
+    pub instant_ms: Option<u64>,
 }
 
 /// A repository, and the keys to it.
-#[derive(Clone)]
+#[derive(Debug, Clone)]
 pub struct Repository {
     location: String,
-    variables: BTreeMap<String, String>,
+    keys: Keys,
     cache: PathBuf,
 }
 
-impl fmt::Debug for Repository {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Repository({})", self.location)
-    }
-}
-
-/// Reads lines of `NAME=value`, as a shell or an env file has them. Errors never show a value.
-fn variables(secret: &[u8]) -> Result<BTreeMap<String, String>, String> {
-    let text = std::str::from_utf8(secret).map_err(|_| "it is not text".to_owned())?;
-    let mut variables = BTreeMap::new();
-    for (index, line) in text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate() {
-        if line.is_empty() || line.starts_with('#') {
-            continue;
-        }
-        let known = line
-            .trim_start_matches("export ")
-            .split_once('=')
-            .map(|(name, value)| (name.trim(), value.trim()));
-        let Some((name, value)) = known.filter(|(name, _)| *name == PASSWORD || VARIABLES.contains(name))
-        else {
-            return Err(format!(
-                "line {} does not set {PASSWORD} or one of {}",
-                index + 1,
-                VARIABLES.join(", ")
-            ));
-        };
-        let unquoted = ['"', '\''].iter().find_map(|quote| value.strip_prefix(*quote)?.strip_suffix(*quote));
-        variables.insert(name.to_owned(), unquoted.unwrap_or(value).to_owned());
-    }
-    match variables.get(PASSWORD) {
-        Some(password) if !password.is_empty() => Ok(variables),
-        _ => Err(format!("it has no line {PASSWORD}=...")),
-    }
-}
-
-/// Whether a path is, or would be created, on a tmpfs or in the writable layer of a container.
-fn is_volatile(path: &Path) -> bool {
-    let found = path.ancestors().find_map(|path| rustix::fs::statfs(path).ok());
-    found.is_some_and(|found| [TMPFS_MAGIC, OVERLAYFS_MAGIC].contains(&found.f_type))
+/// The ID of the backup that a program makes.
+async fn backup_id(mut running: Running, tolerated: &[i32]) -> Result<String, Error> {
+    let mut printed = String::new();
+    let read = tokio::io::AsyncReadExt::read_to_string(&mut running.stdout(), &mut printed).await;
+    read.map_err(Error::host("read the output of", Path::new("restic")))?;
+    running.finish_with(tolerated).await?;
+    let summary: serde_json::Value =
+        serde_json::from_str(printed.lines().last().unwrap_or_default()).unwrap_or_default();
+    Ok(summary["snapshot_id"].as_str().unwrap_or_default().chars().take(8).collect())
 }
 
 impl Repository {
@@ -116,82 +109,86 @@ impl Repository {
     /// # Errors
     /// When it has other lines.
     pub fn new(location: &str, secret: &[u8], cache: PathBuf) -> Result<Self, Error> {
-        let variables = variables(secret)
+        let keys = Keys::parse(secret)
             .map_err(|why| Error::Refused(format!("the backup's secret is invalid: {why}")))?;
-        Ok(Self { location: location.to_owned(), variables, cache })
+        Ok(Self { location: location.to_owned(), keys, cache })
     }
 
     fn restic(&self) -> Result<Run, Error> {
         let mut run =
             RESTIC.supervised()?.arg("--repo").arg(&self.location).arg("--cache-dir").arg(&self.cache);
-        run.command.envs(&self.variables);
-        for name in ["HTTPS_PROXY", "HTTP_PROXY", "NO_PROXY", "SSL_CERT_FILE", "SSL_CERT_DIR"] {
+        run.command.envs(&self.keys.store).env(container_spec::mount::backup::PASSWORD, &self.keys.password);
+        for name in NETWORK_VARIABLES {
             run.command.envs(std::env::var_os(name).map(|value| (name, value)));
         }
         Ok(run)
     }
 
-    fn check_folder(&self, is_for_writing: bool) -> Result<(), Error> {
-        let location = &self.location;
-        let folder = Path::new(location);
-        // The cache is beside the volumes.
-        if is_for_writing && is_volatile(folder) && !is_volatile(&self.cache) {
-            return Err(Error::Refused(format!(
-                "backups in {location} would be lost at a restart: it is in memory, or in the agent's own container; \
-                 choose a folder on a disk, or S3"
-            )));
-        }
-        if !is_for_writing && !folder.exists() {
-            return Err(Error::Refused(format!(
-                "this node has no folder {location}; backups to a folder stay on the node that made them"
-            )));
-        }
-        Ok(())
-    }
-
-    /// Checks store and password, and removes the locks of programs that have died. With `create`, a missing repository is
-    /// created.
-    ///
-    /// # Errors
-    /// When the store cannot be reached, or the password is wrong.
-    pub async fn open(&self, create: bool) -> Result<(), Error> {
-        let location = &self.location;
-        if location.starts_with('/') {
-            self.check_folder(create)?;
-        }
-        let opened = tokio::time::timeout(OPEN_TIMEOUT, async {
-            match self.restic()?.arg("unlock").output().await {
-                Err(Error::Tool { said, .. }) if said.contains("wrong password") => Err(Error::Refused(
-                    format!("wrong password for {location}: check {PASSWORD} in the backup's secret"),
-                )),
-                // Creating one never overwrites one.
-                Err(Error::Tool { .. }) if create => self.restic()?.arg("init").output().await,
-                other => other,
-            }
-        });
-        let silent = || {
-            Error::Refused(format!("{location} does not answer; check its address and the node's network"))
-        };
-        opened.await.map_err(|_| silent())?.map(drop)
-    }
-
-    /// Backs up the directory `data` in `parent`, and answers the backup's ID. A draft is never listed or restored.
+    /// Backs up the directory `data` in `parent`, and answers the backup's ID.
     ///
     /// # Errors
     /// restic's.
-    pub async fn back_up(&self, owner: &str, parent: &Path, is_draft: bool) -> Result<String, Error> {
-        let mut restic = self.restic()?.args(["backup", "--quiet", "--json", "--host", owner]);
+    pub async fn back_up(&self, parent: &Path, new: &NewBackup) -> Result<String, Error> {
+        let mut restic = self.restic()?.args(["backup", "--quiet", "--json", "--host", &new.owner]);
         restic.command.current_dir(parent);
-        let mut running =
-            restic.args(is_draft.then_some(["--tag", DRAFT]).into_iter().flatten()).arg("data").spawn()?;
-        let mut printed = String::new();
-        let read = tokio::io::AsyncReadExt::read_to_string(&mut running.stdout(), &mut printed).await;
-        read.map_err(Error::host("back up", parent))?;
+        // Left to itself, restic may build on the draft of an interrupted backup, which lacks changes that no ctime tells of.
+        let restic =
+            restic.arg(new.parent.as_ref().map_or("--force".to_owned(), |id| format!("--parent={id}")));
+        let tags = [
+            new.is_draft.then(|| DRAFT.to_owned()),
+            new.is_restored.then(|| RESTORED.to_owned()),
+            new.instant_ms.map(|at| format!("{INSTANT}{at}")),
+        ];
+        let running =
+            restic.args(tags.iter().flatten().map(|tag| format!("--tag={tag}"))).arg("data").spawn()?;
         // 3: files vanished meanwhile.
-        running.finish_with(if is_draft { &[3] } else { &[] }).await?;
-        let summary: serde_json::Value =
-            serde_json::from_str(printed.lines().last().unwrap_or_default()).unwrap_or_default();
-        Ok(summary["snapshot_id"].as_str().unwrap_or_default().chars().take(8).collect())
+        backup_id(running, if new.is_draft { &[3] } else { &[] }).await
+    }
+
+    /// Backs up what `write` writes, as the file `data`. If that fails, there is no backup.
+    ///
+    /// # Errors
+    /// restic's, or that of `write`.
+    pub async fn back_up_stream<F: Future<Output = Result<(), Error>>>(
+        &self,
+        owner: &str,
+        write: impl FnOnce(PipeWriter) -> F,
+    ) -> Result<String, Error> {
+        let ends = std::io::pipe().and_then(|(reader, writer)| Ok((reader, writer.try_clone()?, writer)));
+        // While this end is open, restic does not take a part for the whole.
+        let (reader, held_open, writer) = ends.map_err(Error::host("create a pipe for", &self.cache))?;
+        let restic = self.restic()?.args([
+            "backup",
+            "--quiet",
+            "--json",
+            "--stdin",
+            "--stdin-filename=data",
+            "--host",
+            owner,
+        ]);
+        let mut saved = std::pin::pin!(backup_id(restic.stdin(reader).spawn()?, &[]));
+        tokio::select! {
+            biased;
+            failed = &mut saved => return failed,
+            written = write(writer) => written?,
+        }
+        drop(held_open);
+        saved.await
+    }
+
+    /// Starts to read a backup of [`Repository::back_up_stream`].
+    ///
+    /// # Errors
+    /// When restic cannot be started.
+    pub fn read_stream(&self, id: &str) -> Result<(Running, PipeReader), Error> {
+        let (reader, writer) = std::io::pipe().map_err(Error::host("create a pipe for", &self.cache))?;
+        Ok((
+            self.restic()?
+                .args(["dump", "--quiet", "--no-lock", "--", id, "/data"])
+                .stdout(writer)
+                .spawn()?,
+            reader,
+        ))
     }
 
     async fn all(&self) -> Result<Vec<Backup>, Error> {
@@ -221,7 +218,7 @@ impl Repository {
     ///
     /// # Errors
     /// restic's.
-    pub async fn forget(&self, owner: &str, keep: Option<Keep>) -> Result<(), Error> {
+    pub async fn forget(&self, owner: &str, keep: Option<Retention>) -> Result<(), Error> {
         let is_draft = |backup: &Backup| backup.owner == owner && backup.tags.iter().any(|tag| tag == DRAFT);
         let drafts: Vec<String> =
             self.all().await?.into_iter().filter(is_draft).map(|backup| backup.id).collect();
@@ -229,8 +226,8 @@ impl Repository {
             self.restic()?.args(["forget", "--quiet"]).args(drafts).output().await?;
         }
         let policy = match keep {
-            Some(Keep::Last(count)) => format!("--keep-last={count}"),
-            Some(Keep::Hours(hours)) => format!("--keep-within={hours}h"),
+            Some(Retention::Last(count)) => format!("--keep-last={count}"),
+            Some(Retention::Hours(hours)) => format!("--keep-within={hours}h"),
             None => return Ok(()),
         };
         let forget =
@@ -263,7 +260,7 @@ impl Repository {
             })
         })?;
         // A new, empty volume of the same name has the latest backup too.
-        if let Some(other) = matching.find(|other| other.owner != backup.owner) {
+        if let Some(other) = matching.find(|other| other.owner != backup.owner && !backup.is_restored()) {
             return Err(Error::Refused(format!(
                 "{location} has backups of several volumes; name one, such as {} of {} or {} of {}",
                 backup.id, backup.time, other.id, other.time
@@ -277,25 +274,13 @@ impl Repository {
             "--include=/data",
             "--target",
         ]);
-        restore.arg(parent).output().await?;
+        restore.arg(parent).args(keeps_holes().await.then_some("--sparse")).output().await?;
         crate::tool::sync(parent).await
     }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_secret_sets_only_the_password_and_the_keys_of_the_store() {
-        let read = variables(
-            b"\xef\xbb\xbf# keys\r\nexport RESTIC_PASSWORD=\"a=b\"\r\n\r\nAWS_ACCESS_KEY_ID = id\r\n",
-        )
-        .unwrap();
-        assert_eq!((read[PASSWORD].as_str(), read["AWS_ACCESS_KEY_ID"].as_str()), ("a=b", "id"));
-        for bad in ["sesame", "AWS_ACCESS_KEY_ID=sesame", "RESTIC_PASSWORD=x\nRESTIC_PASSWORD_COMMAND=sesame"]
-        {
-            assert!(variables(bad.as_bytes()).is_err_and(|said| !said.contains("sesame")), "{bad}");
-        }
-    }
+/// Whether this host's restic can restore holes, as it does since 0.15.
+pub async fn keeps_holes() -> bool {
+    let help = async { RESTIC.command()?.args(["restore", "--help"]).output().await };
+    help.await.is_ok_and(|help| help.contains("--sparse"))
 }

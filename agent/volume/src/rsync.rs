@@ -20,7 +20,7 @@ use crate::tool::{self, BWRAP, FIND, RSYNC, Run, Running};
 const CONFIG: &str = "[volume]\npath = /volume\nread only = yes\nuse chroot = no\nuid = 0\ngid = 0\nnumeric ids = yes\n\
                       munge symlinks = no\nreverse lookup = no\nforward lookup = no\nlog file = /dev/null\n";
 const READER: [&str; 3] = ["CAP_DAC_OVERRIDE", "CAP_SETUID", "CAP_SETGID"];
-const WRITER: [&str; 6] =
+pub(crate) const WRITER: [&str; 6] =
     ["CAP_CHOWN", "CAP_DAC_OVERRIDE", "CAP_FOWNER", "CAP_FSETID", "CAP_MKNOD", "CAP_SETFCAP"];
 /// rsync reaches its server only through a program that it starts. These two hand that program our pipes.
 const KEEP_PIPES: &str = r#"exec "$@" 3<&0 4>&1 </dev/null >&2"#;

@@ -7,7 +7,7 @@ use std::process::{ExitStatus, Stdio};
 
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::process::{Child, ChildStdin, ChildStdout, Command};
-use tokio::task::JoinHandle;
+use tokio::sync::watch;
 
 use crate::Error;
 
@@ -30,6 +30,7 @@ pub(crate) const LOSETUP: Tool = Tool { program: "losetup", package: "mount" };
 pub(crate) const RSYNC: Tool = Tool { program: "rsync", package: "rsync" };
 pub(crate) const FIND: Tool = Tool { program: "find", package: "findutils" };
 pub(crate) const RESTIC: Tool = Tool { program: "restic", package: "restic" };
+pub(crate) const TAR: Tool = Tool { program: "tar", package: "tar" };
 pub(crate) const BWRAP: Tool = Tool { program: "bwrap", package: "bubblewrap" };
 pub(crate) const SETPRIV: Tool = Tool { program: "setpriv", package: "util-linux" };
 
@@ -118,7 +119,8 @@ impl Run {
             // It must not inherit the agent's protection from the OOM killer. This fails if it has ended already.
             let _ = std::fs::write(format!("/proc/{pid}/oom_score_adj"), "0");
         }
-        let said = tokio::spawn(tail(child.stderr.take()));
+        let (say, said) = watch::channel(String::new());
+        tokio::spawn(tail(child.stderr.take(), say));
         Ok(Running { program: self.program, child, said })
     }
 
@@ -138,7 +140,7 @@ impl Run {
 pub struct Running {
     program: &'static str,
     child: Child,
-    said: JoinHandle<String>,
+    said: watch::Receiver<String>,
 }
 
 impl Running {
@@ -146,6 +148,11 @@ impl Running {
     pub fn stdout(&mut self) -> Box<dyn AsyncRead + Send + Unpin> {
         let boxed = |stdout: ChildStdout| Box::new(stdout) as Box<dyn AsyncRead + Send + Unpin>;
         self.child.stdout.take().map_or_else(|| Box::new(tokio::io::empty()) as _, boxed)
+    }
+
+    /// The end of its errors so far.
+    pub(crate) fn said(&self) -> watch::Receiver<String> {
+        self.said.clone()
     }
 
     pub(crate) fn stdin(&mut self) -> Option<ChildStdin> {
@@ -167,21 +174,24 @@ impl Running {
         if let Some(code) = status.code().filter(|code| *code == 0 || tolerated.contains(code)) {
             return Ok(code);
         }
-        let said = self.said.await.ok().filter(|said| !said.is_empty()).unwrap_or_else(|| status.to_string());
+        while self.said.changed().await.is_ok() {}
+        let said = Some(self.said.borrow().clone())
+            .filter(|said| !said.is_empty())
+            .unwrap_or_else(|| status.to_string());
         Err(Error::Tool { program: self.program, said })
     }
 }
 
-/// The end of a stream, as one line.
-async fn tail(stream: Option<impl AsyncRead + Unpin>) -> String {
-    let Some(mut stream) = stream else { return String::new() };
-    let mut kept = Vec::new();
+/// Publishes the end of a stream, as one line.
+async fn tail(stream: Option<impl AsyncRead + Unpin>, say: watch::Sender<String>) {
+    let Some(mut stream) = stream else { return };
+    let mut kept = Vec::with_capacity(8 * MAX_SAID_BYTES);
     while stream.read_buf(&mut kept).await.is_ok_and(|count| count > 0) {
         kept.drain(..kept.len().saturating_sub(MAX_SAID_BYTES));
+        let text = String::from_utf8_lossy(&kept);
+        let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        say.send_replace(lines.join("; ").replace(char::is_control, " "));
     }
-    let text = String::from_utf8_lossy(&kept);
-    let lines: Vec<&str> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    lines.join("; ").replace(char::is_control, " ")
 }
 
 /// Writes all of the file system of `path` to its disk.

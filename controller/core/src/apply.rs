@@ -13,6 +13,7 @@ mod network;
 mod node;
 mod person;
 mod plan;
+mod protection;
 mod registry;
 mod report;
 mod revision;
@@ -72,6 +73,7 @@ pub fn try_apply(state: &mut State, command: &Command) -> Result<Vec<Event>, Ref
         Command::LocateVolumes { volumes } => volume::locate(state, volumes),
         Command::ForgetVolume { stack, name } => volume::forget(state, stack, name),
         Command::ChangeVolume { change, at } => cluster_volume::command(state, change, *at),
+        Command::ChangeProtection { change, at } => Ok(protection::change(state, change, *at)),
         Command::Routing(change) => routing::change(state, change),
         Command::ChangeAlerts { change, at } => alert::change(state, change, *at),
         Command::LockKeys { unlock_key } => cluster::lock_keys(state, unlock_key.as_ref()),

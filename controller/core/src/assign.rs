@@ -54,6 +54,8 @@ pub struct Assignment {
     pub route_ports: Vec<u16>,
     /// How long after its start they may begin to.
     pub port_timeout: Duration,
+    /// The names of those of its volumes that have an ID.
+    pub volumes: Vec<String>,
 }
 
 /// How a task of a stack differs from others: it behaves as its container would under Compose.
@@ -162,6 +164,7 @@ fn assignment(state: &State, task: &Task) -> Assignment {
         stack: stack_rules(state, task),
         has_docker_defaults: !is_strict(state)
             && task.spec.container.labels.get(DOCKER_DEFAULTS_LABEL).is_some_and(|value| value == "true"),
+        volumes: crate::cluster_volume::of_task(state, task).map(|volume| volume.name.clone()).collect(),
         route_ports: state.route_ports(task),
         port_timeout: state
             .service(&task.service)

@@ -13,7 +13,9 @@ mod copies;
 pub mod failover;
 pub mod group;
 pub mod moves;
+pub mod owner;
 pub mod problems;
+pub mod remedy;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -28,6 +30,7 @@ use crate::{
         Availability, Node, Service, Task, TaskSpec,
         cluster_volume::{ClusterVolume, Pending},
     },
+    protection,
     reconcile::Outcome,
     state::State,
     time::Timestamp,
@@ -50,8 +53,12 @@ pub enum Role {
 
 /// What a node has to do about a volume; `None`: leave its data alone.
 #[must_use]
-pub fn role(volume: &ClusterVolume, node: &NodeId) -> Option<Role> {
-    if volume.holder.as_ref() == Some(node) {
+pub fn role(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<Role> {
+    let is_holder = volume.holder.as_ref() == Some(node);
+    if (!is_holder || volume.pending.is_some()) && protection::is_learning(state) {
+        return None;
+    }
+    if is_holder {
         return Some(Role::Holder);
     }
     let copy = volume.copies.get(node)?;
@@ -59,7 +66,14 @@ pub fn role(volume: &ClusterVolume, node: &NodeId) -> Option<Role> {
         return Some(Role::Copy);
     }
     // The source of a move keeps its data until the target has confirmed that it can use its own.
-    (copy.handed_over == 0 || volume.pending.is_none()).then_some(Role::Remove)
+    let is_spare = copy.handed_over == 0 || volume.pending.is_none();
+    (is_spare && !is_gone(state, volume)).then_some(Role::Remove)
+}
+
+/// Whether its node was removed, or no longer has it.
+#[must_use]
+pub fn is_gone(state: &State, volume: &ClusterVolume) -> bool {
+    volume.holder.is_some_and(|holder| state.node(&holder).is_none())
 }
 
 /// How long a node may use a volume from the moment it asked. The State must be the newest.
@@ -74,7 +88,7 @@ fn may_mean_one(source: &Source<'_>) -> bool {
     source.mount.kind == Kind::Volume && !source.mount.volume.per_node
 }
 
-/// The cluster volumes that a slot mounts, whatever driver its mounts name.
+/// The volumes with an ID that a slot mounts, whatever driver its mounts name.
 pub fn of_slot<'a>(
     state: &'a State,
     spec: &'a TaskSpec,
@@ -84,7 +98,24 @@ pub fn of_slot<'a>(
     let named = volume::sources(&spec.service_name, &spec.options, slot).take_while(move |_| has_any);
     let named = named.filter(may_mean_one).map(|source| source.name);
     let anonymous = has_any.then(|| state.slot_volumes(&spec.service_name, slot)).into_iter().flatten();
-    named.chain(anonymous.map(|record| record.name.clone())).filter_map(|name| state.cluster_volume(&name))
+    let is_meant = move |volume: &&Arc<ClusterVolume>| {
+        let record = |stack: &Arc<crate::Stack>| state.volume(&stack.name, &volume.name);
+        !volume.is_plain
+            || state
+                .stack_of(&spec.container)
+                .and_then(record)
+                .is_some_and(|record| volume.is_meant_by(record))
+    };
+    named
+        .chain(anonymous.map(|record| record.name.clone()))
+        .filter_map(|name| state.known_volume(&name))
+        .filter(is_meant)
+}
+
+/// As [`of_slot`]. The task of a global service has those of its own node instead.
+pub(crate) fn of_task<'a>(state: &'a State, task: &'a Task) -> impl Iterator<Item = &'a Arc<ClusterVolume>> {
+    let is_global = || state.service(&task.service).is_some_and(|service| service.spec.mode.is_global());
+    of_slot(state, &task.spec, task.slot).filter(move |_| !is_global())
 }
 
 fn mounts(task: &Task, name: &str) -> bool {
@@ -158,14 +189,14 @@ pub(crate) fn admit(state: &State, task: &Task, node: &NodeId) -> bool {
     is_global
         || volume::sources_of(task).all(is_known)
             && of_slot(state, &task.spec, task.slot)
-                .all(|volume| volume.holder == Some(*node) && !volume.is_finishing())
+                .all(|volume| volume.holder == Some(*node) && !volume.stops_tasks())
 }
 
 /// Whether a task has to stop: a volume of it is being moved, or is elsewhere by now.
 pub(crate) fn evicts(state: &State, task: &Task) -> bool {
     task.node.is_some()
         && of_slot(state, &task.spec, task.slot)
-            .any(|volume| volume.is_finishing() || volume.holder != task.node)
+            .any(|volume| volume.stops_tasks() || volume.holder != task.node)
 }
 
 /// The drained node on which a task may still run, because its volumes have yet to leave it.
@@ -190,11 +221,16 @@ pub(crate) fn plan(state: &State, fences: &mut Fences, now: Timestamp) -> Outcom
     let mut outcome = Outcome::default();
     fences.follow(state, now);
     let has_drained = || state.nodes().any(|node| node.availability == Availability::Drain);
-    if !state.records_cluster_volumes() || state.cluster_volumes.is_empty() && !has_drained() {
+    if !state.records_cluster_volumes() || protection::is_learning(state) {
         return outcome;
     }
-    let groups = Groups::of(state);
-    let mut changes = declarations(state);
+    let mut changes = owner::plan(state);
+    if state.records_disks() {
+        identify(state, now, &mut changes, &mut outcome);
+    }
+    let has_groups =
+        state.cluster_volumes().chain(state.removed_cluster_volumes()).next().is_some() || has_drained();
+    let groups = if has_groups { Groups::of(state) } else { Groups::default() };
     changes.extend(
         state
             .cluster_volumes()
@@ -216,28 +252,26 @@ fn is_stillborn(state: &State, volume: &ClusterVolume) -> bool {
         && !tasks_with(state, &volume.name).any(|task| task.holds_resources())
 }
 
-/// Brings the options of volumes up to date with the services that declare them. Of several, the first by name counts.
-fn declarations(state: &State) -> Vec<VolumeChange> {
-    let declares =
-        |service: &&Arc<Service>| service.spec.options.mounts.iter().any(|mount| mount.is_of_cluster());
-    let mut services: Vec<&Arc<Service>> = state.services().filter(declares).collect();
-    services.sort_by_key(|service| &service.spec.name);
-    let mut seen = BTreeSet::new();
-    let mut changes = Vec::new();
-    for source in services.into_iter().flat_map(|service| volume::group::all_sources(&service.spec)) {
-        let mount = source.mount;
-        // Outside of stacks, a mount without options means the volume as it is.
-        let is_bare =
-            mount.volume.options.is_empty() && !mount.volume.labels.contains_key(crate::STACK_LABEL);
-        let Some(volume) = state.cluster_volume(&source.name).filter(|_| mount.is_of_cluster() && !is_bare)
-        else {
-            continue;
-        };
-        let Ok(options) = Options::parse(&mount.volume.options) else { continue };
-        let options = Options { size: options.size.max(volume.options.size), ..options };
-        if seen.insert(&volume.name) && options != volume.options {
-            changes.push(VolumeChange::Configure { name: source.name, options });
+/// Gives IDs to the volumes of stacks that have none, and looks after those that do.
+fn identify(state: &State, now: Timestamp, changes: &mut Vec<VolumeChange>, outcome: &mut Outcome) {
+    let exists = |record: &&Arc<crate::Volume>| {
+        !record.is_new && record.nodes.len() == 1 && !record.name.starts_with('/')
+    };
+    for record in state.volumes().filter(exists).filter(|record| state.known_volume(&record.name).is_none()) {
+        let node = record.nodes.keys().find_map(|id| state.node(id));
+        let node = node.filter(|node| node.description.agent_generation >= protection::GENERATION);
+        changes.extend(node.map(|node| VolumeChange::Identify { name: record.name.clone(), node: node.id }));
+    }
+    for volume in state.known_volumes() {
+        if volume.also_on.is_some() && is_gone(state, volume) {
+            changes.push(VolumeChange::Follow { name: volume.name.clone() });
+        }
+        match volume.keep_all_until {
+            Some(until) if until <= now => {
+                changes.push(VolumeChange::ResumeRetention { name: volume.name.clone() });
+            }
+            Some(until) => outcome.look_again(until),
+            None => {}
         }
     }
-    changes
 }

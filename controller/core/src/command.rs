@@ -5,6 +5,7 @@
 
 mod describe;
 mod plan;
+pub mod protection;
 mod report;
 mod volume;
 
@@ -27,7 +28,7 @@ use crate::{
 pub use self::{
     plan::{Change, Plan, Progress},
     report::{NodeReport, TaskStatus},
-    volume::{VolumeChange, VolumeNews, VolumeReport},
+    volume::{Replacement, VolumeChange, VolumeNews, VolumeReport},
 };
 
 /// One entry of the log.
@@ -197,6 +198,13 @@ pub enum Command {
         /// How.
         change: Box<VolumeChange>,
         /// Now.
+        at: Timestamp,
+    },
+    /// Changes what protects the cluster's data.
+    ChangeProtection {
+        /// What.
+        change: Box<protection::ProtectionChange>,
+        /// When.
         at: Timestamp,
     },
     /// Creates a service. Refused when its name or a published port is taken.

@@ -75,6 +75,8 @@ pub enum Event {
     StackChanged(String),
     /// The record of a stack's volume, by its name, was written or removed.
     VolumeChanged(String),
+    /// The trash, the cluster's backups or its recovery changed, and perhaps volumes with it.
+    ProtectionChanged,
     /// The roots whose certificates count are others.
     RootChanged,
     /// Alerts, their receivers or silences changed.

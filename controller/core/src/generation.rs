@@ -7,16 +7,16 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    command::Command,
+    command::{Command, VolumeChange, protection::ProtectionChange},
     object::{Controller, INGRESS_OPTION, NodeDescription, StackStep, alert::AlertChange},
-    registry,
+    protection, registry,
     state::State,
     trust,
 };
 
 /// What this version knows. Whoever adds a command, or a field to one that an earlier version must not lose, raises it
 /// and names the command below.
-pub const GENERATION: u32 = 12;
+pub const GENERATION: u32 = 13;
 
 /// The program of one controller; the default is one that has not said it yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,6 +58,16 @@ impl Command {
                 registry::GENERATION
             }
             Self::EndCanary { .. } => 10,
+            Self::ChangeProtection { change, .. } => match **change {
+                ProtectionChange::SetPolicy(_) => protection::GENERATION,
+                // The leader asks `State::records_disks` instead.
+                _ => 0,
+            },
+            Self::ChangeVolume { change, .. }
+                if matches!(**change, VolumeChange::Replace(_) | VolumeChange::Purge { .. }) =>
+            {
+                protection::GENERATION
+            }
             Self::ChangeVolume { .. } => 8,
             Self::SetFloatingAddresses { .. } => 7,
             Self::MoveTasks { .. } => 2,
@@ -96,6 +106,7 @@ impl NodeDescription {
     #[must_use]
     pub fn generation(&self) -> u32 {
         match (self.disk_percent, self.clock_ahead_minutes, self.generic.is_empty()) {
+            _ if self.lacks_btrfs => protection::GENERATION,
             _ if self.runs_32_bit => 11,
             _ if self.max_tasks != 0 => 10,
             _ if self.agent_generation != 0 => 6,
@@ -108,6 +119,7 @@ impl NodeDescription {
     /// Without what a controller of an earlier generation would lose.
     #[must_use]
     pub fn kept_since(mut self, generation: u32) -> Self {
+        self.lacks_btrfs &= generation >= protection::GENERATION;
         self.runs_32_bit &= generation >= 11;
         if generation < 10 {
             self.max_tasks = 0;
@@ -149,6 +161,13 @@ impl State {
     #[must_use]
     pub fn records_cluster_volumes(&self) -> bool {
         self.controllers().all(|controller| !(1..8).contains(&controller.release.generation))
+    }
+
+    /// The same for the IDs and owners of all volumes, and for what nodes say of their disks.
+    #[must_use]
+    pub fn records_disks(&self) -> bool {
+        self.controllers()
+            .all(|controller| !(1..protection::GENERATION).contains(&controller.release.generation))
     }
 
     /// The same for alerts.

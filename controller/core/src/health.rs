@@ -2,6 +2,7 @@
 
 mod hosts;
 mod images;
+mod protection;
 mod routes;
 mod services;
 mod volumes;
@@ -22,11 +23,13 @@ use crate::{
 };
 
 /// All checks. Causes come before their effects, and findings of equal severity are listed in this order.
-pub const CHECKS: [&str; 19] = [
+pub const CHECKS: [&str; 23] = [
     "no-leader",
+    "recovery",
     "many-nodes-down",
     "node-down",
     "controller-down",
+    "volume-lost",
     "disk",
     "deploy-failed",
     "out-of-memory",
@@ -38,7 +41,9 @@ pub const CHECKS: [&str; 19] = [
     "certificate",
     "http-errors",
     "volume-copy",
+    "failover",
     "backup",
+    "no-backup",
     "image-copy",
     "follow",
     "alert-delivery",
@@ -80,6 +85,7 @@ pub fn findings(state: &State, observed: &Observed, now: Timestamp) -> Vec<Findi
     hosts::check(&mut report);
     routes::check(&mut report);
     volumes::check(&mut report);
+    protection::check(&mut report);
     images::check(&mut report);
     for (name, error) in &observed.receiver_errors {
         report.add(Finding {

@@ -227,6 +227,11 @@ impl Ids {
     }
 }
 
+impl NodeId {
+    /// Stands for the node of data that no node is known to have. Like a removed node, it is in no State.
+    pub const NOWHERE: Self = Self([b'0'; ID_LENGTH]);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

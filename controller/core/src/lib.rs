@@ -43,6 +43,7 @@ pub mod images;
 pub mod object;
 pub mod one_off;
 pub mod peers;
+pub mod protection;
 pub mod ranges;
 pub mod reconcile;
 pub mod refusal;

@@ -10,6 +10,7 @@ mod controller;
 mod file;
 mod network;
 mod node;
+pub mod protection;
 pub mod routing;
 mod service;
 mod source;

@@ -26,7 +26,7 @@ use crate::{
     ids::{FileId, NetworkId, NodeId, ServiceId, TaskId, UserId},
     object::{
         AttachedContainer, Cluster, Controller, File, Network, Node, Service, Stack, Task, Token, User,
-        Volume, alert::Alerting, cluster_volume::ClusterVolume, routing::Routing,
+        Volume, alert::Alerting, cluster_volume::ClusterVolume, protection::Protection, routing::Routing,
     },
     registry::Registry,
     time::Timestamp,
@@ -45,6 +45,7 @@ pub struct State {
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) routing: Arc<Routing>,
     pub(crate) alerting: Arc<Alerting>,
+    pub(crate) protection: Arc<Protection>,
     pub(crate) registry: Registry,
     pub(crate) trust: Arc<Trust>,
     pub(crate) followed: RedBlackTreeMapSync<ServiceId, Followed>,

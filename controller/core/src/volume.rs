@@ -7,7 +7,9 @@
 //! pins the tasks of any service.
 
 pub mod group;
+pub mod plan;
 pub mod survey;
+pub mod users;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -113,6 +115,9 @@ pub fn locate(state: &State, stack: &str, name: &str) -> Option<Arc<Volume>> {
     }
     if let Some(recorded) = state.volume(stack, name) {
         return Some(Arc::clone(recorded));
+    }
+    if let Some(plain) = state.known_volume(name) {
+        return Some(Arc::new(plain.placement(stack)));
     }
     // The task that has each slot's data: the one that runs, else the last one.
     let mut slots: BTreeMap<_, &Task> = BTreeMap::new();
@@ -265,16 +270,17 @@ pub fn whereabouts(state: &State, volume: &Volume) -> String {
     let place = format!("{} is on {}", volume.title(), volume.place());
     let nodes: Vec<_> = volume.nodes.keys().filter_map(|id| state.node(id)).collect();
     match nodes.as_slice() {
-        [] => format!(
-            "{} was on {}, which was removed; to go on with an empty one: ctl volume rm {}",
-            volume.title(),
-            volume.place(),
-            volume.name
-        ),
+        [] => format!("{}; {}", loss(volume), cluster_volume::remedy::remedy(state, &volume.name)),
         [node] => match crate::schedule::unavailability(node) {
             Some(reason) => format!("{place}, which {}", reason.summary()),
             None => place,
         },
         _ => place,
     }
+}
+
+/// `volume shop_db was on node n1, which was removed`.
+pub(crate) fn loss(volume: &Volume) -> String {
+    let fate = if volume.nodes.contains_key(&NodeId::NOWHERE) { "no longer has it" } else { "was removed" };
+    format!("{} was on {}, which {fate}", volume.title(), volume.place())
 }

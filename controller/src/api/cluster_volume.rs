@@ -2,6 +2,7 @@
 
 pub(super) mod check;
 mod create;
+pub(super) mod replace;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,11 +32,14 @@ pub(crate) struct ClusterVolumesApi(pub(crate) Context);
 impl ClusterVolumes for ClusterVolumesApi {
     async fn list_cluster_volumes(
         &self,
-        _: Request<v1::ListClusterVolumesRequest>,
+        request: Request<v1::ListClusterVolumesRequest>,
     ) -> Result<Response<v1::ListClusterVolumesResponse>, Status> {
         let state = self.0.store.state();
         let groups = Groups::of(&state);
-        let all = state.cluster_volumes().chain(state.removed_cluster_volumes());
+        let all = state
+            .known_volumes()
+            .chain(state.removed_cluster_volumes())
+            .filter(|volume| request.get_ref().with_plain || !volume.is_plain);
         let volumes =
             all.map(|volume| convert::cluster_volume::shown(&state, &groups, volume, clock())).collect();
         Ok(Response::new(v1::ListClusterVolumesResponse { volumes }))
@@ -144,12 +148,23 @@ impl ClusterVolumes for ClusterVolumesApi {
         Ok(Response::new(v1::ResizeClusterVolumeResponse {}))
     }
 
+    async fn replace_volume(
+        &self,
+        request: Request<v1::ReplaceVolumeRequest>,
+    ) -> Result<Response<v1::ReplaceVolumeResponse>, Status> {
+        let caller = Caller::of(request.extensions())?;
+        self.change(&caller, replace::replace(&self.0, request.into_inner()).await?).await?;
+        Ok(Response::new(v1::ReplaceVolumeResponse {}))
+    }
+
     async fn remove_cluster_volume(
         &self,
         request: Request<v1::RemoveClusterVolumeRequest>,
     ) -> Result<Response<v1::RemoveClusterVolumeResponse>, Status> {
         let caller = Caller::of(request.extensions())?;
-        self.change(&caller, VolumeChange::Remove { name: request.into_inner().name }).await?;
+        let v1::RemoveClusterVolumeRequest { name, now } = request.into_inner();
+        self.change(&caller, if now { VolumeChange::Purge { name } } else { VolumeChange::Remove { name } })
+            .await?;
         Ok(Response::new(v1::RemoveClusterVolumeResponse {}))
     }
 }
@@ -166,6 +181,9 @@ impl ClusterVolumesApi {
         caller: &Caller,
         change: VolumeChange,
     ) -> Result<(), ApiError> {
+        if controller_core::protection::is_learning(&self.0.store.state()) {
+            return Err(replace::still_learning());
+        }
         let command = Command::ChangeVolume { change: Box::new(change), at: clock() };
         if dry_run {
             try_apply(&mut self.0.store.state(), &command)?;
@@ -177,7 +195,7 @@ impl ClusterVolumesApi {
 }
 
 fn find<'a>(state: &'a State, name: &str) -> Result<&'a Arc<ClusterVolume>, ApiError> {
-    state.cluster_volume(name).ok_or_else(|| ApiError::not_found("cluster volume", name))
+    state.known_volume(name).ok_or_else(|| ApiError::not_found("cluster volume", name))
 }
 
 fn node_name(state: &State, id: &NodeId) -> String {

@@ -122,10 +122,10 @@ async fn find(
     for sources in sources.chunks(MAX_SOURCES) {
         let plugins = plugins.clone().into_iter().collect();
         let answer = node.find_data(v1::FindDataRequest { sources: sources.to_vec(), plugins }).await.ok()?;
-        for v1::FoundData { source, is_shared, is_special, writers } in answer.into_inner().found {
+        for v1::FoundData { source, is_shared, is_special, is_empty, writers } in answer.into_inner().found {
             let writers = writers.into_iter().filter(|writer| !writer.compose_project.is_empty());
             let writers = writers.map(|writer| (writer.container, writer.compose_project)).collect();
-            all.insert(source, Found { is_shared: is_shared || is_special, writers });
+            all.insert(source, Found { is_shared: is_shared || is_special, is_empty, writers });
         }
     }
     Some(all)

@@ -53,6 +53,8 @@ impl Steer for SteerApi {
         let state = store.state();
         let mut request = request.into_inner();
         let service = find_service(&state, &request.service)?;
+        let mut warnings = Vec::new();
+        let mut with_its_data = None;
         if request.restore_at_version != 0 {
             let previous = service.previous_spec.as_ref().map(|old| convert::spec_to_wire(&old.spec));
             access::check_spec(&state, &caller, previous.as_ref(), None)?;
@@ -65,16 +67,30 @@ impl Steer for SteerApi {
         } else if let Some(revision) = service.rollback_target((request.to != 0).then_some(request.to)) {
             let mut spec = service.spec.clone();
             revision.restore(&mut spec);
+            if !request.roll_back_volumes && state.stack_of(&spec.container).is_some() {
+                warnings = controller_core::volume::plan::keep_data(&service.spec, &mut spec);
+            }
             access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
             super::trust::admit_rollback(&self.context, &spec, revision.template.digest.as_deref()).await?;
             // The revision that was checked, also if another change comes first.
             request.to = revision.spec_version;
+            with_its_data = (!warnings.is_empty()).then(|| Command::UpdateService {
+                id: service.id,
+                version: service.version,
+                spec,
+                source: controller_core::ImageSource {
+                    digest: revision.template.digest.clone(),
+                    login: None,
+                },
+                trace: current_traceparent(),
+                at: clock(),
+            });
         }
         let (name, command) = roll_back(&state, &request)?;
-        store.propose_as(&caller, command).await.map_err(ApiError::from)?;
+        store.propose_as(&caller, with_its_data.unwrap_or(command)).await.map_err(ApiError::from)?;
         let state = store.state();
         let service = Some(convert::service(&state, find_service(&state, &name)?, clock()));
-        Ok(Response::new(v1::RollBackServiceResponse { service }))
+        Ok(Response::new(v1::RollBackServiceResponse { service, warnings }))
     }
 
     async fn promote_service(

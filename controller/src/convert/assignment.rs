@@ -65,6 +65,7 @@ fn one(assignment: &Assignment) -> v1::TaskAssignment {
         addresses: network::addresses(&assignment.addresses),
         options: task_options(assignment),
         generic_resources: generic::to_wire(&assignment.generic),
+        volumes: assignment.volumes.clone(),
         route_ports: assignment.route_ports.iter().copied().map(u32::from).collect(),
         port_timeout_ms: u64::try_from(assignment.port_timeout.as_millis()).unwrap_or(u64::MAX),
         stack: assignment.stack.clone().map(|StackRules { strict, waits_for_health, names }| {

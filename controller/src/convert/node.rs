@@ -53,6 +53,7 @@ pub(crate) fn description(register: v1::Register, now: Timestamp) -> Result<Node
         agent_generation: register.generation,
         max_tasks: register.max_tasks,
         runs_32_bit: register.runs_32_bit,
+        lacks_btrfs: register.lacks_btrfs,
     })
 }
 

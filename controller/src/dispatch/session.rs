@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use controller_core::Cluster;
+use controller_core::command::protection::ProtectionChange;
 use controller_core::control::{HEARTBEAT, LEASE};
 use controller_core::{Command, NodeDescription, NodeId, State};
 use proto::v1::{self, session_request::Message as Up, session_response::Message as Down};
@@ -71,9 +72,10 @@ async fn run(
         Ok(message) => message?,
         Err(_) => return Err(ApiError::Protocol("timed out after 10 s waiting for Register").into()),
     };
-    let Some(Up::Register(register)) = register.and_then(|request| request.message) else {
+    let Some(Up::Register(mut register)) = register.and_then(|request| request.message) else {
         return Err(ApiError::Protocol("the first message of a session must be Register").into());
     };
+    let inventory = register.inventory.take().map(convert::inventory::inventory);
     let metrics_address = register.metrics_address.parse().ok();
     let description = convert::description(register, clock()).map_err(ApiError::from)?;
     let generation = description.generation();
@@ -81,6 +83,8 @@ async fn run(
     let description = description.kept_since(context.store.state().generation());
     let mut registration = sessions.register(node);
     let name = admit(context, node, description).await?;
+    // Before the node is told anything that follows from stale records.
+    crate::protection::record(context, ProtectionChange::Inventory { node, inventory }).await?;
     context.usage.set_metrics_address(&context.store.state(), node, metrics_address);
     let lease = context.store.state().cluster().map_or(LEASE, Cluster::lease);
     let welcome = v1::Welcome {

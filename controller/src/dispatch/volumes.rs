@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use controller_core::command::VolumeChange;
-use controller_core::{Command, FileKind, NodeId, State, cluster_volume, try_apply};
+use controller_core::command::{VolumeChange, protection::ProtectionChange};
+use controller_core::{Command, NodeId, State, cluster_volume, try_apply};
 use proto::v1::{self, volume_assignment::Role, volume_reports_server::VolumeReports};
 use tonic::{Request, Response, Status};
 
@@ -14,7 +14,7 @@ use crate::context::known_node;
 use crate::convert::{self, cluster_volume::milliseconds};
 use crate::error::ApiError;
 use crate::grant::{self, Grant};
-use crate::{file_value, registry_login};
+use crate::{protection, registry_login};
 
 /// What one session has been told.
 #[derive(Default)]
@@ -42,7 +42,7 @@ impl Told {
 }
 
 fn add_grants(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
-    for wanted in volume.r#move.iter_mut().flat_map(|moving| &mut moving.images) {
+    for wanted in volume.r#move.iter_mut().flat_map(|moving| &mut moving.images).chain(&mut volume.images) {
         wanted.auth = grant::login_for(ca, state, &wanted.image).or(wanted.auth.take());
         let mut templates =
             cluster_volume::services_mounting(state, &volume.name).map(|service| &service.template);
@@ -53,14 +53,16 @@ fn add_grants(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
 }
 
 fn lend(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
-    let secret =
-        |name: &str| file_value::newest(ca, state, FileKind::Secret, name).map(|data| v1::FileValue { data });
-    volume.origin_secret = volume.origin.as_ref().and_then(|origin| secret(&origin.secret));
+    let secret = |name: &str| protection::secret(ca, state, name);
+    volume.origin_secret =
+        volume.origin.as_ref().filter(|origin| origin.is_backup).and_then(|origin| secret(&origin.secret));
     if let Some(backup) = &mut volume.backup {
         backup.secret = secret(&backup.secret_name);
     }
-    let is_target = volume.role() == Role::Copy;
-    let Some(moving) = volume.r#move.as_mut().filter(|_| is_target) else { return };
+    if volume.role() != Role::Copy {
+        return;
+    }
+    let images = volume.r#move.as_mut().map_or(&mut volume.images, |moving| &mut moving.images);
     let mut seen = BTreeSet::new();
     for service in cluster_volume::services_mounting(state, &volume.name) {
         let template = &service.template;
@@ -68,7 +70,7 @@ fn lend(ca: &Ca, state: &State, volume: &mut v1::VolumeAssignment) {
         let auth =
             login.and_then(|login| registry_login::open(ca, &service.id, &template.container.image, login));
         if seen.insert(template.image()) {
-            moving.images.push(v1::MoveImage { image: template.image(), auth, grant: String::new() });
+            images.push(v1::MoveImage { image: template.image(), auth, grant: String::new() });
         }
     }
 }
@@ -88,6 +90,16 @@ impl VolumeReports for DispatchApi {
             self.context.store.propose_checked(command).await.map_err(ApiError::from)?;
         }
         Ok(Response::new(v1::ReportVolumesResponse {}))
+    }
+
+    async fn report_trash(
+        &self,
+        request: Request<v1::ReportTrashRequest>,
+    ) -> Result<Response<v1::ReportTrashResponse>, Status> {
+        let node = known_node(&self.context, request.extensions())?;
+        let trash = convert::inventory::trash(request.into_inner());
+        protection::record(&self.context, ProtectionChange::Trash { node, trash }).await?;
+        Ok(Response::new(v1::ReportTrashResponse {}))
     }
 
     async fn renew_volume_leases(

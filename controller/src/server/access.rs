@@ -60,6 +60,7 @@ fn rule(service: &str, method: &str) -> Option<Rule> {
         (
             "roadstead.v1.Control"
             | "roadstead.v1.Alerts"
+            | "roadstead.v1.Backups"
             | "roadstead.v1.ClusterRegistry"
             | "roadstead.v1.ClusterStatus"
             | "roadstead.v1.Dashboard"

@@ -37,6 +37,7 @@ pub(super) fn needed(service: &str, method: &str) -> UserRole {
         ("roadstead.v1.Images", "ReceiveImage") => UserRole::Operator,
         // As draining a node. Whatever can lose data, or names a folder of a host, is for administrators.
         ("roadstead.v1.ClusterVolumes", "MoveVolume" | "CancelVolumeMove")
+        | ("roadstead.v1.Backups", "PlanBackup" | "BackUp")
         | (
             "roadstead.v1.VolumeData",
             "PlanVolumeMove" | "CreateSnapshot" | "CreateBackup" | "VerifyBackups",

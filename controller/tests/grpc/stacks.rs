@@ -10,7 +10,7 @@ use crate::rig::{Rig, spec};
 const ROUNDS: usize = 100;
 
 fn request(stack: &str, to: To) -> v1::ChangeStackRequest {
-    let change = v1::StackChange { stack: stack.to_owned(), to: Some(to) };
+    let change = v1::StackChange { stack: stack.to_owned(), to: Some(to), roll_back_volumes: false };
     v1::ChangeStackRequest { change: Some(change), version: None }
 }
 

@@ -87,8 +87,10 @@ pub async fn plan_rollback(
     client: &Client,
     stack: &str,
     revision: Option<u64>,
+    with_volumes: bool,
 ) -> Result<Plan, CommandError> {
-    Plan::request(client.target.stacks().await?, stack, To::RollBack(revision.unwrap_or(0))).await
+    Plan::request(client.target.stacks().await?, stack, To::RollBack(revision.unwrap_or(0)), with_volumes)
+        .await
 }
 
 /// Stops the deploy that is in progress, and starts to roll it back.
@@ -107,7 +109,8 @@ pub async fn cancel(client: &Client, stack: &str) -> Result<Rollout, CommandErro
 /// When there is no such stack.
 pub async fn remove(client: &Client, stack: &str) -> Result<Rollout, CommandError> {
     let mut stacks = client.target.stacks().await?;
-    let change = Some(StackChange { stack: stack.to_owned(), to: Some(To::Remove(true)) });
+    let change =
+        Some(StackChange { stack: stack.to_owned(), to: Some(To::Remove(true)), roll_back_volumes: false });
     let started = stacks.change_stack(ChangeStackRequest { change, version: None }).await?;
     Ok(Rollout::new(client, stacks, stack.to_owned(), started.get_ref().revision))
 }
@@ -126,11 +129,16 @@ pub async fn in_progress(client: &Client, stack: &str) -> Result<Option<Rollout>
 }
 
 impl Plan {
-    async fn request(mut stacks: Stacks, stack: &str, to: To) -> Result<Self, CommandError> {
+    async fn request(
+        mut stacks: Stacks,
+        stack: &str,
+        to: To,
+        roll_back_volumes: bool,
+    ) -> Result<Self, CommandError> {
         let any = |has: fn(&proto::v1::ServiceSpec) -> bool| matches!(&to, To::Deploy(spec) if spec.services.iter().flat_map(|it| &it.spec).any(has));
         let has_policies = any(service::has_scaling_policy);
         let follows = any(service::follows_tag);
-        let change = StackChange { stack: stack.to_owned(), to: Some(to) };
+        let change = StackChange { stack: stack.to_owned(), to: Some(to), roll_back_volumes };
         let planned =
             stacks.plan_stack(PlanStackRequest { change: Some(change.clone()) }).await?.into_inner();
         if has_policies && !planned.knows_autoscale || follows && !planned.knows_follow {
@@ -195,7 +203,7 @@ async fn build_and_plan(
                 client.frontend.image_credentials(service.spec.as_ref().map_or("", image_of)).await;
         }
     }
-    let mut plan = Plan::request(stacks, project.name(), To::Deploy(spec)).await?;
+    let mut plan = Plan::request(stacks, project.name(), To::Deploy(spec), false).await?;
     plan.warnings.splice(..0, warnings);
     Ok(Plan { images, ..plan })
 }

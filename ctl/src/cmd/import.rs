@@ -1,6 +1,6 @@
 //! `ctl import swarm` writes stack files for what runs on a Docker Swarm. `ctl import FILE` is `ctl image import`.
 
-mod docker;
+pub(super) mod docker;
 mod fields;
 mod service;
 mod stack;

@@ -1,5 +1,6 @@
 //! `ctl deploy` and `ctl stack`: a Compose file as one object of the cluster.
 
+mod backup;
 mod change;
 pub mod deploy;
 mod list;
@@ -18,6 +19,8 @@ use crate::global::Global;
 /// Manage stacks: applications deployed from Compose files
 #[derive(Debug, clap::Subcommand)]
 pub enum Command {
+    /// Back up all volumes of a stack at one instant
+    Backup(backup::Args),
     /// Stop the deploy that is in progress and roll it back
     Cancel(rollback::CancelArgs),
     /// Print the Compose model after merging and interpolation, as JSON
@@ -36,6 +39,8 @@ pub enum Command {
     Plan(deploy::Source),
     /// List the tasks of a stack
     Ps(list::PsArgs),
+    /// Return all volumes of a stack to their backups
+    Restore(backup::RestoreArgs),
     /// List the revisions of a stack: what changed, when and by whom
     #[command(visible_alias = "history")]
     Revisions(list::Named),
@@ -54,6 +59,7 @@ pub enum Command {
 /// Whatever it says to the user.
 pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandError> {
     match command {
+        Command::Backup(args) => Box::pin(backup::run(global, args)).await,
         Command::Cancel(args) => rollback::cancel(global, args).await,
         Command::Config(args) => project::print(&args),
         Command::Deploy(args) => deploy::run(global, args).await,
@@ -62,6 +68,7 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Ls(args) => list::stacks(global, args).await,
         Command::Plan(source) => deploy::plan(global, source).await.map(|_| ExitCode::SUCCESS),
         Command::Ps(args) => list::tasks(global, args).await,
+        Command::Restore(args) => Box::pin(backup::restore(global, args)).await,
         Command::Revisions(args) => list::revisions(global, args).await,
         Command::Rollback(args) => rollback::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,

@@ -3,16 +3,20 @@
 mod adopt;
 pub(super) mod cluster;
 mod create;
+mod export;
 mod failover;
+mod import;
 mod inspect;
 mod list;
 mod moving;
 pub(super) mod prune;
 pub(super) mod records;
 mod remove;
+mod rename;
 mod resize;
-mod restore;
+pub(super) mod restore;
 mod snapshot;
+mod trash;
 
 use std::process::ExitCode;
 
@@ -36,11 +40,23 @@ pub enum Command {
     Ls(list::Args),
     /// Show details of volumes as JSON
     Inspect(inspect::Args),
-    /// Remove volumes and their data
+    /// Remove volumes; those of stacks and of the cluster stay in the trash for a day
     #[command(visible_alias = "remove")]
     Rm(remove::Args),
     /// Remove unused anonymous volumes
     Prune(prune::Args),
+    /// List the volumes that were removed or replaced in the last day
+    Trash,
+    /// Bring volumes back from the trash
+    Undelete(trash::UndeleteArgs),
+    /// Delete volumes of the trash for good
+    Purge(trash::PurgeArgs),
+    /// Give a volume another name
+    Rename(rename::Args),
+    /// Fill a volume from a tar archive, or from a volume of a Docker host
+    Import(import::Args),
+    /// Save a volume as a tar archive
+    Export(export::Args),
     /// Move a volume and its tasks to another node
     Move(moving::Args),
     /// Make a node's volume a cluster volume
@@ -52,10 +68,10 @@ pub enum Command {
     /// Take a snapshot of a cluster volume, or remove one
     Snapshot(snapshot::Args),
     /// List the snapshots and backups of a cluster volume
-    Snapshots(snapshot::Name),
+    Snapshots(snapshot::ListArgs),
     /// Create a cluster volume with the data of another
     Clone(restore::CloneArgs),
-    /// Create a cluster volume from a snapshot or a backup
+    /// Return a volume to a snapshot or a backup
     Restore(restore::Args),
     /// Back up a cluster volume now
     Backup(snapshot::Name),
@@ -74,6 +90,12 @@ pub async fn run(global: &Global, command: Command) -> Result<ExitCode, CommandE
         Command::Inspect(args) => inspect::run(global, args).await,
         Command::Rm(args) => remove::run(global, args).await,
         Command::Prune(args) => prune::run(global, args).await,
+        Command::Trash => Box::pin(trash::list(global)).await,
+        Command::Undelete(args) => Box::pin(trash::undelete(global, args)).await,
+        Command::Purge(args) => Box::pin(trash::purge(global, args)).await,
+        Command::Rename(args) => Box::pin(rename::run(global, args)).await,
+        Command::Import(args) => Box::pin(import::run(global, args)).await,
+        Command::Export(args) => Box::pin(export::run(global, args)).await,
         Command::Move(args) => Box::pin(moving::run(global, args)).await,
         Command::Adopt(args) => Box::pin(adopt::run(global, args)).await,
         Command::Failover(args) => Box::pin(failover::run(global, args)).await,
@@ -109,6 +131,11 @@ fn means_cluster(global: &Global) -> Result<bool, CommandError> {
     let config = Config::known()?;
     let context = global.context.as_deref();
     Ok(config.ssh(context)?.is_none() && config.agent(context).is_err())
+}
+
+/// Whether nobody would miss a volume, so that a prune may take it.
+fn is_dangling(volume: &proto::v1::Volume) -> bool {
+    volume.containers.is_empty() && volume.services.is_empty() && !volume.is_set_aside
 }
 
 /// `KEY=VALUE`, or a key alone.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::Invalid;
 
+pub mod backup;
 pub mod cluster;
 mod data;
 pub mod long;

@@ -10,8 +10,11 @@ pub(super) async fn deploy(admin: Channel, count: usize, tasks: usize, image: &s
     let mut client = StacksClient::new(admin).max_decoding_message_size(64 << 20);
     let names: Vec<_> = (0..count).map(|number| format!("stack{number}")).collect();
     for stack in &names {
-        let change =
-            v1::StackChange { stack: stack.clone(), to: Some(To::Deploy(spec(stack, tasks, image))) };
+        let change = v1::StackChange {
+            stack: stack.clone(),
+            to: Some(To::Deploy(spec(stack, tasks, image))),
+            roll_back_volumes: false,
+        };
         let request = v1::ChangeStackRequest { change: Some(change), version: None };
         client.change_stack(request).await.expect("the stack is accepted");
     }

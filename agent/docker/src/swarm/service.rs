@@ -187,7 +187,12 @@ pub(crate) async fn update(
         "" | "none" => {}
         "previous" => {
             let restore_at_version = if before.previous_spec.is_some() { before.version } else { 0 };
-            let request = v1::RollBackServiceRequest { service: before.id, to: 0, restore_at_version };
+            let request = v1::RollBackServiceRequest {
+                roll_back_volumes: true,
+                service: before.id,
+                to: 0,
+                restore_at_version,
+            };
             call!(shared.cluster(), steer.roll_back_service(request))?;
             return Ok(Json(json!({ "Warnings": null })));
         }

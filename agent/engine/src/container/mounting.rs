@@ -253,7 +253,9 @@ impl Mounter {
         {
             match self
                 .volumes
-                .remove(&mount.source, || self.registry.volume_users(&mount.source, Some(&record.id)))
+                .remove(&mount.source, volume::Removal::ToTrash, || {
+                    self.registry.volume_users(&mount.source, Some(&record.id))
+                })
                 .await
             {
                 Ok(()) | Err(volume::VolumeError::NotFound(_) | volume::VolumeError::InUse { .. }) => {}

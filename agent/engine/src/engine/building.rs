@@ -23,6 +23,7 @@ use crate::image::{
     plain_archive, unpack,
 };
 use crate::snapshot::{DiffId, view};
+use crate::volume::Removal;
 use crate::volume::{VolumeConfig, VolumeError};
 use agent_base::caller::{Caller, Waiting};
 
@@ -87,9 +88,9 @@ impl Engine {
         if filter != CacheFilter::default() {
             return Ok(gone);
         }
-        for VolumeInUse { volume, containers } in self.volumes() {
+        for VolumeInUse { volume, containers, .. } in self.volumes() {
             let Some(cache) = volume.labels.get(CACHE).filter(|_| containers.is_empty()) else { continue };
-            match self.remove_volume(&volume.name).await {
+            match self.remove_volume(&volume.name, Removal::ToTrash).await {
                 Ok(()) => gone.push((volume.name.clone(), CachedStep::mount(cache, volume.created_at_ms))),
                 Err(EngineError::Volume(VolumeError::InUse { .. } | VolumeError::NotFound(_))) => {}
                 Err(error) => return Err(error),
@@ -359,7 +360,7 @@ impl Drop for Building {
         for name in self.volumes.get_mut().drain(..) {
             let engine = self.engine.clone();
             // Only those whose container was never created are still there and unused.
-            runtime.spawn(async move { drop(engine.remove_volume(&name).await) });
+            runtime.spawn(async move { drop(engine.remove_volume(&name, Removal::ToTrash).await) });
         }
         if !own.is_empty() {
             runtime.spawn_blocking(move || {

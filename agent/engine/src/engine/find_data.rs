@@ -31,6 +31,8 @@ pub struct FoundData {
     pub is_shared: bool,
     /// It is a socket, pipe or device.
     pub is_special: bool,
+    /// It is a folder without entries.
+    pub is_empty: bool,
 }
 
 impl Engine {
@@ -69,6 +71,7 @@ impl Engine {
                     source: name,
                     is_shared: is_global || is_mounted == Some(true),
                     is_special: false,
+                    is_empty: false,
                 });
             }
         }
@@ -115,6 +118,8 @@ fn examine(path: &str) -> Result<FoundData, Errno> {
         source: path.to_owned(),
         is_shared: SHARED_FILE_SYSTEMS.contains(&file_system),
         is_special: !matches!(kind, FileType::RegularFile | FileType::Directory),
+        is_empty: std::fs::read_dir(path)
+            .is_ok_and(|entries| entries.flatten().all(|entry| entry.file_name() == "lost+found")),
     })
 }
 

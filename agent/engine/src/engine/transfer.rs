@@ -71,7 +71,9 @@ impl Engine {
             if let Some(other) = self.context.registry.volume_users(source, Some(&record.id)).first() {
                 return refuse(format!("shares volume {source} with container {other}"));
             }
-            if stored.mark.is_some()
+            if stored
+                .mark
+                .is_some_and(|mark| !mark.is_plain || !self.context.volumes.services(source).is_empty())
                 || stored.is_image
                 || !stored.is_movable() && mount.storage() == Storage::Local
             {

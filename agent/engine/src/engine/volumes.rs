@@ -11,7 +11,7 @@ use super::{Engine, to_its_end};
 use crate::container::mount::Kind;
 use crate::container::record::Entry;
 use crate::snapshot::size;
-use crate::volume::{Slot, Volume, VolumeConfig, VolumeError, Volumes};
+use crate::volume::{Removal, Slot, Volume, VolumeConfig, VolumeError, Volumes, is_set_aside};
 use crate::{Container, EngineError};
 use agent_base::events::Subject;
 
@@ -22,6 +22,15 @@ pub struct VolumeInUse {
     pub volume: Volume,
     /// Names of the containers it is mounted into, running or not.
     pub containers: Vec<String>,
+    /// Names of the services that mount it, also of those without a container.
+    pub services: Vec<String>,
+}
+
+impl VolumeInUse {
+    /// Whether nobody would miss it, so that a prune may take it.
+    pub fn is_dangling(&self) -> bool {
+        self.containers.is_empty() && self.services.is_empty() && !is_set_aside(&self.volume.name)
+    }
 }
 
 impl Engine {
@@ -58,7 +67,7 @@ impl Engine {
     ///
     /// # Errors
     /// When there is none of that name, or containers have it.
-    pub async fn remove_volume(&self, name: &str) -> Result<(), EngineError> {
+    pub async fn remove_volume(&self, name: &str, removal: Removal) -> Result<(), EngineError> {
         self.context.registry.check_open()?;
         let engine = self.clone();
         let name = name.to_owned();
@@ -67,7 +76,7 @@ impl Engine {
             Ok(engine
                 .context
                 .volumes
-                .remove(&name, || engine.context.registry.volume_users(&name, None))
+                .remove(&name, removal, || engine.context.registry.volume_users(&name, None))
                 .await?)
         })
         .await
@@ -77,26 +86,27 @@ impl Engine {
     ///
     /// # Errors
     /// When the host refuses; those before are gone.
-    pub async fn prune_volumes(&self, all: bool) -> Result<Vec<String>, EngineError> {
+    pub async fn prune_volumes(&self, all: bool, removal: Removal) -> Result<Vec<String>, EngineError> {
         let mut removed = Vec::new();
         let mut bytes = 0_u64;
         let mut refused = None;
         self.duties.lifecycle.see_off().await;
-        for found in self.volumes() {
-            let VolumeInUse { volume, containers } = found;
+        for VolumeInUse { volume, .. } in self.volumes().into_iter().filter(VolumeInUse::is_dangling) {
             // As in Docker, only the driver `local`: others may be in use on other hosts.
-            if volume.driver != "local" || !(all || volume.anonymous) || !containers.is_empty() {
+            if volume.driver != "local" || !(all || volume.anonymous) {
                 continue;
             }
             let mountpoint = volume.mountpoint.clone();
             let size = tokio::task::spawn_blocking(move || size::of(&mountpoint)).await;
-            match self.remove_volume(&volume.name).await {
+            match self.remove_volume(&volume.name, removal).await {
                 Ok(()) => {
                     removed.push(volume.name);
                     // What could not be looked at in full counts for nothing.
                     bytes = bytes.saturating_add(size.ok().and_then(Result::ok).unwrap_or_default());
                 }
-                Err(EngineError::Volume(VolumeError::InUse { .. } | VolumeError::NotFound(_))) => {}
+                Err(EngineError::Volume(
+                    VolumeError::InUse { .. } | VolumeError::OfService { .. } | VolumeError::NotFound(_),
+                )) => {}
                 Err(error) => {
                     refused = Some(error);
                     break;
@@ -235,6 +245,6 @@ impl Engine {
 
     fn with_users(&self, volume: Volume) -> VolumeInUse {
         let containers = self.context.registry.volume_users(&volume.name, None);
-        VolumeInUse { volume, containers }
+        VolumeInUse { services: self.context.volumes.services(&volume.name), volume, containers }
     }
 }

@@ -9,7 +9,7 @@ use agent_volume::image::Image;
 use serde::{Deserialize, Serialize};
 
 use super::driver::Store;
-use super::{Entry, Phase, Record, VolumeConfig, VolumeError, Volumes, blocking, directory, host};
+use super::{Record, VolumeConfig, VolumeError, Volumes, blocking, directory};
 use crate::container::mount::{Kind, Mount};
 use crate::records::Durability;
 
@@ -24,6 +24,9 @@ pub struct Mark {
     pub role: Role,
     /// Containers run on it only under a lease.
     pub needs_lease: bool,
+    /// It is still of the driver `local`, and can be removed on this host.
+    #[serde(default)]
+    pub is_plain: bool,
 }
 
 /// What may be done with a marked volume.
@@ -81,9 +84,13 @@ impl Volumes {
         })
     }
 
-    /// All volumes that have a mark.
+    /// All volumes that have a mark, except those in the trash.
     pub fn marked(&self) -> Vec<Stored> {
-        let all = self.snapshot().into_iter().filter_map(|(name, _)| self.stored(&name));
+        let named = self
+            .snapshot()
+            .into_iter()
+            .filter(|(_, entry)| entry.record().as_ref().is_some_and(|record| record.trashed.is_none()));
+        let all = named.filter_map(|(name, _)| self.stored(&name));
         all.filter(|stored| stored.mark.is_some()).collect()
     }
 
@@ -103,7 +110,11 @@ impl Volumes {
         self.stored(&name).ok_or(VolumeError::NotFound(name))
     }
 
-    async fn change(&self, name: &str, change: impl FnOnce(&mut Record)) -> Result<(), VolumeError> {
+    pub(super) async fn change(
+        &self,
+        name: &str,
+        change: impl FnOnce(&mut Record),
+    ) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
         let _work = entry.work.lock().await;
         let before = entry.usable().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
@@ -154,40 +165,6 @@ impl Volumes {
     pub async fn remove_marked(&self, name: &str) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
         let _work = entry.work.lock().await;
-        self.inner.leases.lock().remove(name);
-        self.erase(name, &entry, Durability::Synced).await
-    }
-
-    /// Makes a marked volume an ordinary one with another name. After a crash, the same call finishes it.
-    ///
-    /// # Errors
-    /// When the host refuses.
-    pub async fn set_aside(&self, name: &str, new_name: &str) -> Result<(), VolumeError> {
-        super::check_name(new_name)?;
-        let entry = self.entry(name)?;
-        let _work = entry.work.lock().await;
-        let record = entry.usable().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
-        let from = self.of(name);
-        let to = self.of(new_name);
-        if from.exists() {
-            if to.exists() {
-                return Err(VolumeError::Exists { name: new_name.to_owned() });
-            }
-            self.unmount_data(name, &entry, &record).await?;
-            // Without its labels: removing its stack must not take it along.
-            let kept = Record {
-                phase: Phase::Ready,
-                mark: None,
-                labels: BTreeMap::new(),
-                anonymous: false,
-                ..record
-            };
-            // The record first: a directory without one is deleted.
-            self.inner.table.put(new_name, &kept, Durability::Synced).await?;
-            std::fs::rename(&from, &to).map_err(|error| host("rename", &from, error))?;
-            agent_volume::tool::sync(&to).await?;
-            self.entries().insert(new_name.to_owned(), Entry::new(Some(kept)));
-        }
         self.inner.leases.lock().remove(name);
         self.erase(name, &entry, Durability::Synced).await
     }

@@ -36,7 +36,7 @@ impl Record {
     pub(super) fn driver(&self) -> &str {
         match &self.store {
             Store::Plugin(name) => name,
-            _ if self.mark.is_some() => cluster::DRIVER,
+            _ if self.mark.is_some_and(|mark| !mark.is_plain) => cluster::DRIVER,
             Store::Local | Store::Image => "local",
         }
     }

@@ -33,6 +33,14 @@ pub enum VolumeError {
         /// The names of the containers.
         containers: Vec<String>,
     },
+    /// Services mount it, although no container does now.
+    #[error("volume {name} is in use by service {}; remove the service, or that mount, first", services.join(", "))]
+    OfService {
+        /// Its name.
+        name: String,
+        /// The names of the services.
+        services: Vec<String>,
+    },
     /// An option of the driver breaks a rule.
     #[error("volume {name}: {rule}")]
     Option {

@@ -51,7 +51,9 @@ impl Volumes {
         let key = slot.key(target);
         let labelled = self.snapshot().into_iter().filter_map(|(name, entry)| {
             let record = entry.record();
-            let record = record.as_ref().filter(|record| record.labels.get(SLOT_LABEL) == Some(&key))?;
+            let record = record
+                .as_ref()
+                .filter(|record| record.trashed.is_none() && record.labels.get(SLOT_LABEL) == Some(&key))?;
             Some((record.created_at_ms, name))
         });
         labelled.max().map_or_else(|| slot.volume_name(target), |(_, name)| name)

@@ -69,13 +69,13 @@ async fn a_recursive_bind_mount_of_the_data_directory_blocks_neither_removal_nor
     let chroot = tempfile::tempdir().unwrap();
     mount::mount_bind_recursive(place.dir.path(), chroot.path()).unwrap();
     mount::mount_change(chroot.path(), MountPropagationFlags::PRIVATE | MountPropagationFlags::REC).unwrap();
-    volumes.remove("data", Vec::new).await.unwrap();
+    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
     drop(volumes);
     records.close().await;
 
     let (records, volumes) = place.open().await;
     volumes.create(called("data")).await.unwrap();
-    volumes.remove("data", Vec::new).await.unwrap();
+    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
     assert_eq!(place.names("trash").len(), 1);
     mount::unmount(chroot.path(), UnmountFlags::DETACH).unwrap();
     drop(volumes);
@@ -90,10 +90,16 @@ async fn a_volume_in_use_is_not_removed_and_a_removed_one_leaves_nothing() {
     let place = Place::new();
     let (_records, volumes) = place.open().await;
     volumes.create(called("data")).await.unwrap();
-    let refused = volumes.remove("data", || vec!["web".to_owned(), "db".to_owned()]).await.unwrap_err();
+    let refused = volumes
+        .remove("data", Removal::ToTrash, || vec!["web".to_owned(), "db".to_owned()])
+        .await
+        .unwrap_err();
     assert_eq!(refused.to_string(), "volume data is in use by container web, db; remove them first");
-    volumes.remove("data", Vec::new).await.unwrap();
-    assert!(matches!(volumes.remove("data", Vec::new).await, Err(VolumeError::NotFound(_))));
+    volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
+    assert!(matches!(
+        volumes.remove("data", Removal::ToTrash, Vec::new).await,
+        Err(VolumeError::NotFound(_))
+    ));
     assert_eq!((place.names("all"), place.names("trash")), (Vec::new(), Vec::new()));
     volumes.create(called("data")).await.unwrap();
 }
@@ -261,5 +267,5 @@ async fn the_local_driver_passes_the_suite() {
     let volumes = Volumes::open(dir.path().join("volumes"), &records, 0x4001_0000, Vec::new()).await.unwrap();
     let volume =
         agent_volume::Spec { name: "data".to_owned(), dir: volumes.of("data"), options: BTreeMap::new() };
-    agent_volume::suite::run(&Local { volumes, project: None }, &volume).await;
+    agent_volume::suite::run(&driver::Local { volumes, project: None }, &volume).await;
 }

@@ -4,6 +4,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::{Path, PathBuf};
 
 use agent_engine::container::mount::{Bind, Kind, Mount, Spread};
+use agent_engine::volume::Removal;
 use agent_engine::volume::{VolumeConfig, VolumeError};
 use agent_engine::{ContainerConfig, Engine, EngineError};
 use testkit::wait::eventually;
@@ -167,7 +168,7 @@ fn anonymous_volumes_go_with_their_container_and_named_ones_stay() {
         };
         let (first, _) = run(&engine, config()).await;
         assert_eq!(engine.volumes().len(), 3);
-        let refused = engine.remove_volume("named").await.unwrap_err();
+        let refused = engine.remove_volume("named", Removal::ToTrash).await.unwrap_err();
         assert!(matches!(refused, EngineError::Volume(VolumeError::InUse { .. })), "{refused}");
         engine.remove_with_volumes(&first, false).await.unwrap();
         let (second, _) = run(&engine, config()).await;
@@ -178,12 +179,12 @@ fn anonymous_volumes_go_with_their_container_and_named_ones_stay() {
             .map(|found| (found.volume.anonymous, found.containers.is_empty()))
             .collect();
         assert_eq!(names.iter().filter(|(anonymous, unused)| *anonymous && *unused).count(), 2, "{names:?}");
-        assert_eq!(engine.prune_volumes(false).await.unwrap().len(), 2);
+        assert_eq!(engine.prune_volumes(false, Removal::ToTrash).await.unwrap().len(), 2);
         run(&engine, ContainerConfig { auto_remove: true, ..config() }).await;
         let is_alone =
             || engine.volumes().iter().all(|found| !found.volume.anonymous && found.containers.is_empty());
         eventually("its volumes go with it", async || is_alone()).await;
-        assert_eq!(engine.prune_volumes(true).await.unwrap(), ["named"]);
+        assert_eq!(engine.prune_volumes(true, Removal::ToTrash).await.unwrap(), ["named"]);
         engine.shutdown(true).await.unwrap();
     });
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use agent_engine::container::{Update, restart::RestartPolicy};
 use agent_engine::storage::Error;
+use agent_engine::volume::Removal;
 use agent_engine::volume::{Stored, VolumeError};
 use agent_engine::{ContainerState, EngineError};
 use proto::v1::get_container_outcome_response::Outcome;
@@ -178,7 +179,7 @@ impl ClusterVolumes {
                     .iter()
                     .filter(|name| self.store().stored(name).is_some_and(|it| it.is_movable()))
                 {
-                    match engine.remove_volume(name).await {
+                    match engine.remove_volume(name, Removal::ToTrash).await {
                         Ok(()) | Err(EngineError::Volume(VolumeError::InUse { .. })) => {}
                         Err(error) => return Err(error.into()),
                     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use agent_engine::container::mount::{Kind, Storage};
 use agent_engine::storage::rsync::Mirror;
 use agent_engine::storage::tool;
+use agent_engine::volume::Removal;
 use agent_engine::volume::{Mark, Role};
 use agent_engine::{Description, EngineError};
 use bytes::Bytes;
@@ -25,7 +26,7 @@ use crate::volume::{ClusterVolumes, Fault};
 
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 /// Marks a volume that is arriving; no cluster volume has this ID.
-const ARRIVING: Mark = Mark { id: 0, epoch: 0, role: Role::Copy, needs_lease: false };
+const ARRIVING: Mark = Mark { id: 0, epoch: 0, role: Role::Copy, needs_lease: false, is_plain: false };
 
 /// One move.
 struct Taking {
@@ -272,7 +273,7 @@ impl ClusterVolumes {
         for name in volumes {
             match self.store().stored(name).map(|stored| stored.mark) {
                 Some(Some(ARRIVING)) => self.store().remove_marked(name).await?,
-                Some(None) if owns_volumes => engine.remove_volume(name).await?,
+                Some(None) if owns_volumes => engine.remove_volume(name, Removal::ToTrash).await?,
                 _ => {}
             }
         }

@@ -1,6 +1,9 @@
 //! Changes of cluster volumes. Each is checked against the State as it is, so one that comes late or twice does no harm.
 
+pub(super) mod disks;
 mod moves;
+mod removal;
+mod replace;
 mod report;
 
 use std::{
@@ -8,8 +11,9 @@ use std::{
     sync::Arc,
 };
 
-use container_spec::mount::cluster::Options;
+use container_spec::mount::{backup::GRACE_PERIOD, cluster::Options};
 
+pub(super) use self::removal::{erase, forget};
 use crate::{
     cluster_volume,
     command::VolumeChange,
@@ -17,7 +21,7 @@ use crate::{
     ids::NodeId,
     object::{
         Volume,
-        cluster_volume::{ClusterVolume, Fence, Pending, VolumeCopy},
+        cluster_volume::{ClusterVolume, Fence, LastFailover, Pending, VolumeCopy},
     },
     refusal::Refusal,
     state::State,
@@ -26,6 +30,8 @@ use crate::{
 
 /// The most cluster volumes.
 const MAX_VOLUMES: usize = 10_000;
+/// Restored controllers do not know the epochs since their backup. New data of a lost volume skips so many, to outrank them.
+const UNKNOWN_EPOCHS: u64 = 1000;
 
 /// As a command. A report without news changes nothing.
 pub(super) fn command(
@@ -69,7 +75,13 @@ pub(crate) fn names(state: &State, change: &VolumeChange) -> BTreeSet<String> {
         | VolumeChange::AbortMove { name, .. }
         | VolumeChange::ClearMoveFailure { name }
         | VolumeChange::Unfence { name }
+        | VolumeChange::Identify { name, .. }
+        | VolumeChange::Own { name, .. }
+        | VolumeChange::Follow { name }
+        | VolumeChange::ResumeRetention { name }
+        | VolumeChange::Purge { name }
         | VolumeChange::Remove { name } => [name.clone()].into(),
+        VolumeChange::Replace(all) => all.iter().map(|one| one.volume.name.clone()).collect(),
         VolumeChange::StartMove { volumes, .. } | VolumeChange::Fence { volumes, .. } => {
             volumes.iter().cloned().collect()
         }
@@ -86,12 +98,27 @@ fn write(state: &mut State, change: &VolumeChange, at: Timestamp) -> Result<(), 
         VolumeChange::Create { name, node, labels, options, pending } => {
             create(state, name, *node, pending, at)?;
             update(state, name, |volume| {
-                volume.labels = labels.clone();
+                volume.labels.extend(labels.clone());
                 configure(volume, options);
             })
         }
         VolumeChange::Relocate { name, node } => relocate(state, name, *node),
-        VolumeChange::Configure { name, options } => update(state, name, |volume| configure(volume, options)),
+        VolumeChange::Configure { name, options } => update(state, name, |volume| {
+            if options.backup.as_ref().is_some_and(|new| new.keeps_less_than(volume.options.backup.as_ref()))
+            {
+                volume.keep_all_until = Some(at.plus(GRACE_PERIOD));
+            }
+            configure(volume, options);
+        }),
+        VolumeChange::ResumeRetention { name } => {
+            update(state, name, |volume| _ = volume.keep_all_until.take_if(|until| *until <= at))
+        }
+        VolumeChange::Identify { name, node } => disks::identify(state, name, *node, at),
+        VolumeChange::Follow { name } => disks::follow(state, name),
+        VolumeChange::Own { name, ownership } => {
+            update(state, name, |volume| volume.ownership.clone_from(ownership))
+        }
+        VolumeChange::Replace(all) => all.iter().try_for_each(|one| replace::replace(state, one, at)),
         VolumeChange::PlaceCopies { name, group, nodes } => {
             place_copies(state, name, group, nodes);
             Ok(())
@@ -117,9 +144,10 @@ fn write(state: &mut State, change: &VolumeChange, at: Timestamp) -> Result<(), 
         }
         VolumeChange::Unfence { name } => update(state, name, |volume| volume.fence = None),
         VolumeChange::FailOver { volumes, to } => {
-            volumes.iter().try_for_each(|(name, fence)| fail_over(state, name, *fence, *to))
+            volumes.iter().try_for_each(|(name, fence)| fail_over(state, name, *fence, *to, at))
         }
-        VolumeChange::Remove { name } => remove(state, name, at),
+        VolumeChange::Remove { name } => removal::remove(state, name, at),
+        VolumeChange::Purge { name } => removal::purge(state, name, at),
         VolumeChange::Report { node, reports } => {
             report::apply(state, *node, reports, at);
             Ok(())
@@ -132,7 +160,7 @@ fn refuse<T>(reason: String) -> Result<T, Refusal> {
 }
 
 fn find(state: &State, name: &str) -> Result<ClusterVolume, Refusal> {
-    let known = state.cluster_volume(name).map(|volume| ClusterVolume::clone(volume));
+    let known = state.known_volume(name).map(|volume| ClusterVolume::clone(volume));
     known.ok_or_else(|| Refusal::NotFound { object: format!("cluster volume {name}") })
 }
 
@@ -160,28 +188,51 @@ fn create(
     if state.cluster_volume(name).is_some() {
         return Err(Refusal::Exists { object: format!("cluster volume {name}") });
     }
-    if state.cluster_volumes.size() >= MAX_VOLUMES {
+    if state.cluster_volumes.size() >= MAX_VOLUMES && state.cluster_volumes().count() >= MAX_VOLUMES {
         return refuse(format!("the cluster has {MAX_VOLUMES} cluster volumes, the maximum; remove some"));
     }
     if let Some(obstacle) = cluster_volume::name_obstacle(state, name, &node) {
         return refuse(obstacle);
     }
+    if let Some(plain) = state.known_volume(name) {
+        if plain.holder != Some(node) || matches!(pending, Pending::Create(_)) {
+            return refuse(format!("node {} has a volume {name}", plain.holder_name));
+        }
+        return update(state, name, |volume| {
+            volume.is_plain = false;
+            volume.revision += 1;
+        });
+    }
+    let volume = ClusterVolume {
+        pending: Some(pending.clone()),
+        trash_before_epoch: matches!(pending, Pending::Create(Some(_))).into(),
+        ..new_volume(state, name, node, at)?
+    };
+    state.put_cluster_volume(volume);
+    Ok(())
+}
+
+/// A volume with a new ID.
+fn new_volume(state: &mut State, name: &str, node: NodeId, at: Timestamp) -> Result<ClusterVolume, Refusal> {
     // Nodes may still have data of an earlier volume of that name.
     let earlier =
         state.cluster_volumes.get(name).map(|volume| ClusterVolume::clone(volume)).unwrap_or_default();
     let others = earlier.copies.into_keys().filter(|other| *other != node);
-    state.put_cluster_volume(ClusterVolume {
+    let mut id = at.0.max(earlier.id + 1);
+    if state.records_disks() {
+        id = id.max(state.protection.last_volume_id + 1);
+        state.protection_mut().last_volume_id = id;
+    }
+    Ok(ClusterVolume {
         name: name.to_owned(),
-        id: at.0.max(earlier.id + 1),
+        id,
         epoch: 1,
         holder: Some(node),
         holder_name: node_name(state, &node)?,
         revision: 1,
-        pending: Some(pending.clone()),
         copies: others.map(|other| (other, VolumeCopy::default())).collect(),
         ..ClusterVolume::default()
-    });
-    Ok(())
+    })
 }
 
 fn configure(volume: &mut ClusterVolume, options: &Options) {
@@ -220,25 +271,42 @@ fn place_copies(state: &mut State, name: &str, group: &[String], nodes: &[NodeId
     state.put_cluster_volume(volume);
 }
 
-/// The one place where a volume changes its node. `left` is what the old holder has from now on.
+/// Gives a volume to a node in its next epoch. `left` is what the old holder has from now on.
 fn change_holder(
     state: &mut State,
     mut volume: ClusterVolume,
     to: NodeId,
     left: VolumeCopy,
 ) -> Result<(), Refusal> {
-    volume.holder_name = node_name(state, &to)?;
+    let may_be_stale =
+        state.protection.recovery.is_some() && cluster_volume::failover::is_lost(state, &volume);
+    volume.epoch += if may_be_stale { UNKNOWN_EPOCHS } else { 1 };
+    set_holder(state, volume, to, left)
+}
+
+/// The one place where a volume changes its node.
+fn set_holder(
+    state: &mut State,
+    mut volume: ClusterVolume,
+    to: NodeId,
+    left: VolumeCopy,
+) -> Result<(), Refusal> {
+    let records = records_of(state, &volume);
+    if to != NodeId::NOWHERE {
+        volume.holder_name = node_name(state, &to)?;
+        volume.also_on = None;
+        super::protection::needs_no_restore(state, &volume.name);
+    }
     if let Some(old) = volume.holder.replace(to).filter(|old| state.node(old).is_some()) {
         volume.copies.insert(old, left);
     }
     volume.copies.remove(&to);
-    volume.epoch += 1;
     volume.error.clear();
     volume.moving = None;
     volume.move_failure = None;
     volume.fence = None;
     let nodes: BTreeMap<NodeId, String> = [(to, volume.holder_name.clone())].into();
-    for record in records_named(state, &volume.name) {
+    for record in records {
         let epoch = record.epoch + 1;
         state.put_volume(Arc::new(Volume { nodes: nodes.clone(), epoch, ..Volume::clone(&record) }));
     }
@@ -246,8 +314,13 @@ fn change_holder(
     Ok(())
 }
 
-fn records_named(state: &State, name: &str) -> Vec<Arc<Volume>> {
-    state.volumes().filter(|record| record.name == name).cloned().collect()
+/// The records of the stacks that mount it.
+fn records_of(state: &State, volume: &ClusterVolume) -> Vec<Arc<Volume>> {
+    state
+        .volumes()
+        .filter(|record| record.name == volume.name && volume.is_meant_by(record))
+        .cloned()
+        .collect()
 }
 
 fn relocate(state: &mut State, name: &str, node: NodeId) -> Result<(), Refusal> {
@@ -255,11 +328,17 @@ fn relocate(state: &mut State, name: &str, node: NodeId) -> Result<(), Refusal> 
     let is_lost =
         !volume.error.is_empty() || volume.holder.is_none_or(|holder| state.node(&holder).is_none());
     if !is_lost || volume.moving.is_some() {
-        return refuse(format!("volume {name} is already a cluster volume, on node {}", volume.holder_name));
+        return refuse(format!(
+            "volume {name} is already a volume of the cluster, on node {}",
+            volume.holder_name
+        ));
     }
     volume.pending = Some(Pending::Adopt);
     // Its copies are of another history.
     volume.copies.values_mut().for_each(|copy| copy.snapshot.clear());
+    if state.node(&volume.holder.unwrap_or(NodeId::NOWHERE)).is_none() {
+        volume.trash_before_epoch = volume.epoch + 1;
+    }
     change_holder(state, volume, node, VolumeCopy::default())
 }
 
@@ -286,7 +365,7 @@ fn fence(
     })
 }
 
-fn fail_over(state: &mut State, name: &str, fence: u64, to: NodeId) -> Result<(), Refusal> {
+fn fail_over(state: &mut State, name: &str, fence: u64, to: NodeId, at: Timestamp) -> Result<(), Refusal> {
     let mut volume = find(state, name)?;
     let is_fenced = volume.fence.as_ref().is_some_and(|known| known.number == fence);
     if is_fenced && volume.is_empty {
@@ -304,39 +383,15 @@ fn fail_over(state: &mut State, name: &str, fence: u64, to: NodeId) -> Result<()
     for newer in volume.copies.values_mut().filter(|other| is_newer(other)) {
         newer.snapshot.clear();
     }
+    let holder = volume.holder.and_then(|holder| state.node(&holder));
+    let lost_at = holder.filter(|node| !node.is_ready()).map_or(at, |node| node.status_since);
+    let is_automatic = volume.fence.as_ref().is_some_and(|fence| fence.to.is_none());
+    volume.last_failover = Some(LastFailover {
+        at,
+        from: volume.holder_name.clone(),
+        loss: lost_at.since(copy.as_of),
+        is_automatic,
+    });
     volume.pending = Some(Pending::Promote { snapshot: copy.snapshot, handed_over: copy.handed_over });
     change_holder(state, volume, to, VolumeCopy::default())
-}
-
-fn remove(state: &mut State, name: &str, at: Timestamp) -> Result<(), Refusal> {
-    let volume = find(state, name)?;
-    let tasks = cluster_volume::tasks_with(state, name).filter(|task| task.holds_resources());
-    let is_lost = volume.holder.is_none_or(|holder| state.node(&holder).is_none());
-    let services =
-        cluster_volume::services_with(state, name).into_iter().filter(|_| !is_lost && !volume.is_new());
-    let users: BTreeSet<String> = tasks.map(|task| task.spec.service_name.clone()).chain(services).collect();
-    if !users.is_empty() {
-        let by = users.into_iter().map(|service| format!("service {service}")).collect();
-        return Err(Refusal::InUse { object: format!("volume {name}"), by });
-    }
-    if let Some(moving) = &volume.moving {
-        moves::abort(state, name, moving.attempt, "a volume was removed", at)?;
-    }
-    let epoch = volume.epoch;
-    erase(state, volume, epoch);
-    Ok(())
-}
-
-/// Leaves only what nodes need to get rid of their data. The holder deletes that of the epoch `handed_over`.
-fn erase(state: &mut State, volume: ClusterVolume, handed_over: u64) {
-    let ClusterVolume { name, id, epoch, holder, mut copies, .. } = volume;
-    for record in records_named(state, &name) {
-        super::volume::drop_record(state, &record);
-    }
-    copies
-        .values_mut()
-        .for_each(|copy| *copy = VolumeCopy { handed_over: copy.handed_over, ..VolumeCopy::default() });
-    let holder = holder.filter(|holder| state.node(holder).is_some());
-    copies.extend(holder.map(|holder| (holder, VolumeCopy { handed_over, ..VolumeCopy::default() })));
-    state.put_cluster_volume(ClusterVolume { name, id, epoch, copies, ..ClusterVolume::default() });
 }

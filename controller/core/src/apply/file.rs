@@ -113,7 +113,9 @@ pub(super) fn remove(state: &mut State, id: FileId) -> Result<Vec<Event>, Refusa
     if !by.is_empty() {
         return Err(Refusal::InUse { object: named(file), by });
     }
+    let file = Arc::clone(file);
     state.begin();
+    super::protection::keep_secret(state, file);
     state.remove_file(&id);
     Ok(vec![Event::FileRemoved(id)])
 }

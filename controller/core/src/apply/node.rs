@@ -45,7 +45,7 @@ pub(super) fn admit(
         status_since: at,
         is_in_outage: false,
         availability: Availability::default(),
-        labels: BTreeMap::new(),
+        labels: super::protection::take_former_labels(state, &name),
         description: NodeDescription::default(),
         joined_at: at,
         number: 0,

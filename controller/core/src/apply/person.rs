@@ -146,6 +146,7 @@ fn deed(state: &State, command: &Command) -> Deed {
             let names: Vec<String> = super::cluster_volume::names(state, change).into_iter().collect();
             plain(volume_action(change), format!("volume {}", names.join(", ")))
         }
+        Command::ChangeProtection { .. } => plain("change", "backups of the cluster".to_owned()),
         Command::ChangeAlerts { change, .. } => alert_deed(change),
         Command::ChangeRegistry { change, .. } => {
             let (action, object) = super::registry::describe(change);
@@ -185,7 +186,8 @@ fn volume_action(change: &VolumeChange) -> &'static str {
         VolumeChange::StartMove { .. } => "move",
         VolumeChange::AbortMove { .. } => "cancel the move of",
         VolumeChange::Fence { .. } => "fail over",
-        VolumeChange::Remove { .. } => "remove",
+        VolumeChange::Remove { .. } | VolumeChange::Purge { .. } => "remove",
+        VolumeChange::Replace(_) => "replace the data of",
         _ => "update",
     }
 }

@@ -52,7 +52,11 @@ pub(super) fn forget(state: &mut State, stack: &str, name: &str) -> Result<Vec<E
         return Err(Refusal::Volume { reason });
     }
     state.begin();
-    Ok(drop_record(state, &known))
+    let events = drop_record(state, &known);
+    if state.known_volume(name).is_some() && !state.volumes().any(|record| record.name == name) {
+        super::cluster_volume::forget(state, name);
+    }
+    Ok(events)
 }
 
 pub(super) fn drop_record(state: &mut State, known: &Volume) -> Vec<Event> {
@@ -81,6 +85,10 @@ pub(super) fn observe(state: &mut State, task: &Task) {
         state.slot_nodes.insert_mut((task.service, task.slot), node.id);
     }
     let Some(stack) = state.stack_of(&task.spec.container).map(|stack| stack.name.clone()) else { return };
+    if is_current && state.slot_volumes(&task.spec.service_name, task.slot).next().is_some() {
+        // It may no longer mount one of them.
+        state.index.cluster_volumes = state.version;
+    }
     for name in task.slot_volumes.iter().filter(|_| !is_overtaken) {
         let volume = Volume {
             stack: stack.clone(),

@@ -80,7 +80,8 @@ fn check_empty(state: &State, group: &Group<'_>, changes: &mut Vec<VolumeChange>
     }
 }
 
-fn wait(volume: &ClusterVolume) -> Duration {
+/// How long its leases may last.
+pub(crate) fn wait(volume: &ClusterVolume) -> Duration {
     if volume.longest_lease.is_zero() {
         Duration::ZERO
     } else {
@@ -99,7 +100,10 @@ pub fn best<'a>(
     now: Timestamp,
 ) -> Result<Failover<'a>, String> {
     let copied = |name: &String| {
-        let volume = state.cluster_volume(name).filter(|volume| volume.options.copies > 0);
+        // Restored controllers may know of a copy, and not of the options that asked for it.
+        let volume = state.cluster_volume(name).filter(|volume| {
+            volume.options.copies > 0 || volume.copies.values().any(|copy| !copy.snapshot.is_empty())
+        });
         volume.ok_or_else(|| match is_anonymous(state, name) {
             true => format!(
                 "the anonymous volume {name} has data and no copies; mount a volume with copies or a tmpfs in its \

@@ -36,7 +36,7 @@ pub struct Group<'a> {
 }
 
 /// All groups of a cluster. A cluster volume that nobody mounts is a group by itself.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Groups<'a> {
     groups: Vec<Group<'a>>,
 }
@@ -114,6 +114,11 @@ impl Group<'_> {
     /// Why its tasks could not run on a node if their data were there. With `needs_room`, also for what others have taken.
     #[must_use]
     pub fn refusal(&self, state: &State, node: &Node, needs_room: bool) -> Option<String> {
+        let has_size =
+            |name: &String| state.known_volume(name).is_some_and(|volume| volume.options.size.is_some());
+        if node.description.lacks_btrfs && self.names.iter().any(has_size) {
+            return Some(format!("node {} {}", node.name, schedule::Reason::NoBtrfs));
+        }
         let of_scheduler = || schedule::refusal_of_group(state, self, node, needs_room);
         super::version_obstacle(node).or_else(|| Some(format!("node {} {}", node.name, of_scheduler()?)))
     }

@@ -11,7 +11,7 @@ const BACKUP_GRACE: Duration = Duration::from_secs(10);
 /// One line for each problem.
 #[must_use]
 pub fn problems(state: &State, groups: &Groups<'_>, volume: &ClusterVolume, now: Timestamp) -> Vec<String> {
-    of_copies(state, groups, volume, now).into_iter().chain(of_backup(volume, now)).collect()
+    of_copies(state, groups, volume, now).into_iter().chain(of_backup(state, volume, now)).collect()
 }
 
 /// The problems of its live data, copies and moves.
@@ -21,11 +21,17 @@ pub(crate) fn of_copies(
     volume: &ClusterVolume,
     now: Timestamp,
 ) -> Vec<String> {
+    if super::is_gone(state, volume) {
+        return vec![crate::volume::whereabouts(state, &volume.placement(""))];
+    }
     let mut problems = Vec::new();
     let name_of = |id: &NodeId| state.node(id).map_or("?", |node| &node.name);
     let place = &volume.holder_name;
     if !volume.error.is_empty() {
         problems.push(format!("node {place}: {}", volume.error));
+    }
+    if volume.is_plain {
+        return problems;
     }
     let group = volume.holder.and_then(|holder| groups.find(&holder, &volume.name));
     let is_down = volume.holder.and_then(|id| state.node(&id)).is_none_or(|node| !node.is_ready());
@@ -67,11 +73,12 @@ pub(crate) fn of_copies(
 }
 
 /// Why it has no recent backup, if it should have one.
-pub(crate) fn of_backup(volume: &ClusterVolume, now: Timestamp) -> Option<String> {
-    let backup = volume.options.backup.as_ref()?;
+pub(crate) fn of_backup(state: &State, volume: &ClusterVolume, now: Timestamp) -> Option<String> {
+    let backup = crate::protection::backup_of(state, volume).filter(|_| !super::is_gone(state, volume))?;
     if !volume.backup_error.is_empty() {
         return Some(format!("backup failed: {}", volume.backup_error));
     }
     let last = volume.last_backup.as_ref().map_or(Timestamp(volume.id), |last| last.at);
-    (now.since(last) > 2 * backup.every + BACKUP_GRACE).then(|| "backup is overdue".to_owned())
+    (volume.options.backup.is_some() && now.since(last) > 2 * backup.every + BACKUP_GRACE)
+        .then(|| "backup is overdue".to_owned())
 }

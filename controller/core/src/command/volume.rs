@@ -7,7 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     ids::NodeId,
-    object::cluster_volume::{MoveLimits, Pending},
+    object::{
+        cluster_volume::{MoveLimits, Ownership, Pending},
+        protection::DiskVolume,
+    },
 };
 
 /// One change. That of a move, named by any of its volumes, changes all of them.
@@ -121,7 +124,38 @@ pub enum VolumeChange {
         /// The node with the copies.
         to: NodeId,
     },
-    /// Has all data of a volume deleted.
+    /// Gives an ID to a stack's plain volume.
+    Identify {
+        /// The volume.
+        name: String,
+        /// Where it is.
+        node: NodeId,
+    },
+    /// Says whose a volume is.
+    Own {
+        /// The volume.
+        name: String,
+        /// As its services say.
+        ownership: Ownership,
+    },
+    /// Makes the other node that has its live data the holder, since the holder is gone.
+    Follow {
+        /// The volume.
+        name: String,
+    },
+    /// Puts other data in the place of some volumes, all at once.
+    Replace(Vec<Replacement>),
+    /// Lets a shorter `keep` take effect.
+    ResumeRetention {
+        /// The volume.
+        name: String,
+    },
+    /// Has all data of a volume deleted at once.
+    Purge {
+        /// The volume.
+        name: String,
+    },
+    /// Has all data of a volume moved to the trash.
     Remove {
         /// The volume.
         name: String,
@@ -133,6 +167,19 @@ pub enum VolumeChange {
         /// They take effect together.
         reports: Vec<VolumeReport>,
     },
+}
+
+/// Data that is to be the volume of a name.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replacement {
+    /// The node that has it.
+    pub node: NodeId,
+    /// A volume of that node, or an entry of its trash.
+    pub from: String,
+    /// What it is, with the name that it gets.
+    pub volume: DiskVolume,
+    /// The epoch of the volume that it replaces, as it was seen; 0: there is none.
+    pub replaces: u64,
 }
 
 /// What an agent says of one volume. It counts only for the ID and epoch that it names.
@@ -199,5 +246,14 @@ pub enum VolumeNews {
     Checked {
         /// It has found none.
         is_empty: bool,
+    },
+    /// The holder has no data with this ID.
+    Missing,
+    /// The holder has looked at a volume that it had before it got an ID.
+    Described {
+        /// Those that name its stack and slot.
+        labels: BTreeMap<String, String>,
+        /// Its data is with a plugin or a device.
+        is_elsewhere: bool,
     },
 }

@@ -17,10 +17,19 @@ const DISK_CRITICAL_PERCENT: u8 = 95;
 pub(super) fn check(report: &mut Report<'_>) {
     let state = report.state;
     if report.observed.is_leaderless {
+        let leased = state.cluster_volumes().filter(|volume| volume.options.failover.is_some());
+        let stopped: BTreeSet<String> =
+            leased.flat_map(|volume| crate::cluster_volume::services_with(state, &volume.name)).collect();
+        let tasks = match stopped.is_empty() {
+            true => "tasks keep running".to_owned(),
+            false => format!(
+                "{} stop when the leases of their volumes end; other tasks keep running",
+                text::list(stopped.iter().map(String::as_str))
+            ),
+        };
         report.add(Finding {
             severity: Severity::Critical,
-            summary: "the controllers have no leader: tasks keep running, but nothing is changed or healed"
-                .to_owned(),
+            summary: format!("the controllers have no leader: {tasks}, but nothing is changed or healed"),
             command: "ctl controller ls --stale".to_owned(),
             ..warning("no-leader", "cluster", "")
         });

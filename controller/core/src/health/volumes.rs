@@ -1,10 +1,14 @@
-//! Findings about cluster volumes: their space, copies and backups.
+//! Findings about single volumes: their loss, space, copies and backups.
 
 use super::{Report, critical_if, warning};
 use crate::{
-    cluster_volume::{group::Groups, problems},
+    cluster_volume::{self, failover, group::Groups, problems, remedy::remedy},
     ids::NodeId,
-    object::{NodeStatus, alert::Finding},
+    object::{
+        NodeStatus,
+        alert::{Finding, Severity},
+        cluster_volume::ClusterVolume,
+    },
 };
 
 const WARNING_PERCENT: f64 = 85.0;
@@ -14,20 +18,37 @@ pub(super) fn check(report: &mut Report<'_>) {
     let state = report.state;
     let groups = std::cell::LazyCell::new(|| Groups::of(state));
     let is_down = |id: &NodeId| state.node(id).is_some_and(|node| node.status == NodeStatus::Down);
-    for volume in state.cluster_volumes() {
+    for volume in state.known_volumes() {
         let name = &volume.name;
+        check_failover(report, volume);
+        if cluster_volume::is_gone(state, volume) {
+            add_lost(report, volume);
+            continue;
+        }
         let is_holder_down = volume.holder.as_ref().is_some_and(is_down);
+        if let Some(other) = volume.also_on.and_then(|id| state.node(&id)).filter(|_| is_holder_down) {
+            report.add(Finding {
+                summary: format!(
+                    "volume {name} waits for node {}, whose disk has joined again as node {}",
+                    volume.holder_name, other.name
+                ),
+                command: format!("ctl node rm {}", volume.holder_name),
+                ..warning("volume-lost", "volume", name)
+            });
+            continue;
+        }
         let copies = problems::of_copies(state, &groups, volume, report.now);
         if !copies.is_empty() {
             report.add(Finding {
                 summary: format!("volume {name}: {}", copies.join("; ")),
-                command: format!("ctl volume inspect {name}"),
+                command: way_on(report, &groups, volume)
+                    .unwrap_or_else(|| format!("ctl volume inspect {name}")),
                 is_symptom: is_holder_down
                     || volume.copies.iter().any(|(node, copy)| copy.is_wanted && is_down(node)),
                 ..warning("volume-copy", "volume", name)
             });
         }
-        if let Some(problem) = problems::of_backup(volume, report.now) {
+        if let Some(problem) = problems::of_backup(state, volume, report.now) {
             report.add(Finding {
                 summary: format!("volume {name}: {problem}"),
                 command: format!("ctl volume backup {name}"),
@@ -46,5 +67,51 @@ pub(super) fn check(report: &mut Report<'_>) {
                 ..warning("disk", "volume", name)
             });
         }
+    }
+}
+
+fn add_lost(report: &mut Report<'_>, volume: &ClusterVolume) {
+    let state = report.state;
+    if volume.fence.is_some() {
+        return;
+    }
+    let remedy = remedy(state, &volume.name);
+    let is_needed = cluster_volume::services_mounting(state, &volume.name).next().is_some();
+    report.add(Finding {
+        severity: if is_needed { Severity::Critical } else { Severity::Info },
+        summary: format!("{}; {}", crate::volume::loss(&volume.placement("")), remedy.reason),
+        command: remedy.command,
+        ..warning("volume-lost", "volume", &volume.name)
+    });
+}
+
+/// For a volume whose node is down: waiting for it loses nothing, so a failover is only shown.
+fn way_on(report: &Report<'_>, groups: &Groups<'_>, volume: &ClusterVolume) -> Option<String> {
+    let group =
+        groups.find(&volume.holder?, &volume.name).filter(|_| failover::is_lost(report.state, volume))?;
+    failover::best(report.state, group, None, report.now).ok()?;
+    Some(format!("ctl volume failover --dry-run {}", volume.name))
+}
+
+fn check_failover(report: &mut Report<'_>, volume: &ClusterVolume) {
+    let name = &volume.name;
+    let finding = |summary: String| Finding {
+        summary,
+        command: format!("ctl volume inspect {name}"),
+        ..warning("failover", "volume", name)
+    };
+    if volume.fence.is_some() {
+        let seconds = failover::wait(volume).as_secs();
+        report.add(finding(format!(
+            "volume {name} fails over to a copy within {seconds} s, when the lease of node {} has ended",
+            volume.holder_name
+        )));
+    } else if let Some(last) = volume.last_failover.as_ref().filter(|last| last.is_automatic) {
+        let summary = format!(
+            "volume {name} failed over from node {}, and lacks what was written in the last {} s there",
+            last.from,
+            last.loss.as_secs() + 1
+        );
+        report.add_incident(finding(summary), last.at);
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     event::Event,
     object::{
         alert::{AlertChange, Alerting, Finding},
-        cluster_volume::ClusterVolume,
+        cluster_volume::{ClusterVolume, Pending},
         routing::{Routing, RoutingChange},
     },
     spec::FileKind,
@@ -18,15 +18,16 @@ use crate::{
 pub(super) fn records(before: &Before, state: &State, command: &Command, changes: &[Event]) -> Vec<Record> {
     let mut records: Vec<Record> = changes.iter().filter_map(|change| plain(before, state, change)).collect();
     // One change can move a whole group of volumes, and names only one of them.
-    if changes.iter().any(|change| matches!(change, Event::VolumeChanged(_))) {
+    if changes.iter().any(|change| matches!(change, Event::VolumeChanged(_) | Event::ProtectionChanged)) {
         for old in before.volumes.values().filter(|old| old.holder.is_some()) {
-            match state.cluster_volume(&old.name) {
-                Some(new) if Arc::ptr_eq(old, new) => {}
+            match state.known_volume(&old.name) {
+                Some(new) if Arc::ptr_eq(old, new) || old.is_plain != new.is_plain => {}
                 Some(new) => records.extend(volume_change(state, old, new)),
                 None => records.push(volume(old, "remove", "was removed")),
             }
         }
-        let existed = |name: &String| before.volumes.get(name).is_some_and(|old| old.holder.is_some());
+        let existed =
+            |name: &String| before.volumes.get(name).is_some_and(|old| old.holder.is_some() && !old.is_plain);
         for new in state.cluster_volumes().filter(|new| !existed(&new.name)) {
             // A stack's volume becomes the cluster's with its first move.
             let how = if new.is_new() { "was created" } else { "became a cluster volume" };
@@ -102,11 +103,20 @@ fn volume(volume: &ClusterVolume, action: &'static str, predicate: &str) -> Reco
 
 fn volume_change(state: &State, old: &ClusterVolume, new: &ClusterVolume) -> Vec<Record> {
     let mut records = Vec::new();
-    if old.holder != new.holder {
+    if old.epoch != new.epoch && matches!(new.pending, Some(Pending::Replace { .. })) {
+        records.push(volume(new, "restore", "was given other data"));
+    } else if old.holder != new.holder && crate::cluster_volume::is_gone(state, new) {
+        records.push(
+            volume(new, "fail", "is missing")
+                .warning(&format!("node {} does not have its data", old.holder_name)),
+        );
+    } else if old.holder != new.holder {
         let route = format!("from node {} to {}", old.holder_name, new.holder_name);
-        records.push(match old.fence {
-            Some(_) => volume(new, "failover", &format!("failed over {route}"))
-                .warning("a copy took its place; writes since that copy are missing"),
+        records.push(match old.fence.as_ref().and(new.last_failover.as_ref()) {
+            Some(failover) => volume(new, "failover", &format!("failed over {route}")).warning(&format!(
+                "a copy took its place; writes of the last {} s are missing",
+                failover.loss.as_secs() + 1
+            )),
             None => volume(new, "moved", &format!("was moved {route}")),
         });
     } else if let (None, Some(moving)) = (&old.moving, &new.moving) {

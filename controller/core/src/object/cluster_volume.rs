@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{ids::NodeId, object::Volume, time::Timestamp};
 
-/// A volume of the driver `cluster`, or a stack's volume that has been moved. Its name means it on every node.
+/// A volume with an ID. Unless it is plain, its name means it on every node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClusterVolume {
@@ -56,6 +56,45 @@ pub struct ClusterVolume {
     pub last_backup: Option<LastBackup>,
     /// Why the one after it failed.
     pub backup_error: String,
+    /// A stack's volume of the driver `local` that was never moved. Its name means it only to stacks with a [`Volume`] on its node.
+    pub is_plain: bool,
+    /// Its data is with a plugin or a device.
+    pub is_elsewhere: bool,
+    /// Whose it is.
+    pub ownership: Ownership,
+    /// Data of earlier epochs was removed or replaced, and goes to the trash.
+    pub trash_before_epoch: u64,
+    /// Another node whose disk has the live data of this epoch, as when the holder's host has joined again.
+    pub also_on: Option<NodeId>,
+    /// No backup is deleted until then, because `keep` was shortened.
+    pub keep_all_until: Option<Timestamp>,
+    /// The last time that a copy took its place.
+    pub last_failover: Option<LastFailover>,
+}
+
+/// What the services that mount a volume say about it, beyond its options.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Ownership {
+    /// The stack that sets its options; empty: none.
+    pub stack: String,
+    /// The stack whose file its options came from; empty: they were given by hand.
+    pub declared_by: String,
+    /// It is left out of the cluster's backups.
+    pub opts_out: bool,
+}
+
+/// A failover that has happened.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastFailover {
+    /// When.
+    pub at: Timestamp,
+    /// The name of the node that was lost.
+    pub from: String,
+    /// Of how long the writes may be missing.
+    pub loss: Duration,
+    /// Nobody asked for it.
+    pub is_automatic: bool,
 }
 
 /// What "the latest backup" means. In a folder that is not shared, each node that has held the volume has another latest one.
@@ -83,6 +122,13 @@ pub enum Pending {
     Promote {
         /// Which state of it; empty for a directory.
         snapshot: String,
+        /// As [`VolumeCopy::handed_over`].
+        handed_over: u64,
+    },
+    /// The node has other data that takes its place.
+    Replace {
+        /// A volume of that node, or an entry of its trash.
+        from: String,
         /// As [`VolumeCopy::handed_over`].
         handed_over: u64,
     },
@@ -198,10 +244,22 @@ impl ClusterVolume {
         self.moving.as_ref().is_some_and(|moving| moving.phase == MovePhase::Finishing)
     }
 
+    /// Whether its tasks are stopped: for a move, or while its data is replaced.
+    #[must_use]
+    pub fn stops_tasks(&self) -> bool {
+        self.is_finishing() || matches!(self.pending, Some(Pending::Replace { .. }))
+    }
+
     /// Whether it has no data yet.
     #[must_use]
     pub fn is_new(&self) -> bool {
         matches!(self.pending, Some(Pending::Claim | Pending::Create(_)))
+    }
+
+    /// Whether a stack's record of its name is about this volume, and not about another node's.
+    #[must_use]
+    pub fn is_meant_by(&self, record: &Volume) -> bool {
+        !self.is_plain || record.nodes.keys().eq(&self.holder)
     }
 
     /// What the scheduler knows of it.

@@ -80,6 +80,9 @@ pub struct NodeDescription {
     /// It also runs programs for i386 or 32-bit arm, without an emulator.
     #[serde(skip_serializing_if = "is_zero")]
     pub runs_32_bit: bool,
+    /// It cannot hold volumes with a size.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub lacks_btrfs: bool,
 }
 
 impl NodeDescription {

@@ -14,6 +14,7 @@ use crate::{
     command::Change,
     ids::NodeId,
     object::{Desired, Service, Task},
+    protection,
     spec::ServiceSpec,
     state::State,
     time::Timestamp,
@@ -24,6 +25,7 @@ use crate::{
 pub(super) fn has_data(state: &State, task: &Task) -> bool {
     volume::sources_of(task).next().is_some()
         || volume::has_local_state(&task.spec)
+        || protection::awaits_images(state)
         || state.slot_volumes(&task.spec.service_name, task.slot).next().is_some()
 }
 
@@ -69,10 +71,17 @@ fn choose(
     service: &Arc<Service>,
     task: &Task,
 ) -> Result<usize, String> {
+    if protection::awaits_images(state) {
+        return Err("waits for the cluster's images to be restored".to_owned());
+    }
+    if protection::is_learning(state) {
+        return Err("waits for all nodes to tell the restored controllers what data they have".to_owned());
+    }
     if let Some(volume) =
-        cluster_volume::of_slot(state, &task.spec, task.slot).find(|volume| volume.is_finishing())
+        cluster_volume::of_slot(state, &task.spec, task.slot).find(|volume| volume.stops_tasks())
     {
-        return Err(format!("waits for its data: volume {} is being moved", volume.name));
+        let what = if volume.is_finishing() { "moved" } else { "restored" };
+        return Err(format!("waits for its data: volume {} is being {what}", volume.name));
     }
     let drained = cluster_volume::drained_holder(state, task).and_then(|node| problem.ordinal(&node.id));
     let drained = drained.filter(|ordinal| fits_while_drained(&problem.rows[*ordinal], need));

@@ -28,6 +28,8 @@ pub enum Reason {
     Drained,
     /// There is no room on its disk.
     DiskFull,
+    /// It cannot hold a volume with a size.
+    NoBtrfs,
     /// It has as many tasks as its agent allows.
     TaskLimit(u32),
     /// The task would be on the node's default bridge, which may have no port left.
@@ -73,6 +75,7 @@ impl fmt::Display for Reason {
             Self::Down { message } => write!(f, "is down: {message}"),
             Self::Paused => f.write_str("is paused"),
             Self::Drained => f.write_str("is drained"),
+            Self::NoBtrfs => f.write_str("lacks btrfs, which a volume with a size needs"),
             Self::DiskFull => f.write_str("has a full disk"),
             Self::TaskLimit(limit) => write!(f, "has reached its limit of {limit} tasks (agent --max-tasks)"),
             Self::BridgeFull => {
@@ -106,6 +109,7 @@ impl Reason {
             Self::Down { .. } => ("is down".to_owned(), "are down".to_owned()),
             Self::Paused => ("is paused".to_owned(), "are paused".to_owned()),
             Self::Drained => ("is drained".to_owned(), "are drained".to_owned()),
+            Self::NoBtrfs => (self.to_string(), "lack btrfs, which a volume with a size needs".to_owned()),
             Self::DiskFull => ("has a full disk".to_owned(), "have a full disk".to_owned()),
             Self::TaskLimit(limit) => {
                 (self.to_string(), format!("have reached their limit of {limit} tasks (agent --max-tasks)"))
@@ -179,7 +183,11 @@ pub(crate) fn unavailability(node: &Node) -> Option<Reason> {
 pub(super) fn mismatch(node: &Node, need: &Need) -> Option<Reason> {
     let excluding = need.constraints.iter().find(|constraint| !constraint.allows(node));
     let lacking = || need.volumes.iter().find(|volume| !volume.allows(&node.id));
-    excluding.cloned().map(Reason::Constraint).or_else(|| Some(Reason::Data(lacking()?.title())))
+    excluding
+        .cloned()
+        .map(Reason::Constraint)
+        .or_else(|| Some(Reason::Data(lacking()?.title())))
+        .or((need.btrfs && node.description.lacks_btrfs).then_some(Reason::NoBtrfs))
 }
 
 fn processor(row: &Row<'_>, need: &Need) -> Option<Reason> {

@@ -198,6 +198,8 @@ pub(super) struct Need {
     pub(super) strategy: Strategy,
     /// What the node must have of its stack's data.
     pub(super) volumes: Vec<Arc<Volume>>,
+    /// One of its volumes has a size.
+    pub(super) btrfs: bool,
 }
 
 impl Need {
@@ -214,6 +216,11 @@ impl Need {
             preferences: placement.preferences.iter().filter_map(|text| preference(text).ok()).collect(),
             strategy: placement.strategy,
             volumes: Vec::new(),
+            btrfs: spec
+                .options
+                .mounts
+                .iter()
+                .any(|mount| mount.is_of_cluster() && mount.volume.options.contains_key("size")),
         }
     }
 

@@ -223,6 +223,11 @@ impl ServiceSpec {
     /// The first generation of controllers that accepts and keeps all of it.
     #[must_use]
     pub fn generation(&self) -> u32 {
+        let mut keeps =
+            self.options.mounts.iter().filter_map(|mount| mount.volume.options.get("backup-keep"));
+        if keeps.any(|keep| keep.contains(|unit: char| unit.is_ascii_uppercase() || "yw".contains(unit))) {
+            return crate::protection::GENERATION;
+        }
         if self.follow.is_some() {
             return crate::registry::GENERATION;
         }

@@ -10,7 +10,8 @@ use crate::{
     ids::{NodeId, ServiceId, TaskId},
     object::{
         AttachedContainer, AuditEntry, Cluster, Controller, File, Network, Node, Service, Stack, Task,
-        TaskSpec, Token, User, Volume, alert::Alerting, cluster_volume::ClusterVolume, routing::Routing,
+        TaskSpec, Token, User, Volume, alert::Alerting, cluster_volume::ClusterVolume,
+        protection::Protection, routing::Routing,
     },
     registry::Registry,
     state::{Index, State},
@@ -49,6 +50,8 @@ pub(super) struct Dump {
     routing: Arc<Routing>,
     #[serde(skip_serializing_if = "is_unused")]
     alerting: Arc<Alerting>,
+    #[serde(skip_serializing_if = "is_unused")]
+    protection: Arc<Protection>,
     #[serde(skip_serializing_if = "is_unused")]
     registry: Registry,
     #[serde(skip_serializing_if = "is_unused")]
@@ -95,6 +98,7 @@ impl From<State> for Dump {
             cluster: state.cluster,
             routing: state.routing,
             alerting: state.alerting,
+            protection: state.protection,
             registry: state.registry,
             trust: state.trust,
             followed: state.followed.iter().map(|(id, last)| (*id, last.clone())).collect(),
@@ -129,6 +133,7 @@ impl TryFrom<Dump> for State {
             cluster: dump.cluster,
             routing: dump.routing,
             alerting: dump.alerting,
+            protection: dump.protection,
             registry: dump.registry,
             trust: dump.trust,
             followed: dump.followed.into_iter().collect(),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use crate::{
     cluster_volume,
     ids::ServiceId,
-    object::{Volume, cluster_volume::ClusterVolume},
+    object::{Volume, cluster_volume::ClusterVolume, protection::Protection},
     state::State,
 };
 
@@ -31,12 +31,33 @@ impl State {
     /// The cluster volume of this name.
     #[must_use]
     pub fn cluster_volume(&self, name: &str) -> Option<&Arc<ClusterVolume>> {
+        self.known_volume(name).filter(|volume| !volume.is_plain)
+    }
+
+    /// The volume of this name that has an ID: a cluster volume, or a stack's plain one.
+    #[must_use]
+    pub fn known_volume(&self, name: &str) -> Option<&Arc<ClusterVolume>> {
         self.cluster_volumes.get(name).filter(|volume| volume.holder.is_some())
     }
 
     /// All cluster volumes, by name.
     pub fn cluster_volumes(&self) -> impl Iterator<Item = &Arc<ClusterVolume>> {
+        self.known_volumes().filter(|volume| !volume.is_plain)
+    }
+
+    /// All volumes that have an ID, by name.
+    pub fn known_volumes(&self) -> impl Iterator<Item = &Arc<ClusterVolume>> {
         self.cluster_volumes.values().filter(|volume| volume.holder.is_some())
+    }
+
+    /// The trash, the cluster's backups and its recovery.
+    #[must_use]
+    pub fn protection(&self) -> &Protection {
+        &self.protection
+    }
+
+    pub(crate) fn protection_mut(&mut self) -> &mut Protection {
+        Arc::make_mut(&mut self.protection)
     }
 
     /// Those that were removed, and of which nodes may still have data.
@@ -44,10 +65,14 @@ impl State {
         self.cluster_volumes.values().filter(|volume| volume.holder.is_none())
     }
 
-    /// Grows whenever something changes that nodes are told about cluster volumes: those, nodes, or secrets.
+    /// Grows whenever something changes that nodes are told about cluster volumes: those, nodes, services or secrets.
     #[must_use]
     pub fn cluster_volumes_version(&self) -> u64 {
-        self.index.cluster_volumes.max(self.index.nodes_version).max(self.index.routing)
+        self.index
+            .cluster_volumes
+            .max(self.index.nodes_version)
+            .max(self.index.routing)
+            .max(self.index.services_version)
     }
 
     pub(crate) fn put_cluster_volume(&mut self, volume: ClusterVolume) {
@@ -57,9 +82,10 @@ impl State {
         }
         self.index.cluster_volumes = self.version;
         let for_tasks = |it: &ClusterVolume| {
-            (it.holder, it.moving.is_some(), it.is_finishing(), it.move_failure.is_some())
+            (it.holder, it.moving.is_some(), it.stops_tasks(), it.move_failure.is_some(), it.is_plain)
         };
-        if for_tasks(&old) != for_tasks(&volume) {
+        let only_gets_an_id = volume.is_plain && old.holder.is_none() && !volume.stops_tasks();
+        if for_tasks(&old) != for_tasks(&volume) && !only_gets_an_id {
             self.index.placement = self.version;
             let of_tasks = cluster_volume::tasks_with(self, &volume.name).map(|task| task.service);
             let of_specs = cluster_volume::services_mounting(self, &volume.name).map(|service| service.id);
@@ -89,6 +115,7 @@ impl State {
             self.index.slot_volumes.remove_mut(&(service, slot, key.clone()));
         }
         self.volumes.remove_mut(&key);
+        self.index.cluster_volumes = self.version;
         self.index.placement = self.version;
     }
 }

@@ -1,14 +1,18 @@
 //! Before a deploy: compares the data that its services mount with what the nodes say they have. Data that exists is used
 //! where it is, and a deploy whose tasks could only wait, or start without their data, is refused.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use container_spec::mount::Kind;
 
-use super::{Source, group, locate, tasks_with, title, whereabouts};
+use super::{Source, group, locate, plan, tasks_with, title, whereabouts};
 use crate::{
+    cluster_volume,
     ids::NodeId,
-    object::{Node, Volume},
+    object::{Node, Volume, cluster_volume::ClusterVolume},
     spec::ServiceSpec,
     state::State,
 };
@@ -18,6 +22,8 @@ use crate::{
 pub struct Found {
     /// It is the same on every node that has it, or holds no data: a network file system, a socket.
     pub is_shared: bool,
+    /// It is a folder without entries.
+    pub is_empty: bool,
     /// Running containers of `docker compose` that write it, each with its project.
     pub writers: Vec<(String, String)>,
 }
@@ -72,8 +78,9 @@ pub fn survey(
     specs: &[&ServiceSpec],
     answers: &Answers,
 ) -> Result<Survey, String> {
-    let mut surveyor =
-        Surveyor { state, stack, specs, answers, located: BTreeMap::new(), warnings: Vec::new() };
+    let mut warnings = plan::check_sharing(state, stack, specs)?;
+    warnings.extend(plan::data_left(state, stack, specs));
+    let mut surveyor = Surveyor { state, stack, specs, answers, located: BTreeMap::new(), warnings };
     let users = users(specs);
     let mut open = Vec::new();
     for (name, users) in &users {
@@ -113,7 +120,15 @@ struct Surveyor<'a> {
 impl<'a> Surveyor<'a> {
     fn holders(&self, name: &str) -> impl Iterator<Item = (&'a Node, &'a Found)> {
         let state = self.state;
-        self.answers.iter().filter_map(move |(id, found)| Some((state.node(id)?.as_ref(), found.get(name)?)))
+        // What a node has of a removed volume is on its way to the trash.
+        let removed = state.cluster_volumes.get(name).filter(|volume| volume.holder.is_none());
+        let is_leaving = move |id: &NodeId| {
+            removed.and_then(|volume| volume.copies.get(id)).is_some_and(|copy| copy.handed_over != 0)
+        };
+        self.answers
+            .iter()
+            .filter(move |(id, _)| !is_leaving(id))
+            .filter_map(move |(id, found)| Some((state.node(id)?.as_ref(), found.get(name)?)))
     }
 
     /// `; node n3 did not answer`, or nothing.
@@ -144,7 +159,17 @@ impl<'a> Surveyor<'a> {
     }
 
     fn find(&mut self, name: &str, users: &Users<'_>) -> Result<Outcome, String> {
-        if let Some(owned) = self.state.cluster_volume(name) {
+        let is_meant = |known: &&Arc<ClusterVolume>| {
+            let is_shared = known.is_plain && self.holders(name).any(|(_, found)| found.is_shared);
+            !is_shared && self.state.volume(self.stack, name).is_none_or(|record| known.is_meant_by(record))
+        };
+        if let Some(owned) = self.state.known_volume(name).filter(is_meant) {
+            if cluster_volume::is_gone(self.state, owned) {
+                let stranger = self.holders(name).next().map(|(node, _)| format!("; node {0} has other data of that name, to take with: ctl volume adopt --node {0} {name}", node.name));
+                return Err(
+                    whereabouts(self.state, &owned.placement(self.stack)) + &stranger.unwrap_or_default()
+                );
+            }
             self.located.insert(name.to_owned(), owned.placement(self.stack).nodes);
             return Ok(Outcome::Decided);
         }
@@ -182,9 +207,29 @@ impl<'a> Surveyor<'a> {
         if found.is_empty() {
             return self.missing(name, users).map(|()| Outcome::Decided);
         }
+        if is_path && !is_shared && self.holders(name).any(|(_, found)| !found.is_empty) {
+            self.drop_empty_folders(name, users, &mut found);
+        }
         let is_open = found.len() > 1 && !is_anywhere && !is_external;
         self.located.insert(name.to_owned(), found);
         Ok(if is_open { Outcome::OneOfSeveral } else { Outcome::Decided })
+    }
+
+    /// A folder's data is on the nodes where it has content, unless constraints keep a service from those.
+    fn drop_empty_folders(&mut self, name: &str, users: &Users<'_>, found: &mut BTreeMap<NodeId, String>) {
+        let filled: Vec<&Node> =
+            self.holders(name).filter(|(_, found)| !found.is_empty).map(|(node, _)| node).collect();
+        let names = crate::text::list(filled.iter().map(|node| node.name.as_str()));
+        let can_follow = |spec: &ServiceSpec| {
+            filled.iter().any(|node| spec.container.constraints().all(|constraint| constraint.allows(node)))
+        };
+        if let Some((spec, _)) = users.iter().find(|(spec, _)| !can_follow(spec)) {
+            self.warnings
+                .push(format!("path {name} has content on {names}, where service {} may not run", spec.name));
+        } else if users.iter().any(|(_, source)| source.mount.writes_data()) {
+            found.retain(|id, _| filled.iter().any(|node| node.id == *id));
+            self.warnings.extend((filled.len() > 1).then(|| format!("path {name} has content on {names}, and only one is used; choose it with a placement constraint")));
+        }
     }
 
     /// No node that answered has it.
@@ -311,7 +356,9 @@ impl<'a> Surveyor<'a> {
     fn finish(mut self, names: impl Iterator<Item = String>) -> Survey {
         let mut survey = Survey::default();
         for name in names {
-            survey.places.push(self.place(&name));
+            let owner = plan::other_owner(self.state, self.stack, &name)
+                .map(|owner| format!("; it belongs to stack {owner}, which sets its options"));
+            survey.places.push(self.place(&name) + &owner.unwrap_or_default());
             let known = self.state.volume(self.stack, &name);
             survey
                 .records

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use container_spec::mount::cluster::Options;
-use controller_core::cluster_volume::GENERATION;
+use controller_core::cluster_volume::{GENERATION, owner};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::Pending;
 use controller_core::volume::{self, Source, group::all_sources};
-use controller_core::{FileKind, Node, ServiceSpec, State, Volume};
+use controller_core::{Node, ServiceSpec, State, Volume};
 use proto::v1::{self, volume_data_client::VolumeDataClient};
 use tonic::transport::Channel;
 use tonic::{Response, Status};
@@ -22,7 +22,7 @@ use crate::node_client::Destination;
 const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Makes a call to a node; its error names the node.
-pub(super) async fn ask<T>(
+pub(in crate::api) async fn ask<T>(
     context: &Context,
     node: &Node,
     call: impl AsyncFnOnce(VolumeDataClient<Channel>) -> Result<Response<T>, Status>,
@@ -62,7 +62,7 @@ pub(super) fn secret(state: &State, options: &Options) -> Result<(), ApiError> {
 }
 
 pub(super) fn has_secret(state: &State, name: &str) -> Result<(), ApiError> {
-    state.file_by_name(FileKind::Secret, name).map(drop).ok_or_else(|| {
+    controller_core::protection::secret(state, name).map(drop).ok_or_else(|| {
         ApiError::Precondition(format!(
             "there is no secret {name:.200} for the backups; create one with a line RESTIC_PASSWORD=..., and the store's keys"
         ))
@@ -100,8 +100,8 @@ pub(in crate::api) async fn specs(
             let record =
                 found.iter().chain(state.volumes().map(AsRef::as_ref)).find(|record| record.name == name);
             let place = known.and_then(|known| known.holder).or_else(|| record?.nodes.keys().next().copied());
-            let size = options.size.max(known.and_then(|known| known.options.size));
-            let options = Options { size, ..options };
+            let options =
+                known.map_or(options.clone(), |known| owner::merged(&known.options, options, mount));
             match place.and_then(|id| state.node(&id)) {
                 Some(_) if known.is_some_and(|known| known.options == options) => {}
                 Some(holder) if holder.is_ready() => node(context, holder, &name, &options).await?,

@@ -60,7 +60,7 @@ pub(super) async fn create(
         _ if !request.node.is_empty() => find_node(&state, &request.node)?,
         _ if let Some(node) = source.and_then(|source| node_with_backups(&state, source)) => node,
         (_, Some(beside)) if beside.takes_tasks() => beside,
-        _ => emptiest(&state)?,
+        _ => emptiest(&state, &options)?,
     };
     check::secret(&state, &options)?;
     check::node(context, node, &name, &options).await?;
@@ -84,7 +84,7 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
     }
     if repository.is_empty() {
         let known = find(state, &volume)?;
-        let backup = known.options.backup.as_ref();
+        let backup = controller_core::protection::backup_of(state, known);
         let backup =
             backup.ok_or_else(|| ApiError::Precondition(format!("volume {volume} has no backups")))?;
         repository = backup.repository(&volume);
@@ -94,15 +94,19 @@ fn origin_of(state: &State, asked: v1::VolumeOrigin) -> Result<Origin, ApiError>
         }
     }
     check_repository(&repository).map_err(|rule| invalid("origin.repository", rule))?;
-    check::has_secret(state, &secret)?;
+    if !secret.is_empty() || state.protection().policy.is_none() {
+        check::has_secret(state, &secret)?;
+    }
     Ok(Origin::Backup { repository, secret, id: snapshot })
 }
 
-fn emptiest(state: &State) -> Result<&Node, ApiError> {
+fn emptiest<'a>(state: &'a State, options: &Options) -> Result<&'a Node, ApiError> {
     let held = |node: &Node| state.cluster_volumes().filter(|volume| volume.holder == Some(node.id)).count();
     let nodes = state.nodes().filter(|node| node.takes_tasks()).map(AsRef::as_ref);
     let rank = |node: &&Node| {
-        (node.description.agent_generation < GENERATION, held(node), state.usage(&node.id).tasks)
+        let is_unfit = node.description.agent_generation < GENERATION
+            || options.size.is_some() && node.description.lacks_btrfs;
+        (is_unfit, held(node), state.usage(&node.id).tasks)
     };
     nodes.min_by_key(rank).ok_or_else(|| ApiError::Precondition("no node is ready and active".to_owned()))
 }
@@ -123,7 +127,9 @@ pub(super) async fn adopt(
     }
     check::secret(&state, &options)?;
     check::node(context, node, &name, &options).await?;
-    Ok(match state.cluster_volume(&name) {
+    let is_plain_there =
+        |known: &ClusterVolume| known.is_plain && known.holder == Some(node.id) && known.error.is_empty();
+    Ok(match state.known_volume(&name).filter(|known| !is_plain_there(known)) {
         Some(_) => VolumeChange::Relocate { name, node: node.id },
         None => VolumeChange::Create {
             name,

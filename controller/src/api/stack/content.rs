@@ -8,7 +8,7 @@ use container_spec::task::MAX_ARCHIVE_BYTES;
 use controller_core::spec::registry;
 use controller_core::{
     Command, Dependency, File, FileId, FileKind, STACK_LABEL, Service, StackContent, StackNetwork,
-    StackService, State, TaskFile, is_of_stack, routes,
+    StackService, State, TaskFile, is_of_stack, protection, routes, volume,
 };
 use proto::v1::{self, stack_dependency::Condition};
 use tokio::task::JoinSet;
@@ -80,6 +80,30 @@ pub(super) fn updated(
         }
     }
     Ok(StackContent { services: ordered(services)?, ..live.clone() })
+}
+
+/// An earlier revision. Unless `with_volumes`, its services keep the data that they have now.
+pub(super) fn rolled_back(trial: &mut Trial<'_>, earlier: &StackContent, with_volumes: bool) -> StackContent {
+    let state = &trial.state;
+    let mut content = earlier.clone();
+    for service in content.services.iter_mut().filter(|_| !with_volumes) {
+        if let Some(now) = state.service_by_name(&service.spec.name) {
+            trial.warnings.extend(volume::plan::keep_data(&now.spec, &mut service.spec));
+        }
+    }
+    // No rollback changes the password of a repository that stays.
+    for source in content.services.iter().flat_map(|service| volume::group::all_sources(&service.spec)) {
+        let backup = state.known_volume(&source.name).and_then(|volume| volume.options.backup.as_ref());
+        let backup = backup.filter(|backup| source.mount.volume.options.get("backup-to") == Some(&backup.to));
+        let secret = backup.and_then(|backup| protection::secret(state, &backup.secret));
+        if let Some((file, version)) = secret
+            .filter(|(file, _)| is_of_stack(&file.labels, trial.stack) && state.file(&file.id).is_some())
+        {
+            content.files.retain(|has| has.file != file.id);
+            content.files.push(TaskFile { file: file.id, version });
+        }
+    }
+    content
 }
 
 /// The content that a request asks for. New secrets and configs, and new versions of them, become part of `trial`.

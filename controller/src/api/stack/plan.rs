@@ -14,7 +14,7 @@ use tonic::Status;
 
 use super::{content, describe};
 use crate::api::follow::{self, Update};
-use crate::api::{access, cluster_volume, data, route_check, trust};
+use crate::api::{access, backup, cluster_volume, data, route_check, trust};
 use crate::caller::Caller;
 use crate::clock::clock;
 use crate::context::Context;
@@ -101,7 +101,12 @@ pub(super) async fn plan(
     change: v1::StackChange,
 ) -> Result<Plan, Status> {
     let to = change.to.ok_or_else(|| Status::invalid_argument("change: must deploy, roll back or remove"))?;
-    Box::pin(plan_goal(context, caller, change.stack, Goal::Asked(to))).await
+    let goal = match to {
+        To::Deploy(spec) => Goal::Deploy(spec),
+        To::RollBack(number) => Goal::RollBack { number, with_volumes: change.roll_back_volumes },
+        To::Remove(_) => Goal::Remove,
+    };
+    Box::pin(plan_goal(context, caller, change.stack, goal)).await
 }
 
 /// The command that rolls out new digests of the tags that a stack's services follow. Whoever set that up has been
@@ -118,20 +123,22 @@ pub(in crate::api) async fn plan_updates(
 }
 
 enum Goal<'a> {
-    Asked(To),
+    Deploy(v1::StackSpec),
+    RollBack { number: u64, with_volumes: bool },
+    Remove,
     Updates(&'a [Update]),
 }
 
 async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<'_>) -> Result<Plan, Status> {
     let state = context.store.state();
     let at = clock();
-    let is_removal = matches!(goal, Goal::Asked(To::Remove(_)));
+    let is_removal = matches!(goal, Goal::Remove);
     admit(&state, caller, &name, is_removal)?;
     let stack = state.stack(&name);
     let before = content::live(&state, &name);
     let warnings = Vec::new();
     let setup = Vec::new();
-    let is_rollback = matches!(goal, Goal::Asked(To::RollBack(_)));
+    let is_rollback = matches!(goal, Goal::RollBack { .. });
     let mut trial =
         Trial { context, caller, stack: &name, at, state: state.clone(), warnings, setup, is_rollback };
     let number = stack.and_then(|stack| stack.revisions.last()).map_or(1, |last| last.number + 1);
@@ -139,20 +146,20 @@ async fn plan_goal(context: &Context, caller: &Caller, name: String, goal: Goal<
         StackRevision { number, user: user_name(&state, caller), started_at: at, ..StackRevision::default() };
     let mut wanted = match goal {
         Goal::Updates(updates) => content::updated(&mut trial, &before, updates)?,
-        Goal::Asked(To::Deploy(spec)) => content::asked(&mut trial, &before, spec).await?,
-        Goal::Asked(To::RollBack(number)) => {
+        Goal::Deploy(spec) => content::asked(&mut trial, &before, spec).await?,
+        Goal::RollBack { number, with_volumes } => {
             let earlier = earlier(&state, &name, number)?;
             for service in &earlier.content.services {
                 let warnings = trust::admit_rollback(context, &service.spec, service.digest.as_deref()).await;
                 trial.warnings.extend(warnings.map_err(about("service", &service.spec.name))?);
             }
             revision.restores = Some(earlier.number);
-            StackContent::clone(&earlier.content)
+            content::rolled_back(&mut trial, &earlier.content, with_volumes)
         }
-        Goal::Asked(To::Remove(_)) if stack.is_none() && before == StackContent::default() => {
+        Goal::Remove if stack.is_none() && before == StackContent::default() => {
             return Err(ApiError::unknown(&state, "stack", &name).into());
         }
-        Goal::Asked(To::Remove(_)) => {
+        Goal::Remove => {
             revision.state = StackState::Removing;
             StackContent::default()
         }
@@ -181,6 +188,15 @@ async fn find_data(trial: &mut Trial<'_>, live: &State, wanted: &StackContent) -
     let mut survey = data::survey(trial.context, live, trial.stack, &specs).await?;
     trial.warnings.append(&mut survey.warnings);
     let warnings = cluster_volume::check::specs(trial.context, &trial.state, &specs, &survey.records).await?;
+    trial.warnings.extend(warnings);
+    let deploy = backup::plan::Deploy {
+        context: trial.context,
+        stack: trial.stack,
+        live,
+        trial: &trial.state,
+        wanted,
+    };
+    let warnings = Box::pin(deploy.describe(&mut survey)).await?;
     trial.warnings.extend(warnings);
     Ok(survey)
 }

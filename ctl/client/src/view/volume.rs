@@ -24,6 +24,10 @@ pub struct VolumeRow {
     options: BTreeMap<String, String>,
     containers: Vec<String>,
     created_at: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<u64>,
+    #[serde(skip)]
+    services: Vec<String>,
     #[serde(skip)]
     age: String,
 }
@@ -38,6 +42,8 @@ impl From<&v1::Volume> for VolumeRow {
             labels: volume.labels.clone().into_iter().collect(),
             options: volume.options.clone().into_iter().collect(),
             containers: volume.containers.clone(),
+            id: (volume.id != 0).then_some(volume.id),
+            services: volume.services.clone(),
             created_at: time::rfc3339(volume.created_at_ms),
             age: match volume.created_at_ms {
                 0 => "unknown".to_owned(),
@@ -52,7 +58,8 @@ impl Row for VolumeRow {
         vec!["NAME", "DRIVER", "CREATED", "USED BY"]
     }
     fn cells(&self) -> Vec<String> {
-        vec![self.name.clone(), self.driver.clone(), self.age.clone(), self.containers.join(", ")]
+        let users = if self.containers.is_empty() { &self.services } else { &self.containers };
+        vec![self.name.clone(), self.driver.clone(), self.age.clone(), users.join(", ")]
     }
 }
 
@@ -83,13 +90,15 @@ impl NodeVolumeRow {
             record.name == volume.name && record.nodes.iter().any(|name| name == node)
         };
         let records: Vec<_> = records.iter().filter(is_of_it).collect();
+        let mut volume = VolumeRow::from(volume);
+        volume.options.extend(cluster.iter().flat_map(|cluster| cluster.options.clone()));
         Self {
-            volume: volume.into(),
+            volume,
             node: node.to_owned(),
             stacks: records.iter().map(|record| record.stack.clone()).collect(),
             services: match &cluster {
-                Some(cluster) => cluster.services.clone(),
-                None => records.iter().flat_map(|record| record.services.clone()).collect(),
+                Some(cluster) if !cluster.services.is_empty() => cluster.services.clone(),
+                _ => records.iter().flat_map(|record| record.services.clone()).collect(),
             },
             cluster,
         }
@@ -125,10 +134,13 @@ impl Named for NodeVolumeRow {
     }
 }
 
-/// What a cluster volume has beyond others.
+/// What the controllers know of a volume.
 #[derive(Debug, Serialize)]
 pub struct ClusterDetails {
     epoch: u64,
+    owner: Option<String>,
+    #[serde(skip)]
+    options: BTreeMap<String, String>,
     size_bytes: Option<u64>,
     used_bytes: Option<u64>,
     copies: Vec<CopyDetails>,
@@ -176,7 +188,8 @@ impl ClusterDetails {
             ));
         }
         let size_bytes = (volume.size_bytes != 0).then_some(volume.size_bytes);
-        let used_bytes = size_bytes.and(status(&volume.node)).map(|status| status.used_bytes);
+        let used_bytes =
+            size_bytes.and(status(&volume.node)).map(|status| status.used_bytes.min(volume.size_bytes));
         let percent = size_bytes.zip(used_bytes).map_or(0, |(size, used)| used.saturating_mul(100) / size);
         if percent >= FULL_PERCENT {
             problems.push(format!("it is {} % full; see `ctl volume resize`", percent.min(100)));
@@ -190,6 +203,8 @@ impl ClusterDetails {
         };
         Self {
             epoch: volume.epoch,
+            owner: Some(volume.owner.clone()).filter(|owner| !owner.is_empty()),
+            options: volume.options.clone().into_iter().collect(),
             size_bytes,
             used_bytes,
             copies,
@@ -233,7 +248,11 @@ impl SnapshotRow {
         Self {
             name: format!("{volume}@{}", snapshot.name),
             kind,
-            created_at: time::rfc3339(snapshot.created_at_ms),
+            created_at: if snapshot.created_at_ms == 0 {
+                String::new()
+            } else {
+                time::rfc3339(snapshot.created_at_ms)
+            },
         }
     }
 }
@@ -244,6 +263,49 @@ impl Row for SnapshotRow {
     }
     fn cells(&self) -> Vec<String> {
         vec![self.name.clone(), self.kind.to_owned(), self.created_at.clone()]
+    }
+}
+
+/// A volume in the trash of a node.
+#[derive(Debug, Serialize)]
+pub struct TrashRow {
+    name: String,
+    node: String,
+    key: String,
+    kind: &'static str,
+    removed_at: String,
+    expires_at: String,
+    #[serde(skip)]
+    age: String,
+    #[serde(skip)]
+    time_left: String,
+}
+
+impl TrashRow {
+    /// `node` is empty outside of a cluster.
+    #[must_use]
+    pub fn new(node: &str, entry: &v1::TrashEntry) -> Self {
+        let volume = entry.volume.clone().unwrap_or_default();
+        Self {
+            name: volume.name,
+            node: node.to_owned(),
+            key: entry.key.clone(),
+            kind: if volume.is_live { "volume" } else { "copy" },
+            removed_at: time::rfc3339(entry.removed_at_ms),
+            expires_at: time::rfc3339(entry.expires_at_ms),
+            age: time::age(entry.removed_at_ms, time::now_ms()),
+            time_left: time::until(entry.expires_at_ms, time::now_ms()),
+        }
+    }
+}
+
+impl Row for TrashRow {
+    fn headings() -> Vec<&'static str> {
+        vec!["NAME", "NODE", "KIND", "REMOVED", "EXPIRES", "KEY"]
+    }
+
+    fn cells(&self) -> Vec<String> {
+        [&self.name, &self.node, self.kind, &self.age, &self.time_left, &self.key].map(str::to_owned).into()
     }
 }
 

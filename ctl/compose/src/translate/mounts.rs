@@ -188,6 +188,7 @@ fn volume(keys: &Keys<'_>, mount: &mut Mount, stack: &Stack<'_>) {
     mount.volume.external = volume.flag("external");
     if mount.volume.external {
         mount.volume.labels.clear();
+        super::volume_driver::read_backup(&volume, stack, &mut mount.volume);
         return;
     }
     mount.volume.labels.extend(stack.labels::<Vec<_>>(&volume));

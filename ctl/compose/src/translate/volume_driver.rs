@@ -2,17 +2,28 @@
 
 use std::collections::BTreeMap;
 
-use container_spec::mount::{VolumeOptions, cluster};
+use container_spec::mount::{VolumeOptions, backup::OPT_OUT_LABEL, cluster};
 
 use super::Stack;
 use super::extensions::BACKUP;
 use super::keys::Keys;
 
-/// Sets driver and options. Backups are the cluster's work, so they imply its driver.
+/// Sets driver and options.
 pub(super) fn read(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut VolumeOptions) {
     options.options = volume.pairs("driver_opts");
     options.driver = Some(volume.text("driver")).filter(|driver| driver != "local").unwrap_or_default();
-    if volume.has(BACKUP) {
+    read_backup(volume, stack, options);
+}
+
+/// Adds `x-backup`, and checks all options. Backups are the cluster's work, so they imply its driver.
+pub(super) fn read_backup(volume: &Keys<'_>, stack: &Stack<'_>, options: &mut VolumeOptions) {
+    if !volume.is_object(BACKUP)
+        && volume
+            .maybe_text(BACKUP)
+            .is_some_and(|text| ["false", "no", "off"].contains(&text.to_ascii_lowercase().as_str()))
+    {
+        options.labels.insert(OPT_OUT_LABEL.to_owned(), "false".to_owned());
+    } else if volume.has(BACKUP) {
         if options.driver.is_empty() && options.options.is_empty() {
             cluster::DRIVER.clone_into(&mut options.driver);
         }
@@ -43,7 +54,7 @@ fn backup(volume: &Keys<'_>, stack: &Stack<'_>) -> BTreeMap<String, String> {
     if !volume.is_object(BACKUP) {
         volume.refuse(
             BACKUP,
-            "write for example {to: \"s3:https://s3.example/shop\", secret: s3, every: 1h, keep: 7d}",
+            "write for example {to: \"s3:https://s3.example/shop\", secret: s3, every: 1h, keep: 7d}, or false",
         );
         return BTreeMap::new();
     }

@@ -119,10 +119,44 @@ const EXAMPLES: &[Examples] = &[
     ),
     of(
         &["volume restore"],
-        "# Restore the latest backup beside the volume
+        "# Return to the latest backup; what the volume has now goes to the trash
+         ctl volume restore shop_db
+         # Restore it beside the volume
          ctl volume restore shop_db --as shop_db2
          # Restore it into a new cluster
-         ctl volume restore shop_db --as shop_db --from s3:https://s3.example/shop --secret s3",
+         ctl volume restore shop_db --from s3:https://s3.example/shop --secret s3",
+    ),
+    of(
+        &["volume trash", "volume undelete", "volume purge"],
+        "# See what was removed or replaced in the last day
+         ctl volume trash
+         # Bring a volume back, or all of a stack
+         ctl volume undelete shop_db
+         ctl volume undelete --stack shop
+         # Free its space now
+         ctl volume purge shop_db",
+    ),
+    of(
+        &["volume import", "volume export"],
+        "# Copy a volume from a Docker host
+         ctl volume import shop_db --from-docker ssh://root@old.example
+         # Save one as an archive, and put that back
+         ctl volume export shop_db db.tar
+         ctl volume import --replace shop_db db.tar",
+    ),
+    of(
+        &["stack backup", "stack restore"],
+        "# Back up all volumes of a stack at one instant
+         ctl stack backup shop
+         # Return to what they had two hours ago
+         ctl stack restore --at 2h shop",
+    ),
+    of(
+        &["backup", "backup enable"],
+        "# Back everything up each night, and keep six months
+         ctl backup enable s3:https://s3.example/prod --secret-file s3.env --at 03:00 --keep 6m
+         # Make the first backup now
+         ctl backup create",
     ),
     of(
         &["system prune"],

@@ -14,7 +14,7 @@ use super::fields::{items, text};
 use crate::error::{CommandError, Kind};
 use crate::ssh::{self, Destination, Session};
 
-const MAX_RESPONSE_BYTES: usize = 256 << 20;
+pub(in crate::cmd) const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// For all requests together.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -33,22 +33,33 @@ pub(super) struct Swarm {
 /// # Errors
 /// When the address is of another kind, nobody answers there, or that engine is no manager.
 pub(super) async fn read(host: &str) -> Result<Swarm, CommandError> {
+    converse(host, async |connection| within(objects(connection)).await).await?.map_err(|why| {
+        CommandError::new(Kind::Unavailable, format!("cannot read the Swarm at {host}: {why}"))
+            .hint("run this on a Swarm manager, or name one: --host ssh://USER@MANAGER")
+    })
+}
+
+/// Lets `talk` use a connection to a Docker host. The outer error is about the address, or ssh's.
+pub(in crate::cmd) async fn converse<T>(
+    host: &str,
+    talk: impl AsyncFnOnce(Connection) -> Result<T, Why>,
+) -> Result<Result<T, Why>, CommandError> {
     let usage = |text: String| CommandError::new(Kind::Usage, text);
     let read = if let Some(path) = host.strip_prefix("unix://") {
-        within(async { objects(crate::platform::connect(path.as_ref()).await?).await }).await
+        async { talk(Box::new(crate::platform::connect(path.as_ref()).await?)).await }.await
     } else if let Some(address) = host.strip_prefix("tcp://") {
         if ["DOCKER_TLS_VERIFY", "DOCKER_TLS"]
             .iter()
             .any(|name| std::env::var_os(name).is_some_and(|on| !on.is_empty()))
         {
             return Err(usage("the Docker API cannot be read over TLS".into())
-                .hint("use --host ssh://USER@MANAGER, or run this on a manager"));
+                .hint("use ssh://USER@HOST, or run this on that host"));
         }
-        within(async { objects(TcpStream::connect(address.trim_end_matches('/')).await?).await }).await
+        async { talk(Box::new(TcpStream::connect(address.trim_end_matches('/')).await?)).await }.await
     } else if host.starts_with(ssh::SCHEME) {
         let destination: Destination = host.parse().map_err(usage)?;
         let Session { input, output, process } = destination.start("docker system dial-stdio")?;
-        let read = within(objects(tokio::io::join(output, input))).await;
+        let read = talk(Box::new(tokio::io::join(output, input))).await;
         if read.as_ref().is_err_and(|why| why.is::<hyper::Error>())
             && let Ok(ending) = tokio::time::timeout(Duration::from_secs(5), process.wait()).await
         {
@@ -60,20 +71,21 @@ pub(super) async fn read(host: &str) -> Result<Swarm, CommandError> {
             "{host:?} is not a Docker address: write unix://PATH, ssh://HOST or tcp://HOST:PORT"
         )));
     };
-    read.map_err(|why| {
-        CommandError::new(Kind::Unavailable, format!("cannot read the Swarm at {host}: {why}"))
-            .hint("run this on a Swarm manager, or name one:  --host ssh://USER@MANAGER")
-    })
+    Ok(read)
 }
 
-type Why = Box<dyn std::error::Error + Send + Sync>;
+pub(in crate::cmd) type Why = Box<dyn std::error::Error + Send + Sync>;
+pub(in crate::cmd) type Connection = Box<dyn Duplex>;
+
+pub(in crate::cmd) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 async fn within(reading: impl Future<Output = Result<Swarm, Why>>) -> Result<Swarm, Why> {
     let late = |_| Err(format!("no answer within {} s", TIMEOUT.as_secs()).into());
     tokio::time::timeout(TIMEOUT, Box::pin(reading)).await.unwrap_or_else(late)
 }
 
-async fn objects(stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Swarm, Why> {
+async fn objects(stream: Connection) -> Result<Swarm, Why> {
     let (mut api, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // Its failure is that of the next request.
     tokio::spawn(connection);

@@ -18,6 +18,9 @@ pub struct Args {
     /// Revision to roll back to (default: the most recent earlier revision that did not fail)
     #[arg(long, value_name = "REVISION")]
     to: Option<u64>,
+    /// Also return to the volumes of that revision; by default a stack's service keeps the data that it has
+    #[arg(long)]
+    volumes: bool,
     /// How it is waited for.
     #[command(flatten)]
     waiting: Waiting,
@@ -26,7 +29,7 @@ pub struct Args {
 }
 
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    roll_back(global, args.service, args.to, &args.waiting).await
+    roll_back(global, args.service, args.to, args.volumes, &args.waiting).await
 }
 
 /// Rolls a service back to the revision `to`, or else to the last good one, and waits for its tasks.
@@ -37,11 +40,15 @@ pub(super) async fn roll_back(
     global: &Global,
     service: String,
     to: Option<u64>,
+    roll_back_volumes: bool,
     waiting: &Waiting,
 ) -> Result<ExitCode, CommandError> {
     let mut steer = crate::cmd::steer(global).await?;
-    let request = RollBackServiceRequest { service, to: to.unwrap_or(0), restore_at_version: 0 };
-    let service = steer.roll_back_service(request).await?.into_inner().service.unwrap_or_default();
+    let request =
+        RollBackServiceRequest { service, to: to.unwrap_or(0), restore_at_version: 0, roll_back_volumes };
+    let answer = steer.roll_back_service(request).await?.into_inner();
+    output::warnings(&answer.warnings);
+    let service = answer.service.unwrap_or_default();
     let name = service.spec.clone().unwrap_or_default().name;
     if !waiting.detach {
         let mut control = crate::cmd::control(global).await?;

@@ -142,7 +142,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             let text = "--rollback cannot be combined with other changes";
             return Err(CommandError::new(Kind::Usage, text));
         }
-        return rollback::roll_back(global, args.service, None, &args.waiting).await;
+        return rollback::roll_back(global, args.service, None, false, &args.waiting).await;
     }
     if wanted == before && args.changes.image.is_none() && !args.with_registry_auth {
         output::note(&format!("service {name} is unchanged (--force replaces its tasks)"));

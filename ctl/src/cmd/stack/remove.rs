@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use compose::STACK_LABEL;
 use ctl_client::{deploy, ship};
 use proto::v1::volumes_client::VolumesClient;
-use proto::v1::{ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
+use proto::v1::{ClusterVolume, ListNodesRequest, ListVolumesRequest, RemoveVolumeRequest};
 
 use super::change;
 use crate::cmd::volume::{cluster, records};
@@ -18,9 +18,12 @@ use crate::{client, output, terminal};
 /// Remove stacks with their services, networks, secrets and configs
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Also remove the stack's volumes on all nodes, with their data
+    /// Also remove the stack's volumes on all nodes; they stay in the trash for a day
     #[arg(long, short = 'v', conflicts_with = "detach")]
     volumes: bool,
+    /// Delete the data at once, instead of keeping it in the trash for a day
+    #[arg(long, requires = "volumes")]
+    now: bool,
     /// Also remove the images that were sent to the nodes for it, unless other services use them
     #[arg(long, conflicts_with = "detach")]
     rmi: bool,
@@ -51,14 +54,14 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
             }
             // Its volumes outlive it.
             Err(error) if args.volumes && error.kind == Kind::NotFound => {
-                if remove_volumes(global, name).await? == 0 {
+                if remove_volumes(global, name, args.now).await? == 0 {
                     return Err(error);
                 }
             }
             Err(error) => return Err(error),
         }
         if args.volumes {
-            remove_volumes(global, name).await?;
+            remove_volumes(global, name, args.now).await?;
         }
         if args.rmi {
             let still = self::images(global).await?;
@@ -82,27 +85,30 @@ async fn images(global: &Global) -> Result<BTreeSet<(String, String)>, CommandEr
 }
 
 /// Goes on when a node cannot be reached, and names all that were left. Answers how many were removed.
-async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandError> {
+async fn remove_volumes(global: &Global, stack: &str, now: bool) -> Result<usize, CommandError> {
     let nodes =
         crate::cmd::control(global).await?.list_nodes(ListNodesRequest::default()).await?.into_inner().nodes;
     let records = records::list(global).await?;
     let mut removed = 0;
-    for volume in cluster::list(global).await? {
-        // One that was moved has its labels on its node.
-        let is_moved = volume.labels.is_empty()
+    let known = cluster::known(global).await?;
+    for volume in known.iter().filter(|volume| !volume.is_plain || volume.is_lost) {
+        // Older controllers name no owner, and the labels of a volume that was moved are on its node.
+        let is_moved = volume.owner.is_empty()
+            && volume.labels.is_empty()
+            && volume.is_node_ready
             && records.iter().any(|record| record.stack == stack && record.name == volume.name);
         let labels = match is_moved {
             true => labels_on_node(&global.on_node(&volume.node), &volume.name).await?,
-            false => volume.labels,
+            false => volume.labels.clone(),
         };
-        if labels.get(STACK_LABEL).is_some_and(|name| name == stack) {
-            cluster::remove(global, &volume.name).await?;
+        if owner(Some(volume), &labels) == Some(stack) {
+            cluster::remove(global, &volume.name, now).await?;
             removed += 1;
         }
     }
     let mut failures = Vec::new();
     for node in nodes {
-        match remove_volumes_of_node(&global.on_node(&node.id), stack).await {
+        match remove_volumes_of_node(&global.on_node(&node.id), stack, &known, now).await {
             Ok(count) => removed += count,
             Err(error) => failures.push((node.name, error)),
         }
@@ -123,18 +129,32 @@ async fn remove_volumes(global: &Global, stack: &str) -> Result<usize, CommandEr
     })
 }
 
+/// The label names the stack that created a volume, which may have passed to another one since.
+fn owner<'a>(record: Option<&'a ClusterVolume>, labels: &'a HashMap<String, String>) -> Option<&'a str> {
+    let recorded = record.map(|record| &record.owner).filter(|owner| !owner.is_empty());
+    recorded.or(labels.get(STACK_LABEL)).map(String::as_str)
+}
+
 async fn labels_on_node(there: &Global, name: &str) -> Result<HashMap<String, String>, CommandError> {
     let mut client = VolumesClient::new(crate::cmd::host(there).await?);
     let found = client.get_volume(proto::v1::GetVolumeRequest { name: name.to_owned() }).await?;
     Ok(found.into_inner().volume.unwrap_or_default().labels)
 }
 
-async fn remove_volumes_of_node(there: &Global, stack: &str) -> Result<usize, CommandError> {
+async fn remove_volumes_of_node(
+    there: &Global,
+    stack: &str,
+    known: &[ClusterVolume],
+    now: bool,
+) -> Result<usize, CommandError> {
     let mut client = VolumesClient::new(crate::cmd::host(there).await?);
     let mut volumes = client.list_volumes(ListVolumesRequest {}).await?.into_inner().volumes;
-    volumes.retain(|volume| volume.labels.get(STACK_LABEL).is_some_and(|name| name == stack));
+    volumes.retain(|volume| {
+        let record = known.iter().find(|record| record.name == volume.name && volume.id != 0);
+        owner(record, &volume.labels) == Some(stack)
+    });
     for volume in &volumes {
-        client.remove_volume(RemoveVolumeRequest { name: volume.name.clone() }).await?;
+        client.remove_volume(RemoveVolumeRequest { name: volume.name.clone(), now }).await?;
     }
     Ok(volumes.len())
 }

@@ -17,6 +17,9 @@ pub struct Args {
     /// Revision to roll back to (default: the one that was deployed before the current one)
     #[arg(long, value_name = "REVISION", value_parser = clap::value_parser!(u64).range(1..))]
     to: Option<u64>,
+    /// Also return to the volumes of that revision; by default services keep the data that they have
+    #[arg(long)]
+    volumes: bool,
     /// Whether to ask, and to wait.
     #[command(flatten)]
     flags: RolloutFlags,
@@ -34,7 +37,7 @@ pub struct CancelArgs {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     args.flags.check()?;
     let client = client::with_progress(global, Style::Auto);
-    let plan = deploy::plan_rollback(&client, &args.stack, args.to).await?;
+    let plan = deploy::plan_rollback(&client, &args.stack, args.to, args.volumes).await?;
     change::carry_out(&client, plan, &args.flags, global.output, false).await?;
     Ok(ExitCode::SUCCESS)
 }

@@ -86,7 +86,8 @@ pub(super) async fn cluster(target: &Target) -> Parts {
         }),
         part("cluster/volumes", async {
             let mut client = ClusterVolumesClient::new(channel.clone());
-            let answer = client.list_cluster_volumes(v1::ListClusterVolumesRequest {}).await?;
+            let answer =
+                client.list_cluster_volumes(v1::ListClusterVolumesRequest { with_plain: true }).await?;
             Ok(answer.get_ref().volumes.iter().map(fields::cluster_volume).collect())
         }),
     ];

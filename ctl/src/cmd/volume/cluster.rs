@@ -6,7 +6,7 @@ use proto::v1::cluster_volumes_client::ClusterVolumesClient;
 use proto::v1::volume_data_client::VolumeDataClient;
 use proto::v1::{
     ClusterVolume, CreateClusterVolumeRequest, ListClusterVolumesRequest, ListVolumeStatusRequest,
-    RemoveClusterVolumeRequest, VolumeStatus,
+    RemoveClusterVolumeRequest, ReplaceVolumeRequest, VolumeStatus,
 };
 use tonic::Code;
 
@@ -20,6 +20,8 @@ pub(super) const POLL: Duration = Duration::from_millis(100);
 const MAX_MESSAGE: usize = 64 << 20;
 /// A node that is slower only leaves out details.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a command about this host waits for the controllers.
+pub(super) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) type Client = ClusterVolumesClient<Cluster>;
 
@@ -34,7 +36,7 @@ pub(crate) async fn data(global: &Global, node: &str) -> Result<VolumeDataClient
 
 /// Also those that are being removed; none if the controllers are too old to have any.
 pub(super) async fn all(client: &mut Client) -> Result<Vec<ClusterVolume>, CommandError> {
-    match client.list_cluster_volumes(ListClusterVolumesRequest {}).await {
+    match client.list_cluster_volumes(ListClusterVolumesRequest { with_plain: true }).await {
         Err(status) if status.code() == Code::Unimplemented => Ok(Vec::new()),
         answer => Ok(answer?.into_inner().volumes),
     }
@@ -42,11 +44,24 @@ pub(super) async fn all(client: &mut Client) -> Result<Vec<ClusterVolume>, Comma
 
 /// All cluster volumes.
 pub(crate) async fn list(global: &Global) -> Result<Vec<ClusterVolume>, CommandError> {
+    Ok(known(global).await?.into_iter().filter(|volume| !volume.is_plain).collect())
+}
+
+/// As [`known`]; `None` if this host's agent is meant, and there is no cluster to ask.
+pub(super) async fn known_if_any(global: &Global) -> Result<Option<Vec<ClusterVolume>>, CommandError> {
+    if global.node.is_some() || super::means_cluster(global)? {
+        return known(global).await.map(Some);
+    }
+    Ok(tokio::time::timeout(CLUSTER_TIMEOUT, known(global)).await.ok().and_then(Result::ok))
+}
+
+/// All volumes that have an ID: also the plain ones of stacks.
+pub(crate) async fn known(global: &Global) -> Result<Vec<ClusterVolume>, CommandError> {
     Ok(all(&mut client(global).await?).await?.into_iter().filter(|volume| !volume.is_removed).collect())
 }
 
 pub(super) async fn find(global: &Global, name: &str) -> Result<ClusterVolume, CommandError> {
-    list(global).await?.into_iter().find(|volume| volume.name == name).ok_or_else(|| {
+    known(global).await?.into_iter().find(|volume| volume.name == name).ok_or_else(|| {
         CommandError::new(Kind::NotFound, format!("there is no cluster volume {name}"))
             .hint(format!("make a node's volume one with  ctl volume adopt --node NODE {name}"))
     })
@@ -112,15 +127,15 @@ pub(super) async fn create(global: &Global, request: CreateClusterVolumeRequest)
     let mut client = client(global).await?;
     client.create_cluster_volume(request).await?;
     match confirmed(&mut client, &name).await {
-        Err(error) if error.kind == Kind::NotConverged => remove(global, &name).await.and(Err(error)),
+        Err(error) if error.kind == Kind::NotConverged => remove(global, &name, false).await.and(Err(error)),
         other => other.map(drop),
     }
 }
 
-/// Removes a volume, and waits until the nodes that are up have deleted its data.
-pub(crate) async fn remove(global: &Global, name: &str) -> Result<(), CommandError> {
+/// Removes a volume, and waits until the nodes that are up have given its data up.
+pub(crate) async fn remove(global: &Global, name: &str, now: bool) -> Result<(), CommandError> {
     let mut client = client(global).await?;
-    client.remove_cluster_volume(RemoveClusterVolumeRequest { name: name.to_owned() }).await?;
+    client.remove_cluster_volume(RemoveClusterVolumeRequest { name: name.to_owned(), now }).await?;
     while let Some(volume) = look(&mut client, name).await?.filter(|volume| volume.is_removed) {
         if volume.cleaning_nodes.is_empty() {
             crate::output::warnings(&volume.problems);
@@ -129,6 +144,21 @@ pub(crate) async fn remove(global: &Global, name: &str) -> Result<(), CommandErr
         tokio::time::sleep(POLL).await;
     }
     Ok(())
+}
+
+/// Gives a name to data of a node, and waits until its services run on that.
+pub(super) async fn replace(global: &Global, request: ReplaceVolumeRequest) -> Result<(), CommandError> {
+    let name = request.name.clone();
+    let mut client = client(global).await?;
+    client.replace_volume(request).await.map_err(with_replace_hint)?;
+    super::moving::wait_for_tasks(global, &mut client, &[name]).await
+}
+
+pub(super) fn with_replace_hint(status: tonic::Status) -> CommandError {
+    match status.code() {
+        Code::AlreadyExists => CommandError::from(status).hint("--replace moves it to the trash"),
+        _ => status.into(),
+    }
 }
 
 /// `VOLUME@SNAPSHOT`, or a volume alone.

@@ -39,7 +39,15 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let mut client = super::volumes(global).await?;
     let mut rows = Vec::new();
     for name in args.volumes {
-        let found = client.get_volume(GetVolumeRequest { name }).await?.into_inner().volume;
+        let mut found = client.get_volume(GetVolumeRequest { name }).await?.into_inner().volume;
+        if let Some(volume) =
+            found.as_mut().filter(|volume| volume.driver == container_spec::mount::cluster::DRIVER)
+        {
+            let known = cluster::known_if_any(global).await?.unwrap_or_default();
+            volume.options.extend(
+                known.into_iter().filter(|known| known.name == volume.name).flat_map(|known| known.options),
+            );
+        }
         rows.extend(found.as_ref().map(VolumeRow::from));
     }
     shape::documents(args.format.as_ref(), &rows)?;
@@ -48,8 +56,11 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
 
 async fn of_cluster(global: &Global, name: String) -> Result<NodeVolumeRow, CommandError> {
     let known = cluster::find(global, &name).await?;
-    let mut holder = super::volumes(&global.on_node(&known.node)).await?;
-    let volume = holder.get_volume(GetVolumeRequest { name }).await?.into_inner().volume.unwrap_or_default();
+    let mut volume = proto::v1::Volume { name: name.clone(), id: known.created_at_ms, ..Default::default() };
+    if known.is_node_ready {
+        let mut holder = super::volumes(&global.on_node(&known.node)).await?;
+        volume = holder.get_volume(GetVolumeRequest { name }).await?.into_inner().volume.unwrap_or_default();
+    }
     let mut statuses = BTreeMap::new();
     for node in
         known.copies.iter().filter(|copy| copy.is_node_ready).map(|copy| &copy.node).chain([&known.node])

@@ -87,7 +87,7 @@ fn fits(volume: &Volume, filters: &[Filter]) -> bool {
     };
     filters.iter().all(label)
         && any(&|filter| match filter {
-            Filter::Dangling(wanted) => Some(volume.containers.is_empty() == *wanted),
+            Filter::Dangling(wanted) => Some(super::is_dangling(volume) == *wanted),
             _ => None,
         })
         && any(&|filter| match filter {
@@ -147,11 +147,16 @@ async fn of_cluster(global: &Global, args: &Args, shape: &Shape) -> Result<ExitC
             Err(error) => failures.push(format!("node {}: {}", node.name, error.message)),
         }
     }
-    let owned = cluster::list(global).await?;
+    let owned = cluster::known(global).await?;
     for known in &owned {
-        let driver = container_spec::mount::cluster::DRIVER.to_owned();
-        let volume =
-            Volume { name: known.name.clone(), driver, labels: known.labels.clone(), ..Volume::default() };
+        let driver = if known.is_plain { "local" } else { container_spec::mount::cluster::DRIVER }.to_owned();
+        let volume = Volume {
+            name: known.name.clone(),
+            driver,
+            labels: known.labels.clone(),
+            services: known.services.clone(),
+            ..Volume::default()
+        };
         let is_found = found.iter().any(|(other, node)| other.name == known.name && *node == known.node);
         found.extend((!is_found && fits(&volume, &args.filter)).then(|| (volume, known.node.clone())));
     }
@@ -167,12 +172,14 @@ async fn of_cluster(global: &Global, args: &Args, shape: &Shape) -> Result<ExitC
     if args.quiet {
         found.iter().for_each(|(volume, _)| output::line(&volume.name));
     } else {
-        let asked = answered.iter().filter(|_| !owned.is_empty());
+        let asked = answered.iter().filter(|_| owned.iter().any(|known| !known.is_plain));
         let statuses = asked.map(async |node| ((*node).clone(), cluster::status(global, node).await));
         let statuses = futures::future::join_all(statuses).await.into_iter().collect();
         let details = |volume: &Volume, node: &String| {
             let known = owned.iter().find(|known| known.name == volume.name && known.node == *node);
-            known.map(|known| ClusterDetails::new(known, &statuses, output::time::now_ms()))
+            known
+                .filter(|known| !known.is_plain || !known.repository.is_empty() || !known.problems.is_empty())
+                .map(|known| ClusterDetails::new(known, &statuses, output::time::now_ms()))
         };
         let row = |(volume, node): &(Volume, String)| {
             NodeVolumeRow::new(volume, node, &records, details(volume, node))

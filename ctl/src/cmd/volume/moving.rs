@@ -130,6 +130,14 @@ pub(super) async fn wait_for_tasks(
     for name in volumes {
         services.extend(cluster::confirmed(client, name).await?.services);
     }
+    for other in cluster::all(client).await?.into_iter().filter(|other| other.is_lost) {
+        for service in other.services.iter().filter(|service| services.remove(*service)) {
+            output::warnings(&[format!(
+                "service {service} still waits for volume {}; see `ctl status`",
+                other.name
+            )]);
+        }
+    }
     for service in services {
         crate::cmd::service::wait_until_running(global, &service).await?;
     }

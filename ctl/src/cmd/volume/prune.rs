@@ -22,6 +22,9 @@ pub struct Args {
     /// Do not prompt for confirmation
     #[arg(long, short = 'f')]
     force: bool,
+    /// Delete the data at once, instead of keeping it in the trash for a day
+    #[arg(long)]
+    now: bool,
     /// Filter by label (label=KEY[=VALUE]) or by missing label (label!=...)
     #[arg(long, value_name = "KEY=VALUE", value_parser = filter::parse)]
     filter: Vec<Filter>,
@@ -34,6 +37,8 @@ pub(in crate::cmd) struct Selection {
     all: bool,
     labels: Vec<String>,
     without_labels: Vec<String>,
+    /// They skip the trash.
+    now: bool,
 }
 
 impl Selection {
@@ -64,7 +69,7 @@ impl Selection {
     }
 
     fn contains(&self, volume: &Volume) -> bool {
-        volume.containers.is_empty()
+        super::is_dangling(volume)
             && (self.all || volume.anonymous)
             && self.labels.iter().all(|label| has_label(&volume.labels, label))
             && !self.without_labels.iter().any(|label| has_label(&volume.labels, label))
@@ -80,14 +85,15 @@ impl Selection {
         mut removed: impl FnMut(String),
     ) -> Result<(), CommandError> {
         if !self.has_labels() {
-            let pruned = client.prune_volumes(PruneVolumesRequest { all: self.all }).await?;
+            let pruned = client.prune_volumes(PruneVolumesRequest { all: self.all, now: self.now }).await?;
             pruned.into_inner().names.into_iter().for_each(removed);
             return Ok(());
         }
         // The agent's prune has no filters, so the volumes are removed one by one.
         let volumes = client.list_volumes(ListVolumesRequest {}).await?.into_inner().volumes;
         for volume in volumes.into_iter().filter(|volume| self.contains(volume)) {
-            match client.remove_volume(RemoveVolumeRequest { name: volume.name.clone() }).await {
+            match client.remove_volume(RemoveVolumeRequest { name: volume.name.clone(), now: self.now }).await
+            {
                 Ok(_) => removed(volume.name),
                 // Since it was listed, it was removed or a container began to use it.
                 Err(status) if matches!(status.code(), Code::NotFound | Code::FailedPrecondition) => {}
@@ -103,7 +109,7 @@ impl Selection {
 /// # Errors
 /// When nobody can be asked and `--force` is not given, or the agent refuses.
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
-    let selection = Selection::new(args.all, &args.filter)?;
+    let selection = Selection { now: args.now, ..Selection::new(args.all, &args.filter)? };
     if !args.force && !confirmed(&selection)? {
         return Ok(ExitCode::SUCCESS);
     }
@@ -132,7 +138,7 @@ fn confirmed(selection: &Selection) -> Result<bool, CommandError> {
     let which = if selection.all { "all volumes" } else { "all anonymous volumes" };
     let filtered = if selection.has_labels() { " and that match the filters" } else { "" };
     output::note(&format!(
-        "this removes {which} that no container uses{filtered}, including their data. Continue? [y/N]"
+        "this removes {which} that no container or service uses{filtered}, including their data. Continue? [y/N]"
     ));
     let mut answer = String::new();
     let read = stdin.lock().read_line(&mut answer);

@@ -59,8 +59,11 @@ pub(crate) async fn forget_removed(global: &Global, records: &[StackVolume]) -> 
         }
         if !is_kept {
             let request = ForgetStackVolumeRequest { stack: record.stack.clone(), name: record.name.clone() };
-            stacks.forget_stack_volume(request).await?;
-            forgotten += 1;
+            match stacks.forget_stack_volume(request).await {
+                // Its node has told the controllers first.
+                Err(status) if status.code() != Code::NotFound => return Err(status.into()),
+                _ => forgotten += 1,
+            }
         }
     }
     Ok(forgotten)

@@ -2,20 +2,17 @@
 
 use std::collections::BTreeSet;
 use std::process::ExitCode;
-use std::time::Duration;
 
 use compose::STACK_LABEL;
 use proto::v1::{GetVolumeRequest, RemoveVolumeRequest, StackVolume};
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::cluster::CLUSTER_TIMEOUT;
 use super::{cluster, records};
 use crate::error::{CommandError, Kind};
 use crate::global::Global;
 use crate::output;
-
-/// How long the removal of a volume of this host waits for the controllers.
-const CLUSTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Remove volumes and their data
 #[derive(Debug, clap::Args)]
@@ -23,6 +20,9 @@ pub struct Args {
     /// Ignore volumes that do not exist
     #[arg(long, short = 'f')]
     force: bool,
+    /// Delete the data at once, instead of keeping it in the trash for a day
+    #[arg(long)]
+    now: bool,
     /// Volume names
     #[arg(required = true)]
     volumes: Vec<String>,
@@ -35,8 +35,11 @@ pub struct Args {
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let means_cluster = super::means_cluster(global)?;
     for name in &args.volumes {
-        let removed =
-            if means_cluster { of_cluster(global, name).await } else { of_host(global, name).await };
+        let removed = if means_cluster {
+            of_cluster(global, name, args.now).await
+        } else {
+            of_host(global, name, args.now).await
+        };
         match removed {
             Err(error) if args.force && error.kind == Kind::NotFound => {}
             removed => removed?,
@@ -46,7 +49,7 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(ExitCode::SUCCESS)
 }
 
-async fn of_host(global: &Global, name: &str) -> Result<(), CommandError> {
+async fn of_host(global: &Global, name: &str, now: bool) -> Result<(), CommandError> {
     let mut client = super::volumes(global).await?;
     let found = client.get_volume(GetVolumeRequest { name: name.to_owned() }).await;
     let found = found.ok().and_then(|found| found.into_inner().volume);
@@ -54,10 +57,10 @@ async fn of_host(global: &Global, name: &str) -> Result<(), CommandError> {
         && let Ok(Ok(_)) = timeout(CLUSTER_TIMEOUT, cluster::find(global, name)).await
         && (found.is_some() || global.node.is_none())
     {
-        return cluster::remove(global, name).await;
+        return cluster::remove(global, name, now).await;
     }
-    let is_plain = found.is_some_and(|volume| !volume.labels.contains_key(STACK_LABEL));
-    let removed = client.remove_volume(RemoveVolumeRequest { name: name.to_owned() }).await;
+    let is_plain = found.is_some_and(|volume| volume.id == 0 && !volume.labels.contains_key(STACK_LABEL));
+    let removed = client.remove_volume(RemoveVolumeRequest { name: name.to_owned(), now }).await;
     let is_missing = removed.as_ref().is_err_and(|status| status.code() == Code::NotFound);
     // The host's own volumes are removed also while there is no cluster to ask.
     if (removed.is_ok() && !is_plain || is_missing)
@@ -71,9 +74,14 @@ async fn of_host(global: &Global, name: &str) -> Result<(), CommandError> {
 }
 
 /// Removes a stack's volume from the one node that has it, or forgets one that was lost with its node.
-async fn of_cluster(global: &Global, name: &str) -> Result<(), CommandError> {
-    if cluster::list(global).await?.iter().any(|volume| volume.name == name) {
-        return cluster::remove(global, name).await;
+async fn of_cluster(global: &Global, name: &str, now: bool) -> Result<(), CommandError> {
+    match cluster::known(global).await?.into_iter().find(|volume| volume.name == name) {
+        // Its node knows of containers that use it.
+        Some(volume) if volume.is_plain && !volume.is_lost => {
+            return of_host(&global.on_node(&volume.node), name, now).await;
+        }
+        Some(_) => return cluster::remove(global, name, now).await,
+        None => {}
     }
     let records = named(global, name).await?;
     let name_a_node =
@@ -88,7 +96,7 @@ async fn of_cluster(global: &Global, name: &str) -> Result<(), CommandError> {
     }
     let nodes: BTreeSet<&String> = records.iter().flat_map(|record| &record.nodes).collect();
     match nodes.first().filter(|_| nodes.len() == 1) {
-        Some(node) => of_host(&global.on_node(node), name).await,
+        Some(node) => of_host(&global.on_node(node), name, now).await,
         None => Err(super::usage(format!("several nodes have a volume {name}")).hint(name_a_node)),
     }
 }

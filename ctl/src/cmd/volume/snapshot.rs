@@ -3,11 +3,12 @@
 use std::process::ExitCode;
 
 use proto::v1::{
-    CreateBackupRequest, CreateSnapshotRequest, ListBackupsRequest, ListSnapshotsRequest,
-    RemoveSnapshotRequest, VerifyBackupsRequest,
+    BackUpRequest, CreateBackupRequest, CreateSnapshotRequest, ListBackupsRequest, ListSnapshotsRequest,
+    ListVolumeBackupsRequest, RemoveSnapshotRequest, VerifyBackupsRequest,
 };
 
 use super::cluster;
+use crate::cmd::backup;
 use crate::error::CommandError;
 use crate::global::Global;
 use crate::output::{self, rows::volume::SnapshotRow};
@@ -29,6 +30,15 @@ pub struct Name {
     name: String,
 }
 
+/// List the snapshots and backups of a volume
+#[derive(Debug, clap::Args)]
+pub struct ListArgs {
+    /// Volume name
+    name: String,
+    #[command(flatten)]
+    place: super::restore::Place,
+}
+
 pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
     let (volume, mut name) = cluster::split(&args.snapshot);
     let mut node = cluster::holder(global, &volume).await?;
@@ -42,16 +52,34 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) async fn list(global: &Global, Name { name }: Name) -> Result<ExitCode, CommandError> {
-    let volume = cluster::find(global, &name).await?;
+pub(super) async fn list(
+    global: &Global,
+    ListArgs { name, place }: ListArgs,
+) -> Result<ExitCode, CommandError> {
+    let origin = place.origin(&name);
+    let known = cluster::known(global).await?.into_iter().find(|volume| volume.name == name);
+    let Some(volume) = known.filter(|volume| volume.is_node_ready && origin.repository.is_empty()) else {
+        let mut client = backup::client(global).await?;
+        let found = match origin.repository.is_empty() {
+            true => client.list_volume_backups(ListVolumeBackupsRequest { volume: name.clone() }).await?,
+            false => client.search_backups(origin).await?,
+        };
+        let rows: Vec<_> =
+            found.get_ref().backups.iter().map(|backup| SnapshotRow::new(&name, "backup", backup)).collect();
+        output::list(global.output, &rows);
+        return Ok(ExitCode::SUCCESS);
+    };
     let mut node = cluster::data(global, &volume.node).await?;
     let snapshots =
         node.list_snapshots(ListSnapshotsRequest { volume: name.clone() }).await?.into_inner().snapshots;
     let mut rows: Vec<_> =
         snapshots.iter().map(|snapshot| SnapshotRow::new(&name, "snapshot", snapshot)).collect();
-    if volume.backup_at_ms != 0 {
-        let backups =
-            node.list_backups(ListBackupsRequest { volume: name.clone() }).await?.into_inner().backups;
+    if !volume.repository.is_empty() {
+        let backups = match node.list_backups(ListBackupsRequest { volume: name.clone() }).await {
+            // Before its first backup there is a repository only if an earlier volume has left one.
+            Err(_) if volume.backup_at_ms == 0 => Vec::new(),
+            listed => listed?.into_inner().backups,
+        };
         rows.extend(backups.iter().map(|backup| SnapshotRow::new(&name, "backup", backup)));
     }
     output::list(global.output, &rows);
@@ -59,6 +87,7 @@ pub(super) async fn list(global: &Global, Name { name }: Name) -> Result<ExitCod
 }
 
 pub(super) async fn back_up(global: &Global, Name { name }: Name) -> Result<ExitCode, CommandError> {
+    backup::announce_freezes(global, BackUpRequest { volume: name.clone(), stack: String::new() }).await?;
     let made = cluster::holder(global, &name)
         .await?
         .create_backup(CreateBackupRequest { volume: name.clone() })

@@ -91,5 +91,5 @@ pub(super) async fn remove_volume(view: &View, plan: &mut Plan) -> Result<Step> 
     plan.summary = "Deletes the volume and all data in it. This cannot be undone.".to_owned();
     plan.command = view.ctl_on(view.url.get("node"), &["volume", "rm"], &[&name]);
     plan.is_destructive = true;
-    Ok(Step::call(async move { client.remove_volume(v1::RemoveVolumeRequest { name }).await }))
+    Ok(Step::call(async move { client.remove_volume(v1::RemoveVolumeRequest { now: false, name }).await }))
 }

@@ -155,7 +155,12 @@ pub(super) async fn roll_back(view: &View, plan: &mut Plan) -> Result<Step> {
     };
     plan.summary = format!("Returns from revision {} to revision {to}.", service.spec_version);
     plan.command = view.ctl(&["service", "rollback", "--to", &to.to_string(), &spec(&service).name]);
-    let request = v1::RollBackServiceRequest { service: service.id.clone(), to, restore_at_version: 0 };
+    let request = v1::RollBackServiceRequest {
+        roll_back_volumes: false,
+        service: service.id.clone(),
+        to,
+        restore_at_version: 0,
+    };
     describe(view, plan, &service, Change::RollBack(request.clone())).await?;
     let mut client = SteerClient::new(view.cluster.clone().with_timeout(APPLY_TIMEOUT));
     Ok(Step::call(async move { client.roll_back_service(request).await }))

@@ -38,7 +38,9 @@ async fn all(view: &View) -> Result<BTreeMap<String, Volume>> {
         volumes.insert(it.name, Volume { nodes: it.nodes, services: it.services, cluster: None });
     }
     let mut client = ClusterVolumesClient::new(view.cluster.clone());
-    for it in client.list_cluster_volumes(v1::ListClusterVolumesRequest {}).await?.into_inner().volumes {
+    for it in
+        client.list_cluster_volumes(v1::ListClusterVolumesRequest::default()).await?.into_inner().volumes
+    {
         volumes.insert(
             it.name.clone(),
             Volume { nodes: vec![it.node.clone()], services: it.services.clone(), cluster: Some(it) },

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::backup::duration_text;
+pub use super::backup::{Backup, Retention, check_repository};
 use crate::notation;
 
 /// The driver's name.
@@ -77,57 +79,6 @@ pub struct Failover {
     pub lease: Duration,
 }
 
-/// Where and when a volume is backed up.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Backup {
-    /// A folder of the volume's node, or `s3:URL`. Each volume has a restic repository below it.
-    pub to: String,
-    /// The secret with the repository's password and the store's keys.
-    pub secret: String,
-    /// Between two backups.
-    pub every: Duration,
-    /// Which backups are kept; `None`: all.
-    pub keep: Option<Retention>,
-    /// A shell command that runs in a container of the volume before each backup.
-    pub before: String,
-    /// As `before`, afterwards.
-    pub after: String,
-    /// The service in whose container these run; empty: any that writes the volume.
-    pub service: String,
-}
-
-/// Which backups are kept.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Retention {
-    /// The newest so many.
-    Last(u32),
-    /// Those that are at most so many hours older than the newest.
-    Hours(u32),
-}
-
-impl Backup {
-    /// Whether it goes to a folder, which may be another one on each node.
-    pub fn is_to_folder(&self) -> bool {
-        self.to.starts_with('/')
-    }
-
-    /// The restic repository of a volume.
-    pub fn repository(&self, volume: &str) -> String {
-        format!("{}/{volume}", self.to.trim_end_matches('/'))
-    }
-}
-
-/// Refuses what is no place for backups.
-pub fn check_repository(place: &str) -> Result<(), String> {
-    let is_s3 = place.strip_prefix("s3:").is_some_and(|rest| rest.contains('/') && !rest.contains('@'));
-    if (place.starts_with('/') || is_s3) && !place.contains(char::is_control) {
-        return Ok(());
-    }
-    Err(format!("{place:?} is neither an absolute path nor a bucket such as s3:https://s3.example/shop"))
-}
-
 /// Reads the size of a volume.
 pub fn size(text: &str) -> Result<u64, String> {
     match notation::size(text)? {
@@ -140,17 +91,6 @@ fn duration(text: &str, least: Duration) -> Result<Duration, String> {
     match notation::duration(text)? {
         time if (least..=YEAR).contains(&time) => Ok(time),
         _ => Err(format!("{text:?} is not between {}s and 365d", least.as_secs())),
-    }
-}
-
-fn retention(text: &str) -> Result<Retention, String> {
-    if let Ok(count @ 1..) = text.parse() {
-        return Ok(Retention::Last(count));
-    }
-    let hours = notation::duration(text).ok().map(|time| time.as_secs().div_ceil(HOUR.as_secs()));
-    match hours.and_then(|hours| u32::try_from(hours).ok()) {
-        Some(hours @ 1..) => Ok(Retention::Hours(hours)),
-        _ => Err(format!("{text:?} is neither a number of backups nor a time such as 7d")),
     }
 }
 
@@ -203,7 +143,7 @@ impl Given<'_> {
             to,
             secret: self.text("backup-secret"),
             every: every.unwrap_or(24 * HOUR),
-            keep: self.parsed("backup-keep", retention)?,
+            keep: self.parsed("backup-keep", str::parse)?,
             before: self.text("backup-before"),
             after: self.text("backup-after"),
             service: self.text("backup-service"),
@@ -231,6 +171,41 @@ impl Options {
             backup: given.backup()?,
         })
     }
+
+    /// As `driver_opts`, with the defaults filled in.
+    pub fn pairs(&self) -> BTreeMap<String, String> {
+        let mut pairs = Vec::from_iter(self.size.map(|size| ("size", format!("{}m", size >> 20))));
+        if self.copies > 0 {
+            let on_loss = if self.failover.is_some() { "restore" } else { "wait" };
+            pairs.extend([
+                ("copies", self.copies.to_string()),
+                ("every", duration_text(self.every)),
+                ("on-loss", on_loss.to_owned()),
+            ]);
+        }
+        if let Some(failover) = &self.failover {
+            pairs.extend([
+                ("max-loss", duration_text(failover.max_loss)),
+                ("lease", duration_text(failover.lease)),
+            ]);
+        }
+        if let Some(backup) = self.backup.clone() {
+            pairs.extend([
+                ("backup-to", backup.to),
+                ("backup-secret", backup.secret),
+                ("backup-every", duration_text(backup.every)),
+                ("backup-keep", backup.keep.map(|keep| keep.to_string()).unwrap_or_default()),
+                ("backup-before", backup.before),
+                ("backup-after", backup.after),
+                ("backup-service", backup.service),
+            ]);
+        }
+        pairs
+            .into_iter()
+            .filter(|(_, value)| !value.is_empty())
+            .map(|(key, value)| (key.to_owned(), value))
+            .collect()
+    }
 }
 
 #[cfg(test)]
@@ -252,8 +227,13 @@ mod tests {
         let backup = parsed("backup-to=/backup/ backup-secret=s").unwrap().backup.unwrap();
         assert_eq!((backup.every, backup.keep), (24 * HOUR, None));
         assert_eq!(backup.repository("db"), "/backup/db");
-        assert_eq!(retention("7d"), Ok(Retention::Hours(168)));
-        assert_eq!(retention("3"), Ok(Retention::Last(3)));
+    }
+
+    #[test]
+    fn shown_options_read_back_as_the_same() {
+        let options =
+            parsed("size=1g copies=1 on-loss=restore backup-to=/b backup-secret=s backup-keep=6m").unwrap();
+        assert_eq!(Options::parse(&options.pairs()), Ok(options));
     }
 
     #[test]

@@ -34,7 +34,7 @@ pub(super) fn start(
         if volume.holder != Some(from) || from == to {
             return refuse(format!("volume {name} is on node {}", volume.holder_name));
         }
-        if volume.moving.is_some() || volume.fence.is_some() || volume.is_new() {
+        if volume.moving.is_some() || volume.fence.is_some() || volume.is_new() || volume.stops_tasks() {
             return refuse(format!(
                 "volume {name} is being created, moved or failed over; see `ctl volume ls -A`"
             ));

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::moves;
+use super::{disks, moves};
 use crate::{
     command::{VolumeNews, VolumeReport},
     ids::NodeId,
@@ -19,6 +19,10 @@ pub(super) fn apply(state: &mut State, node: NodeId, reports: &[VolumeReport], a
     for report in reports {
         let Some(known) = state.cluster_volumes.get(&report.name).cloned() else { continue };
         if known.id != report.id || known.epoch != report.epoch {
+            continue;
+        }
+        if report.news == VolumeNews::Missing && known.holder == Some(node) {
+            disks::missing(state, &known.name, at);
             continue;
         }
         let mut volume = ClusterVolume::clone(&known);
@@ -46,6 +50,10 @@ fn of_holder(volume: &mut ClusterVolume, report: &VolumeReport, at: Timestamp) {
             if volume.applied == volume.revision && volume.options.failover.is_none() {
                 volume.longest_lease = Duration::ZERO;
             }
+        }
+        VolumeNews::Described { ref labels, is_elsewhere } => {
+            volume.labels.extend(labels.clone());
+            volume.is_elsewhere = is_elsewhere;
         }
         VolumeNews::Checked { is_empty } => volume.is_empty = is_empty && !volume.empty_check.is_zero(),
         VolumeNews::BackedUp { ref id } => {

@@ -1,0 +1,136 @@
+//! Removes volumes, unless containers or services use them.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use agent_volume::{Driver as _, image::Image};
+use tokio::sync::watch;
+
+use super::driver::{Local, Store};
+use super::{Entry, Phase, VolumeError, Volumes, is_set_aside};
+use crate::records::{Durability, Records, Table};
+
+/// A client may know of a service's removal this much sooner than the node.
+const NEWS_DELAY: Duration = Duration::from_secs(2);
+const SERVICES_KEY: &str = "all";
+
+/// What becomes of the data of a volume that the cluster knows. That of others is always deleted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Removal {
+    /// It can be brought back for a day.
+    ToTrash,
+    /// It is deleted.
+    Now,
+}
+
+/// The services that mount each volume. It is on the disk, so it holds also while no controller answers.
+#[derive(Debug)]
+pub(super) struct Services {
+    table: Table,
+    by_volume: watch::Sender<BTreeMap<String, Vec<String>>>,
+}
+
+impl Services {
+    pub(super) async fn open(records: &Records) -> Result<Self, VolumeError> {
+        let table = records.table("volume-services");
+        let by_volume = watch::Sender::new(table.get(SERVICES_KEY).await?.unwrap_or_default());
+        Ok(Self { table, by_volume })
+    }
+}
+
+impl Volumes {
+    /// The services that mount a volume, with or without a container.
+    pub fn services(&self, name: &str) -> Vec<String> {
+        self.inner.services.by_volume.borrow().get(name).cloned().unwrap_or_default()
+    }
+
+    /// Replaces what [`Volumes::services`] answers.
+    pub fn set_services(&self, new: BTreeMap<String, Vec<String>>) {
+        self.inner.services.by_volume.send_if_modified(|known| std::mem::replace(known, new) != *known);
+    }
+
+    /// Writes each change of [`Volumes::set_services`] to the disk, for as long as it is polled.
+    pub async fn save_services(&self) {
+        let Services { table, by_volume } = &self.inner.services;
+        let mut changes = by_volume.subscribe();
+        while changes.changed().await.is_ok() {
+            let all = changes.borrow_and_update().clone();
+            if let Err(error) = table.put(SERVICES_KEY, &all, Durability::Synced).await {
+                tracing::warn!(%error, "cannot record which services use volumes");
+            }
+        }
+    }
+
+    async fn check_services(&self, name: &str) -> Result<(), VolumeError> {
+        let mut changes = self.inner.services.by_volume.subscribe();
+        let unused = async { drop(changes.wait_for(|all| !all.contains_key(name)).await) };
+        let waited = tokio::time::timeout(NEWS_DELAY, unused).await;
+        waited.map_err(|_| VolumeError::OfService { name: name.to_owned(), services: self.services(name) })
+    }
+
+    /// Fires when a volume is removed or renamed, and so when the trash changes.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.inner.changes.subscribe()
+    }
+
+    /// Removes a volume, unless `users` names somebody who uses it.
+    ///
+    /// # Errors
+    /// [`VolumeError::InUse`], [`VolumeError::NotFound`], or the host's.
+    pub async fn remove(
+        &self,
+        name: &str,
+        removal: Removal,
+        users: impl Fn() -> Vec<String>,
+    ) -> Result<(), VolumeError> {
+        let entry = self.entry(name)?;
+        if entry.visible().and_then(|record| record.mark).is_some_and(|mark| mark.is_plain)
+            && users().is_empty()
+        {
+            self.check_services(name).await?;
+        }
+        let _work = entry.work.lock().await;
+        let record = entry.visible().ok_or_else(|| VolumeError::NotFound(name.to_owned()))?;
+        if record.mark.is_some_and(|mark| !mark.is_plain) {
+            return Err(VolumeError::OfCluster(name.to_owned()));
+        }
+        let containers = users();
+        if !containers.is_empty() {
+            return Err(VolumeError::InUse { name: name.to_owned(), containers });
+        }
+        // Only when asked for: a creation that failed here may have found the plugin's volume with data in it.
+        if matches!(record.store, Store::Plugin(_)) {
+            self.remove_data(name, &record).await?;
+        }
+        match removal == Removal::ToTrash && (record.mark.is_some() || is_set_aside(name)) {
+            true => self.discard(name, &entry).await?,
+            false => self.erase(name, &entry, Durability::Synced).await?,
+        }
+        self.tell("destroy", name, record.driver());
+        Ok(())
+    }
+
+    /// Takes away all that this host has of a volume. The caller holds its `work` lock.
+    pub(super) async fn erase(
+        &self,
+        name: &str,
+        entry: &Entry,
+        durability: Durability,
+    ) -> Result<(), VolumeError> {
+        let record = entry.record().clone();
+        if let Some(mut record) = record {
+            record.phase = Phase::Removing;
+            self.store(name, entry, record.clone(), Durability::Volatile).await?;
+            // Also one that was being filled to take the directory's place.
+            Image::at(&self.of(name)).delete().await?;
+            Local { volumes: self.clone(), project: record.project }
+                .remove(&self.spec(name, &record))
+                .await?;
+            self.inner.table.delete(name, durability).await?;
+        }
+        self.entries().remove(name);
+        *entry.record() = None;
+        self.inner.changes.send_replace(());
+        Ok(())
+    }
+}

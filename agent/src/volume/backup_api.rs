@@ -1,0 +1,220 @@
+//! The gRPC service `NodeBackups`: the work with repositories that controllers leave to a node.
+
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use agent_engine::storage::Error;
+use container_spec::mount::cluster::MAX_SIZE;
+use proto::v1::{self, node_backups_server::NodeBackups};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Request, Response, Status, Streaming};
+
+use super::repository::{clean_up, shown};
+use super::{ClusterVolumes, Fault, POLL};
+use crate::clock::now_ms;
+use crate::error::describe;
+
+const MAX_STATE_BYTES: usize = 2 << 30;
+/// A controller may ask for a backup this much sooner than the session brings its settings.
+const NEWS_DELAY: Duration = Duration::from_secs(5);
+
+type Step = Result<v1::BackUpTogetherResponse, Status>;
+
+/// The controller that keeps the nodes of one backup in step.
+pub(super) struct Coordinator {
+    requests: Streaming<v1::BackUpTogetherRequest>,
+    responses: mpsc::Sender<Step>,
+}
+
+impl Coordinator {
+    /// Says that this node has taken a step, and waits until all have.
+    pub(super) async fn next_step(&mut self) -> Result<v1::BackUpTogetherRequest, Fault> {
+        let called_off = || Fault::refused("the backup was called off");
+        self.responses.send(Ok(v1::BackUpTogetherResponse::default())).await.map_err(|_| called_off())?;
+        self.requests.message().await?.ok_or_else(called_off)
+    }
+}
+
+fn made(name: String) -> v1::Snapshot {
+    v1::Snapshot { name, created_at_ms: now_ms(), ..v1::Snapshot::default() }
+}
+
+impl ClusterVolumes {
+    async fn take_part(&self, coordinator: &mut Coordinator) -> Step {
+        let mut names = coordinator.requests.message().await?.unwrap_or_default().volumes;
+        names.sort_unstable();
+        names.dedup();
+        if names.is_empty() {
+            return Err(Status::invalid_argument("volumes: must not be empty"));
+        }
+        let has_settings =
+            |name: &String| self.assignment(name).is_some_and(|it| it.backup.is_some() && it.is_applied);
+        let deadline = tokio::time::Instant::now() + NEWS_DELAY;
+        while !names.iter().all(has_settings) && deadline.elapsed().is_zero() {
+            tokio::time::sleep(POLL).await;
+        }
+        let ids = Box::pin(self.back_up_all(&names, Some(coordinator))).await?;
+        let backups = names
+            .into_iter()
+            .zip(ids)
+            .map(|(volume, id)| v1::VolumeBackup { volume, backup: Some(made(id)) });
+        Ok(v1::BackUpTogetherResponse { backups: backups.collect() })
+    }
+
+    async fn list_repository(
+        &self,
+        request: v1::OpenRepositoryRequest,
+    ) -> Result<v1::OpenRepositoryResponse, Fault> {
+        // Another node may be able to.
+        agent_engine::storage::restic::check_host().map_err(|error| Fault::interrupted(error.to_string()))?;
+        let mut repository = self.repository_of(&request.repository.unwrap_or_default())?;
+        if request.create {
+            repository = repository.open(true).await?;
+        } else if !repository.find().await? {
+            return Ok(v1::OpenRepositoryResponse::default());
+        }
+        Ok(v1::OpenRepositoryResponse {
+            exists: true,
+            backups: repository.list().await?.iter().map(shown).collect(),
+        })
+    }
+
+    async fn change_key(&self, request: v1::ChangeRepositoryKeyRequest) -> Result<bool, Fault> {
+        let settings = request.repository.unwrap_or_default();
+        let mut old = self.repository_of(&settings)?;
+        let new = self.repository_of(&v1::AssignedBackup { secret: request.new_secret, ..settings })?;
+        match old.find().await? {
+            false => return Ok(false),
+            true if request.remove_old => old.remove_key(&new).await?,
+            true => old.add_key(&new).await?,
+        }
+        Ok(true)
+    }
+
+    async fn save_state(&self, mut requests: Streaming<v1::BackUpStateRequest>) -> Result<String, Fault> {
+        let v1::BackUpStateRequest { repository, cluster_id, size_bytes, mut data } =
+            requests.message().await?.unwrap_or_default();
+        while let Some(request) = requests.message().await?.filter(|_| data.len() < MAX_STATE_BYTES) {
+            data.extend(request.data);
+        }
+        if data.len() as u64 != size_bytes {
+            return Err(Fault::refused(format!(
+                "the state broke off, or has more than {} GiB",
+                MAX_STATE_BYTES >> 30
+            )));
+        }
+        let settings = repository.unwrap_or_default();
+        let repository = self.repository_of(&settings)?.open(true).await?;
+        let owner = format!("cluster-{cluster_id}");
+        let write = |mut pipe: std::io::PipeWriter| async move {
+            let written = tokio::task::spawn_blocking(move || pipe.write_all(&data)).await;
+            written
+                .unwrap_or_else(|error| Err(error.into()))
+                .map_err(Error::host("write to", "restic".as_ref()))
+        };
+        let id = repository.back_up_stream(&owner, write).await?;
+        clean_up(&repository, &owner, &settings).await;
+        Ok(id)
+    }
+
+    async fn save_images(&self, request: v1::BackUpImagesRequest) -> Result<String, Fault> {
+        let v1::BackUpImagesRequest { repository, distributed, pushed } = request;
+        let settings = repository.unwrap_or_default();
+        let repository = self.repository_of(&settings)?.open(true).await?;
+        let owner = format!("node-{}", self.identity()?.node_id);
+        if distributed.is_empty() && pushed.is_empty() {
+            clean_up(&repository, &owner, &settings).await;
+            return Ok(String::new());
+        }
+        let images = self.0.engine.images();
+        let write = |pipe| async move {
+            images.back_up(distributed, pushed, pipe).await.map_err(|error| Error::Refused(describe(&error)))
+        };
+        Ok(repository.back_up_stream(&owner, write).await?)
+    }
+
+    async fn load_images(&self, request: v1::RestoreImagesRequest) -> Result<(), Fault> {
+        let repository = self.repository_of(&request.repository.unwrap_or_default())?.open(false).await?;
+        let (restic, archive) = repository.read_stream(&request.backup)?;
+        let stored = self.0.engine.images().restore(archive).await.map_err(|error| describe(&error));
+        match (stored, restic.finish().await) {
+            (Err(here), Err(there)) => Err(Fault::refused(format!("{here}; {there}"))),
+            (stored, read) => stored.map_err(Fault::refused).and(read.map_err(Fault::from)),
+        }
+    }
+}
+
+#[tonic::async_trait]
+impl NodeBackups for ClusterVolumes {
+    type BackUpTogetherStream = ReceiverStream<Step>;
+
+    async fn open_repository(
+        &self,
+        request: Request<v1::OpenRepositoryRequest>,
+    ) -> Result<Response<v1::OpenRepositoryResponse>, Status> {
+        Ok(Response::new(self.list_repository(request.into_inner()).await?))
+    }
+
+    async fn change_repository_key(
+        &self,
+        request: Request<v1::ChangeRepositoryKeyRequest>,
+    ) -> Result<Response<v1::ChangeRepositoryKeyResponse>, Status> {
+        Ok(Response::new(v1::ChangeRepositoryKeyResponse {
+            exists: self.change_key(request.into_inner()).await?,
+        }))
+    }
+
+    async fn stage_volume(
+        &self,
+        request: Request<v1::StageVolumeRequest>,
+    ) -> Result<Response<v1::StageVolumeResponse>, Status> {
+        let v1::StageVolumeRequest { name, size_bytes, origin, secret } = request.into_inner();
+        self.check_replaceable(&name).await?;
+        let staged = self.stage(&name).await?;
+        let stored = &staged.stored;
+        let fetch = |data: PathBuf| async move {
+            self.fill_from(&origin.unwrap_or_default(), secret.as_ref(), stored, &data).await
+        };
+        Box::pin(self.fill(stored, size_bytes.min(MAX_SIZE), fetch)).await?;
+        Ok(Response::new(v1::StageVolumeResponse { key: staged.keep().await? }))
+    }
+
+    async fn back_up_together(
+        &self,
+        request: Request<Streaming<v1::BackUpTogetherRequest>>,
+    ) -> Result<Response<Self::BackUpTogetherStream>, Status> {
+        let (responses, steps) = mpsc::channel(1);
+        let mut coordinator = Coordinator { requests: request.into_inner(), responses };
+        let this = self.clone();
+        // It goes on when the controller hangs up, so that the hooks `after` run.
+        tokio::spawn(async move {
+            let last = this.take_part(&mut coordinator).await;
+            coordinator.responses.send(last).await
+        });
+        Ok(Response::new(ReceiverStream::new(steps)))
+    }
+
+    async fn back_up_state(
+        &self,
+        request: Request<Streaming<v1::BackUpStateRequest>>,
+    ) -> Result<Response<v1::Snapshot>, Status> {
+        Ok(Response::new(made(self.save_state(request.into_inner()).await?)))
+    }
+
+    async fn back_up_images(
+        &self,
+        request: Request<v1::BackUpImagesRequest>,
+    ) -> Result<Response<v1::Snapshot>, Status> {
+        Ok(Response::new(made(self.save_images(request.into_inner()).await?)))
+    }
+
+    async fn restore_images(
+        &self,
+        request: Request<v1::RestoreImagesRequest>,
+    ) -> Result<Response<v1::RestoreImagesResponse>, Status> {
+        self.load_images(request.into_inner()).await?;
+        Ok(Response::new(v1::RestoreImagesResponse {}))
+    }
+}

@@ -1,0 +1,68 @@
+//! What this node's disk has, for controllers whose records may be older.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+
+use agent_engine::Container;
+use agent_engine::volume::{Role, Stored};
+use container_spec::task::{SLOT_LABEL, STACK_LABEL};
+use proto::v1::{DiskVolume, Inventory, NetworkAddress, RunningTask};
+
+use super::ClusterVolumes;
+
+/// The labels by which a stack finds a volume.
+pub(super) fn labels(stored: &Stored) -> BTreeMap<String, String> {
+    let mut labels = stored.config.labels.clone();
+    labels.retain(|key, _| key == STACK_LABEL || key == SLOT_LABEL);
+    labels
+}
+
+pub(super) fn describe(stored: &Stored) -> DiskVolume {
+    let mark = stored.mark.filter(|mark| mark.id != 0);
+    DiskVolume {
+        name: stored.config.name.clone(),
+        id: mark.map_or(0, |mark| mark.id),
+        epoch: mark.map_or(0, |mark| mark.epoch),
+        is_live: mark.is_none_or(|mark| mark.role != Role::Copy),
+        is_plain: mark.is_some_and(|mark| mark.is_plain),
+        size_bytes: stored.image.size().filter(|_| stored.is_image).unwrap_or_default(),
+        labels: labels(stored),
+    }
+}
+
+impl ClusterVolumes {
+    /// The volumes that have an ID, and the tasks that run on them.
+    pub fn inventory(&self) -> Inventory {
+        let volumes = self.store().marked().iter().map(describe).filter(|volume| volume.id != 0).collect();
+        let containers =
+            self.0.engine.list_where(|config| config.task.is_some() && !config.mounts.is_empty());
+        Inventory {
+            volumes,
+            tasks: containers.iter().filter_map(|container| self.running_task(container)).collect(),
+        }
+    }
+
+    fn running_task(&self, container: &Container) -> Option<RunningTask> {
+        let config = &container.config;
+        let has_id = |name: &String| self.store().get(name).is_ok_and(|volume| volume.id != 0);
+        let volumes: Vec<String> =
+            config.mounts.iter().map(|mount| mount.source.clone()).filter(has_id).collect();
+        let origin = config.origin.as_ref().filter(|_| container.state.is_alive() && !volumes.is_empty())?;
+        let addresses = config.networks.iter().flat_map(|endpoint| {
+            let both = endpoint.ipv4.map(IpAddr::from).into_iter().chain(endpoint.ipv6.map(IpAddr::from));
+            both.map(|address| NetworkAddress {
+                network_id: endpoint.network.clone(),
+                address: address.to_string(),
+            })
+        });
+        Some(RunningTask {
+            task_id: config.task.clone()?,
+            service_id: origin.service_id.clone(),
+            // Of `SERVICE.SLOT.TASK`.
+            slot: container.name.rsplit('.').nth(1)?.parse().ok()?,
+            revision: origin.revision,
+            addresses: addresses.collect(),
+            volumes,
+        })
+    }
+}

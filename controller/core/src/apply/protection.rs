@@ -1,0 +1,229 @@
+//! Restored controllers, what nodes say of their disks, and the backups of the whole cluster.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use container_spec::mount::backup::GRACE_PERIOD;
+
+use super::{
+    carry_out,
+    cluster_volume::{disks, erase, forget},
+};
+use crate::{
+    cluster_volume,
+    command::{
+        Change,
+        protection::{Inventory, ProtectionChange, RunningTask},
+    },
+    event::Event,
+    ids::{NodeId, TaskId},
+    object::{
+        Attempts, Desired, File, Task, TaskState,
+        cluster_volume::ClusterVolume,
+        protection::{BackupPolicy, Recovery, Trash},
+    },
+    protection,
+    spec::FileKind,
+    state::State,
+    time::Timestamp,
+};
+
+/// What is no news changes nothing, and has no event.
+pub(super) fn change(state: &mut State, change: &ProtectionChange, at: Timestamp) -> Vec<Event> {
+    let mut next = state.clone();
+    next.begin();
+    match change {
+        ProtectionChange::Restored => restored(&mut next, at),
+        ProtectionChange::RestoredOnNewHosts { is_latest } => {
+            restored(&mut next, at);
+            remove_hosts(&mut next, *is_latest);
+        }
+        ProtectionChange::Inventory { node, inventory } => {
+            take_inventory(&mut next, *node, inventory.as_ref(), at);
+        }
+        ProtectionChange::Trash { node, trash } => {
+            let all = &mut next.protection_mut().trash;
+            all.insert(*node, Arc::new(trash.clone()));
+            all.retain(|node, trash| state.node(node).is_some() && **trash != Trash::default());
+        }
+        ProtectionChange::FoundAt { to, secret } => {
+            if let Some(policy) = &mut next.protection_mut().policy {
+                policy.backup.to.clone_from(to);
+                policy.secret = secret.clone();
+            }
+        }
+        ProtectionChange::SetPolicy(policy) => set_policy(&mut next, policy.clone(), at),
+        ProtectionChange::BackedUp(backup) => {
+            let protection = next.protection_mut();
+            protection.last_backup = Some(backup.clone());
+            if let Some(policy) = &mut protection.policy {
+                policy.keep_all_until.take_if(|until| *until <= at);
+            }
+        }
+        ProtectionChange::ImagesRestored => update_recovery(&mut next, |recovery| recovery.images.clear()),
+        ProtectionChange::RecoveryFailed(error) => {
+            update_recovery(&mut next, |recovery| recovery.error.clone_from(error));
+        }
+    }
+    if next.protection == state.protection && next.cluster_volumes.ptr_eq(&state.cluster_volumes) {
+        return Vec::new();
+    }
+    next.index.cluster_volumes = next.version;
+    next.index.placement = next.version;
+    *state = next;
+    vec![Event::ProtectionChanged]
+}
+
+fn update_recovery(state: &mut State, change: impl FnOnce(&mut Recovery)) {
+    if state.protection.recovery.is_some() {
+        state.protection_mut().recovery.as_mut().map(change);
+    }
+}
+
+/// Whatever was under way at the time of the backup has ended long since, one way or the other.
+fn restored(state: &mut State, at: Timestamp) {
+    let keep_all_until = Some(at.plus(GRACE_PERIOD));
+    for known in state.cluster_volumes.values().cloned().collect::<Vec<_>>() {
+        if known.holder.is_none() {
+            forget(state, &known.name);
+            continue;
+        }
+        let mut volume = ClusterVolume {
+            moving: None,
+            fence: None,
+            also_on: None,
+            keep_all_until,
+            ..ClusterVolume::clone(&known)
+        };
+        volume.pending.take_if(|_| known.is_new());
+        volume.copies.values_mut().for_each(|copy| copy.snapshot.clear());
+        // A node must not take a new move for one that it has seen since the backup.
+        volume.serial = volume.serial.max(at.0);
+        state.put_cluster_volume(volume);
+    }
+    let awaited = state.nodes().map(|node| node.id).collect();
+    let protection = state.protection_mut();
+    protection.trash.clear();
+    protection.recovery = Some(Recovery { awaited, ..Recovery::default() });
+    protection.policy.iter_mut().for_each(|policy| policy.keep_all_until = keep_all_until);
+}
+
+fn remove_hosts(state: &mut State, is_latest: bool) {
+    let mut recovery = Recovery::default();
+    for node in state.nodes().cloned().collect::<Vec<_>>() {
+        if super::node::remove(state, node.id, true).is_ok() {
+            recovery.former_nodes.insert(node.name.clone(), node.labels.clone());
+        }
+    }
+    for volume in state.known_volumes().cloned().collect::<Vec<_>>() {
+        if protection::backup_of(state, &volume).is_some() {
+            let known = volume.last_backup.as_ref().filter(|_| !is_latest);
+            recovery
+                .volumes
+                .insert(volume.name.clone(), known.map(|last| last.id.clone()).unwrap_or_default());
+        } else if volume.ownership.opts_out {
+            erase(state, ClusterVolume::clone(&volume), 0);
+        }
+    }
+    recovery.images = state.protection.last_backup.iter().flat_map(|last| last.images.clone()).collect();
+    state.protection_mut().recovery = Some(recovery);
+}
+
+/// The labels of the node that a new host of this name replaces.
+pub(super) fn take_former_labels(state: &mut State, name: &str) -> BTreeMap<String, String> {
+    let mut labels = None;
+    update_recovery(state, |recovery| labels = recovery.former_nodes.remove(name));
+    labels.unwrap_or_default()
+}
+
+/// A volume has its data again, or was given up.
+pub(super) fn needs_no_restore(state: &mut State, name: &str) {
+    update_recovery(state, |recovery| drop(recovery.volumes.remove(name)));
+}
+
+fn take_inventory(state: &mut State, node: NodeId, inventory: Option<&Inventory>, at: Timestamp) {
+    let mut is_first = false;
+    update_recovery(state, |recovery| is_first = recovery.awaited.remove(&node));
+    let Some(inventory) = inventory.filter(|_| state.node(&node).is_some()) else { return };
+    disks::learn(state, node, &inventory.volumes, is_first, at);
+    for running in inventory.tasks.iter().filter(|_| is_first) {
+        if let Some(next) = with_task(state.clone(), node, running, at) {
+            *state = next;
+        }
+    }
+}
+
+/// Gives its slot to a task that was started after the backup, if it runs what is wanted on the right data.
+fn with_task(mut state: State, node: NodeId, running: &RunningTask, at: Timestamp) -> Option<State> {
+    let &RunningTask { id, service, slot, .. } = running;
+    let owner =
+        state.service(&service).filter(|owner| owner.spec_version_of(slot) == running.spec_version)?;
+    let spec = Arc::clone(owner.template_of(slot));
+    let volumes: Vec<_> = cluster_volume::of_slot(&state, &spec, slot).collect();
+    let has_its_data =
+        volumes.iter().all(|volume| volume.holder == Some(node) && running.volumes.contains(&volume.name));
+    if volumes.is_empty() || !has_its_data || state.task(&id).is_some() || !spec.container.generic.is_empty()
+    {
+        return None;
+    }
+    let stale: Vec<TaskId> = state.tasks_in_slot(&service, slot).map(|task| task.id).collect();
+    stale.iter().for_each(|task| state.remove_task(task));
+    let networks = state.networks_of(&spec);
+    let are_addresses_free = running.addresses.iter().all(|held| {
+        networks.contains(&held.network)
+            && state.network(&held.network).is_some_and(|network| state.is_free(network, held.address))
+    });
+    let create = Change::Create {
+        task: id,
+        service,
+        slot,
+        desired: Desired::Running,
+        failures: 0,
+        attempts: Attempts::default(),
+    };
+    carry_out(&mut state, &create, at)?;
+    carry_out(&mut state, &Change::Place { task: id, node }, at)?;
+    let placed = state
+        .task(&id)
+        .filter(|placed| are_addresses_free && placed.addresses.len() == running.addresses.len())?;
+    let task =
+        Task { state: TaskState::Starting, addresses: running.addresses.clone(), ..Task::clone(placed) };
+    state.remove_task(&id);
+    state.put_task(task);
+    Some(state)
+}
+
+fn set_policy(state: &mut State, mut policy: Option<BackupPolicy>, at: Timestamp) {
+    let old = state.protection.policy.clone();
+    if let Some(new) = &mut policy {
+        let is_shorter = new.backup.keeps_less_than(old.as_ref().map(|old| &old.backup));
+        new.keep_all_until =
+            is_shorter.then(|| at.plus(GRACE_PERIOD)).or(old.as_ref().and_then(|old| old.keep_all_until));
+    }
+    if old.as_ref().map(|old| &old.backup.to) != policy.as_ref().map(|new| &new.backup.to) {
+        state.protection_mut().last_backup = None;
+        let covered = state.known_volumes().filter(|volume| volume.options.backup.is_none());
+        for volume in covered.cloned().collect::<Vec<_>>() {
+            state.put_cluster_volume(ClusterVolume {
+                last_backup: None,
+                backup_error: String::new(),
+                ..ClusterVolume::clone(&volume)
+            });
+        }
+    }
+    state.protection_mut().policy = policy;
+}
+
+/// A volume outlives its stack, and so does the secret that opens its backups.
+pub(super) fn keep_secret(state: &mut State, removed: Arc<File>) {
+    if removed.kind != FileKind::Secret || !state.records_disks() {
+        return;
+    }
+    let mut secrets = state.protection.secrets.clone();
+    secrets.insert(removed.name.clone(), removed);
+    secrets.retain(|name, _| {
+        let of_removed = state.protection.removed.values().map(|volume| &volume.options);
+        let options = state.known_volumes().map(|volume| &volume.options).chain(of_removed);
+        options.flat_map(|options| &options.backup).any(|backup| backup.secret == *name)
+    });
+    state.protection_mut().secrets = secrets;
+}

@@ -1,0 +1,79 @@
+//! Changes of [`Protection`](crate::object::protection::Protection). How each is checked: `apply/protection.rs`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{
+    ids::{NodeId, ServiceId, TaskId},
+    object::{
+        NetworkAddress,
+        protection::{BackupPolicy, ClusterBackup, DiskVolume, Trash},
+    },
+};
+
+/// One change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProtectionChange {
+    /// The State is from a backup, so the disks of its nodes know better.
+    Restored,
+    /// The State is from a backup, and its nodes are gone.
+    RestoredOnNewHosts {
+        /// Volumes get their latest backups, and not those that the State knows.
+        is_latest: bool,
+    },
+    /// The cluster's backups were found at this address, with these keys, whatever the State says.
+    FoundAt {
+        /// The destination.
+        to: String,
+        /// As [`BackupPolicy::secret`].
+        secret: crate::Sealed,
+    },
+    /// What a node has when its session begins.
+    Inventory {
+        /// Who.
+        node: NodeId,
+        /// `None`: its agent is too old to say.
+        inventory: Option<Inventory>,
+    },
+    /// What a node has in its trash.
+    Trash {
+        /// Who.
+        node: NodeId,
+        /// All of it.
+        trash: Trash,
+    },
+    /// Starts, changes or ends the backups of the cluster.
+    SetPolicy(Option<BackupPolicy>),
+    /// One of them has ended.
+    BackedUp(ClusterBackup),
+    /// A recovery has brought the images back.
+    ImagesRestored,
+    /// Why it cannot go on; empty: it can.
+    RecoveryFailed(String),
+}
+
+/// The data of one node, and who uses it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Inventory {
+    /// All that has an ID.
+    pub volumes: Vec<DiskVolume>,
+    /// The tasks that run on those.
+    pub tasks: Vec<RunningTask>,
+}
+
+/// A task as its node knows it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RunningTask {
+    /// The task.
+    pub id: TaskId,
+    /// Its service.
+    pub service: ServiceId,
+    /// Its slot.
+    pub slot: u32,
+    /// The revision that it was made from.
+    pub spec_version: u64,
+    /// On each of its networks.
+    pub addresses: Vec<NetworkAddress>,
+    /// The names of the volumes that it mounts.
+    pub volumes: Vec<String>,
+}

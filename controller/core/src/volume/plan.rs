@@ -1,0 +1,185 @@
+//! What a change of a stack means for data: who shares it, who leaves it, and what a rollback keeps.
+
+use std::collections::BTreeSet;
+
+use container_spec::{
+    image,
+    mount::{Kind, Mount, Storage},
+};
+
+use super::{Source, group::all_sources, locate, title};
+use crate::{cluster_volume::owner, object::STACK_LABEL, protection, spec::ServiceSpec, state::State};
+
+/// The other stack that sets the options of a volume.
+#[must_use]
+pub fn other_owner<'a>(state: &'a State, stack: &str, name: &str) -> Option<&'a str> {
+    let owner = owner::stack_of(state.known_volume(name)?);
+    let mut sources = state.services_of_stack(owner).flat_map(|service| all_sources(&service.spec));
+    (owner != stack && sources.any(|source| source.name == name)).then_some(owner)
+}
+
+fn written(spec: &ServiceSpec) -> impl Iterator<Item = Source<'_>> {
+    all_sources(spec).filter(|source| source.mount.writes_data() && !source.mount.volume.per_node)
+}
+
+/// A version of the same program. A built image has its stack in its name, as its service does.
+fn is_same_image(one: &ServiceSpec, other: &ServiceSpec) -> bool {
+    let program = |spec: &ServiceSpec| {
+        let name = image::repository(&spec.container.image)?;
+        let built = spec
+            .labels
+            .get(STACK_LABEL)
+            .and_then(|stack| name.strip_prefix(&format!("{}/{stack}-", crate::peers::CLUSTER)));
+        Some(built.unwrap_or(&name).to_owned())
+    };
+    let digest = |spec: &ServiceSpec| image::split(&spec.container.image).2.map(str::to_owned);
+    program(one) == program(other) || digest(one).is_some() && digest(one) == digest(other)
+}
+
+/// Refuses a second server on another stack's volume, unless it runs already. Of a host path it only warns, since a file
+/// cannot call that external.
+///
+/// # Errors
+/// Which service of which stack has the volume.
+pub fn check_sharing(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Result<Vec<String>, String> {
+    let deployed: BTreeSet<String> = state
+        .services_of_stack(stack)
+        .flat_map(|service| written(&service.spec))
+        .map(|source| source.name)
+        .collect();
+    let is_claim =
+        |source: &Source<'_>| !source.mount.volume.external && source.mount.storage() == Storage::Local;
+    let mut warnings = Vec::new();
+    for (spec, own) in specs.iter().flat_map(|spec| written(spec).map(move |source| (spec, source))) {
+        if deployed.contains(&own.name) || !is_claim(&own) {
+            continue;
+        }
+        let is_rival = |other: &&ServiceSpec| {
+            written(other).any(|theirs| {
+                is_claim(&theirs) && theirs.name == own.name && theirs.mount.subpath == own.mount.subpath
+            }) && is_same_image(spec, other)
+        };
+        for other in state.stacks().filter(|other| other.name != stack) {
+            let coming =
+                other.wanted().into_iter().flat_map(|content| &content.services).map(|service| &service.spec);
+            let Some(rival) = state
+                .services_of_stack(&other.name)
+                .map(|service| &service.spec)
+                .chain(coming)
+                .find(is_rival)
+            else {
+                continue;
+            };
+            let danger = format!(
+                "service {} would run the same image on {} as service {} of stack {}, which can corrupt the data",
+                spec.name,
+                title(&own.name),
+                rival.name,
+                other.name
+            );
+            if own.mount.kind == Kind::Volume {
+                return Err(format!(
+                    "{danger}; give the volume another name, or declare it with external: true if both are to write it"
+                ));
+            }
+            warnings.push(danger);
+        }
+    }
+    Ok(warnings)
+}
+
+/// One warning for each volume or path with data that a service stops mounting, and for each new one that the trash has.
+#[must_use]
+pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<String> {
+    let has_data = |name: &str| locate(state, stack, name).is_some_and(|known| !known.is_new);
+    let wanted: BTreeSet<String> =
+        specs.iter().flat_map(|spec| all_sources(spec)).map(|source| source.name).collect();
+    let mut warnings = BTreeSet::new();
+    for old in state.services_of_stack(stack).map(|service| &service.spec).filter(|_| !specs.is_empty()) {
+        let new = specs.iter().find(|spec| spec.name == old.name);
+        let mounts = || new.into_iter().flat_map(|new| all_sources(new));
+        let is_kept = |name: &String| {
+            if new.is_some() { mounts().any(|source| source.name == *name) } else { wanted.contains(name) }
+        };
+        let named = written(old).filter(|source| has_data(&source.name) && !is_kept(&source.name));
+        let mut left: Vec<(String, &str)> =
+            named.map(|source| (source.name, source.mount.target.as_str())).collect();
+        for volume in state.slot_volumes(&old.name, 1).filter_map(|record| state.known_volume(&record.name)) {
+            let label = volume.labels.get(container_spec::task::SLOT_LABEL);
+            let target = label.and_then(|label| label.split_once(':')).map_or("", |(_, target)| target);
+            let covers = |spec: &ServiceSpec| {
+                spec.options.mounts.iter().any(|mount| {
+                    mount.target == target && (mount.kind != Kind::Volume || !mount.source.is_empty())
+                })
+            };
+            left.extend(
+                (!covers(old) && new.is_none_or(|new| covers(new)) && !wanted.contains(&volume.name))
+                    .then(|| (volume.name.clone(), target)),
+            );
+        }
+        for (name, target) in left {
+            let successor =
+                mounts().find(|source| source.mount.target == target && source.name == source.mount.source);
+            let instead = match successor {
+                Some(next)
+                    if has_data(&next.name) || next.mount.kind != Kind::Volume || name.starts_with('/') =>
+                {
+                    format!(", for {}", title(&next.name))
+                }
+                Some(next) => format!(
+                    ", for volume {0}; to take the data along, run afterwards: ctl volume rename --replace {name} {0}",
+                    next.name
+                ),
+                None => String::new(),
+            };
+            warnings.insert(format!(
+                "service {} leaves {}, which keeps its data{instead}",
+                old.name,
+                title(&name)
+            ));
+        }
+    }
+    for name in
+        wanted.iter().filter(|name| protection::in_trash(state, name).next().is_some() && !has_data(name))
+    {
+        warnings.insert(format!(
+            "volume {name} starts empty, and the trash has an earlier one: ctl volume undelete {name}"
+        ));
+    }
+    warnings.into_iter().collect()
+}
+
+/// Gives the `earlier` specification of a service the data that it has `now`, and says what it keeps that way.
+pub fn keep_data(now: &ServiceSpec, earlier: &mut ServiceSpec) -> Vec<String> {
+    let holds_data = |mount: &&Mount| mount.writes_data() && !mount.source.is_empty();
+    let is_of_project = |spec: &ServiceSpec, target: &str| {
+        spec.container.files.iter().any(|file| file.is_archive && file.target == target)
+    };
+    let mut notes = Vec::new();
+    let mut options = (*earlier.options).clone();
+    for mount in now.options.mounts.iter().filter(holds_data) {
+        let is_same = |old: &Mount| old.source == mount.source && old.subpath == mount.subpath;
+        let at_target = options.mounts.iter().position(|old| old.target == mount.target);
+        let mounts = &options.mounts;
+        if at_target.map_or_else(|| mounts.iter().any(is_same), |index| is_same(&mounts[index])) {
+            continue;
+        }
+        if is_of_project(earlier, &mount.target) {
+            earlier.container.files.retain(|file| file.target != mount.target);
+        }
+        match at_target {
+            Some(index) => options.mounts[index] = mount.clone(),
+            None => options.mounts.push(mount.clone()),
+        }
+        notes.push(format!(
+            "service {} keeps {} at {}; --volumes returns to what it had there before",
+            now.name,
+            title(&mount.source),
+            mount.target
+        ));
+    }
+    if !notes.is_empty() {
+        earlier.options = options.into();
+    }
+    notes
+}

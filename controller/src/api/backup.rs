@@ -1,0 +1,153 @@
+//! The Backups service. `crate::protection` does the work.
+
+mod password;
+pub(super) mod plan;
+mod policy;
+mod restore;
+
+use controller_core::{State, protection};
+use proto::v1::{self, backups_server::Backups};
+use tonic::{Request, Response, Status};
+
+use crate::caller::Caller;
+use crate::context::Context;
+use crate::error::ApiError;
+use crate::protection::{cluster, node, refused, restore as restoring, together};
+
+/// Serves the Backups service.
+#[derive(Clone, Debug)]
+pub(crate) struct BackupsApi(pub(crate) Context);
+
+#[tonic::async_trait]
+impl Backups for BackupsApi {
+    async fn get_backup_policy(
+        &self,
+        _: Request<v1::GetBackupPolicyRequest>,
+    ) -> Result<Response<v1::GetBackupPolicyResponse>, Status> {
+        Ok(Response::new(policy::get(&self.0.store.state())))
+    }
+
+    async fn set_backup_policy(
+        &self,
+        request: Request<v1::SetBackupPolicyRequest>,
+    ) -> Result<Response<v1::SetBackupPolicyResponse>, Status> {
+        policy::set(&self.0, &self.caller(&request)?, request.into_inner()).await?;
+        Ok(Response::new(v1::SetBackupPolicyResponse {}))
+    }
+
+    async fn plan_backup(
+        &self,
+        request: Request<v1::BackUpRequest>,
+    ) -> Result<Response<v1::PlanBackupResponse>, Status> {
+        let state = self.0.store.state();
+        let warnings = plan::freezes(&self.0, &state, &volumes(&state, request.get_ref())?).await;
+        Ok(Response::new(v1::PlanBackupResponse { warnings }))
+    }
+
+    async fn back_up(
+        &self,
+        request: Request<v1::BackUpRequest>,
+    ) -> Result<Response<v1::BackUpResponse>, Status> {
+        let caller = self.caller(&request)?;
+        let request = request.into_inner();
+        let is_of_cluster = request == v1::BackUpRequest::default();
+        let object =
+            if is_of_cluster { "cluster".to_owned() } else { format!("{}{}", request.stack, request.volume) };
+        crate::protection::audit(&self.0, &caller, "back up", object).await?;
+        let _alone = self.0.backup_lock.lock().await;
+        let state = self.0.store.state();
+        let backups = match is_of_cluster {
+            true => Box::pin(cluster::back_up(&self.0)).await?,
+            false => together::back_up(&self.0, &state, &volumes(&state, &request)?).await?,
+        };
+        let left_out = if is_of_cluster {
+            policy::unprotected(&state)
+        } else {
+            Vec::from_iter(protection::unprotected(&state, Some(&request.stack)))
+        };
+        let warnings = left_out.into_iter().map(|title| format!("{title} has no backups")).collect();
+        Ok(Response::new(v1::BackUpResponse { backups, warnings }))
+    }
+
+    async fn list_volume_backups(
+        &self,
+        request: Request<v1::ListVolumeBackupsRequest>,
+    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+        self.search_backups(
+            request.map(|request| v1::VolumeOrigin { volume: request.volume, ..v1::VolumeOrigin::default() }),
+        )
+        .await
+    }
+
+    async fn search_backups(
+        &self,
+        request: Request<v1::VolumeOrigin>,
+    ) -> Result<Response<v1::ListBackupsResponse>, Status> {
+        let state = self.0.store.state();
+        let mut origin = request.into_inner();
+        restoring::complete(&state, &mut origin)?;
+        let backups = restoring::list(&self.0, &state, node::near(&state, &origin.volume)?, &origin).await?;
+        Ok(Response::new(v1::ListBackupsResponse { backups }))
+    }
+
+    async fn restore(
+        &self,
+        request: Request<v1::RestoreRequest>,
+    ) -> Result<Response<v1::RestoreResponse>, Status> {
+        Ok(Response::new(restore::restore(&self.0, &self.caller(&request)?, request.into_inner()).await?))
+    }
+
+    async fn change_backup_password(
+        &self,
+        request: Request<v1::ChangeBackupPasswordRequest>,
+    ) -> Result<Response<v1::ChangeBackupPasswordResponse>, Status> {
+        Ok(Response::new(
+            Box::pin(password::change(&self.0, &self.caller(&request)?, request.into_inner())).await?,
+        ))
+    }
+}
+
+impl BackupsApi {
+    /// Nodes work before anything is proposed, so a user who may change only some services is refused here.
+    fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
+        let caller = Caller::of(request.extensions())?;
+        match caller.user(&self.0.store.state()).filter(|user| !user.services.is_empty()) {
+            Some(user) => Err(Status::permission_denied(format!(
+                "user {} may only change services {}",
+                user.name,
+                user.services.join(", ")
+            ))),
+            None => Ok(caller),
+        }
+    }
+}
+
+fn volumes(state: &State, request: &v1::BackUpRequest) -> Result<Vec<String>, ApiError> {
+    match (request.stack.as_str(), request.volume.as_str()) {
+        ("", "") => Ok(cluster::sets(state).concat()),
+        ("", name) => Ok(vec![name.to_owned()]),
+        (stack, _) => of_stack(state, stack),
+    }
+}
+
+/// The volumes of a stack that have a backup policy; at least one.
+fn of_stack(state: &State, stack: &str) -> Result<Vec<String>, ApiError> {
+    let is_removed = state.stack(stack).is_none();
+    let mut all = protection::of_stack(state, stack).peekable();
+    if is_removed && all.peek().is_none() {
+        return Err(ApiError::unknown(state, "stack", stack));
+    }
+    let is_mounted = |name: &str| {
+        is_removed || controller_core::cluster_volume::services_mounting(state, name).next().is_some()
+    };
+    let names: Vec<String> = all
+        .filter(|volume| protection::backup_of(state, volume).is_some() && is_mounted(&volume.name))
+        .map(|volume| volume.name.clone())
+        .collect();
+    match names.is_empty() {
+        true => Err(refused(format!(
+            "no volume of stack {stack} has backups; give them x-backup, or see `ctl backup enable`"
+        ))),
+        false => Ok(names),
+    }
+}

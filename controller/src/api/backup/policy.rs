@@ -1,0 +1,139 @@
+//! The destination and schedule of the whole cluster's backups.
+
+use std::collections::BTreeMap;
+
+use container_spec::mount::backup::{Backup, Keys, duration_text};
+use container_spec::mount::cluster::Options;
+use controller_core::command::protection::ProtectionChange;
+use controller_core::object::protection::BackupPolicy;
+use controller_core::{Command, Schedule, State, protection};
+use futures::{StreamExt as _, TryStreamExt as _};
+use proto::v1;
+use tonic::Status;
+
+use crate::backup::MIN_PASSPHRASE_CHARS;
+use crate::calendar;
+use crate::caller::Caller;
+use crate::clock::clock;
+use crate::context::Context;
+use crate::error::ApiError;
+use crate::protection::{STATE_REPOSITORY, cluster, for_nodes, node, refused, seal};
+
+const MAX_SECRET_BYTES: usize = 16 << 10;
+const MAX_PARALLEL: usize = 16;
+
+pub(super) fn get(state: &State) -> v1::GetBackupPolicyResponse {
+    let policy = state.protection().policy.as_ref();
+    let last = state.protection().last_backup.as_ref();
+    let shown = |policy: &BackupPolicy| v1::BackupPolicy {
+        to: policy.backup.to.clone(),
+        every: duration_text(policy.backup.every),
+        keep: policy.backup.keep.map(|keep| keep.to_string()).unwrap_or_default(),
+        at: policy.at.as_ref().and_then(time_of_day).unwrap_or_default(),
+        time_zone: policy.at.as_ref().map(|at| at.time_zone.clone()).unwrap_or_default(),
+    };
+    v1::GetBackupPolicyResponse {
+        policy: policy.map(shown),
+        last_at_ms: last.map_or(0, |last| last.at.0),
+        next_at_ms: policy.and_then(|policy| cluster::due(policy, last)).unwrap_or_default().0,
+        error: last.map(|last| last.error.clone()).unwrap_or_default(),
+        unprotected: unprotected(state),
+    }
+}
+
+/// All that a recovery on new hosts would lack.
+pub(super) fn unprotected(state: &State) -> Vec<String> {
+    protection::unprotected(state, None).into_iter().chain(protection::beyond_stacks(state)).collect()
+}
+
+fn time_of_day(schedule: &Schedule) -> Option<String> {
+    let (minute, rest) = schedule.cron.split_once(' ')?;
+    Some(format!("{:0>2}:{minute:0>2}", rest.split(' ').next()?))
+}
+
+fn schedule(at: &str, time_zone: String, backup: &Backup) -> Result<Schedule, String> {
+    let time = jiff::civil::Time::strptime("%H:%M", at)
+        .map_err(|_| format!("at: {at:.40?} is not a time of day such as 03:00"))?;
+    if !backup.every.as_secs().is_multiple_of(cluster::DAY.as_secs()) {
+        return Err("every: with a time of day it must be whole days, such as 1d".to_owned());
+    }
+    let schedule = Schedule { cron: format!("{} {} * * *", time.minute(), time.hour()), time_zone };
+    calendar::check(&schedule).map(|()| schedule)
+}
+
+fn settings(policy: &v1::BackupPolicy) -> Result<Backup, String> {
+    let given =
+        [("to", policy.to.as_str()), ("secret", "cluster"), ("every", &policy.every), ("keep", &policy.keep)];
+    let given: BTreeMap<String, String> = given
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(key, value)| (format!("backup-{key}"), (*value).to_owned()))
+        .collect();
+    let backup =
+        Options::parse(&given).map_err(|rule| rule.replace("backup-", ""))?.backup.unwrap_or_default();
+    match backup.keeps_less_than_its_interval() {
+        true => Err("keep: is shorter than the time between two backups".to_owned()),
+        false => Ok(Backup { secret: String::new(), ..backup }),
+    }
+}
+
+pub(super) fn keys(secret: &[u8]) -> Result<Keys, Status> {
+    let invalid = |why: String| Status::invalid_argument(format!("the secret is invalid: {why}"));
+    match Keys::parse(secret).map_err(invalid)? {
+        _ if secret.len() > MAX_SECRET_BYTES => {
+            Err(invalid(format!("it has more than {MAX_SECRET_BYTES} bytes")))
+        }
+        keys if keys.password.chars().count() < MIN_PASSPHRASE_CHARS => {
+            Err(invalid(format!("its password has fewer than {MIN_PASSPHRASE_CHARS} characters")))
+        }
+        keys => Ok(keys),
+    }
+}
+
+pub(super) fn command(policy: Option<BackupPolicy>) -> Command {
+    Command::ChangeProtection { change: Box::new(ProtectionChange::SetPolicy(policy)), at: clock() }
+}
+
+pub(super) async fn set(
+    context: &Context,
+    caller: &Caller,
+    request: v1::SetBackupPolicyRequest,
+) -> Result<(), Status> {
+    let mut policy = None;
+    if let Some(wanted) = request.policy {
+        let backup = settings(&wanted).map_err(Status::invalid_argument)?;
+        let at = (!wanted.at.is_empty()).then(|| schedule(&wanted.at, wanted.time_zone, &backup));
+        let at = at.transpose().map_err(Status::invalid_argument)?;
+        let secret = request.secret.unwrap_or_default().data;
+        check_destination(context, &backup, &keys(&secret)?).await?;
+        let secret = seal(&context.ca, &secret).map_err(ApiError::from)?;
+        policy = Some(BackupPolicy { backup, at, secret, since: clock(), keep_all_until: None });
+    }
+    context.store.propose_as(caller, command(policy)).await.map_err(ApiError::from)?;
+    Ok(())
+}
+
+/// One node creates a repository, and all others have to find it.
+async fn check_destination(context: &Context, backup: &Backup, keys: &Keys) -> Result<(), ApiError> {
+    let state = context.store.state();
+    let repository = &v1::AssignedBackup {
+        repository: backup.repository(STATE_REPOSITORY),
+        secret: Some(for_nodes(keys)),
+        ..v1::AssignedBackup::default()
+    };
+    let first = node::any(&state)?;
+    node::open(context, first, repository.clone(), true).await?;
+    let mut checks = Vec::new();
+    for other in state.nodes().filter(|node| node.is_ready() && node.id != first.id) {
+        checks.push(async move {
+            match node::open(context, other, repository.clone(), false).await?.exists {
+                true => Ok(()),
+                false => Err(refused(format!(
+                    "nodes {} and {} do not share {}; choose S3, or a folder that all nodes mount",
+                    first.name, other.name, backup.to
+                ))),
+            }
+        });
+    }
+    futures::stream::iter(checks).buffer_unordered(MAX_PARALLEL).try_collect().await
+}

@@ -1,0 +1,87 @@
+//! Restores one volume, or those of a stack, under their own names.
+
+use controller_core::cluster_volume::{self, group::Groups, remedy};
+use controller_core::{Node, State, protection, try_apply};
+use proto::v1;
+
+use crate::api::cluster_volume::replace;
+use crate::caller::Caller;
+use crate::context::Context;
+use crate::error::ApiError;
+use crate::protection::{choose, refused, restore};
+
+const MAX_VOLUMES: usize = 1000;
+
+pub(super) async fn restore(
+    context: &Context,
+    caller: &Caller,
+    request: v1::RestoreRequest,
+) -> Result<v1::RestoreResponse, ApiError> {
+    let state = context.store.state();
+    let mut origins = request.volumes;
+    let mut warnings = Vec::new();
+    if !request.stack.is_empty() {
+        let latest = |volume| v1::VolumeOrigin { volume, is_backup: true, ..v1::VolumeOrigin::default() };
+        origins = super::of_stack(&state, &request.stack)?.into_iter().map(latest).collect();
+        let others = protection::unprotected(&state, Some(&request.stack));
+        warnings
+            .extend(others.into_iter().map(|title| format!("{title} has no backups, and stays as it is")));
+    }
+    if !(1..=MAX_VOLUMES).contains(&origins.len()) {
+        return Err(refused(format!("a restore takes 1 to {MAX_VOLUMES} volumes")));
+    }
+    let nodes = place(&state, &origins, &request.node)?;
+    let mut candidates = Vec::new();
+    for (origin, node) in origins.iter_mut().zip(&nodes) {
+        replace::check_unclaimed(context, &state, &origin.volume).await?;
+        candidates.push(restore::candidates(context, &state, node, origin, request.at_ms).await?);
+        warnings.extend(warning(&state, &origin.volume));
+    }
+    let mut backups = Vec::new();
+    let mut staged = Vec::new();
+    for ((origin, node), backup) in origins.into_iter().zip(nodes).zip(choose::together(&candidates)) {
+        let origin = v1::VolumeOrigin { snapshot: backup.name.clone(), ..origin };
+        backups.push(v1::VolumeBackup { volume: origin.volume.clone(), backup: Some(backup) });
+        if !request.dry_run {
+            staged.push(restore::stage(context, &state, node, origin).await?);
+        }
+    }
+    if !request.dry_run {
+        context.store.propose_as(caller, restore::command(staged)).await?;
+    }
+    Ok(v1::RestoreResponse { backups, warnings })
+}
+
+/// The node of each volume. Lost ones that the same tasks mount follow the first.
+fn place<'a>(
+    state: &'a State,
+    origins: &[v1::VolumeOrigin],
+    wished: &str,
+) -> Result<Vec<&'a Node>, ApiError> {
+    let wished = (!wished.is_empty()).then(|| crate::api::node::find(state, wished)).transpose()?;
+    let mut trial = state.clone();
+    let mut nodes = Vec::new();
+    for name in origins.iter().map(|origin| &origin.volume) {
+        let best =
+            || state.node(&remedy::homes(&trial, &Groups::of(&trial), name).first()?.id).map(AsRef::as_ref);
+        let node = wished
+            .or_else(best)
+            .ok_or_else(|| refused(format!("no node that is up can run the tasks of volume {name:.200}")))?;
+        replace::check_node(&trial, name, node)?;
+        try_apply(
+            &mut trial,
+            &restore::command(vec![restore::replacement(state, node, name, String::new())]),
+        )?;
+        nodes.push(node);
+    }
+    Ok(nodes)
+}
+
+fn warning(state: &State, name: &str) -> Option<String> {
+    let volume = state.known_volume(name).filter(|volume| !cluster_volume::is_gone(state, volume))?;
+    let holder = state.node(&volume.holder?).filter(|node| !node.is_ready())?;
+    Some(format!(
+        "node {} is down, and may still run the tasks of volume {name}; what it has is set aside if it returns",
+        holder.name
+    ))
+}

@@ -1,0 +1,122 @@
+//! Gives a name to data that a node has: to undelete, import or rename a volume.
+
+use container_spec::mount::is_volume_name;
+use controller_core::cluster_volume::{self, group::Groups, remedy};
+use controller_core::command::{Replacement, VolumeChange};
+use controller_core::object::protection::DiskVolume;
+use controller_core::{Node, Refusal, State, protection};
+use proto::v1::{self, volumes_client::VolumesClient};
+
+use super::check;
+use crate::context::Context;
+use crate::convert::inventory;
+use crate::error::ApiError;
+use crate::node_client::Destination;
+use crate::protection::{node, refused, restore};
+
+pub(super) async fn replace(
+    context: &Context,
+    request: v1::ReplaceVolumeRequest,
+) -> Result<VolumeChange, ApiError> {
+    let state = context.store.state();
+    let name = request.name;
+    if !is_volume_name(&name) {
+        return Err(refused(format!(
+            "{name:.200?} is not the name of a volume: 1 to 200 letters, digits, '_', '.' and '-'"
+        )));
+    }
+    if !request.replace
+        && state.known_volume(&name).is_some_and(|known| !cluster_volume::is_gone(&state, known))
+    {
+        return Err(Refusal::Exists { object: format!("volume {name}") }.into());
+    }
+    let node = crate::api::node::find(&state, &request.node)?;
+    check_node(&state, &name, node)?;
+    check_unclaimed(context, &state, &name).await?;
+    let mut volume = DiskVolume { name: name.clone(), ..describe(context, node, &request.from).await? };
+    volume.size = volume.size.or(state.known_volume(&request.from).and_then(|source| source.options.size));
+    Ok(VolumeChange::Replace(vec![Replacement {
+        volume,
+        ..restore::replacement(&state, node, &name, request.from)
+    }]))
+}
+
+/// Fails unless the tasks of a volume could run on data that this node has.
+pub(in crate::api) fn check_node(state: &State, name: &str, target: &Node) -> Result<(), ApiError> {
+    node::check(target)?;
+    if protection::is_learning(state) {
+        return Err(still_learning());
+    }
+    if let Some(known) = state.known_volume(name) {
+        if known.is_elsewhere {
+            return Err(refused(format!("the data of volume {name} is with its plugin or device")));
+        }
+        // An older agent would delete what is to go to the trash.
+        known
+            .copies
+            .keys()
+            .chain(&known.holder)
+            .filter_map(|id| state.node(id))
+            .filter(|node| node.is_ready())
+            .try_for_each(|node| node::check(node))?;
+    }
+    match remedy::homes(state, &Groups::of(state), name).iter().any(|home| home.id == target.id) {
+        true => Ok(()),
+        false => Err(refused(format!(
+            "the tasks of volume {name} cannot run on node {0}, for their constraints or their other data; see `ctl volume move --to {0}`",
+            target.name
+        ))),
+    }
+}
+
+/// A name that the cluster does not know must not come to hide some node's own volume.
+pub(in crate::api) async fn check_unclaimed(
+    context: &Context,
+    state: &State,
+    name: &str,
+) -> Result<(), ApiError> {
+    if state.known_volume(name).is_some() {
+        return Ok(());
+    }
+    match check::nodes_with(context, state, name).await.first() {
+        Some(node) => Err(refused(format!(
+            "node {0} has a volume {name} of its own; rename it first, or: ctl volume adopt --node {0} {name}",
+            node.name
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// An entry of a node's trash, or one of its volumes that nothing uses.
+async fn describe(context: &Context, node: &Node, from: &str) -> Result<DiskVolume, ApiError> {
+    let mut client = VolumesClient::new(context.nodes.channel(&Destination::of(node))?);
+    let trash = client.list_trash(v1::ListTrashRequest {}).await.map_err(node::failed(node))?.into_inner();
+    if let Some(entry) = trash.entries.into_iter().find(|entry| entry.key == from) {
+        return entry
+            .volume
+            .and_then(inventory::disk_volume)
+            .ok_or_else(|| ApiError::not_found("volume", from));
+    }
+    let found = client
+        .get_volume(v1::GetVolumeRequest { name: from.to_owned() })
+        .await
+        .map_err(node::failed(node))?;
+    let volume = found.into_inner().volume.unwrap_or_default();
+    if !["local", "cluster"].contains(&volume.driver.as_str()) || volume.options.contains_key("device") {
+        return Err(refused(format!("the data of volume {from} is with its plugin or device")));
+    }
+    // The containers of ended tasks stay for their logs, and never start again.
+    let is_of_task = |container: &&String| {
+        container.rsplit('.').next().is_some_and(|id| id.parse::<controller_core::TaskId>().is_ok())
+    };
+    let containers = volume.containers.iter().filter(|name| volume.id == 0 || !is_of_task(name));
+    let by: Vec<String> = containers.map(|name| format!("container {name}")).collect();
+    match by.is_empty() {
+        true => Ok(DiskVolume::default()),
+        false => Err(Refusal::InUse { object: format!("volume {from}"), by }.into()),
+    }
+}
+
+pub(super) fn still_learning() -> ApiError {
+    refused("the controllers were restored, and wait for all nodes to say what they have; see `ctl status`")
+}

@@ -1,0 +1,105 @@
+//! Backups and restores that span volumes and nodes. The leader says what happens when; nodes run restic.
+//!
+//! ```text
+//! DESTINATION/_cluster    the State and the cluster's keys, encrypted once more
+//! DESTINATION/_images     built and pushed images
+//! DESTINATION/VOLUME      as with x-backup
+//! ```
+
+pub(crate) mod choose;
+pub(crate) mod cluster;
+pub(crate) mod node;
+mod recover;
+pub(crate) mod restore;
+pub(crate) mod together;
+
+use std::time::Duration;
+
+use container_spec::mount::backup::Keys;
+use controller_core::command::protection::ProtectionChange;
+use controller_core::{Command, Sealed, State, protection, try_apply};
+use proto::v1;
+
+use crate::ca::{Ca, CaError};
+use crate::caller::Caller;
+use crate::clock::clock;
+use crate::context::Context;
+use crate::error::ApiError;
+use crate::file_value;
+
+/// No volume's name begins with an underscore.
+pub(crate) const STATE_REPOSITORY: &str = "_cluster";
+pub(crate) const IMAGES_REPOSITORY: &str = "_images";
+const PURPOSE: &str = "keys of the cluster's backups";
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs while this controller leads. Returns when the store has ended.
+pub(crate) async fn run(context: Context) {
+    let mut status = context.store.status_changes();
+    while status.wait_for(|status| status.leading).await.is_ok() {
+        let work = async {
+            loop {
+                Box::pin(recover::step(&context)).await;
+                Box::pin(cluster::back_up_if_due(&context)).await;
+                tokio::time::sleep(INTERVAL).await;
+            }
+        };
+        tokio::select! {
+            () = work => {}
+            _ = status.wait_for(|status| !status.leading) => {}
+        }
+    }
+}
+
+/// Writes what is nobody's change, if it is news and all controllers understand it.
+pub(crate) async fn record(context: &Context, change: ProtectionChange) -> Result<(), ApiError> {
+    let mut state = context.store.state();
+    let command = Command::ChangeProtection { change: Box::new(change), at: clock() };
+    if state.records_disks() && !try_apply(&mut state, &command)?.is_empty() {
+        context.store.propose_checked(command).await?;
+    }
+    Ok(())
+}
+
+/// Notes in the audit log what a user has nodes do.
+pub(crate) async fn audit(
+    context: &Context,
+    caller: &Caller,
+    action: &str,
+    object: String,
+) -> Result<(), ApiError> {
+    let note = Command::Note {
+        user: caller.id().to_owned(),
+        action: action.to_owned(),
+        object: format!("{object:.200}"),
+        at: clock(),
+    };
+    Ok(context.store.propose_checked(note).await.map(drop)?)
+}
+
+pub(crate) fn seal(ca: &Ca, secret: &[u8]) -> Result<Sealed, CaError> {
+    Ok(Sealed(ca.seal(PURPOSE, secret)?.into()))
+}
+
+/// Of the cluster's backups, with the password that no node gets.
+pub(crate) fn cluster_keys(ca: &Ca, state: &State) -> Option<Keys> {
+    Keys::parse(&ca.unseal(PURPOSE, &state.protection().policy.as_ref()?.secret.0)?).ok()
+}
+
+/// What nodes get of those.
+pub(crate) fn for_nodes(keys: &Keys) -> v1::FileValue {
+    v1::FileValue { data: keys.with_password(&keys.derived_password()) }
+}
+
+/// What a node needs to open a repository. An empty name means the cluster's destination.
+pub(crate) fn secret(ca: &Ca, state: &State, name: &str) -> Option<v1::FileValue> {
+    if name.is_empty() {
+        return cluster_keys(ca, state).as_ref().map(for_nodes);
+    }
+    let (file, version) = protection::secret(state, name)?;
+    file_value::open(ca, file, version).map(|data| v1::FileValue { data })
+}
+
+pub(crate) fn refused(why: impl Into<String>) -> ApiError {
+    ApiError::Precondition(why.into())
+}

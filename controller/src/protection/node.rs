@@ -1,0 +1,73 @@
+//! Calls to the nodes that run restic.
+
+use controller_core::{Node, State, protection::GENERATION};
+use proto::v1::{self, node_backups_client::NodeBackupsClient};
+use tonic::Status;
+use tonic::transport::Channel;
+
+use super::refused;
+use crate::context::Context;
+use crate::error::ApiError;
+use crate::node_client::Destination;
+
+/// The list of a repository with years of hourly backups.
+const MAX_MESSAGE: usize = 64 << 20;
+
+pub(crate) fn check(node: &Node) -> Result<(), ApiError> {
+    match node.is_ready() {
+        false => Err(refused(format!("node {} is down", node.name))),
+        true if node.description.agent_generation < GENERATION => {
+            Err(refused(format!("the agent of node {} is too old for this; upgrade it first", node.name)))
+        }
+        true => Ok(()),
+    }
+}
+
+pub(crate) fn client(context: &Context, node: &Node) -> Result<NodeBackupsClient<Channel>, ApiError> {
+    check(node)?;
+    Ok(NodeBackupsClient::new(context.nodes.channel(&Destination::of(node))?)
+        .max_decoding_message_size(MAX_MESSAGE))
+}
+
+/// For `map_err`.
+pub(crate) fn failed(node: &Node) -> impl Fn(Status) -> ApiError {
+    |status| refused(format!("node {}: {}", node.name, status.message()))
+}
+
+/// For work that any node can do. It stays the same one, whose cache is warm.
+pub(crate) fn any(state: &State) -> Result<&Node, ApiError> {
+    let nodes = controller_core::images::holders_first(state);
+    let first = nodes.iter().find(|node| check(node).is_ok()).or(nodes.first());
+    first.copied().map(AsRef::as_ref).ok_or_else(|| refused("no node is up"))
+}
+
+/// The node that has a volume if that is up, or else [`any`].
+pub(crate) fn near<'a>(state: &'a State, volume: &str) -> Result<&'a Node, ApiError> {
+    let holder = state.known_volume(volume).and_then(|volume| state.node(&volume.holder?));
+    holder.filter(|node| node.is_ready()).map_or_else(|| any(state), |node| Ok(node))
+}
+
+/// A repository with the secret of this name.
+pub(crate) fn repository(
+    context: &Context,
+    state: &State,
+    location: String,
+    secret: &str,
+) -> v1::AssignedBackup {
+    v1::AssignedBackup {
+        repository: location,
+        secret: super::secret(&context.ca, state, secret),
+        secret_name: secret.to_owned(),
+        ..v1::AssignedBackup::default()
+    }
+}
+
+pub(crate) async fn open(
+    context: &Context,
+    node: &Node,
+    repository: v1::AssignedBackup,
+    create: bool,
+) -> Result<v1::OpenRepositoryResponse, ApiError> {
+    let request = v1::OpenRepositoryRequest { repository: Some(repository), create };
+    Ok(client(context, node)?.open_repository(request).await.map_err(failed(node))?.into_inner())
+}

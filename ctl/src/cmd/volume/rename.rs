@@ -1,0 +1,62 @@
+//! `ctl volume rename`.
+
+use std::process::ExitCode;
+
+use proto::v1::{RenameVolumeRequest, ReplaceVolumeRequest};
+
+use super::cluster;
+use crate::error::{CommandError, Kind};
+use crate::global::Global;
+use crate::output;
+
+/// Give a volume another name
+#[derive(Debug, clap::Args)]
+pub struct Args {
+    /// A volume that no container or service uses
+    volume: String,
+    /// Its new name
+    name: String,
+    /// Move a volume that has that name to the trash; its services restart on the renamed one
+    #[arg(long)]
+    replace: bool,
+}
+
+pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, CommandError> {
+    let known = cluster::known_if_any(global).await?.unwrap_or_default();
+    let [source, target] =
+        [&args.volume, &args.name].map(|name| known.iter().find(|volume| volume.name == *name));
+    let there = match source.or(target).filter(|_| global.node.is_none()) {
+        Some(volume) => global.on_node(&volume.node),
+        None if super::means_cluster(global)? => return Err(unknown(&args.volume)),
+        None => global.clone(),
+    };
+    give_name(&there, &args.volume, &args.name, args.replace, source.or(target).is_some()).await?;
+    if let Some(source) = source.filter(|source| source.backup_at_ms != 0) {
+        output::note(&format!("its backups so far stay in {}", source.repository));
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn unknown(name: &str) -> CommandError {
+    CommandError::new(Kind::NotFound, format!("the cluster does not know a volume {name}"))
+        .hint("for a node's own volume, name that node with --node")
+}
+
+/// Names a volume or an entry of the trash on the node that `there` leads to, and prints the name.
+pub(super) async fn give_name(
+    there: &Global,
+    from: &str,
+    name: &str,
+    replace: bool,
+    is_of_cluster: bool,
+) -> Result<(), CommandError> {
+    let from = from.to_owned();
+    if let Some(node) = there.node.clone().filter(|_| is_of_cluster) {
+        cluster::replace(there, ReplaceVolumeRequest { name: name.to_owned(), node, from, replace }).await?;
+    } else {
+        let request = RenameVolumeRequest { from, name: name.to_owned(), replace };
+        super::volumes(there).await?.rename_volume(request).await.map_err(cluster::with_replace_hint)?;
+    }
+    output::line(name);
+    Ok(())
+}
