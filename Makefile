@@ -50,6 +50,14 @@ test: ## Check a commit: lints and tests, with fixed seeds and one round of each
 stress: ## Search for new faults: all tests, with new seeds, many rounds and more load (ONLY=volumes:: selects); needs root
 	@tests/all stress $(ONLY)
 
+.PHONY: drill
+drill: ## Give random commands among faults, and check that no data is lost (STEPS, SEED, ONLY=move,prune; FROM=COMMIT for its programs); needs root
+	@tests/install test
+	@$(CARGO) build --locked --workspace --bins
+	@$(if $(FROM),tests/upgrade/build $(FROM) >/dev/null && ROADSTEAD_PROGRAMS=$$(tests/upgrade/build $(FROM))) \
+		ROADSTEAD_SEED=$(or $(SEED),$$(shuf -i 2-999999999 -n 1)) ROADSTEAD_DRILL_STEPS=$(or $(STEPS),200) ROADSTEAD_DRILL_ONLY=$(ONLY) \
+		$(CARGO) test --locked --workspace --test cluster volumes::drill:: -- --nocapture
+
 .PHONY: crash
 crash: ## Kill agent and keeper before each system call of each verb; needs root, takes an hour
 	@tests/install test

@@ -3,11 +3,16 @@
 
 mod backups;
 mod containers;
+mod drill;
 mod failover;
+mod identity;
 mod moves;
+mod owners;
 mod plugins;
+mod recovery;
 mod snapshots;
 mod sweep;
+mod transfers;
 mod writer;
 
 use std::path::{Path, PathBuf};
@@ -91,6 +96,37 @@ impl App<'_> {
 
     fn root(&self) -> &Path {
         self.laptop.root()
+    }
+
+    /// Puts a node that is off back into the cluster under its name, after deleting this part of its data directory.
+    fn join_again(&mut self, node: usize, deleted: &str) {
+        let name = self.cluster.nodes[node].name.clone();
+        // Restored controllers may not know it.
+        programs::output(&mut self.command(&format!("node rm --force --yes {name}")));
+        std::fs::remove_dir_all(self.cluster.nodes[node].data().join(deleted)).expect("the node had data");
+        self.cluster.nodes[node].power_on(self.lan);
+        let archive = self.cluster.root().join("busybox.tar.gz");
+        self.cluster.wait_for_success(&format!("image import --node {name} {} busybox", archive.display()));
+    }
+
+    /// Replaces a node by an empty one of its name.
+    fn reinstall(&mut self, node: usize) {
+        self.cluster.nodes[node].power_off(self.lan);
+        self.join_again(node, "");
+    }
+
+    /// Goes back to a file of `ctl cluster backup`, whose passphrase is the project's file `keys`.
+    fn restore_controller(&mut self, file: &str) {
+        let [file, keys] = [file, "keys"].map(|name| self.project.join(name).display().to_string());
+        self.cluster.controllers.restore(&[&file, "--passphrase-file", &keys]);
+    }
+
+    /// All that a command prints, which has to succeed.
+    #[track_caller]
+    fn said(&self, line: &str) -> String {
+        let output = programs::output(&mut self.command(line));
+        assert!(output.status.success(), "ctl {line}: {}", programs::said(&output));
+        programs::said(&output)
     }
 
     fn write(&self, file: &str, content: impl AsRef<[u8]>) {

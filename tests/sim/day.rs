@@ -16,8 +16,8 @@ use controller_core::{
 
 pub(crate) use self::judge::Record;
 use self::traffic::{App, CORES_PER_REQUEST, DAY, HOUR};
-use crate::rng::Rng;
 use crate::world::Broken;
+use itest::rng::Rng;
 
 const STEP: u64 = steering::INTERVAL.as_secs();
 const NODES: usize = 3;

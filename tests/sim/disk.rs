@@ -9,7 +9,7 @@ use std::sync::Arc;
 use controller::consensus::{LogError, LogStore, MemoryLog, Persist};
 
 use crate::queue::{MS, Time};
-use crate::rng::Rng;
+use itest::rng::Rng;
 
 /// See the module.
 #[derive(Debug)]

@@ -33,8 +33,8 @@ mod network;
 mod people;
 mod plan;
 mod queue;
+mod recovery;
 mod registry;
-mod rng;
 mod run;
 mod strike;
 mod wire;
@@ -52,6 +52,7 @@ fn main() -> ExitCode {
     match words.first().map(String::as_str) {
         Some("story") => tell(number(1).unwrap_or(1)),
         Some("days") => days(number(1).unwrap_or(10), number(2).unwrap_or(1)),
+        Some("recovery") => recoveries(number(1).unwrap_or(200), number(2).unwrap_or(1)),
         Some("registry") => registries(number(1).unwrap_or(100), number(2).unwrap_or(1)),
         Some("first") => {
             let tally = campaign(1..1 + number(1).unwrap_or(1000), true);
@@ -123,4 +124,16 @@ fn many(count: u64, first: u64) -> ExitCode {
         }
         None => ExitCode::SUCCESS,
     }
+}
+
+/// Plays restores, removals and lost disks, until a seed breaks a rule.
+fn recoveries(count: u64, first: u64) -> ExitCode {
+    for seed in first..first + count {
+        if let Err((broken, story)) = recovery::play(seed) {
+            println!("{}\n{seed}\t{broken}", story.join("\n"));
+            return ExitCode::FAILURE;
+        }
+    }
+    println!("{count} clusters kept their data through restores, removals and lost disks");
+    ExitCode::SUCCESS
 }

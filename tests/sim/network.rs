@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::queue::{MS, Time};
-use crate::rng::Rng;
+use itest::rng::Rng;
 
 /// A machine on the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

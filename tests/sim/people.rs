@@ -10,8 +10,8 @@ use self::stack::StackChange;
 use crate::event::{Answer, Event};
 use crate::network::Place;
 use crate::queue::{MS, SECOND};
-use crate::rng::Rng;
 use crate::world::{Broken, World};
+use itest::rng::Rng;
 
 pub(crate) mod cluster_volume;
 mod one_off;

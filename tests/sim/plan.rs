@@ -3,7 +3,7 @@
 use crate::member::group::Arrival;
 use crate::network::Place;
 use crate::queue::{SECOND, Time};
-use crate::rng::Rng;
+use itest::rng::Rng;
 
 /// Something that goes wrong, and for whom.
 #[derive(Clone, Debug)]
@@ -165,7 +165,7 @@ impl Plan {
             plan.lose_hosts(rng);
         }
         // From a stream of its own, so that the other faults of a seed do not depend on it.
-        plan.overload(&mut Rng::new(rng.clone().next()));
+        plan.overload(&mut Rng::new(rng.clone().number()));
         plan
     }
 

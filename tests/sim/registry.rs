@@ -13,8 +13,8 @@ use controller_core::{
 };
 
 use crate::day::{found, join};
-use crate::rng::Rng;
 use crate::world::Broken;
+use itest::rng::Rng;
 
 const STEP: u64 = 3;
 const SECONDS: u64 = 3600;

@@ -70,6 +70,12 @@ fn the_registry_keeps_its_images_while_nodes_fail() {
 }
 
 #[test]
+fn data_survives_restores_removals_and_lost_disks() {
+    let output = sim(&["recovery", suite::sized("20", "300"), &suite::seed().to_string()]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+#[test]
 fn a_seed_replays_exactly() {
     for seed in &["1", "2", "3"][..suite::sized(1, 3)] {
         let one = text(&sim(&["story", seed]));

@@ -16,8 +16,8 @@ use crate::network::Network;
 use crate::people::Person;
 use crate::plan::Plan;
 use crate::queue::{MS, Queue, SECOND, Time};
-use crate::rng::Rng;
 use crate::wire::Line;
+use itest::rng::Rng;
 
 /// Lines of the story that are kept.
 const STORY: usize = 400;
@@ -72,7 +72,7 @@ impl World {
     pub(crate) fn new(seed: u64, with_story: bool) -> Self {
         let mut rng = Rng::new(seed);
         let plan = Plan::new(&mut rng);
-        let mut ids = Ids::new(rng.next());
+        let mut ids = Ids::new(rng.number());
         let hosts = (0..=plan.hosts).map(|_| Host::new(ids.node())).collect();
         let spares = std::iter::repeat_n(0, plan.spares);
         let members = (1..).take(plan.members).chain(spares).map(Member::new).collect();
@@ -261,7 +261,7 @@ impl World {
         }
         let leader = self.leader().unwrap_or(0);
         let at = Timestamp(0);
-        let mut ids = Ids::new(self.rng.next());
+        let mut ids = Ids::new(self.rng.number());
         let range = "10.64.0.0/16".parse::<Subnet>().map_err(|error| Broken::new("a range is one", error))?;
         let spec = NetworkSpec { name: INGRESS.into(), pools: vec![range.into()], ..NetworkSpec::default() };
         let hash = "token".to_owned();

@@ -85,6 +85,19 @@ impl<'h> Controllers<'h> {
         self.spawn(place, &[], flags);
     }
 
+    /// Replaces the first controller by one that is restored with these arguments, and answers what that printed.
+    #[track_caller]
+    pub fn restore(&mut self, arguments: &[&str]) -> String {
+        self.kill(0, "KILL");
+        std::fs::remove_dir_all(self.data(0)).expect("the controller had data");
+        let mut restore = self.hosts[0].command(programs::ours("controller"));
+        let restored =
+            programs::output(restore.arg("restore").args(arguments).arg("--data-dir").arg(self.data(0)));
+        assert!(restored.status.success(), "{}", programs::said(&restored));
+        self.restart_and_wait(0);
+        programs::said(&restored)
+    }
+
     fn spawn(&mut self, place: usize, before: &[&str], after: &[&str]) {
         let mut command = self.hosts[place].command(programs::ours("controller"));
         command.args(before).arg("--data-dir").arg(self.data(place));

@@ -27,6 +27,7 @@ pub mod packages;
 pub mod programs;
 pub mod registry;
 pub mod relay;
+pub mod rng;
 pub mod screen;
 pub mod solo;
 pub mod stand_ins;

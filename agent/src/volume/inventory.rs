@@ -24,6 +24,7 @@ pub(super) fn describe(stored: &Stored) -> DiskVolume {
         id: mark.map_or(0, |mark| mark.id),
         epoch: mark.map_or(0, |mark| mark.epoch),
         is_live: mark.is_none_or(|mark| mark.role != Role::Copy),
+        is_sealed: mark.is_some_and(|mark| mark.role == Role::Sealed),
         is_plain: mark.is_some_and(|mark| mark.is_plain),
         size_bytes: stored.image.size().filter(|_| stored.is_image).unwrap_or_default(),
         labels: labels(stored),

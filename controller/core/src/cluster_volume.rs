@@ -263,7 +263,7 @@ fn identify(state: &State, now: Timestamp, changes: &mut Vec<VolumeChange>, outc
         changes.extend(node.map(|node| VolumeChange::Identify { name: record.name.clone(), node: node.id }));
     }
     for volume in state.known_volumes() {
-        if volume.also_on.is_some() && is_gone(state, volume) {
+        if volume.also_on.is_some() && is_gone(state, volume) && protection::awaited(state).next().is_none() {
             changes.push(VolumeChange::Follow { name: volume.name.clone() });
         }
         match volume.keep_all_until {

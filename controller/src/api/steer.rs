@@ -68,7 +68,7 @@ impl Steer for SteerApi {
             let mut spec = service.spec.clone();
             revision.restore(&mut spec);
             if !request.roll_back_volumes && state.stack_of(&spec.container).is_some() {
-                warnings = controller_core::volume::plan::keep_data(&service.spec, &mut spec);
+                warnings = controller_core::volume::plan::keep_data(&state, &service.spec, &mut spec);
             }
             access::check_spec(&state, &caller, Some(&convert::spec_to_wire(&spec)), None)?;
             super::trust::admit_rollback(&self.context, &spec, revision.template.digest.as_deref()).await?;

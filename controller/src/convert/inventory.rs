@@ -21,10 +21,19 @@ pub(crate) fn labels(mut labels: BTreeMap<String, String>) -> BTreeMap<String, S
 }
 
 pub(crate) fn disk_volume(volume: v1::DiskVolume) -> Option<DiskVolume> {
-    let v1::DiskVolume { name, id, epoch, is_live, is_plain, size_bytes, labels: given } = volume;
+    let v1::DiskVolume { name, id, epoch, is_live, is_sealed, is_plain, size_bytes, labels: given } = volume;
     let is_valid = is_volume_name(&name) && id.max(epoch) < MAX_NUMBER && size_bytes <= MAX_SIZE;
     let size = (size_bytes != 0).then_some(size_bytes);
-    is_valid.then(|| DiskVolume { name, id, epoch, is_live, is_plain, size, labels: labels(given) })
+    is_valid.then(|| DiskVolume {
+        name,
+        id,
+        epoch,
+        is_live,
+        is_sealed,
+        is_plain,
+        size,
+        labels: labels(given),
+    })
 }
 
 fn running_task(task: v1::RunningTask) -> Option<RunningTask> {

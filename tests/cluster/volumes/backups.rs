@@ -9,7 +9,7 @@ use itest::programs::Daemon;
 
 use super::on_nodes;
 
-const KEYS: &str = "AWS_ACCESS_KEY_ID=backups\nAWS_SECRET_ACCESS_KEY=open-sesame\n";
+pub(super) const KEYS: &str = "AWS_ACCESS_KEY_ID=backups\nAWS_SECRET_ACCESS_KEY=open-sesame\n";
 
 /// The one that `tests/install` has installed.
 pub(super) fn rclone() -> PathBuf {
@@ -18,7 +18,22 @@ pub(super) fn rclone() -> PathBuf {
     path
 }
 
-fn file(volume: &str) -> String {
+/// A store on the laptop, and its bucket.
+pub(super) fn serve_s3(app: &super::App<'_>) -> (Daemon, String) {
+    let store = app.root().join("store");
+    std::fs::create_dir_all(store.join("shop")).expect("/tmp is writable");
+    let address = format!("{}:9000", app.laptop.host.address());
+    let mut serve = app.laptop.host.command(rclone());
+    serve
+        .args(["serve", "s3", "--auth-key", "backups,open-sesame", "--addr", &address])
+        .arg(&store)
+        .stderr(Stdio::null());
+    let server = Daemon(serve.spawn().expect("rclone starts"));
+    itest::wait::until("the store listens", super::TIMEOUT, || app.laptop.curl(&format!("http://{address}")));
+    (server, format!("s3:http://{address}/shop"))
+}
+
+pub(super) fn file(volume: &str) -> String {
     format!(
         "services: {{db: {{<<: *task, volumes: ['data:/data']}}}}\nvolumes: {{data: {volume}}}\nsecrets: {{keys: {{file: keys}}}}"
     )
@@ -27,16 +42,7 @@ fn file(volume: &str) -> String {
 #[test]
 fn a_backup_in_s3_is_restored_by_the_cluster_by_a_new_one_and_by_plain_restic() {
     on_nodes(2, |app| {
-        let store = app.root().join("store");
-        std::fs::create_dir_all(store.join("shop")).expect("/tmp is writable");
-        let address = format!("{}:9000", app.laptop.host.address());
-        let mut serve = app.laptop.host.command(rclone());
-        serve
-            .args(["serve", "s3", "--auth-key", "backups,open-sesame", "--addr", &address])
-            .arg(&store)
-            .stderr(Stdio::null());
-        let server = Daemon(serve.spawn().expect("rclone starts"));
-        let to = format!("s3:http://{address}/shop");
+        let (server, to) = serve_s3(app);
         app.write("keys", format!("RESTIC_PASSWORD=sesame\n{KEYS}"));
         let backup = format!(
             "{{to: '{to}', secret: keys, keep: 7d, before: 'echo dump >/data/dump', after: 'rm /data/dump'}}"
@@ -80,7 +86,7 @@ fn a_backup_in_s3_is_restored_by_the_cluster_by_a_new_one_and_by_plain_restic() 
         assert_eq!(app.sh("app_db.1", &format!("cd /data; {script}")), expected);
 
         drop(server);
-        app.refused("volume backup app_data", &address);
+        app.refused("volume backup app_data", &to);
         app.wait_for("app_data", "the failure is listed", |row| {
             row["cluster"]["problems"].to_string().contains("backup failed")
         });

@@ -118,6 +118,14 @@ impl Host {
         let Some(agent) = &self.agent else { return Ok(false) };
         let names = volumes::mounted(task);
         let held = names.iter().filter_map(|name| agent.volumes.assigned.get(name));
+        let is_held = |name: &String| {
+            agent.volumes.assigned.get(name).is_some_and(|it| {
+                it.role() == Role::Holder && rules::step(self.on_disk(name), it) != Step::Missing
+            })
+        };
+        if !task.volumes.iter().all(is_held) {
+            return Err("its volume is not on this node".to_owned());
+        }
         let mut is_ready = true;
         for assigned in held.filter(|assigned| assigned.role() == Role::Holder) {
             let disk = self.on_disk(&assigned.name);
@@ -201,6 +209,7 @@ impl World {
             (Step::Done, Role::Holder) => self.hold(host, assigned),
             (Step::Done, Role::Copy) => self.pull(host, assigned),
             (Step::Done, Role::Remove) => self.report_volumes(host, vec![report(assigned, Kind::Cleaned)]),
+            (Step::Missing, _) => self.report_volumes(host, vec![report(assigned, Kind::Missing)]),
             (Step::Refuse(why), role) => {
                 let kind = match role {
                     Role::Holder => Kind::Held,

@@ -10,9 +10,9 @@ use crate::event::Event;
 use crate::people::is_good;
 use crate::people::stack::volume_name;
 use crate::queue::{MS, SECOND, Time};
-use crate::rng::Rng;
 use crate::world::World;
 use agent_task::machine::{Ended, Health, Seen};
+use itest::rng::Rng;
 
 impl Work {
     /// How long it takes.

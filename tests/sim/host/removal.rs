@@ -27,7 +27,7 @@ impl World {
         if !self.judge.is_removed(&self.hosts[host].node) {
             return Ok(());
         }
-        let id = Ids::new(self.rng.next()).node();
+        let id = Ids::new(self.rng.number()).node();
         let at = self.clock(leader);
         let name = format!("n{}", host + 1);
         let token_hash = "token".to_owned();

@@ -56,8 +56,8 @@ impl Histories {
     ) -> Result<Vec<&'static str>, Broken> {
         let is_report = matches!(command, Command::ChangeVolume { change, .. } if matches!(**change, VolumeChange::Report { .. }));
         let mut events = Vec::new();
-        for old in before.cluster_volumes() {
-            let (end, event) = match after.cluster_volume(&old.name).filter(|new| new.id == old.id) {
+        for old in before.known_volumes() {
+            let (end, event) = match after.known_volume(&old.name).filter(|new| new.id == old.id) {
                 None if old.fence.is_some() && old.is_empty => {
                     if self.last.get(&epoch_of(old)).is_some_and(|content| *content != 0) {
                         return Err(Broken::new("a failover leaves no data behind", &old.name));
@@ -167,9 +167,9 @@ fn check_failover(before: &State, old: &ClusterVolume, new: &ClusterVolume) -> R
     let Some(policy) = &old.options.failover else {
         return Err(Broken::new("with on-loss: wait a volume waits for its node", &old.name));
     };
-    let holder = old.holder.and_then(|id| before.node(&id)).filter(|node| !node.is_ready());
+    let lost_at = old.holder.and_then(|id| before.node(&id)).and_then(|node| node.lost_at());
     let copy = new.holder.and_then(|id| old.copies.get(&id));
-    match holder.zip(copy).map(|(holder, copy)| holder.status_since.since(copy.as_of)) {
+    match lost_at.zip(copy).map(|(lost_at, copy)| lost_at.since(copy.as_of)) {
         Some(loss) if loss > policy.max_loss => {
             Err(Broken::new("no failover loses more than max-loss", format!("{} loses {loss:?}", old.name)))
         }

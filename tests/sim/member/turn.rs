@@ -41,7 +41,7 @@ impl World {
         };
         machine.life += 1;
         let life = machine.life;
-        let seed = self.rng.next();
+        let seed = self.rng.number();
         let machine = &mut self.members[member];
         machine.process = Some(Process {
             driver,

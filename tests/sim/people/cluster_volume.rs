@@ -7,7 +7,7 @@ use controller_core::object::cluster_volume::MoveLimits;
 use controller_core::{NodeId, State};
 
 use super::Call;
-use crate::rng::Rng;
+use itest::rng::Rng;
 
 /// What is to become of a volume.
 #[derive(Clone, Copy, Debug)]

@@ -5,7 +5,7 @@
 use controller_core::{State, TaskState, one_off};
 
 use super::Call;
-use crate::rng::Rng;
+use itest::rng::Rng;
 
 /// The next step of a one-off command, if somebody who sees this state takes one.
 pub(super) fn wish(rng: &mut Rng, state: &State) -> Option<Call> {

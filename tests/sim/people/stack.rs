@@ -12,7 +12,7 @@ use controller_core::{
 use serde_json::json;
 
 use super::Call;
-use crate::rng::Rng;
+use itest::rng::Rng;
 
 /// The label of a container that names its service's role.
 pub(crate) const ROLE_LABEL: &str = "role";

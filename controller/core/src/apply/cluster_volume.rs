@@ -384,7 +384,7 @@ fn fail_over(state: &mut State, name: &str, fence: u64, to: NodeId, at: Timestam
         newer.snapshot.clear();
     }
     let holder = volume.holder.and_then(|holder| state.node(&holder));
-    let lost_at = holder.filter(|node| !node.is_ready()).map_or(at, |node| node.status_since);
+    let lost_at = holder.and_then(|node| node.lost_at()).unwrap_or(at);
     let is_automatic = volume.fence.as_ref().is_some_and(|fence| fence.to.is_none());
     volume.last_failover = Some(LastFailover {
         at,

@@ -43,6 +43,7 @@ pub(super) fn admit(
         status: NodeStatus::Unknown,
         status_message: "has not connected yet".into(),
         status_since: at,
+        down_since: None,
         is_in_outage: false,
         availability: Availability::default(),
         labels: super::protection::take_former_labels(state, &name),
@@ -173,6 +174,7 @@ pub(super) fn set_status(
     at: Timestamp,
 ) -> Event {
     let id = node.id;
+    node.down_since = (status != NodeStatus::Ready).then(|| node.lost_at().unwrap_or(at));
     node.status = status;
     node.status_message = message;
     node.status_since = at;

@@ -113,8 +113,7 @@ pub fn best<'a>(
         })
     };
     let volumes = needed(state, group).map(copied).collect::<Result<Vec<_>, _>>()?;
-    let lost_at =
-        state.node(&group.node).filter(|node| !node.is_ready()).map_or(now, |node| node.status_since);
+    let lost_at = state.node(&group.node).and_then(|node| node.lost_at()).unwrap_or(now);
     let mut reason = "no node has a complete copy".to_owned();
     let mut best: Option<Failover<'a>> = None;
     for node in state.nodes().filter(|node| to.is_none_or(|to| to == node.id)) {

@@ -54,6 +54,9 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
             "ctl node ls",
         );
     }
+    if let Some(node) = volume.also_on.and_then(|id| state.node(&id)) {
+        return advise(format!("node {} has it, and takes over", node.name), "ctl status");
+    }
     let is_renamed = |other: &&Arc<ClusterVolume>| {
         other.id == volume.id
             && other.trash_before_epoch > volume.epoch

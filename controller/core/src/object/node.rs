@@ -120,6 +120,9 @@ pub struct Node {
     pub status_message: String,
     /// Since when it has this status.
     pub status_since: Timestamp,
+    /// When it went down. Unlike `status_since`, that stays when it is given up after an outage.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub down_since: Option<Timestamp>,
     /// It went down together with many others, and has not been given up yet.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub is_in_outage: bool,
@@ -155,6 +158,12 @@ impl Node {
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.status == NodeStatus::Ready
+    }
+
+    /// When it was lost; `None` while it is up.
+    #[must_use]
+    pub fn lost_at(&self) -> Option<Timestamp> {
+        (!self.is_ready()).then(|| self.down_since.unwrap_or(self.status_since))
     }
 
     /// Whether it went down with many or all others, and may come back as they do. Its tasks are not replaced yet:

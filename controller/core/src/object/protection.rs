@@ -47,6 +47,8 @@ pub struct DiskVolume {
     pub epoch: u64,
     /// Else it is a copy.
     pub is_live: bool,
+    /// It was about to leave the node, so another one may have newer data.
+    pub is_sealed: bool,
     /// Of the driver `local`.
     pub is_plain: bool,
     /// `None`: it is a directory.

@@ -88,6 +88,19 @@ pub fn check_sharing(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Resu
     Ok(warnings)
 }
 
+fn covers(mount: &Mount, target: &str) -> bool {
+    mount.target == target && (mount.kind != Kind::Volume || !mount.source.is_empty())
+}
+
+/// The anonymous volumes that the first slot of a service mounts, each with its target.
+fn anonymous<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = (&'a String, &'a str)> {
+    let all = state.slot_volumes(&spec.name, 1).filter_map(|record| {
+        let label = state.known_volume(&record.name)?.labels.get(container_spec::task::SLOT_LABEL)?;
+        Some((&record.name, label.split_once(':')?.1))
+    });
+    all.filter(|(_, target)| !spec.options.mounts.iter().any(|mount| covers(mount, target)))
+}
+
 /// One warning for each volume or path with data that a service stops mounting, and for each new one that the trash has.
 #[must_use]
 pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<String> {
@@ -104,18 +117,9 @@ pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<Stri
         let named = written(old).filter(|source| has_data(&source.name) && !is_kept(&source.name));
         let mut left: Vec<(String, &str)> =
             named.map(|source| (source.name, source.mount.target.as_str())).collect();
-        for volume in state.slot_volumes(&old.name, 1).filter_map(|record| state.known_volume(&record.name)) {
-            let label = volume.labels.get(container_spec::task::SLOT_LABEL);
-            let target = label.and_then(|label| label.split_once(':')).map_or("", |(_, target)| target);
-            let covers = |spec: &ServiceSpec| {
-                spec.options.mounts.iter().any(|mount| {
-                    mount.target == target && (mount.kind != Kind::Volume || !mount.source.is_empty())
-                })
-            };
-            left.extend(
-                (!covers(old) && new.is_none_or(|new| covers(new)) && !wanted.contains(&volume.name))
-                    .then(|| (volume.name.clone(), target)),
-            );
+        for (name, target) in anonymous(state, old) {
+            let is_left = new.is_none_or(|new| new.options.mounts.iter().any(|mount| covers(mount, target)));
+            left.extend((is_left && !wanted.contains(name)).then(|| (name.clone(), target)));
         }
         for (name, target) in left {
             let successor =
@@ -150,10 +154,17 @@ pub fn data_left(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Vec<Stri
 }
 
 /// Gives the `earlier` specification of a service the data that it has `now`, and says what it keeps that way.
-pub fn keep_data(now: &ServiceSpec, earlier: &mut ServiceSpec) -> Vec<String> {
+pub fn keep_data(state: &State, now: &ServiceSpec, earlier: &mut ServiceSpec) -> Vec<String> {
     let holds_data = |mount: &&Mount| mount.writes_data() && !mount.source.is_empty();
     let is_of_project = |spec: &ServiceSpec, target: &str| {
         spec.container.files.iter().any(|file| file.is_archive && file.target == target)
+    };
+    let note = |name: &str, target: &str| {
+        format!(
+            "service {} keeps {} at {target}; --volumes returns to what it had there before",
+            now.name,
+            title(name)
+        )
     };
     let mut notes = Vec::new();
     let mut options = (*earlier.options).clone();
@@ -171,12 +182,18 @@ pub fn keep_data(now: &ServiceSpec, earlier: &mut ServiceSpec) -> Vec<String> {
             Some(index) => options.mounts[index] = mount.clone(),
             None => options.mounts.push(mount.clone()),
         }
-        notes.push(format!(
-            "service {} keeps {} at {}; --volumes returns to what it had there before",
-            now.name,
-            title(&mount.source),
-            mount.target
-        ));
+        notes.push(note(&mount.source, &mount.target));
+    }
+    for (name, target) in anonymous(state, now) {
+        let written = now.options.mounts.iter().find(|mount| mount.target == target);
+        let old = options.mounts.iter().find(|old| old.target == target);
+        if old.map_or(written.is_some(), |old| covers(old, target)) && !is_of_project(earlier, target) {
+            options.mounts.retain(|old| old.target != target);
+            options.mounts.push(
+                written.cloned().unwrap_or_else(|| Mount { target: target.to_owned(), ..Mount::default() }),
+            );
+            notes.push(note(name, target));
+        }
     }
     if !notes.is_empty() {
         earlier.options = options.into();

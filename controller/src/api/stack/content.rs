@@ -88,7 +88,7 @@ pub(super) fn rolled_back(trial: &mut Trial<'_>, earlier: &StackContent, with_vo
     let mut content = earlier.clone();
     for service in content.services.iter_mut().filter(|_| !with_volumes) {
         if let Some(now) = state.service_by_name(&service.spec.name) {
-            trial.warnings.extend(volume::plan::keep_data(&now.spec, &mut service.spec));
+            trial.warnings.extend(volume::plan::keep_data(state, &now.spec, &mut service.spec));
         }
     }
     // No rollback changes the password of a repository that stays.

@@ -117,7 +117,10 @@ fn learn_live(
     // A host from another cluster may bring a volume of the same name, so another ID counts only after a restore.
     let is_newer = match disk.id == known.id {
         true => disk.epoch > known.epoch,
-        false => is_first && (disk.id > known.id || is_holder && known.pending.is_none()),
+        false if disk.id > known.id => {
+            is_first || state.protection.recovery.is_some() && cluster_volume::failover::is_lost(state, known)
+        }
+        false => is_first && is_holder && known.pending.is_none(),
     };
     if is_newer {
         let mut volume = advanced(without_move(state, &disk.name, at)?, disk);
@@ -135,7 +138,7 @@ fn learn_live(
         volume.copies.entry(node).or_default();
     }
     state.put_cluster_volume(volume);
-    follow(state, &disk.name)
+    if disk.is_sealed { Ok(()) } else { follow(state, &disk.name) }
 }
 
 fn learn_copy(
@@ -177,9 +180,11 @@ fn learn_unknown(state: &mut State, node: NodeId, disk: &DiskVolume, at: Timesta
 fn learn_absent(state: &mut State, node: NodeId, disks: &[DiskVolume]) {
     let disks: BTreeMap<&str, &DiskVolume> = disks.iter().map(|disk| (disk.name.as_str(), disk)).collect();
     for known in state.known_volumes().cloned().collect::<Vec<_>>() {
-        let has_it = disks.get(known.name.as_str()).is_some_and(|disk| disk.id == known.id && disk.is_live);
-        if known.holder == Some(node) && known.pending.is_none() && !has_it {
-            lose(state, ClusterVolume::clone(&known));
+        let live = disks.get(known.name.as_str()).filter(|disk| disk.id == known.id && disk.is_live);
+        if known.holder == Some(node) && known.pending.is_none() && live.is_none_or(|disk| disk.is_sealed) {
+            // Data that was leaving counts again once all nodes have said that it arrived nowhere.
+            let also_on = live.map(|_| node).or(known.also_on);
+            lose(state, ClusterVolume { also_on, ..ClusterVolume::clone(&known) });
         }
     }
 }
