@@ -246,7 +246,13 @@ impl Cluster {
             let remedy = remedy::remedy(&self.state, name);
             self.tell(format!("status advises {remedy}"));
             let key = remedy.command.strip_prefix("ctl volume undelete ");
-            if remedy.command.starts_with("ctl volume") {
+            let adopter = self
+                .state
+                .nodes()
+                .find(|node| remedy.command.contains(&format!("adopt --node {} ", node.name)));
+            if let Some(node) = adopter.map(|node| node.id) {
+                self.change(VolumeChange::Relocate { name: name.into(), node });
+            } else if remedy.command.starts_with("ctl volume") {
                 self.check_loss(name, key)?;
                 _ = key.is_some_and(|key| self.replace(key))
                     || self.change(VolumeChange::Remove { name: name.into() })

@@ -3,6 +3,7 @@
 
 mod data;
 mod stacks;
+mod volumes;
 
 use std::path::PathBuf;
 
@@ -79,7 +80,7 @@ fn ids(group: &Controllers<'_>, service: &str) -> Vec<String> {
 
 /// What the earlier version does not know waits until all controllers are of this one. `place` is the one that is asked.
 #[track_caller]
-fn use_the_newest(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
+fn follow_tag(group: &Controllers<'_>, place: usize, expected: Result<(), &str>) {
     attempt(
         group,
         place,
@@ -156,8 +157,11 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
         Err(format!("{leader} led"))
     });
     works(&group, "one controller leads");
-    if generation_before() < controller_core::GENERATION {
-        use_the_newest(&group, first, Err("an earlier version"));
+    if generation_before() < controller_core::registry::GENERATION {
+        follow_tag(&group, first, Err("an earlier version"));
+    }
+    if generation_before() < controller_core::protection::GENERATION {
+        attempt(&group, first, &["backup", "disable"], Err("an earlier version"));
     }
 
     programs::take("controller", None);
@@ -167,7 +171,7 @@ fn a_cluster_works_at_every_step_of_an_upgrade_and_its_containers_stay() {
         group.wait_for_voters(3);
     }
     works(&group, "all controllers");
-    use_the_newest(&group, first, Ok(()));
+    follow_tag(&group, first, Ok(()));
     let autoscale = ["service", "update", "--autoscale", "min=4,max=8,cpu=70%", "stays"];
     if generation_before() < controller_core::steering::GENERATION {
         attempt(&group, first, &autoscale, Err("too old for autoscaling"));

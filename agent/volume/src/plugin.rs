@@ -241,6 +241,30 @@ impl Driver for Plugin {
 mod tests {
     use super::*;
 
+    /// A plugin whose storage is away: it answers every call with an error.
+    fn failing_plugin(dir: &Path) -> Plugin {
+        let listener = std::os::unix::net::UnixListener::bind(dir.join("cloud.sock")).unwrap();
+        std::thread::spawn(move || {
+            for mut stream in listener.incoming().flatten() {
+                std::io::BufRead::skip_until(&mut std::io::BufReader::new(&stream), b'}').unwrap();
+                stream.write_all(b"HTTP/1.0 500 Error\r\n\r\n{\"Err\": \"rate limit exceeded\"}").unwrap();
+            }
+        });
+        find(&[dir.to_owned()], "cloud").unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_error_of_the_plugin_is_not_taken_for_a_missing_volume_or_mount() {
+        let dir = tempfile::tempdir().unwrap();
+        let plugin = failing_plugin(dir.path());
+        let volume = Spec { name: "data".to_owned(), dir: dir.path().to_owned(), options: [].into() };
+        fs::write(mount_ids(&volume), "first\n").unwrap();
+        for outcome in [plugin.unmount(&volume).await, plugin.remove(&volume).await] {
+            assert!(outcome.unwrap_err().to_string().contains("rate limit exceeded"));
+        }
+        assert_eq!(fs::read_to_string(mount_ids(&volume)).unwrap(), "first\n", "the unmount is tried again");
+    }
+
     #[tokio::test]
     async fn rclone_passes_the_suite() {
         let dir = tempfile::tempdir().unwrap();

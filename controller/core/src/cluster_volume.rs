@@ -61,12 +61,13 @@ pub fn role(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<Role
     if is_holder {
         return Some(Role::Holder);
     }
-    let copy = volume.copies.get(node)?;
-    if copy.is_wanted || volume.moving.as_ref().is_some_and(|moving| moving.to == *node) {
-        return Some(Role::Copy);
-    }
+    // A host that has joined again may have all that is left.
+    let copy = volume.copies.get(node).filter(|_| volume.also_on.as_ref() != Some(node))?;
     // The source of a move keeps its data until the target has confirmed that it can use its own.
     let is_spare = copy.handed_over == 0 || volume.pending.is_none();
+    if copy.is_wanted || is_spare && volume.moving.as_ref().is_some_and(|moving| moving.to == *node) {
+        return Some(Role::Copy);
+    }
     (is_spare && !is_gone(state, volume)).then_some(Role::Remove)
 }
 

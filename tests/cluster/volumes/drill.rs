@@ -106,7 +106,7 @@ impl Drill<'_, '_> {
     }
 
     fn note(&mut self, line: String) {
-        println!("{}", line.lines().next().unwrap_or_default());
+        eprintln!("{}", line.lines().next().unwrap_or_default());
         self.script.push(line);
     }
 

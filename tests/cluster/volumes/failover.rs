@@ -91,6 +91,9 @@ fn the_keeper_ends_a_task_whose_agent_is_dead_before_a_copy_takes_over() {
 
         app.cluster.nodes[old].start_agent();
         let kept = kept(app, old, "app_data");
+        let status = app.laptop.wait_for_output("status", &kept);
+        assert!(status.contains("lacks what was written in the last"), "{status}");
+        app.ctl(&format!("volume prune --all --force --node n{old}"));
         assert_eq!(app.on_volume(&format!("n{old}"), &kept, "ls"), "file\nlate\n");
         copied(app, "app_data", 2);
     });

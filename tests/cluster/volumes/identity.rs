@@ -49,7 +49,10 @@ fn a_volume_without_a_task_is_in_use_and_a_removed_one_comes_back() {
         app.cluster.controllers.kill(0, "KILL");
         app.cluster.nodes[0].kill_agent();
         app.cluster.nodes[0].start_agent();
-        assert_eq!(app.cluster.nodes[0].client().wait_for_success("volume prune --all --force"), "");
+        assert_eq!(
+            app.cluster.nodes[0].client().wait_for_success("volume prune --all --force"),
+            "no volume was removed\n"
+        );
         app.cluster.controllers.restart_and_wait(0);
         app.cluster.wait_for_nodes(1);
 
@@ -130,11 +133,15 @@ fn after_a_node_is_reinstalled_status_advises_what_loses_least() {
 }
 
 #[test]
-fn a_copy_tells_its_age_after_a_restart_and_when_it_falls_behind() {
+fn a_copy_has_the_image_and_tells_its_age_after_a_restart_and_when_it_falls_behind() {
     on_nodes(2, |app| {
+        app.ctl("node pause n1");
+        app.ctl("image rm --node n1 busybox");
         app.deploy(&file("{driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s, on-loss: restore, max-loss: 1s}}"));
         app.ctl("cluster update --lost-after 300s");
+        app.ctl("node activate n1");
         app.await_copy();
+        app.laptop.wait_for_success("image inspect --node n1 busybox");
         let holder = app.holder("app_data");
         let tc = |line: &str| programs::succeed(app.hosts[holder].command("tc").args(line.split(' ')));
         tc("qdisc add dev eth0 root tbf rate 2mbit burst 32k latency 100ms");

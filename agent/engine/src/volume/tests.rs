@@ -269,3 +269,54 @@ async fn the_local_driver_passes_the_suite() {
         agent_volume::Spec { name: "data".to_owned(), dir: volumes.of("data"), options: BTreeMap::new() };
     agent_volume::suite::run(&driver::Local { volumes, project: None }, &volume).await;
 }
+
+const HOUR_MS: u64 = 3_600_000;
+
+/// A stack's volume `data` with one file.
+async fn create_known(volumes: &Volumes) {
+    let mark = Mark { id: 1, epoch: 1, role: Role::Live, needs_lease: false, is_plain: true };
+    let made = volumes.create(called("new")).await.unwrap();
+    std::fs::write(made.mountpoint.join("x"), "kept").unwrap();
+    volumes.rename("new", "data", Some(mark), None).await.unwrap();
+}
+
+#[tokio::test]
+async fn the_trash_keeps_a_volume_for_a_day_unless_the_disk_runs_short() {
+    let place = Place::new();
+    let (_records, volumes) = place.open().await;
+    for (hours, needed, is_pinned, left) in
+        [(24, 0, false, 0), (0, u64::MAX, false, 0), (23, 0, false, 1), (24, u64::MAX, true, 2)]
+    {
+        create_known(&volumes).await;
+        volumes.remove("data", Removal::ToTrash, Vec::new).await.unwrap();
+        assert_eq!(volumes.list(), []);
+        volumes.expire_trash(agent_base::now_ms() + hours * HOUR_MS, needed, |_| is_pinned).await.unwrap();
+        assert_eq!(volumes.trash_entries().len(), left, "after {hours} hours");
+    }
+}
+
+#[tokio::test]
+async fn a_rename_that_a_crash_interrupts_is_finished_and_a_partial_restore_is_deleted() {
+    for is_moved in [false, true] {
+        let place = Place::new();
+        let (records, volumes) = place.open().await;
+        create_known(&volumes).await;
+        let partial = volumes.begin_staging("data").await.unwrap().config.name;
+        let announced = Record {
+            renamed_from: Some("data".to_owned()),
+            ..volumes.entry("data").unwrap().usable().unwrap()
+        };
+        volumes.inner.table.put("renamed", &announced, Durability::Synced).await.unwrap();
+        if is_moved {
+            std::fs::rename(volumes.of("data"), volumes.of("renamed")).unwrap();
+        }
+        drop(volumes);
+        records.close().await;
+
+        let (_records, volumes) = place.open().await;
+        let [renamed] = volumes.list().try_into().unwrap();
+        assert!(renamed.mountpoint.starts_with(volumes.of("renamed")));
+        assert_eq!(std::fs::read_to_string(renamed.mountpoint.join("x")).unwrap(), "kept");
+        assert!(!volumes.of(&partial).exists());
+    }
+}

@@ -301,6 +301,7 @@ fn set_holder(
         volume.copies.insert(old, left);
     }
     volume.copies.remove(&to);
+    volume.other_data.remove(&to);
     volume.error.clear();
     volume.moving = None;
     volume.move_failure = None;

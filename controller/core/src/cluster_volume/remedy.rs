@@ -70,8 +70,10 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
     }
     from_trash(state, volume, |entry| entry.is_live && entry.epoch >= volume.epoch)
         .or_else(|| from_copy(state, volume))
+        .or_else(|| from_other_disk(state, volume).filter(|_| volume.pending.is_some()))
         .or_else(|| from_trash(state, volume, |entry| entry.epoch >= volume.epoch))
         .or_else(|| from_backup(state, volume))
+        .or_else(|| from_other_disk(state, volume))
         .or_else(|| from_trash(state, volume, |_| true))
         .unwrap_or_else(start_empty)
 }
@@ -117,6 +119,16 @@ fn from_copy(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
             format!("ctl volume failover --dry-run {name}"),
         )),
     }
+}
+
+/// The source of a move has its data until the target has been seen to use its own.
+fn from_other_disk(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+    let sources = volume.copies.iter().filter(|(_, copy)| copy.handed_over != 0 && !copy.is_wanted);
+    let node = &sources.map(|(id, _)| id).chain(&volume.other_data).find_map(|id| state.node(id))?.name;
+    Some(advise(
+        format!("node {node} has another state of it"),
+        format!("ctl volume adopt --node {node} {}", volume.name),
+    ))
 }
 
 fn from_backup(state: &State, volume: &ClusterVolume) -> Option<Remedy> {

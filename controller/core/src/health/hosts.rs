@@ -23,7 +23,7 @@ pub(super) fn check(report: &mut Report<'_>) {
         let tasks = match stopped.is_empty() {
             true => "tasks keep running".to_owned(),
             false => format!(
-                "{} stop when the leases of their volumes end; other tasks keep running",
+                "the end of a volume's lease stops {}; other tasks keep running",
                 text::list(stopped.iter().map(String::as_str))
             ),
         };

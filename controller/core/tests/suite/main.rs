@@ -6,6 +6,7 @@ mod autoscale;
 mod canary;
 mod certificates;
 mod cluster;
+mod cluster_volumes;
 mod controllers;
 mod convergence;
 mod fabric;

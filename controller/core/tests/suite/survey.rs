@@ -98,3 +98,17 @@ fn a_volume_is_found_again_when_its_host_joins_as_a_new_node() {
     cluster.settle();
     assert_eq!(nodes(&cluster, "db"), ["again"]);
 }
+
+#[test]
+fn a_folder_is_used_where_it_has_content() {
+    let cluster = deployed([]);
+    let db = mounting("db", 1, &["type=bind,src=/srv,dst=/d"]);
+    for filled in ["n1", "n2", "n3"] {
+        let found = ["n1", "n2", "n3"]
+            .map(|node| (node, "/srv", Found { is_empty: node != filled, ..Found::default() }));
+        assert_eq!(
+            surveyed(&cluster, &[&db], &found).unwrap().places,
+            [format!("path /srv is on node {filled}")]
+        );
+    }
+}

@@ -117,9 +117,7 @@ fn learn_live(
     // A host from another cluster may bring a volume of the same name, so another ID counts only after a restore.
     let is_newer = match disk.id == known.id {
         true => disk.epoch > known.epoch,
-        false if disk.id > known.id => {
-            is_first || state.protection.recovery.is_some() && cluster_volume::failover::is_lost(state, known)
-        }
+        false if disk.id > known.id => is_first || is_unconfirmed(state, known),
         false => is_first && is_holder && known.pending.is_none(),
     };
     if is_newer {
@@ -127,18 +125,28 @@ fn learn_live(
         volume.is_plain &= disk.is_plain;
         return set_holder(state, volume, node, VolumeCopy::default());
     }
-    if is_holder || disk.id != known.id {
+    if is_holder {
         return Ok(());
     }
     let mut volume = known.clone();
-    if disk.epoch == known.epoch {
+    if disk.id == known.id && disk.epoch == known.epoch {
         volume.also_on = Some(node);
         volume.copies.remove(&node);
     } else {
-        volume.copies.entry(node).or_default();
+        volume.other_data.retain(|other| state.node(other).is_some());
+        volume.other_data.insert(node);
+        if disk.id == known.id {
+            volume.copies.entry(node).or_default();
+        }
     }
     state.put_cluster_volume(volume);
     if disk.is_sealed { Ok(()) } else { follow(state, &disk.name) }
+}
+
+/// Whether restored controllers have only their records to go by.
+fn is_unconfirmed(state: &State, known: &ClusterVolume) -> bool {
+    state.protection.recovery.is_some() && cluster_volume::failover::is_lost(state, known)
+        || crate::protection::awaited(state).any(|node| known.holder == Some(node.id))
 }
 
 fn learn_copy(

@@ -46,13 +46,13 @@ pub(in crate::apply) fn erase(state: &mut State, volume: ClusterVolume, handed_o
     for record in records_of(state, &volume) {
         drop_record(state, &record);
     }
-    let ClusterVolume { name, id, epoch, holder, mut copies, is_plain, .. } = volume;
+    let ClusterVolume { name, id, epoch, holder, also_on, mut copies, is_plain, .. } = volume;
     protection::needs_no_restore(state, &name);
     copies
         .values_mut()
         .for_each(|copy| *copy = VolumeCopy { handed_over: copy.handed_over, ..VolumeCopy::default() });
-    let holder = holder.filter(|holder| state.node(holder).is_some());
-    copies.extend(holder.map(|holder| (holder, VolumeCopy { handed_over, ..VolumeCopy::default() })));
+    let holders = holder.into_iter().chain(also_on).filter(|holder| state.node(holder).is_some());
+    copies.extend(holders.map(|holder| (holder, VolumeCopy { handed_over, ..VolumeCopy::default() })));
     state.put_cluster_volume(ClusterVolume {
         name,
         id,

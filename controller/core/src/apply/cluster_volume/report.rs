@@ -67,6 +67,10 @@ fn of_holder(volume: &mut ClusterVolume, report: &VolumeReport, at: Timestamp) {
 }
 
 fn of_copy(volume: &mut ClusterVolume, node: NodeId, report: &VolumeReport, at: Timestamp) {
+    if report.error.is_empty() {
+        // It has been set aside.
+        volume.other_data.remove(&node);
+    }
     let is_target = volume.moving.as_ref().is_some_and(|moving| moving.to == node);
     let Some(copy) = volume.copies.get_mut(&node) else { return };
     match &report.news {
