@@ -418,8 +418,9 @@ impl ClusterVolumes {
                 .store()
                 .stored(&mount.source)
                 .filter(|stored| mount.is_of_volume(&stored.config.name))?;
-            let lacks_size =
-                mount.is_of_cluster() && mount.volume.options.contains_key("size") && !stored.is_image;
+            // The mount of a stack that does not own the volume may ask for a size in vain.
+            let gets_size = self.assignment(&mount.source).is_some_and(|assigned| assigned.size_bytes != 0);
+            let lacks_size = gets_size && mount.volume.options.contains_key("size") && !stored.is_image;
             let why = self
                 .obstacle(&mount.source)
                 .or(lacks_size.then_some("is being copied into a file system of its size"))?;

@@ -163,7 +163,11 @@ const BOUNDARIES: &[Boundary] = &[
     },
     Boundary { manifest: "lib/pax", ours: &[], others: Others::Only(&["rustix", "tar"]) },
     // Pure, like the core.
-    Boundary { manifest: "lib/spec", ours: &[], others: Others::Only(&["serde", "thiserror"]) },
+    Boundary {
+        manifest: "lib/spec",
+        ours: &[],
+        others: Others::Only(&["hex", "serde", "sha2", "thiserror"]),
+    },
     Boundary {
         manifest: "agent/task",
         ours: &["container-spec", "proto"],

@@ -148,6 +148,8 @@ const RULES: &[Rule] = &[
             "controller/src/group",
             "controller/src/identity",
             "controller/src/node_client",
+            "controller/src/protection/node.rs",
+            "controller/src/protection/together.rs",
             "controller/src/server",
             "controller/src/telemetry.rs",
             "controller/src/tls",

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use agent_engine::volume::{Stored, VolumeError, is_set_aside};
 use container_spec::mount::backup::GRACE_PERIOD;
+use proto::v1::volume_assignment::Role;
 use proto::v1::{DiskVolume, RenameVolumeRequest, ReportTrashRequest, TrashEntry};
 
 use super::{ClusterVolumes, Fault, archive, controllers, inventory};
@@ -126,12 +127,18 @@ impl ClusterVolumes {
         let found = self.0.engine.volume(name)?;
         let name = name.to_owned();
         self.store().stored(&name).as_ref().map(archive::check_here).transpose()?;
+        let is_marked = self.store().stored(&name).is_some_and(|stored| stored.mark.is_some());
         let refusal = match found {
             found if !found.containers.is_empty() => {
                 VolumeError::InUse { name, containers: found.containers }
             }
             found if !found.services.is_empty() => VolumeError::OfService { name, services: found.services },
-            _ if self.assignment(&name).is_some() => VolumeError::OfCluster(name),
+            _ if self
+                .assignment(&name)
+                .is_some_and(|assigned| is_marked || assigned.role() == Role::Holder) =>
+            {
+                VolumeError::OfCluster(name)
+            }
             _ => return Ok(()),
         };
         Err(refusal.into())

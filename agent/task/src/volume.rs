@@ -4,6 +4,7 @@
 //! a volume that should be here is never replaced by an empty one, and controllers that were restored from an old backup
 //! cannot bring old data back to life.
 
+use container_spec::mount::cluster::NAME_TAKEN;
 use proto::v1::volume_assignment::{Pending, Role};
 use proto::v1::{VolumeAssignment, VolumeClaim};
 
@@ -66,9 +67,7 @@ pub fn step(disk: OnDisk, assigned: &VolumeAssignment) -> Step {
             (Role::Holder, Pending::Replace, OnDisk::Nothing) => Step::Replace,
             (Role::Holder, Pending::Replace, _) => Step::Trash,
             (Role::Holder, _, OnDisk::Nothing) | (Role::Holder, Pending::None, _) => Step::Missing,
-            (Role::Holder | Role::Copy, _, OnDisk::Own) => {
-                Step::Refuse("the node has another volume of that name")
-            }
+            (Role::Holder | Role::Copy, _, OnDisk::Own) => Step::Refuse(NAME_TAKEN),
             _ => Step::Done,
         };
     };

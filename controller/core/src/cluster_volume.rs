@@ -171,10 +171,12 @@ pub(crate) fn claims(state: &State, task: &Task, node: &Node) -> Vec<VolumeChang
     let stack = state.stack_of(&task.spec.container);
     let claim = |source: Source<'_>| {
         let known = stack.and_then(|stack| volume::locate(state, &stack.name, &source.name));
+        let owner = volume::plan::other_owner(state, stack.map_or("", |stack| &stack.name), &source.name);
+        let declared = owner.is_none().then_some(&source.mount.volume);
         VolumeChange::Create {
             node: node.id,
-            labels: source.mount.volume.labels.clone(),
-            options: Options::parse(&source.mount.volume.options).unwrap_or_default(),
+            labels: declared.map(|volume| volume.labels.clone()).unwrap_or_default(),
+            options: declared.and_then(|volume| Options::parse(&volume.options).ok()).unwrap_or_default(),
             pending: if known.is_some_and(|known| !known.is_new) { Pending::Adopt } else { Pending::Claim },
             name: source.name,
         }

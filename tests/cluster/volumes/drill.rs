@@ -24,6 +24,8 @@ use super::{App, on_nodes};
 
 const NODES: usize = 3;
 const STACKS: [&str; 2] = ["shop", "blog"];
+/// The exit code of `timeout`.
+const TIMED_OUT: i32 = 124;
 
 /// What the drill knows of the data of one volume's name.
 #[derive(Debug, Clone, Default)]
@@ -132,6 +134,10 @@ impl Drill<'_, '_> {
         let outcome =
             if output.status.success() { String::new() } else { format!("  # {}: {error}", output.status) };
         self.note(format!("ctl {line}{outcome}"));
+        assert!(
+            self.fault.is_some() || output.status.code() != Some(TIMED_OUT),
+            "it hangs without a fault: {said}"
+        );
         output.status.success().then_some(said)
     }
 

@@ -136,12 +136,20 @@ fn after_a_node_is_reinstalled_status_advises_what_loses_least() {
 fn a_copy_has_the_image_and_tells_its_age_after_a_restart_and_when_it_falls_behind() {
     on_nodes(2, |app| {
         app.ctl("node pause n1");
-        app.ctl("image rm --node n1 busybox");
+
         app.deploy(&file("{driver: cluster, driver_opts: {size: 256m, copies: 1, every: 1s, on-loss: restore, max-loss: 1s}}"));
         app.ctl("cluster update --lost-after 300s");
+        let image = app.ctl("image ls --quiet --node n0 busybox");
+        app.ctl(&format!("image rm --force --node n1 {}", image.trim()));
+        app.refused(&format!("image inspect --node n1 {}", image.trim()), "not on this host");
+        app.ctl("volume create --node n1 app_data");
         app.ctl("node activate n1");
+        let advice = "volume rename --node n1 app_data app_data.local-1";
+        app.laptop.wait_for_output("status", advice);
+        app.ctl(advice);
         app.await_copy();
-        app.laptop.wait_for_success("image inspect --node n1 busybox");
+
+        app.laptop.wait_for_success(&format!("image inspect --node n1 {}", image.trim()));
         let holder = app.holder("app_data");
         let tc = |line: &str| programs::succeed(app.hosts[holder].command("tc").args(line.split(' ')));
         tc("qdisc add dev eth0 root tbf rate 2mbit burst 32k latency 100ms");

@@ -18,11 +18,16 @@ fn deploy_says(app: &App<'_>, stack: &str, file: &str, expected: &str) {
 fn a_second_stack_neither_runs_on_a_volume_nor_changes_its_backups() {
     on_nodes(1, |app| {
         app.write("keys", "RESTIC_PASSWORD=sesame # also in the vault");
+        app.deploy(&file("{name: pg}"));
+        let reader = with_backups(app, "name: pg, driver: cluster, driver_opts: {size: 256m}", "1")
+            .replace("data:/data", "data:/data:ro");
+        deploy_says(app, "analytics", &reader, "it belongs to stack app");
+        assert_eq!(app.volume("pg")["options"], serde_json::json!({}));
+
         deploy_says(app, "app", &with_backups(app, "name: pg", "6m"), "deleting backups after 186d");
         let first = app.ctl("volume backup pg");
         app.refused("deploy --yes -p a-preview", "as service app_db of stack app");
-        let reader = with_backups(app, "name: pg", "1").replace("data:/data", "data:/data:ro");
-        deploy_says(app, "analytics", &reader, "it belongs to stack app");
+
         deploy_says(app, "analytics", &file("{name: pg, external: true}"), "it belongs to stack app");
         assert_eq!(app.volume("pg")["options"]["backup-keep"], "186d");
         app.ctl("stack rm --volumes --force analytics");

@@ -1,5 +1,7 @@
 //! Findings about single volumes: their loss, space, copies and backups.
 
+use container_spec::mount::cluster::NAME_TAKEN;
+
 use super::{Report, critical_if, warning};
 use crate::{
     cluster_volume::{self, failover, group::Groups, problems, remedy::remedy},
@@ -42,6 +44,7 @@ pub(super) fn check(report: &mut Report<'_>) {
             report.add(Finding {
                 summary: format!("volume {name}: {}", copies.join("; ")),
                 command: way_on(report, &groups, volume)
+                    .or_else(|| free_name(report, volume))
                     .unwrap_or_else(|| format!("ctl volume inspect {name}")),
                 is_symptom: is_holder_down
                     || volume.copies.iter().any(|(node, copy)| copy.is_wanted && is_down(node)),
@@ -91,6 +94,13 @@ fn way_on(report: &Report<'_>, groups: &Groups<'_>, volume: &ClusterVolume) -> O
         groups.find(&volume.holder?, &volume.name).filter(|_| failover::is_lost(report.state, volume))?;
     failover::best(report.state, group, None, report.now).ok()?;
     Some(format!("ctl volume failover --dry-run {}", volume.name))
+}
+
+/// A container that mounts a cluster volume's name on another node creates that node's own, where no copy fits any more.
+fn free_name(report: &Report<'_>, volume: &ClusterVolume) -> Option<String> {
+    let (node, _) = volume.copies.iter().find(|(_, copy)| copy.error == NAME_TAKEN)?;
+    let node = &report.state.node(node)?.name;
+    Some(format!("ctl volume rename --node {node} {0} {0}.local-{1}", volume.name, volume.epoch))
 }
 
 fn check_failover(report: &mut Report<'_>, volume: &ClusterVolume) {

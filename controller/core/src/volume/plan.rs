@@ -55,9 +55,11 @@ pub fn check_sharing(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Resu
             continue;
         }
         let is_rival = |other: &&ServiceSpec| {
-            written(other).any(|theirs| {
+            let is_named = written(other).any(|theirs| {
                 is_claim(&theirs) && theirs.name == own.name && theirs.mount.subpath == own.mount.subpath
-            }) && is_same_image(spec, other)
+            });
+            (is_named || anonymous(state, other).any(|(name, _)| *name == own.name))
+                && is_same_image(spec, other)
         };
         for other in state.stacks().filter(|other| other.name != stack) {
             let coming =

@@ -25,6 +25,8 @@ pub(super) async fn run(global: &Global, args: Args) -> Result<ExitCode, Command
     let known = cluster::known_if_any(global).await?.unwrap_or_default();
     let [source, target] =
         [&args.volume, &args.name].map(|name| known.iter().find(|volume| volume.name == *name));
+    // Another node may have its own of that name.
+    let source = source.filter(|source| global.node.as_ref().is_none_or(|node| *node == source.node));
     let there = match source.or(target).filter(|_| global.node.is_none()) {
         Some(volume) => global.on_node(&volume.node),
         None if super::means_cluster(global)? => return Err(unknown(&args.volume)),

@@ -54,6 +54,9 @@ const NEEDS: [(&str, &str); 10] = [
     ("max-loss", "on-loss"),
 ];
 
+/// What a node reports when a volume of its own is in the way of the cluster's.
+pub const NAME_TAKEN: &str = "the node has another volume of that name";
+
 /// What is asked of a cluster volume. The default is a plain directory without copies or backups.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
