@@ -280,8 +280,7 @@ impl Cluster {
             }
         } else if self.state.removed_cluster_volumes().all(|volume| volume.name != name) {
             if self.state.known_volume(name).is_none() {
-                let newest = protection::in_trash(&self.state, name)
-                    .max_by_key(|(_, key, entry)| (entry.id, entry.epoch, *key));
+                let newest = protection::in_trash(&self.state, name).max_by_key(|(_, key, _)| *key);
                 let key = newest.map(|(_, key, _)| key.to_owned());
                 self.check_loss(name, key.as_deref())?;
                 key.map(|key| self.replace(&key));

@@ -63,18 +63,27 @@ pub fn role(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<Role
     }
     // A host that has joined again may have all that is left.
     let copy = volume.copies.get(node).filter(|_| volume.also_on.as_ref() != Some(node))?;
-    // The source of a move keeps its data until the target has confirmed that it can use its own.
-    let is_spare = copy.handed_over == 0 || volume.pending.is_none();
-    if copy.is_wanted || is_spare && volume.moving.as_ref().is_some_and(|moving| moving.to == *node) {
+    // What a node has stays as it is until the holder has confirmed that it can use its own.
+    let is_confirmed = volume.pending.is_none();
+    let is_target = volume.moving.as_ref().is_some_and(|moving| moving.to == *node);
+    let had_live_data = copy.handed_over != 0 || volume.other_data.contains(node);
+    if copy.is_wanted || is_target && (is_confirmed || !had_live_data) {
         return Some(Role::Copy);
     }
-    (is_spare && !is_gone(state, volume)).then_some(Role::Remove)
+    (is_confirmed && !is_gone(state, volume)).then_some(Role::Remove)
 }
 
 /// Whether its node was removed, or no longer has it.
 #[must_use]
 pub fn is_gone(state: &State, volume: &ClusterVolume) -> bool {
     volume.holder.is_some_and(|holder| state.node(&holder).is_none())
+}
+
+/// The node whose disk takes over from a holder that is gone, unless another one may have later data.
+pub(crate) fn successor<'a>(state: &'a State, volume: &ClusterVolume) -> Option<&'a Arc<Node>> {
+    let is_outdated = protection::in_trash(state, &volume.name)
+        .any(|(.., entry)| entry.id == volume.id && entry.epoch > volume.epoch);
+    state.node(&volume.also_on?).filter(|_| !is_outdated && protection::awaited(state).next().is_none())
 }
 
 /// How long a node may use a volume from the moment it asked. The State must be the newest.
@@ -98,7 +107,7 @@ pub fn of_slot<'a>(
     let has_any = !state.cluster_volumes.is_empty();
     let named = volume::sources(&spec.service_name, &spec.options, slot).take_while(move |_| has_any);
     let named = named.filter(may_mean_one).map(|source| source.name);
-    let anonymous = has_any.then(|| state.slot_volumes(&spec.service_name, slot)).into_iter().flatten();
+    let anonymous = has_any.then(|| volume::anonymous(state, spec, slot)).into_iter().flatten();
     let is_meant = move |volume: &&Arc<ClusterVolume>| {
         let record = |stack: &Arc<crate::Stack>| state.volume(&stack.name, &volume.name);
         !volume.is_plain
@@ -138,11 +147,10 @@ pub fn services_with(state: &State, name: &str) -> Vec<String> {
 
 /// The services that mount a volume of this name.
 pub fn services_mounting<'a>(state: &'a State, name: &'a str) -> impl Iterator<Item = &'a Arc<Service>> {
-    let slots =
-        state.volumes().filter(|record| record.name == name).filter_map(|record| record.slot.as_ref());
-    let owners: Vec<&String> = slots.map(|(service, _)| service).collect();
+    let anonymous = state.volumes().filter(|record| record.name == name && record.slot.is_some());
+    let owners: Vec<String> = anonymous.flat_map(|record| volume::services_with(state, record)).collect();
     state.services().filter(move |service| {
-        owners.contains(&&service.spec.name)
+        owners.contains(&service.spec.name)
             || volume::group::all_sources(&service.spec)
                 .any(|source| may_mean_one(&source) && source.name == name)
     })
@@ -266,7 +274,7 @@ fn identify(state: &State, now: Timestamp, changes: &mut Vec<VolumeChange>, outc
         changes.extend(node.map(|node| VolumeChange::Identify { name: record.name.clone(), node: node.id }));
     }
     for volume in state.known_volumes() {
-        if volume.also_on.is_some() && is_gone(state, volume) && protection::awaited(state).next().is_none() {
+        if is_gone(state, volume) && successor(state, volume).is_some() {
             changes.push(VolumeChange::Follow { name: volume.name.clone() });
         }
         match volume.keep_all_until {

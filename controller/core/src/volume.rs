@@ -85,6 +85,32 @@ fn written(spec: &TaskSpec, slot: u32) -> impl Iterator<Item = Source<'_>> {
     sources.filter(move |source| source.mount.writes_data() && !is_of_one_task(&source.name))
 }
 
+/// Where an anonymous volume was mounted, once its node has said so.
+pub(crate) fn anonymous_target<'a>(state: &'a State, record: &Volume) -> Option<&'a str> {
+    let label = state.known_volume(&record.name)?.labels.get(container_spec::task::SLOT_LABEL)?;
+    Some(label.split_once(':')?.1)
+}
+
+/// Whether a mount takes the place of an anonymous volume at this target.
+pub(crate) fn covers(mount: &Mount, target: &str) -> bool {
+    mount.target == target && (mount.kind != Kind::Volume || !mount.source.is_empty())
+}
+
+/// Whether a service with these options has left an anonymous volume for another mount.
+pub(crate) fn is_covered(state: &State, record: &Volume, options: &Options) -> bool {
+    anonymous_target(state, record)
+        .is_some_and(|target| options.mounts.iter().any(|mount| covers(mount, target)))
+}
+
+/// The anonymous volumes that a slot mounts.
+pub(crate) fn anonymous<'a>(
+    state: &'a State,
+    spec: &'a TaskSpec,
+    slot: u32,
+) -> impl Iterator<Item = &'a Arc<Volume>> {
+    state.slot_volumes(&spec.service_name, slot).filter(|record| !is_covered(state, record, &spec.options))
+}
+
 /// [`sources`] of a task.
 pub fn sources_of(task: &Task) -> impl Iterator<Item = Source<'_>> {
     sources(&task.spec.service_name, &task.spec.options, task.slot)
@@ -158,7 +184,7 @@ pub fn pinning(state: &State, service: &Service, spec: &TaskSpec, slot: u32) -> 
     };
     let named = sources(&spec.service_name, &spec.options, slot).filter(Source::pins);
     let named = named.filter_map(|source| locate(state, stack, &source.name));
-    let anonymous = state.slot_volumes(&spec.service_name, slot).filter(|volume| volume.stack == stack);
+    let anonymous = anonymous(state, spec, slot).filter(|volume| volume.stack == stack);
     let mut volumes: Vec<_> =
         named.chain(anonymous.cloned()).filter(|volume| !volume.nodes.is_empty()).collect();
     volumes.dedup();
@@ -171,7 +197,7 @@ pub(crate) fn recorded<'a>(state: &'a State, task: &'a Task) -> impl Iterator<It
     stack.into_iter().flat_map(move |stack| {
         let named =
             sources_of(task).filter(Source::pins).filter_map(move |source| state.volume(stack, &source.name));
-        let anonymous = state.slot_volumes(&task.spec.service_name, task.slot);
+        let anonymous = anonymous(state, &task.spec, task.slot);
         named.chain(anonymous.filter(move |volume| volume.stack == stack))
     })
 }
@@ -211,7 +237,7 @@ pub fn tasks_with<'a>(state: &'a State, volume: &'a Volume) -> impl Iterator<Ite
 #[must_use]
 pub fn services_with(state: &State, volume: &Volume) -> Vec<String> {
     let mounts = |service: &&Arc<Service>| match &volume.slot {
-        Some((name, _)) => *name == service.spec.name,
+        Some((name, _)) => *name == service.spec.name && !is_covered(state, volume, &service.spec.options),
         None => group::all_sources(&service.spec).any(|source| source.name == volume.name),
     };
     let names =

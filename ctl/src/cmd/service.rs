@@ -112,7 +112,12 @@ pub(crate) async fn wait_until_running(global: &Global, name: &str) -> Result<()
     let service = control.get_service(request).await?.into_inner().service.unwrap_or_default();
     if service.spec.as_ref().is_some_and(|spec| spec.mode() == Mode::Replicated) {
         let waiting = waiting::Waiting::at_most(std::time::Duration::from_secs(600));
-        converge::wait(&mut control, name, &converge::Change::of(&service), &waiting).await?;
+        let request = proto::v1::ListTasksRequest { service: service.id.clone(), ..Default::default() };
+        let tasks = control.list_tasks(request).await?.into_inner().tasks;
+        // The service itself has not changed, and its earlier crashes are no failure of this command.
+        let mut change = converge::Change::of(&service);
+        change.since_ms = tasks.iter().map(|task| task.created_at_ms).fold(change.since_ms, u64::max);
+        converge::wait(&mut control, name, &change, &waiting).await?;
     }
     Ok(())
 }

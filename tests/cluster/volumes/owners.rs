@@ -91,3 +91,16 @@ fn a_plan_names_the_data_that_is_left_and_a_rollback_keeps_what_a_service_has() 
         assert_eq!(app.rows(), "new");
     });
 }
+
+#[test]
+fn an_anonymous_volume_that_a_service_has_left_no_longer_holds_it() {
+    on_nodes(1, |app| {
+        app.deploy("services: {db: {<<: *task, volumes: [/data]}}");
+        app.write("compose.yaml", format!("{TASK}{}", file("{}")));
+        itest::wait::until_true("the plan names it", || {
+            app.said("stack plan").contains("leaves volume app_db.1.data")
+        });
+        app.ctl("deploy --yes");
+        assert!(!app.ctl("service explain app_db").contains("app_db.1.data"));
+    });
+}

@@ -54,7 +54,7 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
             "ctl node ls",
         );
     }
-    if let Some(node) = volume.also_on.and_then(|id| state.node(&id)) {
+    if let Some(node) = super::successor(state, volume) {
         return advise(format!("node {} has it, and takes over", node.name), "ctl status");
     }
     let is_renamed = |other: &&Arc<ClusterVolume>| {
@@ -74,6 +74,7 @@ pub fn remedy(state: &State, name: &str) -> Remedy {
         .or_else(|| from_trash(state, volume, |entry| entry.epoch >= volume.epoch))
         .or_else(|| from_backup(state, volume))
         .or_else(|| from_other_disk(state, volume))
+        .or_else(|| from_set_aside(state, volume))
         .or_else(|| from_trash(state, volume, |_| true))
         .unwrap_or_else(start_empty)
 }
@@ -128,6 +129,19 @@ fn from_other_disk(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
     Some(advise(
         format!("node {node} has another state of it"),
         format!("ctl volume adopt --node {node} {}", volume.name),
+    ))
+}
+
+fn from_set_aside(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
+    let prefix = format!("{}.kept-{}-", volume.name, volume.id / 1000);
+    let nodes = state.protection.trash.iter().filter_map(|(id, trash)| Some((&state.node(id)?.name, trash)));
+    let all = nodes.flat_map(|(node, trash)| trash.set_aside.iter().map(move |kept| (node, kept)));
+    let (_, node, kept) = all
+        .filter_map(|(node, kept)| Some((kept.strip_prefix(&prefix)?.parse::<u64>().ok()?, node, kept)))
+        .max()?;
+    Some(advise(
+        format!("node {node} has kept an earlier state of it"),
+        format!("ctl volume rename --replace --node {node} {kept} {}", volume.name),
     ))
 }
 

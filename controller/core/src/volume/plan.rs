@@ -7,7 +7,7 @@ use container_spec::{
     mount::{Kind, Mount, Storage},
 };
 
-use super::{Source, group::all_sources, locate, title};
+use super::{Source, anonymous_target, covers, group::all_sources, is_covered, locate, title};
 use crate::{cluster_volume::owner, object::STACK_LABEL, protection, spec::ServiceSpec, state::State};
 
 /// The other stack that sets the options of a volume.
@@ -90,17 +90,11 @@ pub fn check_sharing(state: &State, stack: &str, specs: &[&ServiceSpec]) -> Resu
     Ok(warnings)
 }
 
-fn covers(mount: &Mount, target: &str) -> bool {
-    mount.target == target && (mount.kind != Kind::Volume || !mount.source.is_empty())
-}
-
 /// The anonymous volumes that the first slot of a service mounts, each with its target.
 fn anonymous<'a>(state: &'a State, spec: &'a ServiceSpec) -> impl Iterator<Item = (&'a String, &'a str)> {
-    let all = state.slot_volumes(&spec.name, 1).filter_map(|record| {
-        let label = state.known_volume(&record.name)?.labels.get(container_spec::task::SLOT_LABEL)?;
-        Some((&record.name, label.split_once(':')?.1))
-    });
-    all.filter(|(_, target)| !spec.options.mounts.iter().any(|mount| covers(mount, target)))
+    let mounted =
+        state.slot_volumes(&spec.name, 1).filter(|record| !is_covered(state, record, &spec.options));
+    mounted.filter_map(|record| Some((&record.name, anonymous_target(state, record)?)))
 }
 
 /// One warning for each volume or path with data that a service stops mounting, and for each new one that the trash has.

@@ -19,6 +19,7 @@ pub fn of_record(state: &State, record: &Volume) -> Vec<String> {
             || service.spec.replicas == 0;
         // Something else may be mounted in its place by now.
         has_slot
+            && !super::is_covered(state, record, &service.spec.options)
             && tasks
                 .max_by_key(|task| task.made_in)
                 .is_none_or(|task| task.slot_volumes.contains(&record.name))

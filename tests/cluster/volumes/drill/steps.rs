@@ -95,6 +95,7 @@ pub(super) const STEPS: &[Step] = &[
         drill.give(&["volume create --node NODE VOLUME", "volume adopt --node NODE VOLUME"]);
     }),
     risks("remove-volume", 2, &["volume rm", "volume purge"], |drill| drill.remove_volume()),
+    risks("purge", 1, &[], |drill| drill.give(&["volume purge --all"])),
     risks("remove-stack", 3, &["stack rm", "volume undelete", "volume rename"], |drill| drill.remove_stack()),
     risks("backup", 3, &["volume backup"], |drill| drill.back_up()),
     risks("restore", 3, &["volume restore"], |drill| drill.restore()),

@@ -123,6 +123,11 @@ fn learn_live(
     if is_newer {
         let mut volume = advanced(without_move(state, &disk.name, at)?, disk);
         volume.is_plain &= disk.is_plain;
+        if disk.is_sealed {
+            // It was leaving, and may have arrived.
+            lose(state, ClusterVolume { also_on: Some(node), ..volume });
+            return Ok(());
+        }
         return set_holder(state, volume, node, VolumeCopy::default());
     }
     if is_holder {
@@ -156,15 +161,13 @@ fn learn_copy(
     known: &ClusterVolume,
     at: Timestamp,
 ) -> Result<(), Refusal> {
-    if disk.id != known.id {
-        return Ok(());
-    }
-    if disk.epoch > known.epoch {
+    let is_same = disk.id == known.id;
+    if is_same && disk.epoch > known.epoch {
         let volume = advanced(without_move(state, &disk.name, at)?, disk);
         lose(state, ClusterVolume { is_plain: false, also_on: None, ..volume });
     }
     let mut volume = find(state, &disk.name)?;
-    let is_needed = is_gone(state, &volume) && disk.size.is_some() && disk.epoch == volume.epoch;
+    let is_needed = is_same && is_gone(state, &volume) && disk.size.is_some() && disk.epoch == volume.epoch;
     if volume.holder != Some(node) {
         volume.copies.entry(node).or_default().is_wanted |= is_needed;
     }
@@ -174,7 +177,16 @@ fn learn_copy(
 
 fn learn_unknown(state: &mut State, node: NodeId, disk: &DiskVolume, at: Timestamp) -> Result<(), Refusal> {
     let removed = state.cluster_volumes.get(&disk.name);
-    if !disk.is_live || removed.is_some_and(|removed| removed.id == disk.id && removed.epoch >= disk.epoch) {
+    if let Some(removed) = removed.filter(|removed| removed.id == disk.id && removed.epoch >= disk.epoch) {
+        let mut removed = ClusterVolume::clone(removed);
+        removed
+            .copies
+            .entry(node)
+            .or_insert(VolumeCopy { handed_over: removed.epoch, ..VolumeCopy::default() });
+        state.put_cluster_volume(removed);
+        return Ok(());
+    }
+    if !disk.is_live {
         return Ok(());
     }
     let is_plain = disk.is_plain || cluster_volume::name_obstacle(state, &disk.name, &node).is_some();

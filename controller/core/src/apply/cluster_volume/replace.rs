@@ -27,6 +27,11 @@ pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) ->
         0 => revived(state, wanted, renamed, at)?,
         _ => disks::without_move(state, name, at)?,
     };
+    if is_gone(state, &volume) && wanted.volume.id > volume.id {
+        // Restored controllers knew only an earlier volume of that name.
+        volume.id = wanted.volume.id;
+        volume.epoch = volume.epoch.max(wanted.volume.epoch);
+    }
     // A node that is down may still be writing, so its data is set aside for good.
     let is_up = volume.holder.and_then(|holder| state.node(&holder)).is_some_and(|node| node.is_ready());
     let handed_over = if is_up { volume.epoch } else { 0 };
