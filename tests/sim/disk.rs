@@ -33,6 +33,13 @@ impl Disk {
         Self { log: Arc::default(), writing: VecDeque::new(), slowness: QUICK, full: false }
     }
 
+    /// Whether an entry is durable here, by itself or in a snapshot.
+    pub(crate) fn has(&self, index: u64, term: u64) -> bool {
+        let entries = self.log.entries(index, index + 1, u64::MAX).unwrap_or_default();
+        entries.first().is_some_and(|entry| entry.term == term)
+            || self.log.load().is_ok_and(|contents| contents.snapshot.0 >= index)
+    }
+
     /// How long the next write takes.
     pub(crate) fn duration(&self, rng: &mut Rng) -> Time {
         rng.between(MS / 10, self.slowness)

@@ -98,6 +98,7 @@ impl Judge {
             }
             if let Some(before) = self.states.last() {
                 history(before, state, command)?;
+                self.check_numbers(before, state)?;
                 overload::check_task_limits(before, state)?;
                 architecture::check_placements(state, command)?;
                 command.map_or(Ok(()), |command| self.stacks.applied(before, state, command))?;
@@ -131,6 +132,20 @@ impl Judge {
             return Err(Broken::new("an entry that was applied stays what it is", what));
         }
         self.same_now_and_then(&format!("controller {}", member + 1), index, state)
+    }
+
+    /// Whether no controller has applied this entry yet.
+    pub(crate) fn is_new(&self, index: u64) -> bool {
+        usize::try_from(index) == Ok(self.states.len())
+    }
+
+    fn check_numbers(&self, before: &State, after: &State) -> Result<(), Broken> {
+        let mut added =
+            after.controllers().map(|one| one.number).filter(|number| before.controller(*number).is_none());
+        match added.find(|number| self.states.iter().any(|earlier| earlier.controller(*number).is_some())) {
+            Some(number) => Err(Broken::new("no controller gets the number of a removed one", number)),
+            None => Ok(()),
+        }
     }
 
     /// The state after the newest entry.

@@ -1,9 +1,10 @@
 //! A cluster volume has one history. Every write has a number and a predecessor, so the content of a volume is the number of
 //! its last write, and one content includes another if it descends from it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use controller_core::cluster_volume::{failover, group::Groups};
 use controller_core::command::VolumeChange;
 use controller_core::object::cluster_volume::{ClusterVolume, Pending};
 use controller_core::{Change, Command, State};
@@ -57,11 +58,11 @@ impl Histories {
         let is_report = matches!(command, Command::ChangeVolume { change, .. } if matches!(**change, VolumeChange::Report { .. }));
         let mut events = Vec::new();
         for old in before.known_volumes() {
+            if old.is_empty && self.last.get(&epoch_of(old)).is_some_and(|content| *content != 0) {
+                return Err(Broken::new("a failover leaves no data behind", &old.name));
+            }
             let (end, event) = match after.known_volume(&old.name).filter(|new| new.id == old.id) {
                 None if old.fence.is_some() && old.is_empty => {
-                    if self.last.get(&epoch_of(old)).is_some_and(|content| *content != 0) {
-                        return Err(Broken::new("a failover leaves no data behind", &old.name));
-                    }
                     (End::FailedOver { is_leased: false }, "empty volumes left behind")
                 }
                 None => (End::Removed, "volumes removed"),
@@ -80,6 +81,7 @@ impl Histories {
             events.push(event);
         }
         check_instant(after, command)?;
+        check_reports(before, after, command)?;
         let is_changed = |new: &&Arc<ClusterVolume>| before.cluster_volume(&new.name) != Some(*new);
         after.cluster_volumes().filter(is_changed).try_for_each(|volume| self.check_copies(volume))?;
         Ok(events)
@@ -175,6 +177,32 @@ fn check_failover(before: &State, old: &ClusterVolume, new: &ClusterVolume) -> R
         }
         _ => Ok(()),
     }
+}
+
+/// What reports make of the records is judged at once, since few of them are followed by a failover.
+fn check_reports(before: &State, after: &State, command: &Command) -> Result<(), Broken> {
+    let Command::ChangeVolume { change, .. } = command else { return Ok(()) };
+    let VolumeChange::Report { reports, .. } = &**change else { return Ok(()) };
+    let Some(report) =
+        reports.iter().find(|it| before.known_volume(&it.name) != after.known_volume(&it.name))
+    else {
+        return Ok(());
+    };
+    if reports.iter().all(|it| before.known_volume(&it.name).is_some_and(|known| known.epoch != it.epoch)) {
+        return Err(Broken::new("a report of another epoch changes nothing", &report.name));
+    }
+    for group in Groups::of(after).iter().filter(|group| group.names.len() > 1) {
+        let Ok(best) = failover::best(after, group, None, after.time()) else { continue };
+        let copies = failover::needed(after, group)
+            .filter_map(|name| after.cluster_volume(name)?.copies.get(&best.to.id));
+        if copies.map(|copy| &copy.snapshot).collect::<BTreeSet<_>>().len() > 1 {
+            return Err(Broken::new(
+                "the volumes of a task fail over to one instant",
+                group.names.join(", "),
+            ));
+        }
+    }
+    Ok(())
 }
 
 fn check_instant(after: &State, command: &Command) -> Result<(), Broken> {

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use controller::consensus::RaftInput;
+use controller::consensus::{MemberChange, RaftInput};
 use controller::group::{Step, View, is_safe_without, successor};
 use controller_core::Command;
 
@@ -61,6 +61,11 @@ impl World {
                 process.next_proposal += 1;
                 let id = process.next_proposal;
                 process.proposals.insert(id, (Purpose::Members, Vec::new()));
+                if let MemberChange::Voter(number) = change
+                    && self.members.iter().all(|other| other.id != number)
+                {
+                    return Err(Broken::new("only a controller that has started gets a vote", number));
+                }
                 self.tell(|| format!("the group changes: {change:?}"));
                 self.feed(member, RaftInput::ChangeMembers { id, change })
             }

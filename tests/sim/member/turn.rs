@@ -26,6 +26,10 @@ impl World {
         }
         let settings = RaftSettings { id: machine.id, founders, election_ticks: (shortest, shortest + 1) };
         let kept = machine.disk.log.load()?.snapshot.0;
+        let entries = machine.disk.log.entries(kept + 1, u64::MAX, u64::MAX)?;
+        if entries.iter().zip(kept + 1..).any(|(entry, index)| entry.index != index) {
+            return Err(Broken::new("a log has no gaps", format!("controller {}", member + 1)));
+        }
         let state = match machine.disk.log.snapshot()? {
             Some(snapshot) => decode_state(&snapshot)?,
             None => State::default(),
@@ -133,7 +137,10 @@ impl World {
                 }
                 self.changed(member);
             }
-            RaftOutput::Apply { index, term, id, bytes } => self.apply(member, index, term, id, &bytes)?,
+            RaftOutput::Apply { index, term, id, bytes } => {
+                self.check_durable(member, index, term)?;
+                self.apply(member, index, term, id, &bytes)?;
+            }
             RaftOutput::Dropped { id, unconfirmed, .. } => {
                 let process = self.members[member].process.as_mut();
                 if let Some((purpose, bytes)) = process.and_then(|process| process.proposals.remove(&id)) {
@@ -166,6 +173,21 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// An entry is applied first when a majority has it on disk. One voter may have been added since it was committed.
+    fn check_durable(&self, member: usize, index: u64, term: u64) -> Result<(), Broken> {
+        let Some(process) = self.members[member].process.as_ref().filter(|_| self.judge.is_new(index)) else {
+            return Ok(());
+        };
+        let majority = process.driver.voters().voters.len().div_ceil(2);
+        match self.members.iter().filter(|other| other.disk.has(index, term)).take(majority).count() {
+            disks if disks < majority => Err(Broken::new(
+                "a majority has a committed entry on disk",
+                format!("entry {index} is on {disks}"),
+            )),
+            _ => Ok(()),
+        }
     }
 
     fn apply(

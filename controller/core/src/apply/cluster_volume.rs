@@ -280,7 +280,9 @@ fn change_holder(
 ) -> Result<(), Refusal> {
     let may_be_stale =
         state.protection.recovery.is_some() && cluster_volume::failover::is_lost(state, &volume);
-    volume.epoch += if may_be_stale { UNKNOWN_EPOCHS } else { 1 };
+    // Its age also outranks what followed an earlier restore. In tens of seconds it fits the names of snapshots for 30 years.
+    let age = state.time().since(Timestamp(volume.id)).as_secs() / 10;
+    volume.epoch = if may_be_stale { volume.epoch.max(age) + UNKNOWN_EPOCHS } else { volume.epoch + 1 };
     set_holder(state, volume, to, left)
 }
 
