@@ -17,6 +17,7 @@ mod everyday;
 mod fuzz;
 mod images;
 mod import;
+mod import_volume;
 mod links;
 mod networks;
 mod oci;

@@ -61,8 +61,9 @@ fn copies_backups_and_pushed_images_outlast_an_upgrade() {
     for node in ["n0", "n1"] {
         ctl(&format!("volume prune --all --force --node {node}"));
     }
-    ctl("status");
     ctl("deploy --yes -p app");
+    ctl("service scale app_idle=1");
+    assert_eq!(ctl("exec app_idle.1 /bin/busybox ls /data"), "asleep");
     assert_eq!(ids(&group, "app_db"), tasks);
     ctl("image pull --node n1 registry.test/tools:1");
     assert!(["n0", "n1"].iter().any(|node| attempt(&format!("volume move app_db --to {node}")).is_ok()));

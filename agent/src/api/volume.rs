@@ -181,7 +181,7 @@ async fn find_data(api: &Api, request: v1::FindDataRequest) -> Result<v1::FindDa
 }
 
 fn volume(found: VolumeInUse) -> v1::Volume {
-    let VolumeInUse { volume, containers, services } = found;
+    let VolumeInUse { volume, containers, services, .. } = found;
     v1::Volume {
         id: volume.id,
         services,

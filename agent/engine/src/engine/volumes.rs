@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use agent_runtime::keeper::client::ClientError;
 use agent_runtime::keeper::protocol::ErrorKind;
+use container_spec::task::STACK_LABEL;
 
 use super::{Engine, to_its_end};
 use crate::container::mount::Kind;
@@ -24,12 +25,17 @@ pub struct VolumeInUse {
     pub containers: Vec<String>,
     /// Names of the services that mount it, also of those without a container.
     pub services: Vec<String>,
+    /// It is of a stack, and the node has yet to learn which services mount it.
+    pub may_have_services: bool,
 }
 
 impl VolumeInUse {
     /// Whether nobody would miss it, so that a prune may take it.
     pub fn is_dangling(&self) -> bool {
-        self.containers.is_empty() && self.services.is_empty() && !is_set_aside(&self.volume.name)
+        self.containers.is_empty()
+            && self.services.is_empty()
+            && !self.may_have_services
+            && !is_set_aside(&self.volume.name)
     }
 }
 
@@ -245,6 +251,13 @@ impl Engine {
 
     fn with_users(&self, volume: Volume) -> VolumeInUse {
         let containers = self.context.registry.volume_users(&volume.name, None);
-        VolumeInUse { services: self.context.volumes.services(&volume.name), volume, containers }
+        let may_have_services =
+            volume.labels.contains_key(STACK_LABEL) && !self.context.volumes.knows_services();
+        VolumeInUse {
+            services: self.context.volumes.services(&volume.name),
+            may_have_services,
+            volume,
+            containers,
+        }
     }
 }

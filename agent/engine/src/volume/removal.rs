@@ -27,13 +27,14 @@ pub enum Removal {
 #[derive(Debug)]
 pub(super) struct Services {
     table: Table,
-    by_volume: watch::Sender<BTreeMap<String, Vec<String>>>,
+    /// `None` until a controller has named them.
+    by_volume: watch::Sender<Option<BTreeMap<String, Vec<String>>>>,
 }
 
 impl Services {
     pub(super) async fn open(records: &Records) -> Result<Self, VolumeError> {
         let table = records.table("volume-services");
-        let by_volume = watch::Sender::new(table.get(SERVICES_KEY).await?.unwrap_or_default());
+        let by_volume = watch::Sender::new(table.get(SERVICES_KEY).await?);
         Ok(Self { table, by_volume })
     }
 }
@@ -41,20 +42,33 @@ impl Services {
 impl Volumes {
     /// The services that mount a volume, with or without a container.
     pub fn services(&self, name: &str) -> Vec<String> {
-        self.inner.services.by_volume.borrow().get(name).cloned().unwrap_or_default()
+        self.inner
+            .services
+            .by_volume
+            .borrow()
+            .as_ref()
+            .and_then(|all| all.get(name))
+            .cloned()
+            .unwrap_or_default()
+    }
+
+    /// Whether a controller has ever named the services. Just after an upgrade none has.
+    pub fn knows_services(&self) -> bool {
+        self.inner.services.by_volume.borrow().is_some()
     }
 
     /// Replaces what [`Volumes::services`] answers.
     pub fn set_services(&self, new: BTreeMap<String, Vec<String>>) {
-        self.inner.services.by_volume.send_if_modified(|known| std::mem::replace(known, new) != *known);
+        self.inner.services.by_volume.send_if_modified(|known| known.replace(new) != *known);
     }
 
     /// Writes each change of [`Volumes::set_services`] to the disk, for as long as it is polled.
     pub async fn save_services(&self) {
         let Services { table, by_volume } = &self.inner.services;
         let mut changes = by_volume.subscribe();
+        changes.mark_changed();
         while changes.changed().await.is_ok() {
-            let all = changes.borrow_and_update().clone();
+            let Some(all) = changes.borrow_and_update().clone() else { continue };
             if let Err(error) = table.put(SERVICES_KEY, &all, Durability::Synced).await {
                 tracing::warn!(%error, "cannot record which services use volumes");
             }
@@ -63,7 +77,9 @@ impl Volumes {
 
     async fn check_services(&self, name: &str) -> Result<(), VolumeError> {
         let mut changes = self.inner.services.by_volume.subscribe();
-        let unused = async { drop(changes.wait_for(|all| !all.contains_key(name)).await) };
+        let unused = async {
+            drop(changes.wait_for(|all| all.as_ref().is_none_or(|all| !all.contains_key(name))).await)
+        };
         let waited = tokio::time::timeout(NEWS_DELAY, unused).await;
         waited.map_err(|_| VolumeError::OfService { name: name.to_owned(), services: self.services(name) })
     }
