@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use container_spec::mount;
 use container_spec::task::TaskOptions;
-use controller_core::cluster_volume::{self, group::Groups, moves, remedy};
+use controller_core::cluster_volume::{group::Groups, moves, remedy};
 use controller_core::command::protection::ProtectionChange;
 use controller_core::command::{Replacement, VolumeChange};
 use controller_core::object::cluster_volume::MoveLimits;
@@ -240,7 +240,7 @@ impl Cluster {
             self.state.nodes().map(|node| node.id).find(|id| self.hosts.iter().all(|host| host.node != *id));
         if let Some(id) = stale {
             self.apply(&Command::RemoveNode { id, force: true, at: self.now() });
-        } else if self.state.service_by_name(name).is_none() {
+        } else if self.state.service_by_name(name).is_none() && !self.is_lost(name) {
             self.remove_and_bring_back(name)?;
         } else if self.is_lost(name) {
             let remedy = remedy::remedy(&self.state, name);
@@ -269,9 +269,7 @@ impl Cluster {
 
     fn remove_and_bring_back(&mut self, name: &'static str) -> Result<(), Broken> {
         if !self.removed.contains(name) {
-            let is_at_rest = self.state.known_volume(name).is_none_or(|volume| {
-                volume.pending.is_none() || cluster_volume::is_gone(&self.state, volume)
-            });
+            let is_at_rest = self.state.known_volume(name).is_none_or(|volume| volume.pending.is_none());
             if is_at_rest
                 && (self.state.known_volume(name).is_none()
                     || self.change(VolumeChange::Remove { name: name.into() }))
@@ -280,7 +278,8 @@ impl Cluster {
             }
         } else if self.state.removed_cluster_volumes().all(|volume| volume.name != name) {
             if self.state.known_volume(name).is_none() {
-                let newest = protection::in_trash(&self.state, name).max_by_key(|(_, key, _)| *key);
+                let newest = protection::in_trash(&self.state, name)
+                    .max_by_key(|(_, key, entry)| (entry.id, entry.epoch, *key));
                 let key = newest.map(|(_, key, _)| key.to_owned());
                 self.check_loss(name, key.as_deref())?;
                 key.map(|key| self.replace(&key));

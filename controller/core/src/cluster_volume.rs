@@ -66,7 +66,7 @@ pub fn role(state: &State, volume: &ClusterVolume, node: &NodeId) -> Option<Role
     // What a node has stays as it is until the holder has confirmed that it can use its own.
     let is_confirmed = volume.pending.is_none();
     let is_target = volume.moving.as_ref().is_some_and(|moving| moving.to == *node);
-    let had_live_data = copy.handed_over != 0 || volume.other_data.contains(node);
+    let had_live_data = copy.handed_over != 0 || volume.other_data.contains_key(node);
     if copy.is_wanted || is_target && (is_confirmed || !had_live_data) {
         return Some(Role::Copy);
     }

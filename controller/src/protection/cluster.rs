@@ -94,16 +94,19 @@ pub(crate) async fn back_up(context: &Context) -> Result<Vec<v1::VolumeBackup>, 
     let backups = save_volumes(context, &mut errors).await;
     // From here on one State counts, so that it names no image which came too late for the archives.
     let state = context.store.state();
-    let archives =
-        save_images(context, &state).await.map_err(|error| errors.push(format!("images: {error}")));
-    let images = match &archives {
-        Ok(archives) => archives.iter().map(|(_, id)| id.clone()).collect(),
-        Err(()) => state.protection().last_backup.iter().flat_map(|last| last.images.clone()).collect(),
-    };
+    let mut lacking = Vec::new();
+    let archives = save_images(context, &state, &mut lacking).await;
+    // The last complete archives, which stand first, may have what these lack.
+    let earlier =
+        state.protection().last_backup.iter().filter(|_| !lacking.is_empty()).flat_map(|last| &last.images);
+    let images =
+        earlier.take(state.nodes().count()).chain(archives.iter().map(|(_, id)| id)).cloned().collect();
+    errors.extend(lacking.iter().map(|error| format!("images: {error}")));
     let mut made =
         ClusterBackup { at, images, error: errors.join("; ").chars().take(MAX_ERROR_CHARS).collect() };
     match save_state(context, state.clone(), &made).await {
-        Ok(()) => expire_images(context, &state, &archives.unwrap_or_default()).await,
+        Ok(()) if lacking.is_empty() => expire_images(context, &state, &archives).await,
+        Ok(()) => {}
         Err(error) => made.error = format!("state: {error}"),
     }
     let error = made.error.clone();
@@ -153,23 +156,36 @@ async fn archive(
     ))
 }
 
-/// One archive for each node that is needed, with its ID.
-async fn save_images(context: &Context, state: &State) -> Result<Vec<(NodeId, String)>, ApiError> {
+/// One archive for each node that is needed, with its ID. One image must not keep the others from their backup.
+async fn save_images(context: &Context, state: &State, errors: &mut Vec<String>) -> Vec<(NodeId, String)> {
     let mut requests: BTreeMap<NodeId, v1::BackUpImagesRequest> = BTreeMap::new();
-    let built = images::cluster_images(state).references;
-    if !built.is_empty() {
-        requests.entry(node::any(state)?.id).or_default().distributed = built.into_iter().collect();
+    for image in images::cluster_images(state).references {
+        match node::with_image(context, state, &image).await {
+            Ok(Some(node)) => requests.entry(node).or_default().distributed.push(image),
+            // Without a user it is of an earlier revision, and nothing would bring it back.
+            Ok(None) => {
+                let user = state.services().find(|service| service.spec.container.image == image);
+                errors.extend(user.map(|user| {
+                    format!("no node that is up has that of service {}; deploy it again", user.spec.name)
+                }));
+            }
+            Err(error) => errors.push(error.to_string()),
+        }
     }
     for (name, digest, manifest) in state.registry().manifests() {
-        let holder = ready_holders(state, manifest).min_by_key(|node| (node.joined_at, node.id));
-        let holder = holder.ok_or_else(|| refused(format!("no node that is up has {name}@{digest}")))?;
-        requests.entry(holder.id).or_default().pushed.push(format!("{name}@{digest}"));
+        match ready_holders(state, manifest).min_by_key(|node| (node.joined_at, node.id)) {
+            Some(holder) => requests.entry(holder.id).or_default().pushed.push(format!("{name}@{digest}")),
+            None => errors.push(format!("no node that is up has {name}@{digest}")),
+        }
     }
     let mut archives = Vec::new();
     for (node, request) in requests {
-        archives.push(archive(context, state, &node, request).await?);
+        match archive(context, state, &node, request).await {
+            Ok(archive) => archives.push(archive),
+            Err(error) => errors.push(error.to_string()),
+        }
     }
-    Ok(archives)
+    archives
 }
 
 /// Only once a State names the new archives.

@@ -1,9 +1,9 @@
 //! Calls to the nodes that run restic.
 
-use controller_core::{Node, State, protection::GENERATION};
-use proto::v1::{self, node_backups_client::NodeBackupsClient};
-use tonic::Status;
+use controller_core::{Node, NodeId, State, protection::GENERATION};
+use proto::v1::{self, images_client::ImagesClient, node_backups_client::NodeBackupsClient};
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use super::refused;
 use crate::context::Context;
@@ -39,6 +39,24 @@ pub(crate) fn any(state: &State) -> Result<&Node, ApiError> {
     let nodes = controller_core::images::holders_first(state);
     let first = nodes.iter().find(|node| check(node).is_ok()).or(nodes.first());
     first.copied().map(AsRef::as_ref).ok_or_else(|| refused("no node is up"))
+}
+
+/// The first node that has a distributed image.
+pub(crate) async fn with_image(
+    context: &Context,
+    state: &State,
+    image: &str,
+) -> Result<Option<NodeId>, ApiError> {
+    let mut outcome = Ok(None);
+    for node in controller_core::images::holders_first(state) {
+        let mut client = ImagesClient::new(context.nodes.channel(&Destination::of(node))?);
+        match client.list_image_blobs(v1::ListImageBlobsRequest { image: image.to_owned() }).await {
+            Ok(_) => return Ok(Some(node.id)),
+            Err(status) if status.code() == Code::NotFound => {}
+            Err(status) => outcome = Err(failed(node)(status)),
+        }
+    }
+    outcome
 }
 
 /// The node that has a volume if that is up, or else [`any`].

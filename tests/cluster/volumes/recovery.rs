@@ -124,6 +124,24 @@ fn databases_on_three_nodes_come_back_with_every_row_of_the_last_backup() {
 }
 
 #[test]
+fn a_lost_image_of_an_earlier_revision_fails_no_backup() {
+    on_nodes(1, |app| {
+        app.write("busybox.tar.gz", itest::stand_ins::busybox());
+        let deploy = |app: &App<'_>, version: u8| {
+            app.write("Dockerfile", format!("FROM scratch\nADD busybox.tar.gz /\nENV VERSION={version}"));
+            app.deploy("services: {web: {build: ., init: true, command: sleep 9999}}");
+        };
+        deploy(app, 1);
+        app.reinstall(0);
+        app.write("keys", "RESTIC_PASSWORD=open-sesame");
+        app.ctl(&format!("backup enable {}/store --secret-file keys", app.root().display()));
+        app.refused("backup create", "service app_web; deploy it again");
+        deploy(app, 2);
+        app.ctl("backup create");
+    });
+}
+
+#[test]
 fn the_volumes_of_a_stack_return_to_one_instant_across_nodes() {
     on_nodes(2, |app| {
         app.ctl("cluster update --lost-after 300s");

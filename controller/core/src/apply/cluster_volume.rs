@@ -30,8 +30,6 @@ use crate::{
 
 /// The most cluster volumes.
 const MAX_VOLUMES: usize = 10_000;
-/// Restored controllers do not know the epochs since their backup. New data of a lost volume skips so many, to outrank them.
-const UNKNOWN_EPOCHS: u64 = 1000;
 
 /// As a command. A report without news changes nothing.
 pub(super) fn command(
@@ -102,7 +100,7 @@ fn write(state: &mut State, change: &VolumeChange, at: Timestamp) -> Result<(), 
                 configure(volume, options);
             })
         }
-        VolumeChange::Relocate { name, node } => relocate(state, name, *node),
+        VolumeChange::Relocate { name, node } => relocate(state, name, *node, at),
         VolumeChange::Configure { name, options } => update(state, name, |volume| {
             if options.backup.as_ref().is_some_and(|new| new.keeps_less_than(volume.options.backup.as_ref()))
             {
@@ -277,12 +275,13 @@ fn change_holder(
     mut volume: ClusterVolume,
     to: NodeId,
     left: VolumeCopy,
+    at: Timestamp,
 ) -> Result<(), Refusal> {
     let may_be_stale =
         state.protection.recovery.is_some() && cluster_volume::failover::is_lost(state, &volume);
-    // Its age also outranks what followed an earlier restore. In tens of seconds it fits the names of snapshots for 30 years.
-    let age = state.time().since(Timestamp(volume.id)).as_secs() / 10;
-    volume.epoch = if may_be_stale { volume.epoch.max(age) + UNKNOWN_EPOCHS } else { volume.epoch + 1 };
+    // Restored controllers, and data from the trash, do not know the latest epoch. The time outranks them all.
+    let starts_anew = may_be_stale || matches!(volume.pending, Some(Pending::Replace { .. }));
+    volume.epoch = (volume.epoch + 1).max(if starts_anew { at.0 } else { 0 });
     set_holder(state, volume, to, left)
 }
 
@@ -326,7 +325,7 @@ fn records_of(state: &State, volume: &ClusterVolume) -> Vec<Arc<Volume>> {
         .collect()
 }
 
-fn relocate(state: &mut State, name: &str, node: NodeId) -> Result<(), Refusal> {
+fn relocate(state: &mut State, name: &str, node: NodeId, at: Timestamp) -> Result<(), Refusal> {
     let mut volume = find(state, name)?;
     let is_lost =
         !volume.error.is_empty() || volume.holder.is_none_or(|holder| state.node(&holder).is_none());
@@ -342,7 +341,7 @@ fn relocate(state: &mut State, name: &str, node: NodeId) -> Result<(), Refusal> 
     if state.node(&volume.holder.unwrap_or(NodeId::NOWHERE)).is_none() {
         volume.trash_before_epoch = volume.epoch + 1;
     }
-    change_holder(state, volume, node, VolumeCopy::default())
+    change_holder(state, volume, node, VolumeCopy::default(), at)
 }
 
 fn fence(
@@ -396,5 +395,5 @@ fn fail_over(state: &mut State, name: &str, fence: u64, to: NodeId, at: Timestam
         is_automatic,
     });
     volume.pending = Some(Pending::Promote { snapshot: copy.snapshot, handed_over: copy.handed_over });
-    change_holder(state, volume, to, VolumeCopy::default())
+    change_holder(state, volume, to, VolumeCopy::default(), at)
 }

@@ -125,7 +125,8 @@ fn from_copy(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
 /// The source of a move has its data until the target has been seen to use its own.
 fn from_other_disk(state: &State, volume: &ClusterVolume) -> Option<Remedy> {
     let sources = volume.copies.iter().filter(|(_, copy)| copy.handed_over != 0 && !copy.is_wanted);
-    let node = &sources.map(|(id, _)| id).chain(&volume.other_data).find_map(|id| state.node(id))?.name;
+    let disks = sources.map(|(id, copy)| (id, &copy.handed_over)).chain(&volume.other_data);
+    let (_, node) = disks.filter_map(|(id, epoch)| Some((epoch, &state.node(id)?.name))).max()?;
     Some(advise(
         format!("node {node} has another state of it"),
         format!("ctl volume adopt --node {node} {}", volume.name),

@@ -1,9 +1,6 @@
 //! A volume that the cluster owns: one node, the holder, has its live data, and others may have copies.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use container_spec::mount::cluster::Options;
 use serde::{Deserialize, Serialize};
@@ -69,8 +66,9 @@ pub struct ClusterVolume {
     pub trash_before_epoch: u64,
     /// Another node whose disk has the live data of this epoch, as when the holder's host has joined again.
     pub also_on: Option<NodeId>,
-    /// The nodes that came with other live data of this name: of an earlier epoch, or with another ID.
-    pub other_data: BTreeSet<NodeId>,
+    /// The nodes that came with other live data of this name: of an earlier epoch, or with another ID. Each with
+    /// that epoch.
+    pub other_data: BTreeMap<NodeId, u64>,
     /// No backup is deleted until then, because `keep` was shortened.
     pub keep_all_until: Option<Timestamp>,
     /// The last time that a copy took its place.

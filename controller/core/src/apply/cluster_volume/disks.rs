@@ -138,8 +138,8 @@ fn learn_live(
         volume.also_on = Some(node);
         volume.copies.remove(&node);
     } else {
-        volume.other_data.retain(|other| state.node(other).is_some());
-        volume.other_data.insert(node);
+        volume.other_data.retain(|other, _| state.node(other).is_some());
+        volume.other_data.insert(node, disk.epoch);
         if disk.id == known.id {
             volume.copies.entry(node).or_default();
         }
@@ -150,7 +150,8 @@ fn learn_live(
 
 /// Whether restored controllers have only their records to go by.
 fn is_unconfirmed(state: &State, known: &ClusterVolume) -> bool {
-    state.protection.recovery.is_some() && cluster_volume::failover::is_lost(state, known)
+    state.protection.recovery.is_some()
+        && (known.applied == 0 || cluster_volume::failover::is_lost(state, known))
         || crate::protection::awaited(state).any(|node| known.holder == Some(node.id))
 }
 
@@ -201,7 +202,12 @@ fn learn_absent(state: &mut State, node: NodeId, disks: &[DiskVolume]) {
     let disks: BTreeMap<&str, &DiskVolume> = disks.iter().map(|disk| (disk.name.as_str(), disk)).collect();
     for known in state.known_volumes().cloned().collect::<Vec<_>>() {
         let live = disks.get(known.name.as_str()).filter(|disk| disk.id == known.id && disk.is_live);
-        if known.holder == Some(node) && known.pending.is_none() && live.is_none_or(|disk| disk.is_sealed) {
+        let is_absent = match known.pending {
+            None => live.is_none_or(|disk| disk.is_sealed),
+            Some(Pending::Replace { .. }) => live.is_none(),
+            Some(_) => false,
+        };
+        if known.holder == Some(node) && is_absent {
             // Data that was leaving counts again once all nodes have said that it arrived nowhere.
             let also_on = live.map(|_| node).or(known.also_on);
             lose(state, ClusterVolume { also_on, ..ClusterVolume::clone(&known) });
@@ -214,6 +220,10 @@ fn advanced(mut volume: ClusterVolume, disk: &DiskVolume) -> ClusterVolume {
     if volume.id != disk.id {
         volume.last_backup = None;
         volume.trash_before_epoch = 0;
+        // Those may have an earlier epoch of this one.
+        for node in volume.other_data.keys() {
+            volume.copies.entry(*node).or_default();
+        }
     }
     volume.copies.values_mut().for_each(|copy| copy.snapshot.clear());
     volume.options.size = volume.options.size.max(disk.size);

@@ -130,7 +130,7 @@ pub(super) fn commit(
             left = VolumeCopy { is_wanted: true, snapshot: snapshot.clone(), as_of: at, ..left };
         }
         volume.pending = Some(Pending::Promote { snapshot, handed_over: 0 });
-        change_holder(state, volume, moving.to, left)?;
+        change_holder(state, volume, moving.to, left, at)?;
     }
     Ok(())
 }

@@ -43,7 +43,7 @@ pub(super) fn replace(state: &mut State, wanted: &Replacement, at: Timestamp) ->
     // The backups after the one that is restored must not be pushed out by those that follow.
     volume.keep_all_until = Some(at.plus(GRACE_PERIOD));
     volume.copies.values_mut().for_each(|copy| copy.snapshot.clear());
-    change_holder(state, volume, wanted.node, VolumeCopy { handed_over, ..VolumeCopy::default() })
+    change_holder(state, volume, wanted.node, VolumeCopy { handed_over, ..VolumeCopy::default() }, at)
 }
 
 /// Ends the volume that is renamed, if it has an ID. Its holder keeps the data.
