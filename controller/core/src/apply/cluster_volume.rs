@@ -295,7 +295,9 @@ fn set_holder(
     let records = records_of(state, &volume);
     if to != NodeId::NOWHERE {
         volume.holder_name = node_name(state, &to)?;
-        volume.also_on = None;
+        if let Some(outdated) = volume.also_on.take() {
+            volume.copies.entry(outdated).or_default();
+        }
         super::protection::needs_no_restore(state, &volume.name);
     }
     if let Some(old) = volume.holder.replace(to).filter(|old| state.node(old).is_some()) {
