@@ -58,6 +58,7 @@ fn a_volume_without_a_task_is_in_use_and_a_removed_one_comes_back() {
 
         app.ctl("stack rm --volumes --force app");
         assert_eq!(app.ctl("volume ls --quiet"), "");
+        app.on_volume("n0", "app_data", "true");
         app.ctl("volume undelete --stack app");
         app.deploy(stack);
         assert_eq!(app.sh("app_db.1", "cat /data/rows; ls /anonymous"), "monday\nfile\n");
@@ -66,7 +67,7 @@ fn a_volume_without_a_task_is_in_use_and_a_removed_one_comes_back() {
         app.ctl("stack rm app");
         app.ctl("volume rm --now app_db.1.anonymous");
         wait::until_true("it is pruned", || app.ctl("volume prune --all --force --node n0") == "app_data\n");
-        assert_eq!(app.laptop.json(&["volume", "trash"]).as_array().map(Vec::len), Some(1));
+        assert!(!app.ctl("volume trash").contains("anonymous"));
         wait::until_true("the plan names the trash", || {
             app.said("stack plan").contains("ctl volume undelete app_data")
         });

@@ -32,8 +32,12 @@ pub(super) async fn replace(
     }
     let node = crate::api::node::find(&state, &request.node)?;
     check_node(&state, &name, node)?;
-    check_unclaimed(context, &state, &name).await?;
-    let mut volume = DiskVolume { name: name.clone(), ..describe(context, node, &request.from).await? };
+    let source = describe(context, node, &request.from).await?;
+    // What had this name in the cluster gets it back, whatever a container has created on another node.
+    if source.id == 0 || source.name != name {
+        check_unclaimed(context, &state, &name).await?;
+    }
+    let mut volume = DiskVolume { name: name.clone(), ..source };
     volume.size = volume.size.or(state.known_volume(&request.from).and_then(|source| source.options.size));
     Ok(VolumeChange::Replace(vec![Replacement {
         volume,
