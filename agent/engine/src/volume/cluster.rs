@@ -140,8 +140,13 @@ impl Volumes {
     /// When it has none, or the kernel refuses.
     pub async fn mount_image(&self, name: &str) -> Result<(), VolumeError> {
         let entry = self.entry(name)?;
-        let _work = entry.work.lock().await;
-        Ok(Image::at(&self.of(name)).mount().await?)
+        let image = Image::at(&self.of(name));
+        // The lock is held until the mount has ended, also if the caller gives up.
+        let mounting = tokio::spawn(async move {
+            let _work = entry.work.lock().await;
+            image.mount().await
+        });
+        Ok(mounting.await.map_err(|error| super::host("mount", &self.of(name), error))??)
     }
 
     /// From now on the volume's data is its image; its directory is deleted.

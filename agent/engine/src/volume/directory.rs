@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, Mode, OFlags, ResolveFlags};
 use rustix::io::Errno;
+use rustix::mount::UnmountFlags;
 
 use super::{VolumeError, Volumes, copy, host, limit};
 use crate::snapshot::view;
@@ -26,7 +27,9 @@ pub(super) fn open(volumes: &Volumes) -> Result<(), VolumeError> {
         made.map_err(|error| host("create", &dir, error))?;
     }
     for name in names(&volumes.trash())? {
-        delete_trash(&volumes.trash().join(name))?;
+        if let Err(error) = delete_trash(&volumes.trash().join(name)) {
+            tracing::warn!(%error, "cannot delete a removed volume; will retry at the next start");
+        }
     }
     Ok(())
 }
@@ -168,6 +171,9 @@ pub(super) fn discard(
 /// Deletes a discarded volume. Its mount point stays until the agent's next start if another program has a recursive bind
 /// mount of a directory above it: the kernel refuses to remove it meanwhile.
 pub(super) fn delete_trash(path: &Path) -> Result<(), VolumeError> {
+    // A mount of its image may have ended after its caller gave up.
+    let image_root = agent_volume::image::Image::at(path).root();
+    while rustix::mount::unmount(&image_root, UnmountFlags::DETACH | UnmountFlags::NOFOLLOW).is_ok() {}
     match delete(path) {
         Err(VolumeError::Host { source, .. }) if source.kind() == ErrorKind::ResourceBusy => {
             let path = path.display();

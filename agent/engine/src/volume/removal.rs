@@ -78,7 +78,7 @@ impl Volumes {
     async fn check_services(&self, name: &str) -> Result<(), VolumeError> {
         let mut changes = self.inner.services.by_volume.subscribe();
         let unused = async {
-            drop(changes.wait_for(|all| all.as_ref().is_none_or(|all| !all.contains_key(name))).await)
+            drop(changes.wait_for(|all| all.as_ref().is_none_or(|all| !all.contains_key(name))).await);
         };
         let waited = tokio::time::timeout(NEWS_DELAY, unused).await;
         waited.map_err(|_| VolumeError::OfService { name: name.to_owned(), services: self.services(name) })

@@ -270,6 +270,16 @@ async fn the_local_driver_passes_the_suite() {
     agent_volume::suite::run(&driver::Local { volumes, project: None }, &volume).await;
 }
 
+#[tokio::test]
+async fn an_image_that_was_mounted_during_its_removal_is_cleaned_up_at_the_start() {
+    let place = Place::new();
+    let root = agent_volume::image::Image::at(&place.dir.path().join("volumes/trash/0")).root();
+    std::fs::create_dir_all(&root).unwrap();
+    rustix::mount::mount("tmpfs", &root, "tmpfs", rustix::mount::MountFlags::RDONLY, None).unwrap();
+    let _opened = place.open().await;
+    assert_eq!(place.names("trash"), Vec::<String>::new());
+}
+
 const HOUR_MS: u64 = 3_600_000;
 
 /// A stack's volume `data` with one file.
