@@ -4,10 +4,10 @@ use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
-use itest::programs;
 use itest::programs::Daemon;
+use itest::{programs, wait};
 
-use super::on_nodes;
+use super::{TIMEOUT, on_nodes};
 
 pub(super) const KEYS: &str = "AWS_ACCESS_KEY_ID=backups\nAWS_SECRET_ACCESS_KEY=open-sesame\n";
 
@@ -29,7 +29,7 @@ pub(super) fn serve_s3(app: &super::App<'_>) -> (Daemon, String) {
         .arg(&store)
         .stderr(Stdio::null());
     let server = Daemon(serve.spawn().expect("rclone starts"));
-    itest::wait::until("the store listens", super::TIMEOUT, || app.laptop.curl(&format!("http://{address}")));
+    itest::wait::until("the store listens", TIMEOUT, || app.laptop.curl(&format!("http://{address}")));
     (server, format!("s3:http://{address}/shop"))
 }
 
@@ -107,7 +107,11 @@ fn a_directory_is_backed_up_on_schedule_and_old_backups_go() {
         app.wait_for("app_data", "it is backed up again", |row| {
             row["cluster"]["backup_at"] != first["cluster"]["backup_at"]
         });
-        assert_eq!(app.ctl("volume snapshots app_data").matches("app_data@").count(), 1);
+        // Retention runs after the backup is reported.
+        wait::until("the first backup is deleted", TIMEOUT, || {
+            let listed = app.ctl("volume snapshots app_data");
+            if listed.matches("app_data@").count() == 1 { Ok(()) } else { Err(listed) }
+        });
     });
 }
 
